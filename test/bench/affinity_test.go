@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	pinnedLayout = "server on core 0, load on core 1"
-	serverCore   = "0"
-	loadCore     = "1"
+	pinnedCoreLayout = "server on core 0, load on core 1"
+	serverCore       = "0"
+	loadCore         = "1"
 )
 
 // launchServer starts natstomp with an allow-all policy, so that the measurements include authorization checks.
@@ -49,7 +49,7 @@ func startOnServerCore(start func() error) (coreLayout string, err error) {
 	if unpinnedReason != "" {
 		return "server and load share all cores (" + unpinnedReason + ")", start()
 	}
-	return pinnedLayout, errors.Join(start(), pinToCore(loadCore))
+	return pinnedCoreLayout, errors.Join(start(), pinToCore(loadCore))
 }
 
 // pinToCore binds all threads of this process to core. New threads inherit the affinity.
@@ -63,7 +63,7 @@ func pinToCore(core string) error {
 
 // limitGOMAXPROCS sets GOMAXPROCS to 1 if this process is pinned to one core. The caller must call restore when done.
 func limitGOMAXPROCS() (restore func()) {
-	if !sharedServer.pinned {
+	if !sharedServer.isPinnedToCore {
 		return func() {}
 	}
 	previous := runtime.GOMAXPROCS(1)

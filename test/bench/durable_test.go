@@ -34,8 +34,8 @@ func BenchmarkDurable(b *testing.B) {
 	if _, err := os.Stat(rabbitMQPath); err == nil && !isSmokeRun() {
 		servers = append(servers, startRabbitMQ(b, dir))
 	}
-	for _, load := range []struct{ queues, window int }{{1, 100}, {1, 1}, {50, 512}} {
-		b.Run(fmt.Sprintf("queues=%d/window=%d", load.queues, load.window), func(b *testing.B) { benchDurable(b, servers, load.queues, load.window) })
+	for _, load := range []struct{ queues, maxInFlight int }{{1, 100}, {1, 1}, {50, 512}} {
+		b.Run(fmt.Sprintf("queues=%d/window=%d", load.queues, load.maxInFlight), func(b *testing.B) { benchDurable(b, servers, load.queues, load.maxInFlight) })
 	}
 }
 
@@ -45,7 +45,7 @@ const rabbitMQPath = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 // durableServer is a server that syncs each message to disk before confirming it.
 type durableServer struct {
 	name            string
-	connectProducer func(p *pipeline, stored *messageCounter, queues, maxInFlight int) error
+	connectProducer func(p *pipeline, storedCounter *messageCounter, queues, maxInFlight int) error
 }
 
 func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight int) {
@@ -54,9 +54,9 @@ func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight
 	results := make([]queueResults, len(servers))
 	for i, s := range servers {
 		p := &queuePipeline{pipeline: newPipeline(s.name)}
-		p.stored = p.addCounter()
+		p.storedCounter = p.addCounter()
 		b.Cleanup(p.close)
-		if err := s.connectProducer(p.pipeline, p.stored, queueCount, maxInFlight); err != nil {
+		if err := s.connectProducer(p.pipeline, p.storedCounter, queueCount, maxInFlight); err != nil {
 			b.Fatalf("%s: %v", s.name, err)
 		}
 		pipelines[i] = p
@@ -165,9 +165,9 @@ func startRabbitMQ(b *testing.B, dir string) durableServer {
 	}}
 }
 
-// connectSTOMPProducer connects a producer that sends to the queues round-robin and counts its receipts in stored.
-// headers holds extra header lines for each SEND frame.
-func connectSTOMPProducer(p *pipeline, stored *messageCounter, address, headers string, queueCount, maxInFlight int) error {
+// connectSTOMPProducer connects a producer that sends to the queues round-robin and counts its receipts in
+// storedCounter. headers holds extra header lines for each SEND frame.
+func connectSTOMPProducer(p *pipeline, storedCounter *messageCounter, address, headers string, queueCount, maxInFlight int) error {
 	c, err := stompclient.Dial(address)
 	if err != nil {
 		return err
@@ -179,17 +179,17 @@ func connectSTOMPProducer(p *pipeline, stored *messageCounter, address, headers 
 	if err := c.NetConn().SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	p.startReader(func() error { return countReceipts(c.NetConn(), stored) })
+	p.startReader(func() error { return countReceipts(c.NetConn(), storedCounter) })
 	var frames []byte
-	names, next := queueNames(queueCount), 0
+	names, nextQueue := queueNames(queueCount), 0
 	frameCount := maxInFlight + queueCount // Enough frames to send maxInFlight messages starting at any queue.
 	for i := range frameCount {
 		frames = append(frames, encodeSendFrames(1, "/queue/"+names[i%queueCount], "receipt:1\n"+headers)...)
 	}
 	frameSize := len(frames) / frameCount
 	p.send = func(n int) error {
-		offset := next * frameSize
-		next = (next + n) % queueCount
+		offset := nextQueue * frameSize
+		nextQueue = (nextQueue + n) % queueCount
 		_, err := c.NetConn().Write(frames[offset : offset+n*frameSize])
 		return err
 	}
@@ -226,15 +226,15 @@ func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 	}}
 }
 
-// connectJetStreamProducer creates streams configured like natstomp's queues, and connects a producer that publishes to
-// them round-robin and counts its PubAcks in stored.
-func connectJetStreamProducer(p *pipeline, stored *messageCounter, url string, queueCount, maxInFlight int) error {
+// connectJetStreamProducer creates streams that are configured like natstomp's queues. It then connects a producer that
+// publishes to these streams round-robin and counts its PubAcks in storedCounter.
+func connectJetStreamProducer(p *pipeline, storedCounter *messageCounter, url string, queueCount, maxInFlight int) error {
 	nc, err := connectNATS(p, url)
 	if err != nil {
 		return err
 	}
 	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(maxInFlight+1),
-		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { stored.add(1) }),
+		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { storedCounter.add(1) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { p.fail(err) }))
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ func BenchmarkLatency(b *testing.B) {
 	srv := getServer(b)
 	b.Run("topic", func(b *testing.B) {
 		defer limitGOMAXPROCS()()
-		pipelines := newTopicPipelines(b, srv, topicLoad{publishers: 1, subscribers: 1})
+		pipelines := newTopicPipelines(b, srv, topicLoad{publisherCount: 1, subscriberCount: 1})
 		meters := make([]*latencyMeter, len(pipelines))
 		for i, p := range pipelines {
 			meters[i] = newLatencyMeter(p)
@@ -36,10 +36,10 @@ func BenchmarkLatency(b *testing.B) {
 			fraction float64
 			name     string
 		}{{0.5, "p50"}, {0.99, "p99"}} {
-			stomp := quantile(meters[0].latencyMicros, q.fraction)
-			b.ReportMetric(stomp, q.name+"_us")
-			reportRatio(b, stomp, quantile(meters[1].latencyMicros, q.fraction), q.name+"_ratio_to_natsgo")
-			reportRatio(b, stomp, quantile(meters[2].latencyMicros, q.fraction), q.name+"_ratio_to_raw")
+			stompLatency := quantile(meters[0].latencyMicros, q.fraction)
+			b.ReportMetric(stompLatency, q.name+"_us")
+			reportRatio(b, stompLatency, quantile(meters[1].latencyMicros, q.fraction), q.name+"_ratio_to_natsgo")
+			reportRatio(b, stompLatency, quantile(meters[2].latencyMicros, q.fraction), q.name+"_ratio_to_raw")
 		}
 	})
 }
@@ -47,23 +47,23 @@ func BenchmarkLatency(b *testing.B) {
 // latencyMeter measures the latency of each message in a pipeline that has one subscriber.
 type latencyMeter struct {
 	pipeline      *pipeline
-	epoch         time.Time
-	sentAt        [1024]atomic.Int64 // send times in ns since epoch, indexed by message number modulo the length
+	startTime     time.Time
+	sentAt        [1024]atomic.Int64 // send times in ns since startTime; a ring buffer indexed by message number
 	latencyMicros []float64          // Needs no lock: the receiver appends before it updates its counter.
 }
 
 func newLatencyMeter(p *pipeline) *latencyMeter {
-	m := &latencyMeter{pipeline: p, epoch: time.Now()}
+	m := &latencyMeter{pipeline: p, startTime: time.Now()}
 	p.counters[0].onReceive = m.recordLatencies
 	return m
 }
 
 // recordLatencies records the latency of the messages with numbers in the range [from, to).
 func (m *latencyMeter) recordLatencies(from, to int64) {
-	now := time.Since(m.epoch).Nanoseconds()
+	now := time.Since(m.startTime).Nanoseconds()
 	for n := from; n < to; n++ {
-		sent := m.sentAt[n%int64(len(m.sentAt))].Load()
-		m.latencyMicros = append(m.latencyMicros, float64(now-sent)/1e3)
+		sentAtNanos := m.sentAt[n%int64(len(m.sentAt))].Load()
+		m.latencyMicros = append(m.latencyMicros, float64(now-sentAtNanos)/1e3)
 	}
 }
 
@@ -78,7 +78,7 @@ func (m *latencyMeter) run(d time.Duration) error {
 		if err := m.pipeline.waitForAll(ctx, m.pipeline.sentCount+1-int64(len(m.sentAt))); err != nil {
 			return err
 		}
-		m.sentAt[m.pipeline.sentCount%int64(len(m.sentAt))].Store(time.Since(m.epoch).Nanoseconds())
+		m.sentAt[m.pipeline.sentCount%int64(len(m.sentAt))].Store(time.Since(m.startTime).Nanoseconds())
 		if err := m.pipeline.send(1); err != nil {
 			return err
 		}

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// bulkMessages is the number of messages in the backlog, which is enough to outlast the measurement. bulkReaders is
-	// the number of subscribers that read the backlog concurrently.
-	bulkMessages, bulkReaders = 100_000, 20
+	// bulkMessageCount is the number of messages in the backlog, which is enough to outlast the measurement.
+	// bulkReaderCount is the number of subscribers that read the backlog concurrently.
+	bulkMessageCount, bulkReaderCount = 100_000, 20
 )
 
 // BenchmarkLatencyBeside measures topic latency while other clients read a large backlog of stored messages. It reports
@@ -31,7 +31,7 @@ func BenchmarkLatencyBeside(b *testing.B) {
 		b.Run(bulk.name, func(b *testing.B) {
 			defer limitGOMAXPROCS()()
 			storeBacklog(b, srv, bulk.destination)
-			p, err := newSTOMPTopic(srv.TCPAddr, "beside", topicLoad{publishers: 1, subscribers: 1})
+			p, err := newSTOMPTopic(srv.TCPAddr, "beside", topicLoad{publisherCount: 1, subscriberCount: 1})
 			b.Cleanup(p.close)
 			if err != nil {
 				b.Fatal(err)
@@ -47,13 +47,13 @@ func BenchmarkLatencyBeside(b *testing.B) {
 				return meter.latencyMicros
 			}
 			measure() // Discard the first measurement, while the server finishes storing the backlog.
-			baseline := measure()
+			baselineLatencies := measure()
 			var bytesRead atomic.Int64
 			stop := startBulkReaders(b, srv, &bytesRead, append([]string{"id", "0", "destination", bulk.destination}, bulk.subscribeHeaders...))
 			start := time.Now()
-			var underLoad []float64
+			var latenciesUnderLoad []float64
 			for b.Loop() {
-				underLoad = append(underLoad, measure()...)
+				latenciesUnderLoad = append(latenciesUnderLoad, measure()...)
 			}
 			megabytesPerSecond := float64(bytesRead.Load()) / 1e6 / time.Since(start).Seconds()
 			stop()
@@ -62,9 +62,9 @@ func BenchmarkLatencyBeside(b *testing.B) {
 				fraction float64
 				name     string
 			}{{0.5, "p50"}, {0.99, "p99"}} {
-				b.ReportMetric(quantile(baseline, q.fraction), q.name+"_alone_us")
-				b.ReportMetric(quantile(underLoad, q.fraction), q.name+"_us")
-				reportRatio(b, quantile(underLoad, q.fraction), quantile(baseline, q.fraction), q.name+"_ratio")
+				b.ReportMetric(quantile(baselineLatencies, q.fraction), q.name+"_alone_us")
+				b.ReportMetric(quantile(latenciesUnderLoad, q.fraction), q.name+"_us")
+				reportRatio(b, quantile(latenciesUnderLoad, q.fraction), quantile(baselineLatencies, q.fraction), q.name+"_ratio")
 			}
 			b.ReportMetric(megabytesPerSecond, "read_MB/s")
 		})
@@ -79,12 +79,12 @@ func measurementDuration(d time.Duration) time.Duration {
 	return d
 }
 
-// storeBacklog sends bulkMessages messages to destination (fewer in a smoke run) and waits until they are stored.
+// storeBacklog sends bulkMessageCount messages to destination (fewer in a smoke run) and waits until they are stored.
 func storeBacklog(b *testing.B, srv *testserver.Server, destination string) {
 	b.Helper()
 	c := rig.Connect(b, srv.TCPAddr)
 	frames := encodeSendFrames(100, destination, "")
-	batches := bulkMessages / 100
+	batches := bulkMessageCount / 100
 	if isSmokeRun() {
 		batches = 10
 	}
@@ -96,13 +96,13 @@ func storeBacklog(b *testing.B, srv *testserver.Server, destination string) {
 	c.SendFrameWithReceipt(rig.Send(destination, payload))
 }
 
-// startBulkReaders starts bulkReaders subscribers, which read and discard data until stop is called. They add the
+// startBulkReaders starts bulkReaderCount subscribers, which read and discard data until stop is called. They add the
 // number of bytes they receive to bytesRead.
 func startBulkReaders(b *testing.B, srv *testserver.Server, bytesRead *atomic.Int64, subscribeHeaders []string) (stop func()) {
 	b.Helper()
 	var conns []net.Conn
-	readerDone := make(chan struct{}, bulkReaders)
-	for range bulkReaders {
+	readerDone := make(chan struct{}, bulkReaderCount)
+	for range bulkReaderCount {
 		nc, err := dialSTOMP(srv.TCPAddr, subscribeHeaders...)
 		if err != nil {
 			b.Fatal(err)

@@ -14,11 +14,11 @@ func TestMain(m *testing.M) { rig.Main(m, stopSharedServer) }
 
 // sharedServer is the natstomp process that all benchmarks use. The first benchmark starts it.
 var sharedServer struct {
-	once   sync.Once
-	srv    *testserver.Server
-	dir    string
-	pinned bool
-	err    error
+	once           sync.Once
+	srv            *testserver.Server
+	dir            string
+	isPinnedToCore bool
+	err            error
 }
 
 // getServer returns the shared server, starting it on the first call.
@@ -44,7 +44,7 @@ func startSharedServer() error {
 	if sharedServer.srv, coreLayout, err = launchServer(sharedServer.dir); err != nil {
 		return err
 	}
-	sharedServer.pinned = coreLayout == pinnedLayout
+	sharedServer.isPinnedToCore = coreLayout == pinnedCoreLayout
 	fmt.Printf("cores: %s\n", coreLayout)
 	return nil
 }

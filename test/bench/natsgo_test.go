@@ -19,10 +19,10 @@ func connectNATS(p *pipeline, url string) (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	closed := nc.StatusChanged(nats.CLOSED)
+	connClosed := nc.StatusChanged(nats.CLOSED)
 	p.onClose(func() {
 		nc.Close()
-		<-closed
+		<-connClosed
 	})
 	return nc, nil
 }
@@ -31,7 +31,7 @@ func connectNATS(p *pipeline, url string) (*nats.Conn, error) {
 // connection.
 func newNATSGoTopic(url, subject string, load topicLoad) (*pipeline, error) {
 	p := newPipeline("nats.go")
-	for range load.subscribers {
+	for range load.subscriberCount {
 		nc, err := connectNATS(p, url)
 		if err != nil {
 			return p, err
@@ -49,7 +49,7 @@ func newNATSGoTopic(url, subject string, load topicLoad) (*pipeline, error) {
 		}
 	}
 	var publishers []*nats.Conn
-	for range load.publishers {
+	for range load.publisherCount {
 		nc, err := connectNATS(p, url)
 		if err != nil {
 			return p, err
@@ -57,10 +57,10 @@ func newNATSGoTopic(url, subject string, load topicLoad) (*pipeline, error) {
 		publishers = append(publishers, nc)
 	}
 	p.batchSize = load.batchSize(bodySize)
-	next := 0
+	nextPublisher := 0
 	p.send = func(n int) error {
-		nc := publishers[next]
-		next = (next + 1) % len(publishers)
+		nc := publishers[nextPublisher]
+		nextPublisher = (nextPublisher + 1) % len(publishers)
 		for range n {
 			if err := nc.Publish(subject, payload); err != nil {
 				return err

@@ -13,8 +13,8 @@ import (
 
 // A natsScanner counts the protocol messages from a NATS server without allocating.
 type natsScanner struct {
-	buf        []byte
-	start, end int
+	buf                        []byte
+	unparsedStart, unparsedEnd int
 
 	lastLine     []byte // the previous MSG line, which the next message probably repeats
 	lastBodySize int
@@ -22,25 +22,25 @@ type natsScanner struct {
 
 func newNATSScanner() *natsScanner { return &natsScanner{buf: make([]byte, readBufferSize)} }
 
-// natsCount counts the protocol messages that one read completed, by type.
-type natsCount struct{ messages, pings, pongs int }
+// natsMessageCounts holds the number of complete NATS protocol messages of each type that one read returned.
+type natsMessageCounts struct{ messages, pings, pongs int }
 
 // scan reads from r once and counts the protocol messages that are now complete. It returns an error if the server sent
 // -ERR.
-func (s *natsScanner) scan(r io.Reader) (natsCount, error) {
-	var c natsCount
-	s.end = copy(s.buf, s.buf[s.start:s.end])
-	s.start = 0
-	if s.end == len(s.buf) {
+func (s *natsScanner) scan(r io.Reader) (natsMessageCounts, error) {
+	var c natsMessageCounts
+	s.unparsedEnd = copy(s.buf, s.buf[s.unparsedStart:s.unparsedEnd])
+	s.unparsedStart = 0
+	if s.unparsedEnd == len(s.buf) {
 		return c, errors.New("a message is larger than the buffer")
 	}
-	n, err := r.Read(s.buf[s.end:])
-	s.end += n
+	n, err := r.Read(s.buf[s.unparsedEnd:])
+	s.unparsedEnd += n
 	if err != nil {
 		return c, err
 	}
 	for {
-		b := s.buf[s.start:s.end]
+		b := s.buf[s.unparsedStart:s.unparsedEnd]
 		size := s.predictSize(b)
 		if size == 0 {
 			if size, err = s.parseSize(b); size == 0 || err != nil {
@@ -55,7 +55,7 @@ func (s *natsScanner) scan(r io.Reader) (natsCount, error) {
 		case b[0] == 'P':
 			c.pongs++
 		}
-		s.start += size
+		s.unparsedStart += size
 	}
 }
 
@@ -108,14 +108,14 @@ func dialNATS(url, subject string) (net.Conn, error) {
 }
 
 func natsHandshake(nc net.Conn, subject string) error {
-	hello := `CONNECT {"verbose":false,"pedantic":false,"lang":"raw","version":"0","protocol":1}` + "\r\n"
+	handshakeText := `CONNECT {"verbose":false,"pedantic":false,"lang":"raw","version":"0","protocol":1}` + "\r\n"
 	if subject != "" {
-		hello += "SUB " + subject + " 1\r\n"
+		handshakeText += "SUB " + subject + " 1\r\n"
 	}
 	if err := nc.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		return err
 	}
-	if _, err := io.WriteString(nc, hello+"PING\r\n"); err != nil {
+	if _, err := io.WriteString(nc, handshakeText+"PING\r\n"); err != nil {
 		return err
 	}
 	scanner := newNATSScanner()
@@ -133,7 +133,7 @@ func natsHandshake(nc net.Conn, subject string) error {
 // newRawNATSTopic returns a pipeline that uses subject by reading and writing the NATS protocol directly.
 func newRawNATSTopic(url, subject string, load topicLoad) (*pipeline, error) {
 	p := newPipeline("NATS raw")
-	for range load.subscribers {
+	for range load.subscriberCount {
 		nc, err := dialNATS(url, subject)
 		if err != nil {
 			return p, err
@@ -143,7 +143,7 @@ func newRawNATSTopic(url, subject string, load topicLoad) (*pipeline, error) {
 		p.startReader(func() error { return countNATSMessages(nc, counter) })
 	}
 	var publishers []net.Conn
-	for range load.publishers {
+	for range load.publisherCount {
 		nc, err := dialNATS(url, "")
 		if err != nil {
 			return p, err

@@ -16,13 +16,15 @@ const waitTimeout = 10 * time.Second
 
 // A messageCounter counts the messages that one receiver has received, and lets one sender wait for a given count.
 type messageCounter struct {
-	received    atomic.Int64
-	wakeAtCount atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
-	wake        chan struct{}
-	onReceive   func(from, to int64) // optional; called with the range [from, to) of new message numbers
+	receivedCount atomic.Int64
+	wakeAtCount   atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
+	countReached  chan struct{}
+	onReceive     func(from, to int64) // optional; called with the range [from, to) of new message numbers
 }
 
-func newMessageCounter() *messageCounter { return &messageCounter{wake: make(chan struct{}, 1)} }
+func newMessageCounter() *messageCounter {
+	return &messageCounter{countReached: make(chan struct{}, 1)}
+}
 
 // add counts n more messages. If onReceive is set, add must not be called concurrently.
 func (c *messageCounter) add(n int) {
@@ -30,12 +32,12 @@ func (c *messageCounter) add(n int) {
 		return
 	}
 	if c.onReceive != nil {
-		got := c.received.Load()
+		got := c.receivedCount.Load()
 		c.onReceive(got, got+int64(n))
 	}
-	got := c.received.Add(int64(n))
+	got := c.receivedCount.Add(int64(n))
 	if want := c.wakeAtCount.Load(); want > 0 && got >= want && c.wakeAtCount.CompareAndSwap(want, 0) {
-		c.wake <- struct{}{}
+		c.countReached <- struct{}{}
 	}
 }
 
@@ -48,7 +50,7 @@ type pipeline struct {
 	counters  []*messageCounter
 
 	sentCount int64
-	closing   atomic.Bool
+	isClosing atomic.Bool
 	failed    chan struct{} // closed on the first error
 	failOnce  sync.Once
 	err       error
@@ -67,7 +69,7 @@ func (p *pipeline) addCounter() *messageCounter {
 
 // fail records the pipeline's first error and wakes the waiting sender. It ignores errors once close has been called.
 func (p *pipeline) fail(err error) {
-	if p.closing.Load() {
+	if p.isClosing.Load() {
 		return
 	}
 	p.failOnce.Do(func() {
@@ -83,7 +85,7 @@ func (p *pipeline) startReader(f func() error) { p.readers.Go(func() { p.fail(f(
 func (p *pipeline) onClose(f func()) { p.closers = append(p.closers, f) }
 
 func (p *pipeline) close() {
-	p.closing.Store(true)
+	p.isClosing.Store(true)
 	for _, f := range p.closers {
 		f()
 	}
@@ -92,20 +94,20 @@ func (p *pipeline) close() {
 
 // waitForCount waits until counter has reached count.
 func (p *pipeline) waitForCount(ctx context.Context, counter *messageCounter, count int64) error {
-	if counter.received.Load() >= count {
+	if counter.receivedCount.Load() >= count {
 		return nil
 	}
 	counter.wakeAtCount.Store(count)
-	if counter.received.Load() >= count && counter.wakeAtCount.CompareAndSwap(count, 0) {
+	if counter.receivedCount.Load() >= count && counter.wakeAtCount.CompareAndSwap(count, 0) {
 		return nil
 	}
 	select {
-	case <-counter.wake:
+	case <-counter.countReached:
 		return nil
 	case <-p.failed:
 		return p.err
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %d of %d messages are missing", p.name, count-counter.received.Load(), p.sentCount)
+		return fmt.Errorf("%s: %d of %d messages are missing", p.name, count-counter.receivedCount.Load(), p.sentCount)
 	}
 }
 
@@ -125,7 +127,7 @@ func (p *pipeline) waitForAll(ctx context.Context, count int64) error {
 func (p *pipeline) sendFor(maxInFlight int, d time.Duration) (int64, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 	defer cancel()
-	sentBefore, start := p.sentCount, time.Now()
+	initialSentCount, start := p.sentCount, time.Now()
 	for time.Since(start) < d {
 		if err := p.waitForAll(ctx, p.sentCount+int64(p.batchSize-maxInFlight)); err != nil {
 			return 0, 0, err
@@ -139,13 +141,13 @@ func (p *pipeline) sendFor(maxInFlight int, d time.Duration) (int64, time.Durati
 		return 0, 0, err
 	}
 	elapsed := time.Since(start)
-	return p.sentCount - sentBefore, elapsed, p.checkCounts()
+	return p.sentCount - initialSentCount, elapsed, p.checkCounts()
 }
 
 // checkCounts returns an error unless every receiver has received exactly as many messages as were sent.
 func (p *pipeline) checkCounts() error {
 	for _, counter := range p.counters {
-		if lost := p.sentCount - counter.received.Load(); lost != 0 {
+		if lost := p.sentCount - counter.receivedCount.Load(); lost != 0 {
 			return fmt.Errorf("%s: lost=%d of %d messages, want 0", p.name, lost, p.sentCount)
 		}
 	}

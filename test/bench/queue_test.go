@@ -19,10 +19,10 @@ import (
 
 // queueLoad describes the workload of a queue benchmark. The STOMP and nats.go pipelines use the same one.
 type queueLoad struct {
-	name        string
-	maxInFlight int // maximum number of outstanding receipts or PubAcks
-	consumers   int
-	prefetch    int // maximum number of unacked messages per consumer
+	name          string
+	maxInFlight   int // maximum number of outstanding receipts or PubAcks
+	consumerCount int
+	prefetch      int // maximum number of unacked messages per consumer
 }
 
 // BenchmarkQueue measures the throughput of a queue. One producer keeps a fixed number of messages unconfirmed, and the
@@ -38,18 +38,18 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	defer limitGOMAXPROCS()()
 	pipelines := newQueuePipelines(b, srv, "bench", load)
 	results := make([]queueResults, len(pipelines))
-	costs := make([]cpuCost, len(pipelines))
+	cpuCosts := make([]cpuCost, len(pipelines))
 	runTurn := func(i int, d time.Duration) {
 		cpuBefore := srv.CPUTime()
-		sent, err := pipelines[i].produceAndConsume(load.maxInFlight, d, &results[i])
+		sentCount, err := pipelines[i].produceAndConsume(load.maxInFlight, d, &results[i])
 		if err != nil {
 			b.Fatal(err)
 		}
-		costs[i].add(srv.CPUTime()-cpuBefore, float64(sent))
+		cpuCosts[i].add(srv.CPUTime()-cpuBefore, float64(sentCount))
 	}
 	for i := range pipelines {
 		runTurn(i, shortTurnDuration)
-		results[i], costs[i] = queueResults{}, cpuCost{}
+		results[i], cpuCosts[i] = queueResults{}, cpuCost{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
@@ -61,16 +61,16 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 			b.Fatal(err)
 		}
 	}
-	stomp, natsGo := &results[0], &results[1]
-	b.ReportMetric(median(stomp.storeRates), "receipts/s")
-	b.ReportMetric(median(stomp.consumeRates), "consumed/s")
+	stompResults, natsGoResults := &results[0], &results[1]
+	b.ReportMetric(median(stompResults.storeRates), "receipts/s")
+	b.ReportMetric(median(stompResults.consumeRates), "consumed/s")
 	b.ReportMetric(0, "lost")
-	reportRatio(b, median(stomp.storeRates), median(natsGo.storeRates), "receipts_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumeRates), median(natsGo.consumeRates), "consumed_ratio_to_natsgo")
-	reportRatio(b, costs[0].perMessage(), costs[1].perMessage(), "cpu_ratio_to_natsgo")
+	reportRatio(b, median(stompResults.storeRates), median(natsGoResults.storeRates), "receipts_ratio_to_natsgo")
+	reportRatio(b, median(stompResults.consumeRates), median(natsGoResults.consumeRates), "consumed_ratio_to_natsgo")
+	reportRatio(b, cpuCosts[0].secondsPerMessage(), cpuCosts[1].secondsPerMessage(), "cpu_ratio_to_natsgo")
 	if load.maxInFlight == 1 {
-		b.ReportMetric(median(stomp.receiptLatencies), "receipt_p50_us")
-		reportRatio(b, median(stomp.receiptLatencies), median(natsGo.receiptLatencies), "receipt_p50_ratio_to_natsgo")
+		b.ReportMetric(median(stompResults.receiptLatencies), "receipt_p50_us")
+		reportRatio(b, median(stompResults.receiptLatencies), median(natsGoResults.receiptLatencies), "receipt_p50_ratio_to_natsgo")
 	}
 }
 
@@ -79,13 +79,13 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 // BenchmarkQueue, on a separate core. It then compares natstomp with both results.
 func BenchmarkQueueCeiling(b *testing.B) {
 	srv := getServer(b)
-	if !sharedServer.pinned {
+	if !sharedServer.isPinnedToCore {
 		b.Skip("requires two cores and taskset")
 	}
 	defer limitGOMAXPROCS()()
-	load := queueLoad{maxInFlight: 100, consumers: 4, prefetch: 64}
+	load := queueLoad{maxInFlight: 100, consumerCount: 4, prefetch: 64}
 	pipelines := newQueuePipelines(b, srv, "limit", load)
-	var stomp, separateCore, sameCore queueResults
+	var stomp, separateCoreResults, sameCoreResults queueResults
 	runTurn := func(p *queuePipeline, core string, d time.Duration, r *queueResults) {
 		err := pinToCore(core)
 		if err == nil {
@@ -96,23 +96,23 @@ func BenchmarkQueueCeiling(b *testing.B) {
 		}
 	}
 	runRounds(b, func(d time.Duration) {
-		runTurn(pipelines[1], serverCore, d, &sameCore)
-		runTurn(pipelines[1], loadCore, d, &separateCore)
+		runTurn(pipelines[1], serverCore, d, &sameCoreResults)
+		runTurn(pipelines[1], loadCore, d, &separateCoreResults)
 		runTurn(pipelines[0], loadCore, d, &stomp)
 	})
 	if err := errors.Join(pipelines[0].waitForEmptyStream(), pipelines[1].waitForEmptyStream()); err != nil {
 		b.Fatal(err)
 	}
-	reportRatio(b, median(sameCore.consumeRates), median(separateCore.consumeRates), "ceiling_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumeRates), median(separateCore.consumeRates), "consumed_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumeRates), median(sameCore.consumeRates), "consumed_ratio_to_ceiling")
+	reportRatio(b, median(sameCoreResults.consumeRates), median(separateCoreResults.consumeRates), "ceiling_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumeRates), median(separateCoreResults.consumeRates), "consumed_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumeRates), median(sameCoreResults.consumeRates), "consumed_ratio_to_ceiling")
 }
 
 // A queuePipeline is a pipeline whose producer and consumers use a queue.
 type queuePipeline struct {
 	*pipeline
-	stored, consumed *messageCounter
-	stream           jetstream.Stream
+	storedCounter, consumedCounter *messageCounter
+	stream                         jetstream.Stream
 }
 
 // queueResults holds the measurements of one pipeline.
@@ -131,7 +131,7 @@ func (q *queuePipeline) produceAndConsume(maxInFlight int, d time.Duration, r *q
 	if err != nil {
 		return 0, err
 	}
-	if err := q.waitForCount(ctx, q.consumed, q.sentCount); err != nil {
+	if err := q.waitForCount(ctx, q.consumedCounter, q.sentCount); err != nil {
 		return 0, err
 	}
 	r.consumeRates = append(r.consumeRates, float64(sent)/time.Since(start).Seconds())
@@ -141,28 +141,28 @@ func (q *queuePipeline) produceAndConsume(maxInFlight int, d time.Duration, r *q
 // produce sends messages for the duration d, with at most maxInFlight of them unconfirmed, and waits until the server
 // has confirmed all of them. It records the rate in r and returns the number of messages sent.
 func (q *queuePipeline) produce(ctx context.Context, maxInFlight int, d time.Duration, r *queueResults) (int64, error) {
-	sentBefore, start := q.sentCount, time.Now()
+	initialSentCount, start := q.sentCount, time.Now()
 	for time.Since(start) < d {
-		if err := q.waitForCount(ctx, q.stored, q.sentCount+1-int64(maxInFlight)); err != nil {
+		if err := q.waitForCount(ctx, q.storedCounter, q.sentCount+1-int64(maxInFlight)); err != nil {
 			return 0, err
 		}
-		n := maxInFlight - int(q.sentCount-q.stored.received.Load())
+		n := maxInFlight - int(q.sentCount-q.storedCounter.receivedCount.Load())
 		sentAt := time.Now()
 		q.sentCount += int64(n)
 		if err := q.send(n); err != nil {
 			return 0, err
 		}
 		if maxInFlight == 1 {
-			if err := q.waitForCount(ctx, q.stored, q.sentCount); err != nil {
+			if err := q.waitForCount(ctx, q.storedCounter, q.sentCount); err != nil {
 				return 0, err
 			}
 			r.receiptLatencies = append(r.receiptLatencies, float64(time.Since(sentAt).Nanoseconds())/1e3)
 		}
 	}
-	if err := q.waitForCount(ctx, q.stored, q.sentCount); err != nil {
+	if err := q.waitForCount(ctx, q.storedCounter, q.sentCount); err != nil {
 		return 0, err
 	}
-	sent := q.sentCount - sentBefore
+	sent := q.sentCount - initialSentCount
 	r.storeRates = append(r.storeRates, float64(sent)/time.Since(start).Seconds())
 	return sent, nil
 }
@@ -199,9 +199,9 @@ func newQueuePipelines(b *testing.B, srv *testserver.Server, prefix string, load
 		connect func(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error
 	}{{"natstomp", connectSTOMPQueue}, {"nats.go", connectNATSGoQueue}} {
 		q := &queuePipeline{pipeline: newPipeline(client.name)}
-		q.stored, q.consumed = q.addCounter(), q.addCounter()
+		q.storedCounter, q.consumedCounter = q.addCounter(), q.addCounter()
 		b.Cleanup(q.close)
-		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.maxInFlight, load.consumers, client.name)
+		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.maxInFlight, load.consumerCount, client.name)
 		if err := client.connect(q, srv, channel, load); err != nil {
 			b.Fatalf("%s: %v", q.name, err)
 		}
@@ -229,21 +229,21 @@ func (q *queuePipeline) openStream(srv *testserver.Server, channel string, opts 
 // connectSTOMPQueue connects the producer and consumers of q to a queue over STOMP.
 func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error {
 	destination := "/queue/" + channel
-	for range load.consumers {
+	for range load.consumerCount {
 		consumer, err := dialSTOMP(srv.TCPAddr, "id", "0", "destination", destination, "ack", "client-individual",
 			"prefetch-count", strconv.Itoa(load.prefetch))
 		if err != nil {
 			return err
 		}
 		q.onClose(func() { _ = consumer.Close() })
-		q.startReader(func() error { return consumeSTOMP(consumer, q.consumed) })
+		q.startReader(func() error { return consumeSTOMP(consumer, q.consumedCounter) })
 	}
 	producer, err := dialSTOMP(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	q.onClose(func() { _ = producer.Close() })
-	q.startReader(func() error { return countReceipts(producer, q.stored) })
+	q.startReader(func() error { return countReceipts(producer, q.storedCounter) })
 	// Receipt ids need not be unique, and the server sends receipts in order.
 	q.send = roundRobinSender([]net.Conn{producer}, encodeSendFrames(load.maxInFlight, destination, "receipt:1\n"), load.maxInFlight)
 	_, err = q.openStream(srv, channel)
@@ -297,7 +297,7 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 	if err := createQueue(srv.TCPAddr, "/queue/"+channel); err != nil {
 		return err
 	}
-	for range load.consumers {
+	for range load.consumerCount {
 		if _, err := q.openStream(srv, channel); err != nil {
 			return err
 		}
@@ -311,7 +311,7 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 		return err
 	}
 	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.maxInFlight+1), // This limit is never reached.
-		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { q.stored.add(1) }),
+		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { q.storedCounter.add(1) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { q.fail(err) }))
 	if err != nil {
 		return err
@@ -360,7 +360,7 @@ func (q *queuePipeline) startNATSGoConsumer(prefetch int) error {
 		if err := m.Ack(); err != nil {
 			q.fail(err)
 		}
-		q.consumed.add(1)
+		q.consumedCounter.add(1)
 	}, jetstream.PullMaxMessages(prefetch), jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) { q.fail(err) }))
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
+func benchRequest(b *testing.B, srv *testserver.Server, maxInFlight int) {
 	defer limitGOMAXPROCS()()
 	responder := newPipeline("responder")
 	b.Cleanup(responder.close)
@@ -41,8 +41,8 @@ func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
 	}
 	var pipelines []*pipeline
 	for _, connect := range []func() (*pipeline, error){
-		func() (*pipeline, error) { return newSTOMPRequester(srv.TCPAddr, inFlight) },
-		func() (*pipeline, error) { return newNATSGoRequester(srv.NATSURL, inFlight) },
+		func() (*pipeline, error) { return newSTOMPRequester(srv.TCPAddr, maxInFlight) },
+		func() (*pipeline, error) { return newNATSGoRequester(srv.NATSURL, maxInFlight) },
 	} {
 		p, err := connect()
 		b.Cleanup(p.close)
@@ -52,19 +52,19 @@ func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
 		pipelines = append(pipelines, p)
 	}
 	rates := make([][]float64, len(pipelines))
-	costs := make([]cpuCost, len(pipelines))
+	cpuCosts := make([]cpuCost, len(pipelines))
 	runTurn := func(i int, d time.Duration) float64 {
 		cpuBefore := srv.CPUTime()
-		sent, elapsed, err := pipelines[i].sendFor(inFlight, d)
+		sentCount, elapsed, err := pipelines[i].sendFor(maxInFlight, d)
 		if err != nil {
 			b.Fatal(err)
 		}
-		costs[i].add(srv.CPUTime()-cpuBefore, float64(sent))
-		return float64(sent) / elapsed.Seconds()
+		cpuCosts[i].add(srv.CPUTime()-cpuBefore, float64(sentCount))
+		return float64(sentCount) / elapsed.Seconds()
 	}
 	for i := range pipelines {
 		runTurn(i, shortTurnDuration)
-		costs[i] = cpuCost{}
+		cpuCosts[i] = cpuCost{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
@@ -74,7 +74,7 @@ func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
 	b.ReportMetric(median(rates[0]), "requests/s")
 	b.ReportMetric(0, "lost")
 	reportRatio(b, median(rates[0]), median(rates[1]), "ratio_to_natsgo")
-	reportRatio(b, costs[0].perMessage(), costs[1].perMessage(), "cpu_ratio_to_natsgo")
+	reportRatio(b, cpuCosts[0].secondsPerMessage(), cpuCosts[1].secondsPerMessage(), "cpu_ratio_to_natsgo")
 }
 
 // requestBatchSize returns the number of requests to send at once.
@@ -115,16 +115,16 @@ func newSTOMPRequester(addr string, inFlight int) (*pipeline, error) {
 }
 
 // newNATSGoRequester returns a pipeline in which the given number of goroutines call Request on one nats.go connection.
-func newNATSGoRequester(url string, callers int) (*pipeline, error) {
+func newNATSGoRequester(url string, callerCount int) (*pipeline, error) {
 	p := newPipeline("nats.go")
 	nc, err := connectNATS(p, url)
 	if err != nil {
 		return p, err
 	}
 	counter := p.addCounter()
-	pendingRequests := make(chan struct{}, callers)
+	pendingRequests := make(chan struct{}, callerCount)
 	var mu sync.Mutex
-	for range callers {
+	for range callerCount {
 		p.readers.Go(func() {
 			for range pendingRequests {
 				if _, err := nc.Request(requestSubject, payload, waitTimeout); err != nil {
@@ -138,7 +138,7 @@ func newNATSGoRequester(url string, callers int) (*pipeline, error) {
 		})
 	}
 	p.onClose(func() { close(pendingRequests) })
-	p.batchSize = requestBatchSize(callers)
+	p.batchSize = requestBatchSize(callerCount)
 	p.send = func(n int) error {
 		for range n {
 			pendingRequests <- struct{}{}

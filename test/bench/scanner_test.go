@@ -11,24 +11,24 @@ import (
 	"testing/iotest"
 )
 
-// chunkings lists ways to split the same input into reads.
-var chunkings = []struct {
-	name string
-	wrap func(io.Reader) io.Reader
+// readSplitters lists ways to split the same input into reads of different sizes.
+var readSplitters = []struct {
+	name       string
+	wrapReader func(io.Reader) io.Reader
 }{
 	{"at once", func(r io.Reader) io.Reader { return r }},
 	{"byte by byte", iotest.OneByteReader},
 	{"in halves", iotest.HalfReader},
-	{"random sizes", func(r io.Reader) io.Reader { return &randomReader{r, rand.New(rand.NewPCG(1, 2))} }},
+	{"random sizes", func(r io.Reader) io.Reader { return &randomChunkReader{r, rand.New(rand.NewPCG(1, 2))} }},
 }
 
-// randomReader reads a random number of bytes, from 1 to 700, at a time.
-type randomReader struct {
+// randomChunkReader reads a random number of bytes, from 1 to 700, at a time.
+type randomChunkReader struct {
 	r   io.Reader
 	rnd *rand.Rand
 }
 
-func (r *randomReader) Read(p []byte) (int, error) {
+func (r *randomChunkReader) Read(p []byte) (int, error) {
 	return r.r.Read(p[:min(len(p), 1+r.rnd.IntN(700))])
 }
 
@@ -53,12 +53,12 @@ func TestSTOMPScanner(t *testing.T) {
 		input.WriteString(messageFrame(3*n+2, "", ""))
 		ids = append(ids, fmt.Sprintf("1-%d", 3*n), fmt.Sprintf("1-%d", 3*n+1), fmt.Sprintf("1-%d", 3*n+2))
 	}
-	for _, c := range chunkings {
+	for _, c := range readSplitters {
 		t.Run(c.name, func(t *testing.T) {
 			scanner := newSTOMPScanner()
 			var got []string
 			scanner.onMessage = func(head []byte) { got = append(got, string(headerValue(head, "\nack:"))) }
-			r := c.wrap(strings.NewReader(input.String()))
+			r := c.wrapReader(strings.NewReader(input.String()))
 			messages, receipts := 0, 0
 			for {
 				m, n, err := scanner.scan(r)
@@ -121,12 +121,12 @@ func TestNATSScanner(t *testing.T) {
 		fmt.Fprintf(&input, "MSG a.%d 1 _INBOX.1 %d\r\n%s\r\n", n, len(protocolLikeBody), protocolLikeBody)
 		input.WriteString("MSG a 1 0\r\n\r\nPONG\r\n")
 	}
-	want := natsCount{messages: 4 * rounds, pings: rounds, pongs: rounds}
-	for _, c := range chunkings {
+	want := natsMessageCounts{messages: 4 * rounds, pings: rounds, pongs: rounds}
+	for _, c := range readSplitters {
 		t.Run(c.name, func(t *testing.T) {
 			scanner := newNATSScanner()
-			r := c.wrap(strings.NewReader(input.String()))
-			var got natsCount
+			r := c.wrapReader(strings.NewReader(input.String()))
+			var got natsMessageCounts
 			for {
 				n, err := scanner.scan(r)
 				got.messages, got.pings, got.pongs = got.messages+n.messages, got.pings+n.pings, got.pongs+n.pongs

@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	// turnDuration is how long one kind of client runs before the next kind takes its turn.
+	// turnDuration is how long one kind of client, such as STOMP or nats.go, runs before the benchmark switches to the
+	// next kind. Such a period is called a turn.
 	turnDuration = 200 * time.Millisecond
 	// shortTurnDuration replaces turnDuration for warm-up turns and in smoke runs.
 	shortTurnDuration = 10 * time.Millisecond
-	// minRounds is the minimum number of turns that each pipeline gets in a benchmark.
+	// minRounds is the minimum number of rounds in a benchmark. In each round, every kind of client is measured once.
 	minRounds = 9
 )
 

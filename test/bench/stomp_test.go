@@ -22,11 +22,11 @@ type stompScanner struct {
 	// call.
 	onMessage func(head []byte)
 
-	buf        []byte
-	start, end int
+	buf                        []byte
+	unparsedStart, unparsedEnd int
 
-	// These fields describe the previous MESSAGE, whose "head" is its command and headers. The next MESSAGE probably
-	// has the same layout, which predictSize can confirm without parsing the frame.
+	// These fields describe the previous MESSAGE. Its "head" is the command and the headers. The next MESSAGE probably
+	// has the same layout, so predictSize uses these fields to avoid parsing it.
 	lastHeadSize, lastBodySize int
 	lastHeadSuffix             []byte // the bytes from the content-length header to the start of the body
 }
@@ -42,23 +42,23 @@ const (
 // scan reads from r once and counts the frames that are now complete. Any frame other than MESSAGE or RECEIPT is an
 // error.
 func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
-	s.end = copy(s.buf, s.buf[s.start:s.end])
-	s.start = 0
-	if s.end == len(s.buf) {
+	s.unparsedEnd = copy(s.buf, s.buf[s.unparsedStart:s.unparsedEnd])
+	s.unparsedStart = 0
+	if s.unparsedEnd == len(s.buf) {
 		return 0, 0, errors.New("a frame is larger than the buffer")
 	}
-	n, err := r.Read(s.buf[s.end:])
-	s.end += n
+	n, err := r.Read(s.buf[s.unparsedEnd:])
+	s.unparsedEnd += n
 	if err != nil {
 		return 0, 0, err
 	}
 	for {
-		b := s.buf[s.start:s.end]
+		b := s.buf[s.unparsedStart:s.unparsedEnd]
 		if len(b) == 0 {
 			return messages, receipts, nil
 		}
 		if b[0] == '\n' {
-			s.start++ // Skip an EOL between frames.
+			s.unparsedStart++ // Skip an EOL between frames.
 			continue
 		}
 		size := s.predictSize(b)
@@ -75,7 +75,7 @@ func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
 				s.onMessage(b[:s.lastHeadSize])
 			}
 		}
-		s.start += size
+		s.unparsedStart += size
 	}
 }
 
@@ -179,7 +179,7 @@ func stompHandshake(c *stompclient.Conn, subscribeHeaders []string) error {
 func newSTOMPTopic(addr, channel string, load topicLoad) (*pipeline, error) {
 	p := newPipeline("natstomp")
 	destination := "/topic/" + channel
-	for range load.subscribers {
+	for range load.subscriberCount {
 		nc, err := dialSTOMP(addr, "id", "0", "destination", destination)
 		if err != nil {
 			return p, err
@@ -189,7 +189,7 @@ func newSTOMPTopic(addr, channel string, load topicLoad) (*pipeline, error) {
 		p.startReader(func() error { return countSTOMPMessages(nc, newSTOMPScanner(), counter) })
 	}
 	var publishers []net.Conn
-	for range load.publishers {
+	for range load.publisherCount {
 		nc, err := dialSTOMP(addr)
 		if err != nil {
 			return p, err
@@ -222,10 +222,10 @@ func countSTOMPMessages(nc net.Conn, scanner *stompScanner, counter *messageCoun
 // roundRobinSender returns a function that writes the first n messages in batch to the next connection in conns. batch
 // must hold batchSize encoded messages of equal size.
 func roundRobinSender(conns []net.Conn, batch []byte, batchSize int) func(n int) error {
-	next, messageSize := 0, len(batch)/batchSize
+	nextConn, messageSize := 0, len(batch)/batchSize
 	return func(n int) error {
-		nc := conns[next]
-		next = (next + 1) % len(conns)
+		nc := conns[nextConn]
+		nextConn = (nextConn + 1) % len(conns)
 		_, err := nc.Write(batch[:n*messageSize])
 		return err
 	}

@@ -9,12 +9,12 @@ import (
 )
 
 // topicLoad describes the workload of a topic benchmark.
-type topicLoad struct{ publishers, subscribers int }
+type topicLoad struct{ publisherCount, subscriberCount int }
 
 // maxInFlight returns the maximum number of messages in flight to the slowest subscriber. The value is close to the
 // optimum for the raw NATS client. A smaller value makes the batches too small, and with a larger value the messages no
 // longer fit in the CPU caches.
-func (load topicLoad) maxInFlight() int { return max(512, min(4096, 10_240/load.subscribers)) }
+func (load topicLoad) maxInFlight() int { return max(512, min(4096, 10_240/load.subscriberCount)) }
 
 // batchSize returns the number of messages to send at once if each takes messageSize bytes.
 func (load topicLoad) batchSize(messageSize int) int {
@@ -24,7 +24,7 @@ func (load topicLoad) batchSize(messageSize int) int {
 // newTopicPipelines connects the STOMP, nats.go and raw NATS pipelines, in that order.
 func newTopicPipelines(b *testing.B, srv *testserver.Server, load topicLoad) []*pipeline {
 	b.Helper()
-	prefix := fmt.Sprintf("bench.%dx%d.", load.publishers, load.subscribers)
+	prefix := fmt.Sprintf("bench.%dx%d.", load.publisherCount, load.subscriberCount)
 	var pipelines []*pipeline
 	for _, connect := range []func() (*pipeline, error){
 		func() (*pipeline, error) { return newSTOMPTopic(srv.TCPAddr, prefix+"stomp", load) },
@@ -45,7 +45,7 @@ func newTopicPipelines(b *testing.B, srv *testserver.Server, load topicLoad) []*
 func BenchmarkTopic(b *testing.B) {
 	srv := getServer(b)
 	for _, load := range []topicLoad{{1, 1}, {1, 10}, {1, 100}, {10, 10}} {
-		b.Run(fmt.Sprintf("%dx%d", load.publishers, load.subscribers), func(b *testing.B) { benchTopic(b, srv, load) })
+		b.Run(fmt.Sprintf("%dx%d", load.publisherCount, load.subscriberCount), func(b *testing.B) { benchTopic(b, srv, load) })
 	}
 }
 
@@ -53,49 +53,49 @@ func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
 	defer limitGOMAXPROCS()()
 	pipelines := newTopicPipelines(b, srv, load)
 	rates := make([][]float64, len(pipelines))
-	costs := make([]cpuCost, len(pipelines))
+	cpuCosts := make([]cpuCost, len(pipelines))
 	runTurn := func(i int, d time.Duration) float64 {
 		cpuBefore := srv.CPUTime()
-		sent, elapsed, err := pipelines[i].sendFor(load.maxInFlight(), d)
+		sentCount, elapsed, err := pipelines[i].sendFor(load.maxInFlight(), d)
 		if err != nil {
 			b.Fatal(err)
 		}
-		deliveries := float64(sent) * float64(load.subscribers)
-		costs[i].add(srv.CPUTime()-cpuBefore, deliveries)
+		deliveries := float64(sentCount) * float64(load.subscriberCount)
+		cpuCosts[i].add(srv.CPUTime()-cpuBefore, deliveries)
 		return deliveries / elapsed.Seconds()
 	}
 	for i := range pipelines {
 		runTurn(i, shortTurnDuration) // Warm up, so that buffers reach their final size before the measurement.
-		costs[i] = cpuCost{}
+		cpuCosts[i] = cpuCost{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
 			rates[i] = append(rates[i], runTurn(i, d))
 		}
 	})
-	stomp, natsGo, raw := median(rates[0]), median(rates[1]), median(rates[2])
-	b.ReportMetric(stomp, "deliveries/s")
+	stompRate, natsGoRate, rawNATSRate := median(rates[0]), median(rates[1]), median(rates[2])
+	b.ReportMetric(stompRate, "deliveries/s")
 	b.ReportMetric(0, "lost") // A lost message would already have failed the benchmark.
-	reportRatio(b, stomp, natsGo, "ratio_to_natsgo")
-	reportRatio(b, stomp, raw, "ratio_to_raw")
-	reportRatio(b, costs[0].perMessage(), costs[2].perMessage(), "cpu_ratio_to_raw")
+	reportRatio(b, stompRate, natsGoRate, "ratio_to_natsgo")
+	reportRatio(b, stompRate, rawNATSRate, "ratio_to_raw")
+	reportRatio(b, cpuCosts[0].secondsPerMessage(), cpuCosts[2].secondsPerMessage(), "cpu_ratio_to_raw")
 }
 
 // cpuCost accumulates the CPU time that the server spent on a number of messages.
 type cpuCost struct {
-	cpu      time.Duration
-	messages float64
+	cpu          time.Duration
+	messageCount float64
 }
 
 func (c *cpuCost) add(cpu time.Duration, messages float64) {
 	c.cpu += cpu
-	c.messages += messages
+	c.messageCount += messages
 }
 
-// perMessage returns the CPU time per message in seconds, or 0 if it is unknown.
-func (c *cpuCost) perMessage() float64 {
-	if c.messages == 0 {
+// secondsPerMessage returns the CPU time per message in seconds, or 0 if it is unknown.
+func (c *cpuCost) secondsPerMessage() float64 {
+	if c.messageCount == 0 {
 		return 0
 	}
-	return c.cpu.Seconds() / c.messages
+	return c.cpu.Seconds() / c.messageCount
 }

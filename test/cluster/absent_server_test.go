@@ -25,11 +25,11 @@ func TestAbsentServer(t *testing.T) {
 	})
 	_, js := connectNative(t, joinURLs(natsServers))
 	connectedServer, leader := connectedNATSServer(t, natsServers, srv), streamLeader(t, js, natsServers, rig.QueueStream("absent"))
-	victim := natsServers[slices.IndexFunc(natsServers, func(n *natsServer) bool { return n != connectedServer && n != leader })]
-	victim.kill()
+	serverToKill := natsServers[slices.IndexFunc(natsServers, func(n *natsServer) bool { return n != connectedServer && n != leader })]
+	serverToKill.kill()
 	poll.Until(t, func() error {
 		out, err := srv.Command("status", "--listeners-admin-address", srv.AdminAddr)
-		if want := "NATS server " + victim.name + ":"; !strings.Contains(out, want) {
+		if want := "NATS server " + serverToKill.name + ":"; !strings.Contains(out, want) {
 			return fmt.Errorf("got %s, want %s", out, want)
 		}
 		return err

@@ -21,9 +21,9 @@ import (
 // scriptGroups are the groups of conformance scripts that involve NATS.
 var scriptGroups = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "return", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
 
-// excludedScripts lists the scripts that cannot run in this package. Most of them use topics outside their ${id}
-// prefix, which the NATS permissions do not cover. One waits for 30 s. Those that set queues.expires would delete the
-// queues of other scripts.
+// excludedScripts lists the conformance scripts that cannot run in this package. Most of them use topics outside their
+// ${id} prefix, which the NATS permissions do not cover. One script is excluded because it waits for 30 s. Scripts that
+// set queues.expires are excluded because they would delete the queues of other scripts.
 var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared"}
 
 // TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
@@ -62,11 +62,11 @@ type serverPool struct {
 	dir  string
 	nats *natsServer
 
-	mu       sync.Mutex
-	byConfig map[string]*poolEntry // guarded by mu
+	mu              sync.Mutex
+	serversByConfig map[string]*pooledServer // guarded by mu
 }
 
-type poolEntry struct {
+type pooledServer struct {
 	once sync.Once
 	srv  *testserver.Server
 	err  error
@@ -74,22 +74,22 @@ type poolEntry struct {
 
 func newServerPool(t *testing.T, n *natsServer) *serverPool {
 	t.Helper()
-	return &serverPool{dir: natstest.StoreDir(t), nats: n, byConfig: map[string]*poolEntry{}}
+	return &serverPool{dir: natstest.StoreDir(t), nats: n, serversByConfig: map[string]*pooledServer{}}
 }
 
 func (pool *serverPool) get(s *conformance.Script) (*testserver.Server, error) {
-	key := strings.Join(append(s.Flags, s.File), " ")
+	key := strings.Join(append(s.Flags, s.ConfigFileText), " ")
 	pool.mu.Lock()
-	entry := pool.byConfig[key]
+	entry := pool.serversByConfig[key]
 	if entry == nil {
-		entry = &poolEntry{}
-		pool.byConfig[key] = entry
+		entry = &pooledServer{}
+		pool.serversByConfig[key] = entry
 	}
-	dir := filepath.Join(pool.dir, strconv.Itoa(len(pool.byConfig)))
+	dir := filepath.Join(pool.dir, strconv.Itoa(len(pool.serversByConfig)))
 	pool.mu.Unlock()
 	entry.once.Do(func() {
 		if entry.err = os.Mkdir(dir, 0o700); entry.err == nil {
-			entry.err = os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.File), 0o600)
+			entry.err = os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600)
 		}
 		if entry.err != nil {
 			return
@@ -108,7 +108,7 @@ func (pool *serverPool) get(s *conformance.Script) (*testserver.Server, error) {
 // stop stops all processes, and fails the test if one of them logged a NATS permissions violation.
 func (pool *serverPool) stop(t *testing.T) {
 	t.Helper()
-	for key, entry := range pool.byConfig {
+	for key, entry := range pool.serversByConfig {
 		if entry.srv == nil {
 			continue
 		}
@@ -132,7 +132,7 @@ func loadCoreScripts(t *testing.T) map[string]*conformance.Script {
 	scripts := map[string]*conformance.Script{}
 	for _, s := range all {
 		group, _, _ := strings.Cut(s.Name, "/")
-		if !slices.Contains(scriptGroups, group) || s.Alone || slices.Contains(excludedScripts, s.Name) {
+		if !slices.Contains(scriptGroups, group) || s.NeedsOwnServer || slices.Contains(excludedScripts, s.Name) {
 			continue
 		}
 		version := strings.ReplaceAll(s.Versions[len(s.Versions)-1], ".", "")

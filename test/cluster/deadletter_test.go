@@ -145,15 +145,15 @@ func TestNackedByManyConsumers(t *testing.T) {
 	for i := range messages {
 		c.SendFrameWithReceipt(rig.Send("/queue/many", strconv.Itoa(i)))
 	}
-	nacked := map[string]bool{}
+	nackedBodies := map[string]bool{}
 	for i := range messages {
 		worker := rig.Connect(t, srv.TCPAddr)
 		worker.SendFrame(rig.Subscribe("s", "/queue/many", "ack", "client-individual"))
 		f := worker.ExpectFrame("MESSAGE")
-		if nacked[string(f.Body)] {
+		if nackedBodies[string(f.Body)] {
 			t.Fatalf("%s comes before its delay is over", f)
 		}
-		nacked[string(f.Body)] = true
+		nackedBodies[string(f.Body)] = true
 		worker.SendCommand("NACK", "id", f.Get("ack"))
 		if i%2 == 0 {
 			worker.SendCommand("UNSUBSCRIBE", "id", "s")
@@ -183,19 +183,19 @@ func TestNackedByManyConsumers(t *testing.T) {
 }
 
 // TestKillDuringDeadLetter kills a node while it dead-letters a message. Each round lets the node send one more NATS
-// message before the kill. The test checks that another node completes or repeats the operation, so that the message is
-// dead-lettered exactly once.
+// message before the kill. Another node must complete or repeat the operation, so that the message is dead-lettered
+// exactly once.
 func TestKillDuringDeadLetter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := startNATSForKillTests(t)
-	survivor := testserver.Start(t, "--nats-url", n.url())
-	c := rig.Connect(t, survivor.TCPAddr)
+	survivingNode := testserver.Start(t, "--nats-url", n.url())
+	c := rig.Connect(t, survivingNode.TCPAddr)
 	rounds, allowedPublishes, interruptedCount := *killRoundCount/2, int64(0), 0
 	for i := range rounds {
 		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
-		victim, proxy := startNodeToKill(t, n)
-		worker := rig.Connect(t, victim.TCPAddr)
+		nodeToKill, proxy := startNodeToKill(t, n)
+		worker := rig.Connect(t, nodeToKill.TCPAddr)
 		worker.SendFrame(rig.Subscribe("s", nackedQueue, "ack", "client-individual", "prefetch-count", "1"))
 		job := worker.ExpectFrame("MESSAGE")
 		worker.ExpectIdle()
@@ -213,12 +213,12 @@ func TestKillDuringDeadLetter(t *testing.T) {
 			allowedPublishes++
 		}
 		_ = worker.Close()
-		victim.Kill()
+		nodeToKill.Kill()
 	}
 	if interruptedCount < rounds/2 {
 		t.Errorf("only %d of %d were interrupted", interruptedCount, rounds)
 	}
-	nacker := nackingConsumer{srv: survivor, deliveries: map[string]int{}, deadLetterSeqs: map[string]map[string]bool{}}
+	nacker := nackingConsumer{srv: survivingNode, deliveries: map[string]int{}, deadLetterSeqs: map[string]map[string]bool{}}
 	for len(nacker.deadLetterSeqs) < rounds {
 		nacker.handleNextMessage(t)
 	}

@@ -31,8 +31,8 @@ func TestDelayOverCutLinks(t *testing.T) {
 	sub.SendFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
 	for i := range 6 {
 		time.Sleep(500 * time.Millisecond)
-		// The proxy holds back data during a pause. The pause is long enough for natstomp to resend that data, and
-		// short enough for the original to arrive too.
+		// The proxy holds back data during a pause. The pause is long enough that natstomp resends the data. It is also
+		// short enough that the original data still arrives, so NATS receives duplicates.
 		interrupt, duration := proxy.Pause, 900*time.Millisecond
 		if i%2 == 1 {
 			interrupt, duration = proxy.DisconnectAndPause, 100*time.Millisecond

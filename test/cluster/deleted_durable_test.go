@@ -21,14 +21,14 @@ func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	unaffectedConsumer.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
 	deletedConsumer.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
 	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
-	first := unaffectedConsumer.ReadAny() // This subscription now has no credit and no open pull request.
+	firstMessage := unaffectedConsumer.ReadAny() // This subscription now has no credit and no open pull request.
 	deletedConsumer.ReadAny()
 	deleter.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
 	if f := deletedConsumer.ReadAny(); f.Command != "ERROR" {
 		t.Fatalf("got %s, want the ERROR that the durable subscription was deleted", f)
 	}
 	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
-	unaffectedConsumer.SendFrame(stompclient.New("ACK", "id", first.Get("ack")))
+	unaffectedConsumer.SendFrame(stompclient.New("ACK", "id", firstMessage.Get("ack")))
 	f := unaffectedConsumer.ReadAny()
 	if f.Command != "MESSAGE" || string(f.Body) != "2" || f.Get("redelivered") != "" {
 		t.Errorf("got %s, want message 2 for the first time", f)

@@ -110,10 +110,10 @@ func (p *countingProxy) serve(client net.Conn) {
 func startNodeToKill(t *testing.T, n *natsServer) (*testserver.Server, *countingProxy) {
 	t.Helper()
 	proxy := newCountingProxy(t, n.url()[len("nats://"):])
-	victim := testserver.Start(t, "--nats-url", "nats://"+proxy.listener.Addr().String())
-	pid := victim.PID()
+	nodeToKill := testserver.Start(t, "--nats-url", "nats://"+proxy.listener.Addr().String())
+	pid := nodeToKill.PID()
 	proxy.onLimit = func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // The process may already have exited.
-	return victim, proxy
+	return nodeToKill, proxy
 }
 
 // readAckResponse reads the response to an ACK, NACK or COMMIT of a worker with a prefetch of 1. It skips the next
@@ -129,14 +129,15 @@ func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 // TestKillDuringCommit kills a node during a COMMIT. Each round lets the node send one more NATS message before the
 // kill. The transaction acks one message and sends it to three queues and a stored topic.
 //
-// The client then repeats the transaction on another node, which completes any commit that has a redo record. The test
-// checks that every message reaches each destination exactly once.
+// The client then repeats the transaction on another node. If the killed node had stored a redo record (the list of the
+// transaction's operations), the other node also completes the original commit. Every message must still reach each
+// destination exactly once.
 func TestKillDuringCommit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := startNATSForKillTests(t)
-	survivor := testserver.Start(t, "--nats-url", n.url())
-	c := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
+	survivingNode := testserver.Start(t, "--nats-url", n.url())
+	c := rig.Connect(t, survivingNode.TCPAddr, "client-id", "steps")
 	interruptedCount, allowedPublishes := 0, int64(0)
 	for i := range *killRoundCount {
 		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
@@ -166,7 +167,7 @@ func TestKillDuringCommit(t *testing.T) {
 		victim.Kill()
 		interruptedCount++
 		allowedPublishes++
-		retryClient := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
+		retryClient := rig.Connect(t, survivingNode.TCPAddr, "client-id", "steps")
 		for _, f := range tx {
 			retryClient.SendFrame(f)
 		}
@@ -178,11 +179,11 @@ func TestKillDuringCommit(t *testing.T) {
 	if interruptedCount < *killRoundCount/2 {
 		t.Errorf("only %d of %d were interrupted", interruptedCount, *killRoundCount)
 	}
-	checkExactlyOnce(t, survivor, *killRoundCount)
+	checkExactlyOnce(t, survivingNode, *killRoundCount)
 }
 
-// TestKilledAfterCommit kills a node after it has confirmed a COMMIT. It checks that the node that finds the redo
-// record does not publish the transaction's topic messages again.
+// TestKilledAfterCommit kills a node after it has confirmed a COMMIT. Another node then finds the redo record, the
+// stored list of the transaction's operations. That node must not publish the transaction's topic messages again.
 func TestKilledAfterCommit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -232,7 +233,7 @@ func checkExactlyOnce(t *testing.T, srv *testserver.Server, count int) {
 		}
 	}
 	got := map[string]int{}
-	for remaining := count * len(outputDestinations); remaining > 0; {
+	for remainingMessages := count * len(outputDestinations); remainingMessages > 0; {
 		f := worker.ReadAny()
 		if f.Get("subscription") == "s" {
 			for _, f := range transactionFrames(f, "") {
@@ -243,7 +244,7 @@ func checkExactlyOnce(t *testing.T, srv *testserver.Server, count int) {
 		switch f.Command {
 		case "MESSAGE":
 			got[f.Get("subscription")+" "+string(f.Body)]++
-			remaining--
+			remainingMessages--
 		case "ERROR":
 			t.Fatal(f)
 		}

@@ -53,8 +53,8 @@ func TestClusterKill(t *testing.T) {
 	}
 	topic.finish(t)
 	load.finish(t, js)
-	if load.longestGap > maxReceiptGap {
-		t.Errorf("no receipt for %v, want at most %v", load.longestGap, maxReceiptGap)
+	if load.longestReceiptGap > maxReceiptGap {
+		t.Errorf("no receipt for %v, want at most %v", load.longestReceiptGap, maxReceiptGap)
 	}
 }
 
@@ -76,8 +76,8 @@ func TestQueueFailover(t *testing.T) {
 	start := time.Now()
 	clientB.SendFrame(rig.Send("/queue/other", "next"))
 	got := clientB.ReadAny()
-	if took := time.Since(start); string(got.Body) != "next" || got.Get("redelivered") != "" || took > maxRecoveryDelay {
-		t.Errorf("got %s after %v, want the next message within %v", got, took, maxRecoveryDelay)
+	if elapsed := time.Since(start); string(got.Body) != "next" || got.Get("redelivered") != "" || elapsed > maxRecoveryDelay {
+		t.Errorf("got %s after %v, want the next message within %v", got, elapsed, maxRecoveryDelay)
 	}
 	got = clientB.ReadAny()
 	if string(got.Body) != "held" || got.Get("redelivered") != "true" {

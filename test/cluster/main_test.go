@@ -15,8 +15,8 @@ func TestMain(m *testing.M) {
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		_ = flag.Set("test.parallel", "10")
 	}
-	// The timeout must exceed the ack wait of queues (30 s), after which messages lost on a broken connection are
-	// redelivered.
+	// Messages that were lost on a broken connection are redelivered only after the ack wait of queues (30 s). The
+	// timeout must be longer than that.
 	poll.Timeout = 45 * time.Second
 	rig.Main(m, nil)
 }

@@ -122,8 +122,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 	// Wait until natstomp has read the topic messages without a receipt. It drops them only if it reads them during the
 	// outage.
 	poll.True(t, "the frames up to t2 are read", func() bool {
-		pending, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
-		return err == nil && pending >= 3
+		pendingReceipts, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
+		return err == nil && pendingReceipts >= 3
 	})
 	n.start(t)
 	var receipts []string
@@ -172,9 +172,9 @@ func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, wan
 	return err
 }
 
-// TestPublishTimeout checks that a SEND gets an ERROR with its receipt ID when NATS is unavailable for longer than
-// nats.publish_timeout, and that heart-beats continue until then.
-// It covers report FR-149 (see test/field/reports_test.go).
+// TestPublishTimeout keeps NATS unavailable for longer than nats.publish_timeout. A waiting SEND must then get an ERROR
+// with its receipt ID, and heart-beats must continue until that ERROR. It covers report FR-149 (see
+// test/field/reports_test.go).
 func TestPublishTimeout(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -197,15 +197,15 @@ func TestPublishTimeout(t *testing.T) {
 		if got.Command != "ERROR" || got.Get("receipt-id") != "late" || got.Get("message") != "not confirmed by NATS within nats.publish_timeout" {
 			t.Errorf("got %s, want the ERROR of nats.publish_timeout", got)
 		}
-		if took := time.Since(start); took < 5*time.Second || took > 20*time.Second {
-			t.Errorf("the ERROR came after %v, want about 5 s", took)
+		if elapsed := time.Since(start); elapsed < 5*time.Second || elapsed > 20*time.Second {
+			t.Errorf("the ERROR came after %v, want about 5 s", elapsed)
 		}
 	}
 }
 
-// TestStopWithoutNATS stops natstomp while frames are waiting for an unavailable NATS server. It checks that natstomp
-// exits cleanly and in time, and that it closes the clients without an ERROR, so that they resend the frames to another
-// node.
+// TestStopWithoutNATS stops natstomp while frames are waiting for an unavailable NATS server. natstomp must exit
+// cleanly and in time. It must close the client connections without an ERROR, so that the clients resend their frames
+// to another node.
 func TestStopWithoutNATS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -279,7 +279,7 @@ func TestDeletedStream(t *testing.T) {
 			t.Errorf("readiness: got %q (%v), want ok", text, err)
 		}
 	}
-	if lost := rig.Metric(t, a.AdminAddr, "natstomp_lost_streams_total") + rig.Metric(t, b.AdminAddr, "natstomp_lost_streams_total"); lost == "00" {
+	if lostStreamCounts := rig.Metric(t, a.AdminAddr, "natstomp_lost_streams_total") + rig.Metric(t, b.AdminAddr, "natstomp_lost_streams_total"); lostStreamCounts == "00" {
 		t.Error("no stream counts as lost")
 	}
 }

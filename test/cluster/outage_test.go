@@ -11,7 +11,8 @@ import (
 )
 
 // maxRecoveryDelay is how soon messages must flow again after a failure has ended. The goal is 2 s, and the rest is a
-// margin for busy machines. A recovery that worked only through a timeout would still take longer than this limit.
+// margin for busy machines. The limit is still low enough to fail a test in which natstomp recovers only after a
+// timeout.
 const maxRecoveryDelay = 10 * time.Second
 
 // TestServerRestarts restarts a single NATS server under load, once with SIGTERM and once with SIGKILL. It checks that
@@ -68,8 +69,8 @@ func TestLinkCut(t *testing.T) {
 			proxy.Restore()
 			start := time.Now()
 			load.waitForReceipts(t, 1)
-			if took := time.Since(start); took > maxRecoveryDelay {
-				t.Errorf("the first receipt came %v after the connection was restored, want at most %v", took, maxRecoveryDelay)
+			if elapsed := time.Since(start); elapsed > maxRecoveryDelay {
+				t.Errorf("the first receipt came %v after the connection was restored, want at most %v", elapsed, maxRecoveryDelay)
 			}
 			load.waitForReceipts(t, 1_000)
 			_, js := connectNative(t, n.url())

@@ -11,8 +11,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestOverlappingStreams starts natstomp next to an existing stream that captures some of its subjects. It checks that
-// each pattern either works, or is reported as unavailable both in the startup log and in an ERROR.
+// TestOverlappingStreams starts natstomp next to an existing stream that captures some of natstomp's subjects. Each
+// kind of destination must either work or be reported as unavailable. The report must appear both in the startup log
+// and in an ERROR.
 func TestOverlappingStreams(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -39,8 +40,8 @@ func TestOverlappingStreams(t *testing.T) {
 			rig.Connect(t, srv.TCPAddr)
 			log := srv.WaitForLog(t, "client.connected")
 			for warning, works := range map[string]bool{"no queue can be made": tt.queuesWork, "there are no stored topics": tt.storeWorks} {
-				if logged := strings.Contains(log, warning); logged == works {
-					t.Errorf("the log says that %s: got %v, want %v", warning, logged, !works)
+				if isWarningLogged := strings.Contains(log, warning); isWarningLogged == works {
+					t.Errorf("the log says that %s: got %v, want %v", warning, isWarningLogged, !works)
 				}
 			}
 			for destination, works := range map[string]bool{"/queue/a/b": tt.queuesWork, "/topic-store/a/b": tt.storeWorks} {

@@ -98,9 +98,9 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 	})
 }
 
-// TestPolicyPush starts two nodes with an empty policy bucket. It checks that a pushed policy reaches both nodes, also
-// after a NATS outage, and that both the command and the nodes reject an invalid policy.
-// It covers report FR-121 (see test/field/reports_test.go).
+// TestPolicyPush starts two nodes with an empty policy bucket. A pushed policy must reach both nodes, also after a NATS
+// outage. An invalid policy must be rejected by the push command and by the nodes. It covers report FR-121 (see
+// test/field/reports_test.go).
 func TestPolicyPush(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -167,8 +167,8 @@ func TestPolicyPush(t *testing.T) {
 	for _, c := range sessions {
 		c.ExpectError("access denied, ")
 	}
-	if took := time.Since(pushedAt); took > maxPushDelay {
-		t.Errorf("a push took %v to reach both nodes, and the command itself %v", took, pushedAt.Sub(start))
+	if elapsed := time.Since(pushedAt); elapsed > maxPushDelay {
+		t.Errorf("a push took %v to reach both nodes, and the command itself %v", elapsed, pushedAt.Sub(start))
 	}
 	for _, node := range p.nodes {
 		waitForReadiness(t, node, "ok")

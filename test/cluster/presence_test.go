@@ -18,19 +18,19 @@ import (
 func TestPresenceAfterAKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	first := rig.Start(t, func(cfg *connector.Config) { cfg.NATS.Embedded.Listen = "127.0.0.1:0" })
-	second := testserver.Start(t, "--nats-url", "nats://"+first.Status().NATS.ClientAddress)
-	rig.Connect(t, first.ListenerAddr("tcp"), "login", "ann")
-	rig.Connect(t, second.TCPAddr, "login", "bob")
+	survivingNode := rig.Start(t, func(cfg *connector.Config) { cfg.NATS.Embedded.Listen = "127.0.0.1:0" })
+	nodeToKill := testserver.Start(t, "--nats-url", "nats://"+survivingNode.Status().NATS.ClientAddress)
+	rig.Connect(t, survivingNode.ListenerAddr("tcp"), "login", "ann")
+	rig.Connect(t, nodeToKill.TCPAddr, "login", "bob")
 	presentUsers := func() []string {
-		nodes, err := first.Presence(t.Context())
+		nodes, err := survivingNode.Presence(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(nodes))...)))
 	}
 	poll.True(t, "both are present", func() bool { return fmt.Sprint(presentUsers()) == "[ann bob]" })
-	second.Kill()
+	nodeToKill.Kill()
 	killedAt := time.Now()
 	if got := presentUsers(); slices.Contains(got, "bob") {
 		t.Errorf("got %q", got)

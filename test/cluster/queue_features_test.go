@@ -82,8 +82,8 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 		t.Error("the queue was deleted in no round or in every round")
 	}
 	for _, srv := range []*testserver.Server{nodeA, nodeB} {
-		if lost := rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total"); lost != "0" {
-			t.Errorf("%s streams count as lost", lost)
+		if lostStreamCount := rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total"); lostStreamCount != "0" {
+			t.Errorf("%s streams count as lost", lostStreamCount)
 		}
 	}
 }
@@ -115,8 +115,8 @@ func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, j
 		if f.Command == "RECEIPT" {
 			continue
 		}
-		if early := time.Until(due); string(f.Body) == strconv.Itoa(messages-1) && early > 0 {
-			t.Errorf("the last message came %v early", early)
+		if timeUntilDue := time.Until(due); string(f.Body) == strconv.Itoa(messages-1) && timeUntilDue > 0 {
+			t.Errorf("the last message came %v early", timeUntilDue)
 		}
 		if seq, seen := seqByBody[string(f.Body)]; seen && seq != f.Get("x-seq") {
 			t.Errorf("%s is stored twice: as %s too", f, seq)

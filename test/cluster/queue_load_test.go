@@ -30,20 +30,20 @@ type queueLoad struct {
 
 	receiptCount atomic.Int64
 
-	mu             sync.Mutex
-	receipted      map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
-	seqByBody      map[string]uint64   // guarded by mu; stream sequence of each delivered body
-	finished       bool                // guarded by mu; the test is closing the consumers' connections
-	errs           []error             // guarded by mu
-	lastReceiptAt  time.Time           // guarded by mu
-	longestGap     time.Duration       // guarded by mu; the longest time between two RECEIPTs
-	consumerConns  []*stompclient.Conn // guarded by mu
-	sentByProducer map[string]int      // guarded by mu; number of messages sent by each finished producer
-	redeliveries   int                 // guarded by mu
+	mu                sync.Mutex
+	receiptedBodies   map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
+	seqByBody         map[string]uint64   // guarded by mu; stream sequence of each delivered body
+	closingConsumers  bool                // guarded by mu; the test is closing the consumers' connections
+	errs              []error             // guarded by mu
+	lastReceiptAt     time.Time           // guarded by mu
+	longestReceiptGap time.Duration       // guarded by mu; the longest time between two RECEIPTs
+	consumerConns     []*stompclient.Conn // guarded by mu
+	sentByProducer    map[string]int      // guarded by mu; number of messages sent by each finished producer
+	redeliveryCount   int                 // guarded by mu
 }
 
 func newQueueLoad(queue string) *queueLoad {
-	return &queueLoad{queue: queue, receipted: map[string]bool{}, seqByBody: map[string]uint64{}, sentByProducer: map[string]int{}, lastReceiptAt: time.Now()}
+	return &queueLoad{queue: queue, receiptedBodies: map[string]bool{}, seqByBody: map[string]uint64{}, sentByProducer: map[string]int{}, lastReceiptAt: time.Now()}
 }
 
 func (l *queueLoad) recordError(format string, args ...any) {
@@ -60,9 +60,9 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	l.wg.Go(func() {
-		n, pending := 0, 0
+		n, pendingReceipts := 0, 0
 		for {
-			for ; pending < maxInFlight && !l.stop.Load(); pending++ {
+			for ; pendingReceipts < maxInFlight && !l.stop.Load(); pendingReceipts++ {
 				n++
 				body := name + ":" + strconv.Itoa(n)
 				if err := c.Send(rig.Send(l.queue, body, "receipt", body)); err != nil {
@@ -70,7 +70,7 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 					return
 				}
 			}
-			if pending == 0 {
+			if pendingReceipts == 0 {
 				break
 			}
 			f, err := c.Read(poll.Timeout)
@@ -78,7 +78,7 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 				l.recordError("producer %s: got %s (%w), want a RECEIPT", name, f, err)
 				return
 			}
-			pending--
+			pendingReceipts--
 			l.recordReceipt(f.Get("receipt-id"))
 		}
 		l.mu.Lock()
@@ -91,8 +91,8 @@ func (l *queueLoad) recordReceipt(body string) {
 	l.receiptCount.Add(1)
 	now := time.Now()
 	l.mu.Lock()
-	l.receipted[body] = true
-	l.longestGap = max(l.longestGap, now.Sub(l.lastReceiptAt))
+	l.receiptedBodies[body] = true
+	l.longestReceiptGap = max(l.longestReceiptGap, now.Sub(l.lastReceiptAt))
 	l.lastReceiptAt = now
 	l.mu.Unlock()
 }
@@ -130,7 +130,7 @@ func (l *queueLoad) startConsumer(t *testing.T, srv *testserver.Server) {
 func (l *queueLoad) isFinished() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.finished
+	return l.closingConsumers
 }
 
 func (l *queueLoad) recordDelivery(f stompclient.Frame) {
@@ -144,7 +144,7 @@ func (l *queueLoad) recordDelivery(f stompclient.Frame) {
 	previousSeq, seen := l.seqByBody[body]
 	l.seqByBody[body] = seq
 	if seen {
-		l.redeliveries++
+		l.redeliveryCount++
 	}
 	l.mu.Unlock()
 	switch {
@@ -184,26 +184,26 @@ func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 			t.Fatal(err)
 		}
 		// Check the sizes first, because the loop below holds the lock long enough to slow the consumers.
-		if len(l.seqByBody) < len(l.receipted) {
-			return fmt.Errorf("%d of %d receipted messages were delivered", len(l.seqByBody), len(l.receipted))
+		if len(l.seqByBody) < len(l.receiptedBodies) {
+			return fmt.Errorf("%d of %d receipted messages were delivered", len(l.seqByBody), len(l.receiptedBodies))
 		}
-		missing := 0
-		for body := range l.receipted {
+		missingCount := 0
+		for body := range l.receiptedBodies {
 			if _, ok := l.seqByBody[body]; !ok {
-				missing++
+				missingCount++
 			}
 		}
 		totalSent := 0
 		for _, n := range l.sentByProducer {
 			totalSent += n
 		}
-		if missing > 0 || len(l.sentByProducer) == 0 || totalSent != len(l.receipted) {
-			return fmt.Errorf("%d of %d receipted messages were not delivered; %d were sent", missing, len(l.receipted), totalSent)
+		if missingCount > 0 || len(l.sentByProducer) == 0 || totalSent != len(l.receiptedBodies) {
+			return fmt.Errorf("%d of %d receipted messages were not delivered; %d were sent", missingCount, len(l.receiptedBodies), totalSent)
 		}
 		return nil
 	})
 	l.mu.Lock()
-	l.finished = true
+	l.closingConsumers = true
 	for _, c := range l.consumerConns {
 		_ = c.Close()
 	}
@@ -215,7 +215,7 @@ func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 		t.Error(err)
 	}
 	l.checkStoredOnce(t, js)
-	t.Logf("%d receipted, %d delivered again, longest time without a receipt %v", len(l.receipted), l.redeliveries, l.longestGap.Round(time.Millisecond))
+	t.Logf("%d receipted, %d delivered again, longest time without a receipt %v", len(l.receiptedBodies), l.redeliveryCount, l.longestReceiptGap.Round(time.Millisecond))
 }
 
 // checkStoredOnce checks that the stream stored exactly as many messages as were delivered. The caller holds l.mu.
@@ -235,21 +235,21 @@ func (l *queueLoad) checkOrder(t *testing.T) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	type entry struct {
+	type storedMessage struct {
 		seq    uint64
 		number int
 	}
-	byProducer := map[string][]entry{}
+	messagesByProducer := map[string][]storedMessage{}
 	for body, seq := range l.seqByBody {
 		name, text, _ := strings.Cut(body, ":")
 		n, err := strconv.Atoi(text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		byProducer[name] = append(byProducer[name], entry{seq, n})
+		messagesByProducer[name] = append(messagesByProducer[name], storedMessage{seq, n})
 	}
-	for name, list := range byProducer {
-		slices.SortFunc(list, func(a, b entry) int { return int(a.seq) - int(b.seq) })
+	for name, list := range messagesByProducer {
+		slices.SortFunc(list, func(a, b storedMessage) int { return int(a.seq) - int(b.seq) })
 		for i := 1; i < len(list); i++ {
 			if list[i].number < list[i-1].number {
 				t.Fatalf("producer %s: %d is stored before %d", name, list[i-1].number, list[i].number)

@@ -13,16 +13,16 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestKillDuringRedrive kills a node while it redrives dead letters. Each round lets the node send one more NATS
-// message before the kill. The next node receives the same dead letters again, before the redo records of the killed
-// node are completed. The test checks that each message returns to the queue exactly once.
+// TestKillDuringRedrive kills a node while it redrives dead letters, that is, moves them back to their queue. Each
+// round lets the node send one more NATS message before the kill. The next node receives the same dead letters while
+// the killed node's moves are still unfinished. Each message must nevertheless return to the queue exactly once.
 func TestKillDuringRedrive(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
-	survivor := testserver.Start(t, "--nats-url", n.url())
+	survivingNode := testserver.Start(t, "--nats-url", n.url())
 	_, js := connectNative(t, n.url())
-	c := rig.Connect(t, survivor.TCPAddr)
+	c := rig.Connect(t, survivingNode.TCPAddr)
 	deadLetterCount := 0
 	addDeadLetters := func() {
 		for range 3 {
@@ -41,10 +41,10 @@ func TestKillDuringRedrive(t *testing.T) {
 	}
 	interruptedCount := 0
 	for allowedPublishes := range *killRoundCount {
-		victim, proxy := startNodeToKill(t, n)
+		nodeToKill, proxy := startNodeToKill(t, n)
 		proxy.remainingPublishes.Store(int64(allowedPublishes))
-		err := redrive(victim)
-		victim.Kill()
+		err := redrive(nodeToKill)
+		nodeToKill.Kill()
 		if err != nil {
 			if proxy.remainingPublishes.Load() > 0 {
 				t.Fatal(err)
@@ -62,7 +62,7 @@ func TestKillDuringRedrive(t *testing.T) {
 			Messages    int
 			DeadLetters int `json:"dead_letters"`
 		}
-		err := errors.Join(redrive(survivor), json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+survivor.AdminAddr+"/api/v1/queues/steps")), &queue))
+		err := errors.Join(redrive(survivingNode), json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+survivingNode.AdminAddr+"/api/v1/queues/steps")), &queue))
 		if err == nil && (queue.Messages < deadLetterCount || queue.DeadLetters > 0) {
 			err = fmt.Errorf("%d of %d are back, %d are dead letters", queue.Messages, deadLetterCount, queue.DeadLetters)
 		}
@@ -70,13 +70,13 @@ func TestKillDuringRedrive(t *testing.T) {
 	})
 	rig.WaitForRedo(t, js)
 	c.SendFrame(rig.Subscribe("s", "/queue/steps"))
-	seen := map[string]int{}
+	countsByBody := map[string]int{}
 	for range deadLetterCount {
-		seen[string(c.ExpectFrame("MESSAGE").Body)]++
+		countsByBody[string(c.ExpectFrame("MESSAGE").Body)]++
 	}
 	c.ExpectIdle() // No duplicate follows.
 	for i := range deadLetterCount {
-		if got := seen[strconv.Itoa(i)]; got != 1 {
+		if got := countsByBody[strconv.Itoa(i)]; got != 1 {
 			t.Errorf("message %d is back %d times", i, got)
 		}
 	}

@@ -19,15 +19,15 @@ type topicLoad struct {
 	stop atomic.Bool
 	wg   sync.WaitGroup
 
-	mu            sync.Mutex
-	errs          []error      // guarded by mu
-	lastReceipted int          // guarded by mu
-	seen          map[int]bool // guarded by mu
+	mu                  sync.Mutex
+	errs                []error      // guarded by mu
+	lastReceiptedNumber int          // guarded by mu
+	receivedNumbers     map[int]bool // guarded by mu
 }
 
 func newTopicLoad(t *testing.T, publishNode, subscribeNode *testserver.Server) *topicLoad {
 	t.Helper()
-	l := &topicLoad{seen: map[int]bool{}}
+	l := &topicLoad{receivedNumbers: map[int]bool{}}
 	sub, pub := rig.Connect(t, subscribeNode.TCPAddr), rig.Connect(t, publishNode.TCPAddr)
 	sub.SendFrameWithReceipt(rig.Subscribe("s", "/topic/load"))
 	l.wg.Go(func() { l.recordError(l.publish(pub.Conn)) })
@@ -47,7 +47,7 @@ func newTopicLoad(t *testing.T, publishNode, subscribeNode *testserver.Server) *
 				return
 			}
 			l.mu.Lock()
-			l.seen[n] = true
+			l.receivedNumbers[n] = true
 			l.mu.Unlock()
 		}
 	})
@@ -80,7 +80,7 @@ func (l *topicLoad) publish(c *stompclient.Conn) error {
 			return nil
 		}
 		l.mu.Lock()
-		l.lastReceipted = n
+		l.lastReceiptedNumber = n
 		l.mu.Unlock()
 	}
 }
@@ -95,5 +95,5 @@ func (l *topicLoad) finish(t *testing.T) {
 	if err := errors.Join(l.errs...); err != nil {
 		t.Error(err)
 	}
-	t.Logf("%d topic messages receipted, %d seen through another node", l.lastReceipted, len(l.seen))
+	t.Logf("%d topic messages receipted, %d seen through another node", l.lastReceiptedNumber, len(l.receivedNumbers))
 }

@@ -55,21 +55,22 @@ func (r *runner) dial(name string) (*client, error) {
 	return c, nil
 }
 
-// runConnStep runs a step on a STOMP connection. group holds one step, or several consecutive <any steps.
-func (r *runner) runConnStep(group []step) error {
-	st := group[0]
+// runConnStep runs a step on a STOMP connection. steps holds one step, or several consecutive "<any" steps, whose
+// frames may arrive in any order.
+func (r *runner) runConnStep(steps []step) error {
+	st := steps[0]
 	if !strings.HasPrefix(st.verb, "<") {
 		r.lastActionStart = time.Now()
 		defer func() { r.lastActionEnd = time.Now() }()
 	}
 	switch st.verb {
 	case "dial":
-		_, err := r.dial(st.conn)
+		_, err := r.dial(st.connName)
 		return err
 	case "connect":
 		return r.connect(st)
 	}
-	c, err := r.findClient(st.conn)
+	c, err := r.findClient(st.connName)
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (r *runner) runConnStep(group []step) error {
 	case "<":
 		return r.expectFrame(c, st)
 	case "<any":
-		return r.expectAny(c, group)
+		return r.expectAny(c, steps)
 	case "<skip":
 		return c.skipFrames(st.words[0])
 	case "<none":
@@ -88,7 +89,7 @@ func (r *runner) runConnStep(group []step) error {
 		c.closed = true
 		return r.checkElapsed(st, c.ExpectClose(poll.Timeout))
 	case "<end":
-		return r.expectEnd(c, st)
+		return r.expectCloseOrError(c, st)
 	default:
 		return r.sendOrClose(c, st)
 	}
@@ -96,7 +97,7 @@ func (r *runner) runConnStep(group []step) error {
 
 // connect opens a connection, sends CONNECT, and expects CONNECTED with the requested version.
 func (r *runner) connect(st step) error {
-	c, err := r.dial(st.conn)
+	c, err := r.dial(st.connName)
 	if err != nil {
 		return err
 	}

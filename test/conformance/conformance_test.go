@@ -17,7 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-var rewrite = flag.Bool("rewrite", false, "replace failed expectations in the scripts with the frames that arrived")
+var rewriteFlag = flag.Bool("rewrite", false, "replace failed expectations in the scripts with the frames that arrived")
 
 // These constants limit how many scripts run at once, regardless of -parallel. Ordinary scripts are CPU-bound, and
 // running more of them would only delay the timers that slow scripts depend on. Slow scripts mostly sleep.
@@ -26,8 +26,8 @@ const (
 	maxSlowRuns     = 16
 )
 
-// wireGroups are the script directories whose results depend most on the STOMP version and the transport.
-var wireGroups = []string{
+// wireProtocolDirs are the script directories whose results depend most on the STOMP version and the transport.
+var wireProtocolDirs = []string{
 	"ack", "connect", "disconnect", "error", "escape", "frame", "headers", "heartbeat", "limits", "nack", "unsubscribe",
 }
 
@@ -75,7 +75,7 @@ func runsInTier(script *conformance.Script) []scriptRun {
 	if script.Slow && testing.Short() {
 		return nil
 	}
-	isWireScript := slices.Contains(wireGroups, path.Dir(script.Name))
+	isWireScript := slices.Contains(wireProtocolDirs, path.Dir(script.Name))
 	allVersions := tier.Pick(false, isWireScript, true)
 	var runs []scriptRun
 	for _, version := range script.Versions {
@@ -110,22 +110,22 @@ func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server],
 
 func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run scriptRun) {
 	script := run.script
-	key := strings.Join(script.Flags, " ") + " " + script.File
-	if script.Alone {
+	key := strings.Join(script.Flags, " ") + " " + script.ConfigFileText
+	if script.NeedsOwnServer {
 		key += " " + t.Name()
 	}
 	server, err := servers.Get(key, func(dir string) (*testserver.Server, error) { return launchServer(dir, script) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if script.Alone {
+	if script.NeedsOwnServer {
 		defer servers.Stop(t, key)
 	}
 	env := conformance.Env{Server: server, WebSocket: run.webSocket}
 	if run.webSocket {
 		env.IDSuffix = "ws"
 	}
-	if *rewrite {
+	if *rewriteFlag {
 		env.Rewrite = func(line int, text string) { replaceLine(t, script.Name, line, text) }
 	}
 	if err := conformance.Run(env, script, run.version); err != nil {
@@ -135,9 +135,9 @@ func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run s
 
 // launchServer starts natstomp in dir with the flags and the configuration file of script.
 func launchServer(dir string, script *conformance.Script) (*testserver.Server, error) {
-	if script.File != "" {
+	if script.ConfigFileText != "" {
 		// natstomp finds this file in its working directory.
-		if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(script.File), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(script.ConfigFileText), 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -175,8 +175,8 @@ func TestScripts(t *testing.T) {
 	for _, script := range scripts {
 		// ${id} is derived from the letters and digits of the script's name, so punctuation does not distinguish names.
 		id := strings.NewReplacer("/", "-", ".", "-").Replace(script.Name)
-		if other := namesByID[id]; other != "" {
-			t.Errorf("%s and %s have the same ${id}", script.Name, other)
+		if conflictingName := namesByID[id]; conflictingName != "" {
+			t.Errorf("%s and %s have the same ${id}", script.Name, conflictingName)
 		}
 		namesByID[id] = script.Name
 	}

@@ -40,8 +40,8 @@
 // With -short, all scripts except the slow ones run over TCP. A script runs in its newest version, and in each version
 // that is named in a step prefix such as [1.0].
 //
-// Without -short, the slow scripts run too. The directories about the wire protocol (wireGroups in conformance_test.go)
-// also run in all their versions, and once over WebSocket.
+// Without -short, the slow scripts run too. The directories about the wire protocol (wireProtocolDirs in
+// conformance_test.go) also run in all their versions, and once over WebSocket.
 //
 // With TEST_LONG=1, every script runs in all its versions over both transports. Only this tier checks the upper bounds
 // of time windows.

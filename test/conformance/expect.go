@@ -49,17 +49,17 @@ func (r *runner) acceptFrame(c *client, st step, f stompclient.Frame) error {
 	return nil
 }
 
-// expectAny reads one frame per step in group. The frames may arrive in any order, but each must match a different
+// expectAny reads one frame for each of the steps. The frames may arrive in any order, but each must match a different
 // step.
-func (r *runner) expectAny(c *client, group []step) error {
-	for len(group) > 0 {
+func (r *runner) expectAny(c *client, steps []step) error {
+	for len(steps) > 0 {
 		f, err := c.readFrame()
 		if err != nil {
 			return err
 		}
 		var mismatches []string
 		matchIndex := -1
-		for i, st := range group {
+		for i, st := range steps {
 			_, err := r.match(st, message{f.Command, f.Headers, f.Body})
 			if err == nil {
 				matchIndex = i
@@ -68,12 +68,12 @@ func (r *runner) expectAny(c *client, group []step) error {
 			mismatches = append(mismatches, err.Error())
 		}
 		if matchIndex < 0 {
-			return fmt.Errorf("got %s, which matches none of %d lines:\n\t%s", f, len(group), strings.Join(mismatches, "\n\t"))
+			return fmt.Errorf("got %s, which matches none of %d lines:\n\t%s", f, len(steps), strings.Join(mismatches, "\n\t"))
 		}
-		if err := r.acceptFrame(c, group[matchIndex], f); err != nil {
+		if err := r.acceptFrame(c, steps[matchIndex], f); err != nil {
 			return err
 		}
-		group = append(group[:matchIndex:matchIndex], group[matchIndex+1:]...)
+		steps = append(steps[:matchIndex:matchIndex], steps[matchIndex+1:]...)
 	}
 	return nil
 }
@@ -88,8 +88,8 @@ func (r *runner) expectHeartbeat(c *client, st step) error {
 	return checkTimeBounds(st, elapsed, elapsed)
 }
 
-// expectEnd expects the server to close the connection, with or without an ERROR.
-func (r *runner) expectEnd(c *client, st step) error {
+// expectCloseOrError expects the server to close the connection, with or without an ERROR.
+func (r *runner) expectCloseOrError(c *client, st step) error {
 	c.closed = true
 	f, err := c.Read(poll.Timeout)
 	if err == nil {
@@ -112,9 +112,9 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// checkElapsed returns err if it is not nil. Otherwise it checks the step's time bounds, as in [1s,3s], against the
-// time since the last step that sent data or closed a connection. The test process may be descheduled during that
-// earlier step, so the time is measured from both its start and its end.
+// checkElapsed returns err if it is not nil. Otherwise it checks the step's time bounds, as in [1s,3s]. The time counts
+// from the last step that sent data or closed a connection. That step can take long on a busy machine, so the time is
+// measured from both its start and its end.
 func (r *runner) checkElapsed(st step, err error) error {
 	if err != nil {
 		return err
@@ -133,8 +133,8 @@ func checkTimeBounds(st step, maxElapsed, minElapsed time.Duration) error {
 	return nil
 }
 
-// errorContentType is the content-type of every ERROR. It needs the charset, because the stompit client crashes on
-// exactly text/plain.
+// errorContentType is the content-type of every ERROR. It includes the charset, because the stompit client library
+// crashes on a content-type of just "text/plain".
 const errorContentType = "text/plain;charset=utf-8"
 
 // internalDetailsPattern matches text that an ERROR must not reveal: library errors, source locations and stream names.

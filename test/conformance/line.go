@@ -34,8 +34,8 @@ func SplitLine(line string) (words []string, body string, hasBody bool, err erro
 			}
 			words, rest = append(words, word), rest[len(quoted):]
 		default:
-			word, after, _ := strings.Cut(rest, " ")
-			words, rest = append(words, word), after
+			word, textAfterWord, _ := strings.Cut(rest, " ")
+			words, rest = append(words, word), textAfterWord
 		}
 	}
 	return words, "", false, nil

@@ -87,8 +87,8 @@ func (r *runner) matchValue(name, want, got string, captured captures) error {
 		}
 		return nil
 	case strings.HasPrefix(want, "~"):
-		if part := r.expand(want[1:]); !containsFold(got, part) {
-			return fmt.Errorf("header %s: got %q, want it to contain %q", name, got, part)
+		if wantSubstring := r.expand(want[1:]); !containsFold(got, wantSubstring) {
+			return fmt.Errorf("header %s: got %q, want it to contain %q", name, got, wantSubstring)
 		}
 		return nil
 	case strings.HasPrefix(want, "$") && !strings.HasPrefix(want, "${"):

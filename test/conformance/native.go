@@ -225,7 +225,8 @@ func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, cou
 	if err != nil {
 		return err
 	}
-	// Skip the records that mark a transaction as applied. They can stay for a minute.
+	// Besides messages, the stream holds records that mark transactions as applied. They can stay for a minute and must
+	// not be counted as messages.
 	txRecordCount := uint64(len(info.State.Subjects))
 	if got := info.State.Msgs - txRecordCount; got != want {
 		return fmt.Errorf("messages in the stream: got %d, want %d%s", got, want, describeStream(ctx, stream, info))

@@ -11,7 +11,7 @@ func (r *runner) rewriteLine(st step, got message) string {
 	if st.onlyVersions != nil {
 		linePrefix += "[" + strings.Join(st.onlyVersions, " ") + "] "
 	}
-	linePrefix += st.conn + st.verb
+	linePrefix += st.connName + st.verb
 	if st.maxElapsed != 0 {
 		linePrefix += "[" + st.minElapsed.String() + "," + st.maxElapsed.String() + "]"
 	}

@@ -95,14 +95,14 @@ func (r *runner) runSteps(steps []step) error {
 		if !r.appliesToVersion(st) {
 			continue
 		}
-		group := []step{st}
-		for st.verb == "<any" && i+1 < len(steps) && steps[i+1].verb == "<any" && steps[i+1].conn == st.conn {
+		stepGroup := []step{st}
+		for st.verb == "<any" && i+1 < len(steps) && steps[i+1].verb == "<any" && steps[i+1].connName == st.connName {
 			i++
 			if r.appliesToVersion(steps[i]) {
-				group = append(group, steps[i])
+				stepGroup = append(stepGroup, steps[i])
 			}
 		}
-		err := r.runStep(group)
+		err := r.runStep(stepGroup)
 		if err == nil && r.unknownVar != "" {
 			err = fmt.Errorf("script: unknown variable %s", r.unknownVar)
 		}
@@ -134,11 +134,11 @@ func (e *stepError) Error() string {
 
 func (e *stepError) Unwrap() error { return e.err }
 
-// runStep runs one step, or a group of consecutive <any steps.
-func (r *runner) runStep(group []step) error {
-	st := group[0]
-	if st.conn != "" {
-		return r.runConnStep(group)
+// runStep runs one step, or several consecutive "<any" steps, whose frames may arrive in any order.
+func (r *runner) runStep(steps []step) error {
+	st := steps[0]
+	if st.connName != "" {
+		return r.runConnStep(steps)
 	}
 	switch st.verb {
 	case "repeat":
@@ -169,7 +169,7 @@ func (r *runner) runRepeat(st step) error {
 }
 
 func (r *runner) runServerStep(action string) error {
-	if !r.script.Alone {
+	if !r.script.NeedsOwnServer {
 		return errors.New("script: a server step needs the alone setting")
 	}
 	r.lastActionStart = time.Now()

@@ -20,10 +20,10 @@ type Script struct {
 	Versions []string
 	// Flags are extra command-line arguments for the server.
 	Flags []string
-	// Alone means that each run needs its own server.
-	Alone bool
-	// File is the content of the server's configuration file. It is empty if the script needs none.
-	File string
+	// NeedsOwnServer is true if the script has the "alone" setting. Each run then gets a separate server.
+	NeedsOwnServer bool
+	// ConfigFileText is the content of the server's configuration file. It is empty if the script needs none.
+	ConfigFileText string
 	// TCPOnly means that the script cannot run over WebSocket, for example because it half-closes a socket.
 	TCPOnly bool
 	// Slow means that the script depends on real time or needs its own server. It does not run under -short.
@@ -39,7 +39,7 @@ type Script struct {
 type step struct {
 	line         int // Line number, counted from 0.
 	onlyVersions []string
-	conn         string // Name of the STOMP connection. Empty if the step does not use one.
+	connName     string // Name of the STOMP connection. Empty if the step does not use one.
 	verb         string // The action without the connection name, such as ">", "<any", "connect" or "nats>".
 	// The time bounds of an expectation, as in a<[1s,3s]. maxElapsed is 0 if the step has none.
 	minElapsed, maxElapsed time.Duration
@@ -115,9 +115,9 @@ func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 	case strings.HasPrefix(line, "flags:"):
 		s.Flags = strings.Fields(line[len("flags:"):])
 	case strings.HasPrefix(line, "file:"):
-		s.File += strings.TrimPrefix(line[len("file:"):], " ") + "\n"
+		s.ConfigFileText += strings.TrimPrefix(line[len("file:"):], " ") + "\n"
 	case line == "alone":
-		s.Alone = true
+		s.NeedsOwnServer = true
 	case line == "slow":
 		s.Slow = true
 	case line == "tcp only":
@@ -204,21 +204,21 @@ func parseStep(line string) (step, error) {
 		return st, err
 	}
 	st.body, st.hasBody = body, hasBody
-	head := words[0]
-	// A time window may be attached to the verb or follow it as a separate word.
-	if i := strings.IndexByte(head, '['); i > 0 {
-		words = slices.Insert(words, 1, head[i:])
-		head = head[:i]
+	firstWord := words[0]
+	// Time bounds such as [1s,3s] may be attached to the verb or follow it as a separate word.
+	if i := strings.IndexByte(firstWord, '['); i > 0 {
+		words = slices.Insert(words, 1, firstWord[i:])
+		firstWord = firstWord[:i]
 	}
 	words = words[1:]
 	minArgsTable := minArgsByVerb
-	switch m := connVerbPattern.FindStringSubmatch(head); {
+	switch m := connVerbPattern.FindStringSubmatch(firstWord); {
 	case m != nil:
-		st.conn, st.verb, minArgsTable = m[1], m[2], minArgsByConnVerb
-	case connNamePattern.MatchString(head) && len(words) > 0:
-		st.conn, st.verb, words, minArgsTable = head, words[0], words[1:], minArgsByConnVerb
+		st.connName, st.verb, minArgsTable = m[1], m[2], minArgsByConnVerb
+	case connNamePattern.MatchString(firstWord) && len(words) > 0:
+		st.connName, st.verb, words, minArgsTable = firstWord, words[0], words[1:], minArgsByConnVerb
 	default:
-		st.verb = head
+		st.verb = firstWord
 	}
 	if strings.HasPrefix(st.verb, "<") && len(words) > 0 {
 		if m := timeWindowPattern.FindStringSubmatch(words[0]); m != nil {

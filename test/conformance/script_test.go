@@ -27,8 +27,8 @@ func TestParse(t *testing.T) {
 	if got, want := strings.Join(s.Versions, " "), "1.0 1.1"; got != want {
 		t.Errorf("versions: got %q, want %q", got, want)
 	}
-	if got, want := strings.Join(s.Flags, " "), "--a b"; got != want || !s.Alone {
-		t.Errorf("flags: got %q, %v, want %q, true", got, s.Alone, want)
+	if got, want := strings.Join(s.Flags, " "), "--a b"; got != want || !s.NeedsOwnServer {
+		t.Errorf("flags: got %q, %v, want %q, true", got, s.NeedsOwnServer, want)
 	}
 }
 

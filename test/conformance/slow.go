@@ -17,7 +17,7 @@ func (s *Script) checkSlowSetting() error {
 	switch {
 	case s.Slow:
 		return nil
-	case s.Alone:
+	case s.NeedsOwnServer:
 		return errors.New("a script with its own server must be marked slow")
 	case s.TotalWait > maxFastScriptWait:
 		return fmt.Errorf("a script that waits for %v (more than %v) must be marked slow", s.TotalWait, maxFastScriptWait)

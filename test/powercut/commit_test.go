@@ -61,7 +61,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			}
 			slices.Sort(cutPoints)
 			stop()
-			s.simulateCuts(cutPoints, func(cutPoint uint64, _ cacheSurvival, content []byte) {
+			s.simulateCuts(cutPoints, func(cutPoint uint64, _ cacheSurvivalMode, content []byte) {
 				checkCommits(t, cutPoint, content, receiptedAt)
 			})
 		})

@@ -26,8 +26,8 @@ type disk struct {
 	log     []operation // guarded by mu
 }
 
-// operation is a write or a flush on the simulated disk. A flush has no data. It makes all writes durable that were
-// logged before the flush started.
+// operation is a write or a flush on the simulated disk. A flush has no data. When a flush completes, all writes that
+// were logged before it started are durable.
 type operation struct {
 	time       time.Time
 	data       []byte
@@ -114,47 +114,47 @@ func (d *disk) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 // blockSize is the number of bytes that the disk writes atomically.
 const blockSize = 4096
 
-// cacheSurvival says how much of the unflushed data survives a power cut.
-type cacheSurvival int
+// cacheSurvivalMode says how much of the data in the disk's write cache survives a power cut.
+type cacheSurvivalMode int
 
 const (
-	keepNone cacheSurvival = iota
+	keepNone cacheSurvivalMode = iota
 	keepHalf
 	keepHalfDuplicate // same as keepHalf, so that half of all cuts keep a random subset
 	keepAll
 	cacheSurvivalCount
 )
 
-func (s cacheSurvival) String() string {
+func (s cacheSurvivalMode) String() string {
 	return [...]string{"nothing", "half", "half", "everything"}[s]
 }
 
 // simulateCuts calls f with the disk image that a power cut would leave at each of cutPoints. A cut point is a number
 // of operations, and cutPoints must be in ascending order. The image is valid until f returns.
-func (d *disk) simulateCuts(cutPoints []uint64, f func(cutPoint uint64, survival cacheSurvival, content []byte)) {
-	flushed, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
-	var unflushed []int // log indexes of the writes that no flush has covered yet
+func (d *disk) simulateCuts(cutPoints []uint64, f func(cutPoint uint64, survival cacheSurvivalMode, content []byte)) {
+	flushedImage, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
+	var unflushedWrites []int // log indexes of the writes that no flush has covered yet
 	replayedOps := 0
 	for i, cutPoint := range cutPoints {
 		for ; uint64(replayedOps) < cutPoint; replayedOps++ {
 			op := &d.log[replayedOps]
 			if op.data != nil {
-				unflushed = append(unflushed, replayedOps)
+				unflushedWrites = append(unflushedWrites, replayedOps)
 				continue
 			}
 			n := 0
-			for ; n < len(unflushed) && uint64(unflushed[n]) < op.flushedOps; n++ {
-				w := &d.log[unflushed[n]]
-				copy(flushed[w.offset:], w.data)
+			for ; n < len(unflushedWrites) && uint64(unflushedWrites[n]) < op.flushedOps; n++ {
+				w := &d.log[unflushedWrites[n]]
+				copy(flushedImage[w.offset:], w.data)
 			}
-			unflushed = unflushed[n:]
+			unflushedWrites = unflushedWrites[n:]
 		}
-		survival, content := cacheSurvival(i)%cacheSurvivalCount, append([]byte(nil), flushed...)
-		for _, n := range unflushed {
+		survival, content := cacheSurvivalMode(i)%cacheSurvivalCount, append([]byte(nil), flushedImage...)
+		for _, n := range unflushedWrites {
 			w := &d.log[n]
-			for from := 0; from < len(w.data); from += blockSize {
+			for blockStart := 0; blockStart < len(w.data); blockStart += blockSize {
 				if survival == keepAll || survival != keepNone && r.IntN(2) == 0 {
-					copy(content[w.offset+int64(from):], w.data[from:min(from+blockSize, len(w.data))])
+					copy(content[w.offset+int64(blockStart):], w.data[blockStart:min(blockStart+blockSize, len(w.data))])
 				}
 			}
 		}

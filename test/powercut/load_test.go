@@ -47,8 +47,8 @@ type messageHistory struct {
 	receiptTime                         time.Time
 }
 
-// load runs senders and consumers and records what they observe. It is safe for concurrent use.
-type load struct {
+// workload runs senders and consumers and records what they observe. It is safe for concurrent use.
+type workload struct {
 	disk              *disk
 	srv               *testserver.Server
 	allowedLossPeriod time.Duration // how long after its receipt a message may still be lost
@@ -62,7 +62,7 @@ type load struct {
 }
 
 // addMessage registers a message that is about to be sent and returns its number.
-func (l *load) addMessage(queue int) (number int) {
+func (l *workload) addMessage(queue int) (number int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.histories = append(l.histories, messageHistory{queue: queue})
@@ -71,7 +71,7 @@ func (l *load) addMessage(queue int) (number int) {
 
 // recordEvent stores the disk's operation count in the field that selectField returns, unless that field is already
 // set.
-func (l *load) recordEvent(number int, selectField func(*messageHistory) *uint64) {
+func (l *workload) recordEvent(number int, selectField func(*messageHistory) *uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if field := selectField(&l.histories[number]); *field == 0 {
@@ -91,7 +91,7 @@ func messageNumber(body []byte) int {
 
 // run sends to a growing number of queues, half of which have a consumer. When the senders have finished, it consumes
 // all queues.
-func (l *load) run(t *testing.T) {
+func (l *workload) run(t *testing.T) {
 	t.Helper()
 	var senders, consumers sync.WaitGroup
 	stop := make(chan struct{})
@@ -121,14 +121,14 @@ func (l *load) run(t *testing.T) {
 }
 
 // send sends messagesPerSender messages and waits for their receipts. It stops at the first error.
-func (l *load) send() error {
+func (l *workload) send() error {
 	c, err := rig.Open(l.srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	padding := bytes.Repeat([]byte("x"), 2*averageBodySize)
-	pending := make([]int, 0, maxInFlight+1)
+	unconfirmedNumbers := make([]int, 0, maxInFlight+1)
 	for n := range messagesPerSender {
 		queue := rand.IntN(1 + n*queueCount/messagesPerSender)
 		if l.buildBacklog {
@@ -139,20 +139,20 @@ func (l *load) send() error {
 		if err := c.Send(rig.Send(queueName(queue), body, "receipt", strconv.Itoa(number))); err != nil {
 			return err
 		}
-		pending = append(pending, number)
-		for len(pending) > maxInFlight || n == messagesPerSender-1 && len(pending) > 0 {
+		unconfirmedNumbers = append(unconfirmedNumbers, number)
+		for len(unconfirmedNumbers) > maxInFlight || n == messagesPerSender-1 && len(unconfirmedNumbers) > 0 {
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
-			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(pending[0]) {
+			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(unconfirmedNumbers[0]) {
 				return fmt.Errorf("%w: %s", errNotConfirmed, f)
 			}
-			l.recordEvent(pending[0], func(h *messageHistory) *uint64 {
+			l.recordEvent(unconfirmedNumbers[0], func(h *messageHistory) *uint64 {
 				h.receiptTime = time.Now()
 				return &h.receiptedAt
 			})
-			pending = pending[1:]
+			unconfirmedNumbers = unconfirmedNumbers[1:]
 		}
 	}
 	return nil
@@ -162,19 +162,19 @@ func (l *load) send() error {
 var errNotConfirmed = errors.New("not confirmed")
 
 // consume receives and acks the messages of a queue until stop is closed.
-func (l *load) consume(queue int, stop <-chan struct{}) error {
+func (l *workload) consume(queue int, stop <-chan struct{}) error {
 	c, err := rig.Open(l.srv.TCPAddr)
 	if err != nil {
 		return err
 	}
-	var reading sync.WaitGroup
-	defer reading.Wait()
+	var readerGroup sync.WaitGroup
+	defer readerGroup.Wait()
 	defer c.Close()
 	if err := c.Send(rig.Subscribe("s", queueName(queue), "ack", "client-individual", "prefetch-count", "900")); err != nil {
 		return err
 	}
 	frames := make(chan stompclient.Frame, 1_000)
-	reading.Go(func() {
+	readerGroup.Go(func() {
 		defer close(frames)
 		for {
 			f, err := c.Read(time.Minute)

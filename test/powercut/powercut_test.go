@@ -77,7 +77,7 @@ func TestPowerCuts(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			s := startDiskServer(t, tt.fsType, tt.durability)
-			l := &load{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, buildBacklog: tt.buildBacklog}
+			l := &workload{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, buildBacklog: tt.buildBacklog}
 			l.run(t)
 			lastOp := s.opCount.Load()
 			s.stop()
@@ -85,16 +85,16 @@ func TestPowerCuts(t *testing.T) {
 				t.Fatalf("the log of natstomp:\n%s", s.srv.LogTail(50))
 			}
 			var total cutResult
-			s.simulateCuts(chooseCutPoints(l, lastOp, tt.cutCount), func(cutPoint uint64, survival cacheSurvival, content []byte) {
+			s.simulateCuts(chooseCutPoints(l, lastOp, tt.cutCount), func(cutPoint uint64, survival cacheSurvivalMode, content []byte) {
 				r := l.checkImage(t, cutPoint, content)
 				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survival, r)
 				total.add(r)
 			})
 			t.Logf("%d cuts: %+v", tt.cutCount, total)
-			if total.Lost+total.Unflagged+total.MissingQueues > 0 {
+			if total.LostCount+total.UnflaggedRedeliveries+total.MissingQueues > 0 {
 				t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v", total)
 			}
-			if tt.allowedLossPeriod > 0 && total.LostInWindow == 0 {
+			if tt.allowedLossPeriod > 0 && total.AllowedLossCount == 0 {
 				t.Error("no recent message was lost, so the test proves nothing")
 			}
 		})
@@ -103,7 +103,7 @@ func TestPowerCuts(t *testing.T) {
 
 // chooseCutPoints returns n random moments for power cuts, as disk operation counts in ascending order. A third of them
 // fall after the end of sending. If l.buildBacklog is set, all of them do.
-func chooseCutPoints(l *load, lastOp uint64, n int) []uint64 {
+func chooseCutPoints(l *workload, lastOp uint64, n int) []uint64 {
 	firstOp := lastOp
 	for _, h := range l.histories {
 		if h.receiptedAt > 0 {
@@ -124,31 +124,31 @@ func chooseCutPoints(l *load, lastOp uint64, n int) []uint64 {
 
 // cutResult counts the effects of a power cut.
 type cutResult struct {
-	// Receipted is the number of messages that must have survived.
-	Receipted int
-	// Lost is the number of messages that must have survived but are missing. LostInWindow is the number of missing
-	// messages that were confirmed so shortly before the cut that their loss is allowed.
-	Lost, LostInWindow int
+	// MustSurviveCount is the number of confirmed messages that must survive the power cut.
+	MustSurviveCount int
+	// LostCount is the number of messages that had to survive but are missing. AllowedLossCount is the number of
+	// missing messages that were confirmed so shortly before the cut that their loss is allowed.
+	LostCount, AllowedLossCount int
 	// AckedButRedelivered is the number of acked messages that were delivered again.
 	AckedButRedelivered int
-	// Unflagged is the number of redeliveries without redelivered:true.
-	Unflagged int
+	// UnflaggedRedeliveries is the number of redeliveries without redelivered:true.
+	UnflaggedRedeliveries int
 	// MissingQueues is the number of queues that do not exist although they had a confirmed message.
 	MissingQueues int
 }
 
 func (r *cutResult) add(other cutResult) {
-	r.Receipted += other.Receipted
-	r.Lost += other.Lost
-	r.LostInWindow += other.LostInWindow
+	r.MustSurviveCount += other.MustSurviveCount
+	r.LostCount += other.LostCount
+	r.AllowedLossCount += other.AllowedLossCount
 	r.AckedButRedelivered += other.AckedButRedelivered
-	r.Unflagged += other.Unflagged
+	r.UnflaggedRedeliveries += other.UnflaggedRedeliveries
 	r.MissingQueues += other.MissingQueues
 }
 
 // checkImage starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It reads all
 // queues and counts the lost and redelivered messages.
-func (l *load) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutResult) {
+func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutResult) {
 	t.Helper()
 	imageDir := natstest.StoreDir(t)
 	file := writeImage(t, imageDir, content)
@@ -161,41 +161,41 @@ func (l *load) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutR
 		return r
 	}
 	defer srv.Kill()
-	wanted := make([]map[int]bool, queueCount) // by queue and message number; true if the message must have survived
+	mustSurviveByQueue := make([]map[int]bool, queueCount) // by queue and message number; true if the message must have survived
 	for number, h := range l.histories {
 		if h.receiptedAt == 0 || h.receiptedAt > cutPoint {
 			continue
 		}
-		if wanted[h.queue] == nil {
-			wanted[h.queue] = map[int]bool{}
+		if mustSurviveByQueue[h.queue] == nil {
+			mustSurviveByQueue[h.queue] = map[int]bool{}
 		}
 		if h.ackSentAt == 0 || h.ackSentAt > cutPoint {
 			mustSurvive := l.disk.log[cutPoint-1].time.Sub(h.receiptTime) >= l.allowedLossPeriod
-			wanted[h.queue][number] = mustSurvive
+			mustSurviveByQueue[h.queue][number] = mustSurvive
 			if mustSurvive {
-				r.Receipted++
+				r.MustSurviveCount++
 			}
 		}
 	}
 	_, js := natstest.Connect(t, srv.NATSURL)
-	for queue := range wanted {
-		if wanted[queue] == nil {
+	for queue := range mustSurviveByQueue {
+		if mustSurviveByQueue[queue] == nil {
 			continue
 		}
 		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.allowedLossPeriod == 0 {
 			t.Logf("queue %d: %v", queue, err)
 			r.MissingQueues++
 		}
-		l.readQueue(t, srv, cutPoint, queue, wanted[queue], &r)
+		l.readQueue(t, srv, cutPoint, queue, mustSurviveByQueue[queue], &r)
 	}
-	if r.Lost > 0 {
+	if r.LostCount > 0 {
 		t.Logf("the log of natstomp:\n%s", srv.LogTail(20))
 	}
 	return r
 }
 
 // readQueue sends an end marker to a queue and reads up to it. It compares the messages with wanted and updates r.
-func (l *load) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queue int, wanted map[int]bool, r *cutResult) {
+func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queue int, wanted map[int]bool, r *cutResult) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	defer c.Close()
@@ -212,7 +212,7 @@ func (l *load) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, 
 			r.AckedButRedelivered++
 		}
 		if h.deliveredAt > 0 && h.deliveredAt <= cutPoint && f.Get("redelivered") != "true" {
-			r.Unflagged++
+			r.UnflaggedRedeliveries++
 		}
 		delete(wanted, number)
 		if n%300 == 0 {
@@ -221,9 +221,9 @@ func (l *load) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, 
 	}
 	for _, mustSurvive := range wanted {
 		if mustSurvive {
-			r.Lost++
+			r.LostCount++
 		} else {
-			r.LostInWindow++
+			r.AllowedLossCount++
 		}
 	}
 }
@@ -234,7 +234,7 @@ func TestDiskWriteErrors(t *testing.T) {
 	for _, fsType := range []string{"xfs", "ext4"} {
 		t.Run(fsType, func(t *testing.T) {
 			s := startDiskServer(t, fsType, "fsync")
-			l := &load{disk: s.disk, srv: s.srv}
+			l := &workload{disk: s.disk, srv: s.srv}
 			sendErrors := make(chan error, senderCount)
 			for range senderCount {
 				go func() { sendErrors <- l.send() }()
@@ -260,8 +260,8 @@ func TestDiskWriteErrors(t *testing.T) {
 			lastOp := s.opCount.Load()
 			s.failWrites.Store(false)
 			s.stop()
-			s.simulateCuts([]uint64{lastOp}, func(cutPoint uint64, _ cacheSurvival, content []byte) {
-				if r := l.checkImage(t, cutPoint, content); r.Lost > 0 || r.Receipted == 0 {
+			s.simulateCuts([]uint64{lastOp}, func(cutPoint uint64, _ cacheSurvivalMode, content []byte) {
+				if r := l.checkImage(t, cutPoint, content); r.LostCount > 0 || r.MustSurviveCount == 0 {
 					t.Errorf("false receipts: %+v", r)
 				}
 			})

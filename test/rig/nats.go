@@ -36,7 +36,8 @@ func ShortenAckWait(tb testing.TB, js jetstream.JetStream, stream string) {
 	}
 }
 
-// WaitForRedo waits until no redo records remain, which means that all interrupted transactions have been completed.
+// WaitForRedo waits until all interrupted transactions have been completed. It does so by waiting until no redo records
+// (the stored operations of unfinished commits) remain.
 func WaitForRedo(tb testing.TB, js jetstream.JetStream) {
 	tb.Helper()
 	poll.Until(tb, func() error {

@@ -17,8 +17,8 @@ var (
 	portsTried atomic.Int64
 )
 
-// FreePorts returns n loopback ports that were free a moment ago. They are below the kernel's ephemeral port range, so
-// that no outgoing connection or port 0 listener takes them before the server starts or while it restarts.
+// FreePorts returns n loopback ports that were free a moment ago. The ports are below the kernel's ephemeral range. The
+// kernel therefore never assigns them to another socket while the test's server is not yet running or is restarting.
 func FreePorts(tb testing.TB, n int) []int {
 	tb.Helper()
 	ports := make([]int, 0, n)

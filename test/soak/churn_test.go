@@ -50,8 +50,8 @@ func TestChurn(t *testing.T) {
 	usageBefore := waitForStableValue(t, func() resourceUsage { return measureUsage(t, srv, js, client) })
 	runChurn(t, srv, churnCycles)
 	poll.Until(t, func() error {
-		if after := measureUsage(t, srv, js, client); after != usageBefore {
-			return fmt.Errorf("got %+v, want %+v as before", after, usageBefore)
+		if usageAfter := measureUsage(t, srv, js, client); usageAfter != usageBefore {
+			return fmt.Errorf("got %+v, want %+v as before", usageAfter, usageBefore)
 		}
 		return nil
 	})
@@ -102,12 +102,12 @@ func TestChurnGoroutines(t *testing.T) {
 // were just closed time to release their resources.
 func waitForStableValue[T comparable](t *testing.T, measure func() T) T {
 	t.Helper()
-	value, since := measure(), time.Now()
+	value, lastChangeAt := measure(), time.Now()
 	poll.Until(t, func() error {
-		if next := measure(); next != value {
-			value, since = next, time.Now()
+		if newValue := measure(); newValue != value {
+			value, lastChangeAt = newValue, time.Now()
 		}
-		if time.Since(since) < time.Second {
+		if time.Since(lastChangeAt) < time.Second {
 			return fmt.Errorf("the value is still changing: %+v", value)
 		}
 		return nil

@@ -61,8 +61,8 @@ func TestClientRoundsDoNotLeak(t *testing.T) {
 		if n := runtime.NumGoroutine(); n > goroutinesBefore {
 			return fmt.Errorf("%d goroutines, want %d as before", n, goroutinesBefore)
 		}
-		if after := liveHeapBytes(); after > heapBefore+maxHeapGrowth {
-			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", after>>10, heapBefore>>10, maxHeapGrowth>>10)
+		if heapAfter := liveHeapBytes(); heapAfter > heapBefore+maxHeapGrowth {
+			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", heapAfter>>10, heapBefore>>10, maxHeapGrowth>>10)
 		}
 		return nil
 	})

@@ -26,11 +26,11 @@ const (
 // delayTracker records the sends, receipts and deliveries of delayed messages, keyed by body. It is safe for concurrent
 // use.
 type delayTracker struct {
-	mu         sync.Mutex
-	dueTimes   map[string]time.Time // earliest allowed delivery time
-	receipted  map[string]bool
-	seqByBody  map[string]string // x-seq header of the latest delivery
-	violations []string
+	mu              sync.Mutex
+	dueTimes        map[string]time.Time // earliest allowed delivery time
+	receiptedBodies map[string]bool
+	seqByBody       map[string]string // x-seq header of the latest delivery
+	violations      []string
 }
 
 func (d *delayTracker) recordSend(body string, due time.Time) {
@@ -43,7 +43,7 @@ func (d *delayTracker) recordReceipts(bodies ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, body := range bodies {
-		d.receipted[body] = true
+		d.receiptedBodies[body] = true
 	}
 }
 
@@ -67,13 +67,13 @@ func (d *delayTracker) checkAllDelivered() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n := 0
-	for body := range d.receipted {
+	for body := range d.receiptedBodies {
 		if _, ok := d.seqByBody[body]; !ok {
 			n++
 		}
 	}
 	if n > 0 {
-		return fmt.Errorf("%d of %d receipted messages were not delivered", n, len(d.receipted))
+		return fmt.Errorf("%d of %d receipted messages were not delivered", n, len(d.receiptedBodies))
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func TestDelayKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
-	tracker := &delayTracker{dueTimes: make(map[string]time.Time), receipted: make(map[string]bool), seqByBody: make(map[string]string)}
+	tracker := &delayTracker{dueTimes: make(map[string]time.Time), receiptedBodies: make(map[string]bool), seqByBody: make(map[string]string)}
 	for round := range delayKillCount {
 		group := &errorGroup{}
 		for queueIndex := range delayQueueCount {
@@ -114,9 +114,9 @@ func TestDelayKill(t *testing.T) {
 	}
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	t.Logf("%d messages receipted, %d delivered", len(tracker.receipted), len(tracker.seqByBody))
-	if len(tracker.receipted) < 1000 {
-		t.Errorf("only %d messages were receipted", len(tracker.receipted))
+	t.Logf("%d messages receipted, %d delivered", len(tracker.receiptedBodies), len(tracker.seqByBody))
+	if len(tracker.receiptedBodies) < 1000 {
+		t.Errorf("only %d messages were receipted", len(tracker.receiptedBodies))
 	}
 	if len(tracker.violations) > 0 {
 		t.Errorf("%d violations: %s", len(tracker.violations), strings.Join(tracker.violations[:min(len(tracker.violations), 10)], "\n"))
@@ -228,7 +228,7 @@ func TestExpiryKill(t *testing.T) {
 		c = rig.Connect(t, srv.TCPAddr)
 		browseStart := time.Now()
 		c.SendFrame(rig.Subscribe("b", queue, "browser", "true"))
-		browsed := make(map[string]bool)
+		browsedBodies := make(map[string]bool)
 		for {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
@@ -237,17 +237,17 @@ func TestExpiryKill(t *testing.T) {
 			if f.Get("browser") == "end" {
 				break
 			}
-			browsed[string(f.Body)] = true
+			browsedBodies[string(f.Body)] = true
 		}
 		browseEnd := time.Now()
 		for body, expiry := range expiryTimes {
-			if expiry.After(browseEnd) && !browsed[body] {
+			if expiry.After(browseEnd) && !browsedBodies[body] {
 				t.Errorf("round %d: %s expired %s early", round, body, expiry.Sub(browseEnd))
 			}
-			if expiry.Before(browseStart.Add(-3*time.Second)) && browsed[body] {
+			if expiry.Before(browseStart.Add(-3*time.Second)) && browsedBodies[body] {
 				t.Errorf("round %d: %s is still present %s after its expiry", round, body, browseStart.Sub(expiry))
 			}
 		}
-		t.Logf("round %d: browsed %d of %d messages", round, len(browsed), len(expiryTimes))
+		t.Logf("round %d: browsed %d of %d messages", round, len(browsedBodies), len(expiryTimes))
 	}
 }

@@ -44,23 +44,23 @@ func TestManyDelayed(t *testing.T) {
 	}
 	for _, phase := range []string{"before the kill", "after the kill"} {
 		sub := rig.Connect(t, srv.TCPAddr)
-		begin := time.Now()
+		startTime := time.Now()
 		sub.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "1")
 		_, js := natstest.Connect(t, srv.NATSURL)
-		for pending := consumerInfo(t, js, "delay.many").NumPending; pending > 0; { // Wait for as long as there is progress.
-			previousPending := pending
+		for pendingCount := consumerInfo(t, js, "delay.many").NumPending; pendingCount > 0; { // Wait for as long as there is progress.
+			previousPending := pendingCount
 			poll.True(t, "the number of pending messages decreases", func() bool {
-				pending = consumerInfo(t, js, "delay.many").NumPending
-				return pending < previousPending
+				pendingCount = consumerInfo(t, js, "delay.many").NumPending
+				return pendingCount < previousPending
 			})
 		}
-		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(begin).Round(time.Millisecond))
+		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(startTime).Round(time.Millisecond))
 		cpuBefore := srv.CPUTime()
 		time.Sleep(idleDuration) // Measure the CPU time used while the messages wait.
-		if cores := (srv.CPUTime() - cpuBefore).Seconds() / idleDuration.Seconds(); cores > maxCores {
-			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, cores, maxCores)
+		if usedCores := (srv.CPUTime() - cpuBefore).Seconds() / idleDuration.Seconds(); usedCores > maxCores {
+			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, usedCores, maxCores)
 		} else {
-			t.Logf("%s: %.2f cores while they wait", phase, cores)
+			t.Logf("%s: %.2f cores while they wait", phase, usedCores)
 		}
 		t.Logf("%s: %s", phase, checkShortDelays(t, srv, sub, queue))
 		if phase == "before the kill" {

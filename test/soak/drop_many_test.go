@@ -31,13 +31,13 @@ func TestDropManyAtOnce(t *testing.T) {
 	const queue = "/queue/drop/many"
 	producer := rig.Connect(t, srv.TCPAddr)
 	fillQueue(t, producer, queue, massDropMessages/2, 100)
-	deliveries := &massDropLog{victimsByMessage: map[int][]int{}}
-	victims := make([]*droppedConsumer, massDropConsumers)
-	for i := range victims {
-		victims[i] = &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: []string{"client", "client-individual"}[i%2], received: map[int]bool{}, acked: map[int]bool{}}
-		victims[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", victims[i].ackMode, "prefetch-count", fmt.Sprint(pullSize)))
+	deliveries := &massDropLog{droppedReceivers: map[int][]int{}}
+	droppedConsumers := make([]*droppedConsumer, massDropConsumers)
+	for i := range droppedConsumers {
+		droppedConsumers[i] = &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: []string{"client", "client-individual"}[i%2], receivedNumbers: map[int]bool{}, ackedNumbers: map[int]bool{}}
+		droppedConsumers[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", droppedConsumers[i].ackMode, "prefetch-count", fmt.Sprint(pullSize)))
 	}
-	survivor := rig.Connect(t, srv.TCPAddr)
+	survivingConsumer := rig.Connect(t, srv.TCPAddr)
 	var group errorGroup
 	group.start(func() error {
 		for n := massDropMessages/2 + 1; n <= massDropMessages; n++ {
@@ -47,11 +47,11 @@ func TestDropManyAtOnce(t *testing.T) {
 		}
 		return nil
 	})
-	for i, v := range victims {
+	for i, v := range droppedConsumers {
 		group.start(func() error { return deliveries.readThenReset(i, v) })
 	}
-	survivor.SendFrameWithReceipt(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
-	if err := deliveries.consumeAll(survivor.Conn); err != nil {
+	survivingConsumer.SendFrameWithReceipt(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
+	if err := deliveries.consumeAll(survivingConsumer.Conn); err != nil {
 		t.Error(err)
 	}
 	if err := group.wait(); err != nil {
@@ -65,7 +65,7 @@ func TestDropManyAtOnce(t *testing.T) {
 // massDropLog records the messages that the dropped consumers and the surviving consumer received.
 type massDropLog struct {
 	mu                 sync.Mutex
-	victimsByMessage   map[int][]int      // Guarded by mu. Maps a message number to the indexes of the victims that received it.
+	droppedReceivers   map[int][]int      // Guarded by mu. By message number, the indexes of the dropped consumers that received it.
 	survivorDeliveries []survivorDelivery // owned by consumeAll until it returns
 }
 
@@ -87,7 +87,7 @@ func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
 		}
 		number := v.recordMessage(f)
 		l.mu.Lock()
-		l.victimsByMessage[number] = append(l.victimsByMessage[number], i)
+		l.droppedReceivers[number] = append(l.droppedReceivers[number], i)
 		l.mu.Unlock()
 	}
 	return v.conn.Reset()
@@ -95,20 +95,20 @@ func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
 
 // consumeAll reads and acks messages as the surviving consumer until it has received all of them.
 func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
-	seen := map[int]bool{}
-	for len(seen) < massDropMessages {
+	receivedNumbers := map[int]bool{}
+	for len(receivedNumbers) < massDropMessages {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return fmt.Errorf("after %d of %d messages: %w", len(seen), massDropMessages, err)
+			return fmt.Errorf("after %d of %d messages: %w", len(receivedNumbers), massDropMessages, err)
 		}
 		_, number, err := parsePayload(f.Body)
 		if err != nil {
 			return err
 		}
-		if seen[number] {
+		if receivedNumbers[number] {
 			return fmt.Errorf("message %d came twice although it was acknowledged", number)
 		}
-		seen[number] = true
+		receivedNumbers[number] = true
 		l.survivorDeliveries = append(l.survivorDeliveries, survivorDelivery{number, f.Get("redelivered") == "true"})
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 			return err
@@ -117,17 +117,18 @@ func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
 	return nil
 }
 
-// checkRedeliveredFlags checks that every message that a victim had received was flagged when it was redelivered.
+// checkRedeliveredFlags checks the messages that a dropped consumer had received. Each must have had redelivered:true
+// when it was delivered again.
 func (l *massDropLog) checkRedeliveredFlags() error {
-	requeued := 0
+	requeuedCount := 0
 	for _, r := range l.survivorDeliveries {
-		receivers := l.victimsByMessage[r.number]
+		receivers := l.droppedReceivers[r.number]
 		if len(receivers) > 0 && !r.redelivered {
 			return fmt.Errorf("message %d had been delivered to victims %v and came without redelivered:true", r.number, receivers)
 		}
-		requeued += len(receivers)
+		requeuedCount += len(receivers)
 	}
-	if requeued == 0 {
+	if requeuedCount == 0 {
 		return errors.New("the victims received no messages, so the test proves nothing")
 	}
 	return nil

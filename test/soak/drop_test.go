@@ -19,8 +19,8 @@ import (
 // pullSize is both the number of messages in each test queue and the prefetch of a consumer that is dropped.
 const pullSize = 1_000
 
-// maxRequeueDelay limits how slowly the messages of a disconnected consumer are redelivered. The time until another
-// consumer has 99 % of them may exceed the time for new messages by at most this much.
+// maxRequeueDelay is the extra time allowed for redelivering the messages of a disconnected consumer. The test measures
+// how long another consumer takes to receive 99 % of them. It compares that with the time for new messages.
 var maxRequeueDelay = extendForRace(50 * time.Millisecond)
 
 // dropMethods lists the ways in which a consumer leaves. readsAllMessages is set if the consumer reads everything that
@@ -34,18 +34,20 @@ var dropMethods = []struct {
 	{"reset", false, false, func(v *droppedConsumer) error { return v.conn.Reset() }},
 	{"half-close", true, false, (*droppedConsumer).halfClose},
 	{"unsubscribe", true, true, func(v *droppedConsumer) error {
-		return v.leave(stompclient.New("UNSUBSCRIBE", "id", "v", "receipt", "bye"))
+		return v.sendClosingFrame(stompclient.New("UNSUBSCRIBE", "id", "v", "receipt", "bye"))
 	}},
-	{"disconnect", true, true, func(v *droppedConsumer) error { return v.leave(stompclient.New("DISCONNECT", "receipt", "bye")) }},
+	{"disconnect", true, true, func(v *droppedConsumer) error {
+		return v.sendClosingFrame(stompclient.New("DISCONNECT", "receipt", "bye"))
+	}},
 }
 
-// TestDropDuringPull drops 39 consumers one after the other, each during a pull of 1,000 messages. It checks that
-// another consumer receives the messages promptly, in stream order, and with redelivered:true if they may have been
-// delivered before.
+// TestDropDuringPull disconnects 39 consumers one after the other, each while natstomp is pulling 1,000 messages for it
+// from JetStream. Another consumer must receive the messages promptly and in stream order. Messages that may have been
+// delivered before must have redelivered:true.
 //
-// With a catch-all wildcard subscription NATS sees interest in every subject, so a pull request cannot be cancelled.
-// Messages then arrive just as fast, but some may pass through the last pull of the dropped consumer and lose their
-// place in the order.
+// While a catch-all wildcard subscription exists, NATS sees a subscriber for every subject, so a pull request cannot be
+// cancelled. Some messages may then go to the disconnected consumer's last pull request first. They arrive just as
+// fast, but out of order.
 func TestDropDuringPull(t *testing.T) {
 	tier.Long(t)
 	t.Run("alone", func(t *testing.T) { dropConsumers(t, testserver.Start(t), 3, true) })
@@ -61,7 +63,7 @@ func TestDropDuringPull(t *testing.T) {
 func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkOrder bool) {
 	t.Helper()
 	producer := rig.Connect(t, srv.TCPAddr)
-	var latencies, baselines []time.Duration
+	var latencies, baselineLatencies []time.Duration
 	for _, mode := range []string{"auto", "client", "client-individual"} {
 		for _, method := range dropMethods {
 			if mode == "auto" && !method.readsAllMessages {
@@ -72,29 +74,29 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 				name := fmt.Sprintf("%d-%s-%s", round, mode, method.name)
 				queue := "/queue/drop/" + name
 				fillQueue(t, producer, queue, pullSize, bodySizeByAckMode[mode])
-				v := &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, received: map[int]bool{}, acked: map[int]bool{}, allowAnyOrder: !checkOrder}
+				v := &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, receivedNumbers: map[int]bool{}, ackedNumbers: map[int]bool{}, allowAnyOrder: !checkOrder}
 				// Vary the number of messages read, from none to most of the pull.
 				if err := v.consume(queue, (round*137)%700); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				survivor := rig.Connect(t, srv.TCPAddr)
+				nextConsumer := rig.Connect(t, srv.TCPAddr)
 				v.droppedAt = time.Now()
 				if err := method.drop(v); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				arrivals, err := v.consumeRequeued(survivor.Conn, queue, method.confirmedByServer)
+				arrivals, err := v.consumeRequeued(nextConsumer.Conn, queue, method.confirmedByServer)
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
 				latencies = append(latencies, quantile(arrivals, 0.99))
-				_ = survivor.Close()
+				_ = nextConsumer.Close()
 				if round%4 == 0 {
-					baselines = append(baselines, measureBaseline(t, srv, producer, "/queue/drop/idle-"+name))
+					baselineLatencies = append(baselineLatencies, measureBaseline(t, srv, producer, "/queue/drop/idle-"+name))
 				}
 			}
 		}
 	}
-	got, baseline := quantile(latencies, 0.5), quantile(baselines, 0.5)
+	got, baseline := quantile(latencies, 0.5), quantile(baselineLatencies, 0.5)
 	t.Logf("another consumer had 99 %% of the messages %v after %d drops (median, largest %v); %v after SUBSCRIBE without one",
 		got, len(latencies), quantile(latencies, 1), baseline)
 	if limit := baseline + maxRequeueDelay; got > limit {
@@ -141,11 +143,11 @@ func measureBaseline(t *testing.T, srv *testserver.Server, producer *rig.Client,
 
 // droppedConsumer is a consumer that the test disconnects while it has unacked messages.
 type droppedConsumer struct {
-	conn      *rig.Client
-	ackMode   string
-	received  map[int]bool // numbers of the messages read from the socket
-	acked     map[int]bool // numbers of the messages whose ACK was confirmed
-	droppedAt time.Time
+	conn            *rig.Client
+	ackMode         string
+	receivedNumbers map[int]bool // numbers of the messages read from the socket
+	ackedNumbers    map[int]bool // numbers of the messages whose ACK was confirmed
+	droppedAt       time.Time
 	// allowAnyOrder allows the requeued messages to arrive in any order.
 	allowAnyOrder bool
 }
@@ -156,7 +158,7 @@ func (v *droppedConsumer) consume(queue string, count int) error {
 	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.ackMode, "prefetch-count", fmt.Sprint(pullSize)), poll.Timeout); err != nil {
 		return err
 	}
-	for n := 1; len(v.received) < count; n++ {
+	for n := 1; len(v.receivedNumbers) < count; n++ {
 		f, err := v.conn.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return err
@@ -169,9 +171,9 @@ func (v *droppedConsumer) consume(queue string, count int) error {
 			if err := v.readUntilReceipt("acked"); err != nil {
 				return err
 			}
-			for m := range v.received {
+			for m := range v.receivedNumbers {
 				if m == number || m < number && v.ackMode == "client" {
-					v.acked[m] = true
+					v.ackedNumbers[m] = true
 				}
 			}
 		}
@@ -181,7 +183,7 @@ func (v *droppedConsumer) consume(queue string, count int) error {
 
 func (v *droppedConsumer) recordMessage(f stompclient.Frame) int {
 	_, number, _ := parsePayload(f.Body) // A body that cannot be parsed yields 0, which no check expects.
-	v.received[number] = true
+	v.receivedNumbers[number] = true
 	return number
 }
 
@@ -201,8 +203,8 @@ func (v *droppedConsumer) readUntilReceipt(id string) error {
 	}
 }
 
-// leave sends f, an UNSUBSCRIBE or DISCONNECT with receipt:bye, and waits for the RECEIPT.
-func (v *droppedConsumer) leave(f stompclient.Frame) error {
+// sendClosingFrame sends f, an UNSUBSCRIBE or DISCONNECT with receipt:bye, and waits for the RECEIPT.
+func (v *droppedConsumer) sendClosingFrame(f stompclient.Frame) error {
 	if err := v.conn.Send(f); err != nil {
 		return err
 	}
@@ -241,23 +243,23 @@ func (v *droppedConsumer) halfClose() error {
 // If dropConfirmed is set, the server already knows of the disconnect, so all messages must arrive in stream order.
 // Otherwise first deliveries may overtake redeliveries, but each of the two groups must be in order.
 func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dropConfirmed bool) (latencies []time.Duration, err error) {
-	expected := v.expectedMessages()
+	expectedNumbers := v.expectedMessages()
 	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*pullSize))); err != nil {
 		return nil, err
 	}
 	lastNumber := map[bool]int{}
-	for n := 0; n < len(expected); {
+	for n := 0; n < len(expectedNumbers); {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return latencies, fmt.Errorf("%d of %d messages: %w", n, len(expected), err)
+			return latencies, fmt.Errorf("%d of %d messages: %w", n, len(expectedNumbers), err)
 		}
 		latency := time.Since(v.droppedAt)
 		_, number, err := parsePayload(f.Body)
-		if err != nil || number < 1 || number > pullSize || v.acked[number] {
+		if err != nil || number < 1 || number > pullSize || v.ackedNumbers[number] {
 			return latencies, fmt.Errorf("got %s, which should not be delivered", f)
 		}
 		isFlaggedRedelivered := f.Get("redelivered") == "true"
-		if v.received[number] && !isFlaggedRedelivered {
+		if v.receivedNumbers[number] && !isFlaggedRedelivered {
 			return latencies, fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
 		}
 		if isRedelivery := isFlaggedRedelivered && !dropConfirmed; number <= lastNumber[isRedelivery] && !v.allowAnyOrder {
@@ -265,7 +267,7 @@ func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dro
 		} else {
 			lastNumber[isRedelivery] = number
 		}
-		if expected[number] {
+		if expectedNumbers[number] {
 			n++
 			latencies = append(latencies, latency)
 		}
@@ -281,7 +283,7 @@ func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dro
 func (v *droppedConsumer) expectedMessages() map[int]bool {
 	expected := map[int]bool{}
 	for n := 1; n <= pullSize; n++ {
-		if !v.acked[n] && (v.ackMode != "auto" || !v.received[n]) {
+		if !v.ackedNumbers[n] && (v.ackMode != "auto" || !v.receivedNumbers[n]) {
 			expected[n] = true
 		}
 	}

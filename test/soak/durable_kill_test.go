@@ -34,7 +34,7 @@ func TestDurableKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Kill()
-	l := &durableLog{deliveryCounts: map[string]int{}, receipted: map[string]bool{}}
+	l := &durableLog{deliveryCounts: map[string]int{}, receiptedBodies: map[string]bool{}}
 	for round := range durableKillCount {
 		l.runRound(t, srv, round, func() { srv.Kill() })
 		if err := srv.Restart(); err != nil {
@@ -42,18 +42,18 @@ func TestDurableKill(t *testing.T) {
 		}
 	}
 	c := subscribeDurable(t, srv)
-	for missing := l.undeliveredBodies(); len(missing) > 0; missing = l.undeliveredBodies() {
+	for missingBodies := l.undeliveredBodies(); len(missingBodies) > 0; missingBodies = l.undeliveredBodies() {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			t.Fatalf("%d receipted messages are lost, such as %s: %v", len(missing), missing[0], err)
+			t.Fatalf("%d receipted messages are lost, such as %s: %v", len(missingBodies), missingBodies[0], err)
 		}
 		if err := l.recordDelivery(f); err != nil {
 			t.Fatal(err)
 		}
 		c.SendFrame(stompclient.New("ACK", "id", f.Get("ack")))
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receipted), len(l.deliveryCounts), l.redeliveries)
-	if l.redeliveries == 0 || len(l.receipted) < 100 {
+	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receiptedBodies), len(l.deliveryCounts), l.redeliveryCount)
+	if l.redeliveryCount == 0 || len(l.receiptedBodies) < 100 {
 		t.Error("the kills caused no redeliveries, or there was too little load")
 	}
 	if err := srv.Stop(); err != nil {
@@ -63,10 +63,10 @@ func TestDurableKill(t *testing.T) {
 
 // durableLog records receipts and deliveries across all rounds.
 type durableLog struct {
-	mu             sync.Mutex
-	deliveryCounts map[string]int  // guarded by mu; number of deliveries by body
-	receipted      map[string]bool // guarded by mu
-	redeliveries   int             // guarded by mu
+	mu              sync.Mutex
+	deliveryCounts  map[string]int  // guarded by mu; number of deliveries by body
+	receiptedBodies map[string]bool // guarded by mu
+	redeliveryCount int             // guarded by mu
 }
 
 // recordDelivery counts a delivery. It returns an error if a redelivery lacks redelivered:true.
@@ -78,7 +78,7 @@ func (l *durableLog) recordDelivery(f stompclient.Frame) error {
 	if l.deliveryCounts[body] == 1 {
 		return nil
 	}
-	l.redeliveries++
+	l.redeliveryCount++
 	if f.Get("redelivered") != "true" {
 		return fmt.Errorf("delivery %d of %s lacks redelivered:true: %s", l.deliveryCounts[body], body, f)
 	}
@@ -88,7 +88,7 @@ func (l *durableLog) recordDelivery(f stompclient.Frame) error {
 func (l *durableLog) undeliveredBodies() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.DeleteFunc(slices.Collect(maps.Keys(l.receipted)), func(body string) bool { return l.deliveryCounts[body] > 0 })
+	return slices.DeleteFunc(slices.Collect(maps.Keys(l.receiptedBodies)), func(body string) bool { return l.deliveryCounts[body] > 0 })
 }
 
 func subscribeDurable(t *testing.T, srv *testserver.Server) *rig.Client {
@@ -113,12 +113,12 @@ func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, k
 	group.start(func() error { return l.publish(p.Conn, round) })
 	group.start(func() error { return l.readReceipts(p.Conn) })
 	l.mu.Lock()
-	wantReceipts := len(l.receipted) + 500
+	wantReceipts := len(l.receiptedBodies) + 500
 	l.mu.Unlock()
 	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if got := len(l.receipted); got < wantReceipts {
+		if got := len(l.receiptedBodies); got < wantReceipts {
 			return fmt.Errorf("%d messages receipted, want %d", got, wantReceipts)
 		}
 		return nil
@@ -150,7 +150,7 @@ func (l *durableLog) readReceipts(c *stompclient.Conn) error {
 			return fmt.Errorf("got %s, want a RECEIPT", f)
 		}
 		l.mu.Lock()
-		l.receipted[f.Get("receipt-id")] = true
+		l.receiptedBodies[f.Get("receipt-id")] = true
 		l.mu.Unlock()
 	}
 }

@@ -22,15 +22,14 @@ const (
 	maxFloodMemoryGrowth = 160 << 20
 )
 
-// TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. It checks
-// that memory grows only with the bytes actually sent, that other clients are served, and that all connections are
-// released.
-// It covers report FR-134 (see test/field/reports_test.go).
+// TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. The
+// server's memory may grow only with the bytes actually sent. Other clients must be served meanwhile, and all
+// connections must be released. It covers report FR-134 (see test/field/reports_test.go).
 func TestStatedLengths(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConnCount+1), "--limits-connect-timeout", "60s")
-	healthy := newEchoClient(t, srv)
-	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
+	healthyClient := newEchoClient(t, srv)
+	baselineLatency := healthyClient.measure(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	openFilesBefore := srv.OpenFileCount(t)
 	for _, flood := range []struct {
 		name, version, data string
@@ -45,7 +44,7 @@ func TestStatedLengths(t *testing.T) {
 		{"endless headers", "1.2", "SEND\n" + strings.Repeat("a:"+strings.Repeat("x", 1<<10)+"\n", 128), false},
 	} {
 		memoryBefore := resetPeakMemory(t, srv)
-		healthy.checkLatency(t, flood.name, baseline, func() {
+		healthyClient.checkLatency(t, flood.name, baselineLatency, func() {
 			waitForDescriptors(t, srv, openFilesBefore) // Wait until the previous connections are closed.
 			conns := openFloodConns(t, srv, flood.version, []byte(flood.data))
 			if flood.staysOpen {
@@ -58,10 +57,10 @@ func TestStatedLengths(t *testing.T) {
 			}
 			expectConnectionLimit(t, srv, floodConnCount+1, 1)
 		})
-		growth := srv.Memory(t, "VmHWM") - memoryBefore
-		t.Logf("%s: %d MiB more at the peak", flood.name, growth>>20)
-		if growth > maxFloodMemoryGrowth {
-			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, growth>>20, maxFloodMemoryGrowth>>20)
+		memoryGrowth := srv.Memory(t, "VmHWM") - memoryBefore
+		t.Logf("%s: %d MiB more at the peak", flood.name, memoryGrowth>>20)
+		if memoryGrowth > maxFloodMemoryGrowth {
+			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, memoryGrowth>>20, maxFloodMemoryGrowth>>20)
 		}
 	}
 	waitForDescriptors(t, srv, openFilesBefore)
@@ -142,9 +141,9 @@ func waitForDescriptors(t *testing.T, srv *testserver.Server, limit int) {
 	})
 }
 
-// TestSlowloris opens 2,000 sockets that send CONNECT byte by byte or stay silent. It checks that each is closed after
-// limits.connect_timeout, with an ERROR if it has sent anything, that other clients are served, and that all
-// connections are released.
+// TestSlowloris opens 2,000 sockets that send CONNECT byte by byte or stay silent. The server must close each socket
+// after limits.connect_timeout, with an ERROR if the socket has sent any data. Other clients must be served meanwhile,
+// and all connections must be released.
 func TestSlowloris(t *testing.T) {
 	tier.Long(t)
 	const (
@@ -180,13 +179,13 @@ func TestSlowloris(t *testing.T) {
 		if err := group.wait(); err != nil {
 			t.Error(err)
 		}
-		shortest, longest := quantile(lifetimes, 0), quantile(lifetimes, 1)
-		t.Logf("%d sockets lasted from %v to %v", socketCount, shortest, longest)
-		if shortest < timeout {
-			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", shortest, timeout)
+		minLifetime, maxLifetime := quantile(lifetimes, 0), quantile(lifetimes, 1)
+		t.Logf("%d sockets lasted from %v to %v", socketCount, minLifetime, maxLifetime)
+		if minLifetime < timeout {
+			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", minLifetime, timeout)
 		}
-		if longest > timeout+maxCloseDelay {
-			t.Errorf("a socket was closed after %v, want limits.connect_timeout %v and at most %v more", longest, timeout, maxCloseDelay)
+		if maxLifetime > timeout+maxCloseDelay {
+			t.Errorf("a socket was closed after %v, want limits.connect_timeout %v and at most %v more", maxLifetime, timeout, maxCloseDelay)
 		}
 		expectConnectionLimit(t, srv, socketCount+1, 1)
 	})

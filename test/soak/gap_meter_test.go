@@ -18,8 +18,8 @@ const (
 	sendInterval = 4 * time.Millisecond
 )
 
-// latencyAllowance is how much a latency, or the time between two messages, may exceed the value measured without the
-// disturbance that a test causes.
+// latencyAllowance is the extra delay that a misbehaving client may cause for other clients. It applies to latencies
+// and to the time between two messages, compared with a measurement without that client.
 var latencyAllowance = extendForRace(100 * time.Millisecond)
 
 // gapMeter measures the longest gap between message arrivals.
@@ -38,11 +38,11 @@ func (g *gapMeter) recordArrival() {
 }
 
 // compareGaps checks that a client that has stopped reading does not delay other clients. runBaseline runs without such
-// a client and runWithStalledReader runs with one. Each returns the longest time between two messages. In two of three
-// rounds, the second result may exceed the first by at most latencyAllowance.
+// a client, and runWithStalledReader runs with one. Each returns the longest time between two messages. The stalled
+// reader may add at most latencyAllowance to that time in at least two of three rounds.
 //
-// A client of a second, idle server measures the delay caused by other load on the machine. If that delay is longer
-// than the baseline result, it is used as the baseline.
+// A client of a second, idle server measures the delay caused by other load on the machine. That delay replaces the
+// result of runBaseline if it is longer.
 func compareGaps(t *testing.T, runBaseline func() time.Duration, runWithStalledReader func(round int) time.Duration) {
 	t.Helper()
 	idleServerClient := newEchoClient(t, testserver.Start(t))

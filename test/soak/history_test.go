@@ -12,22 +12,22 @@ import (
 // that were lost, redeliveries without redelivered:true, and partly stored transactions. It is safe for concurrent use.
 type deliveryHistory struct {
 	mu                    sync.Mutex
-	receipted             map[string]bool // guarded by mu; by body
+	receiptedBodies       map[string]bool // guarded by mu; by body
 	deliveryCounts        map[string]int  // guarded by mu; number of deliveries by body
-	recentReceipts        int             // guarded by mu; number of receipts since the last reset
+	receiptsSinceReset    int             // guarded by mu; number of receipts since the last reset
 	unflaggedRedeliveries []string        // guarded by mu; redeliveries without redelivered:true
-	commits               [][]string      // guarded by mu; the bodies of each transaction
+	bodiesByTransaction   [][]string      // guarded by mu; the bodies of each transaction
 }
 
 func newDeliveryHistory() *deliveryHistory {
-	return &deliveryHistory{receipted: map[string]bool{}, deliveryCounts: map[string]int{}}
+	return &deliveryHistory{receiptedBodies: map[string]bool{}, deliveryCounts: map[string]int{}}
 }
 
 // recordReceipt records that a producer received the RECEIPT for a message.
 func (h *deliveryHistory) recordReceipt(body string) {
 	h.mu.Lock()
-	h.receipted[body] = true
-	h.recentReceipts++
+	h.receiptedBodies[body] = true
+	h.receiptsSinceReset++
 	h.mu.Unlock()
 }
 
@@ -46,9 +46,9 @@ func (h *deliveryHistory) recordDelivery(f stompclient.Frame) {
 func (h *deliveryHistory) receiptCount(reset bool) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := h.recentReceipts
+	n := h.receiptsSinceReset
 	if reset {
-		h.recentReceipts = 0
+		h.receiptsSinceReset = 0
 	}
 	return n
 }
@@ -56,7 +56,7 @@ func (h *deliveryHistory) receiptCount(reset bool) int {
 // recordCommit records the bodies of a transaction that is about to be committed.
 func (h *deliveryHistory) recordCommit(bodies []string) {
 	h.mu.Lock()
-	h.commits = append(h.commits, bodies)
+	h.bodiesByTransaction = append(h.bodiesByTransaction, bodies)
 	h.mu.Unlock()
 }
 
@@ -72,23 +72,23 @@ func (h *deliveryHistory) check(t *testing.T) {
 			redelivered++
 		}
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receipted), len(h.deliveryCounts), redelivered)
+	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receiptedBodies), len(h.deliveryCounts), redelivered)
 	if redelivered == 0 {
 		t.Error("no message was delivered twice, so the test proves nothing")
 	}
-	var lost []string
-	for body := range h.receipted {
+	var lostBodies []string
+	for body := range h.receiptedBodies {
 		if h.deliveryCounts[body] == 0 {
-			lost = append(lost, body)
+			lostBodies = append(lostBodies, body)
 		}
 	}
-	if len(lost) > 0 {
-		t.Errorf("%d of %d receipted messages are lost, such as %q", len(lost), len(h.receipted), lost[0])
+	if len(lostBodies) > 0 {
+		t.Errorf("%d of %d receipted messages are lost, such as %q", len(lostBodies), len(h.receiptedBodies), lostBodies[0])
 	}
 	if len(h.unflaggedRedeliveries) > 0 {
 		t.Errorf("%d second deliveries lack their flag, such as %s", len(h.unflaggedRedeliveries), h.unflaggedRedeliveries[0])
 	}
-	for _, bodies := range h.commits {
+	for _, bodies := range h.bodiesByTransaction {
 		deliveredCount := 0
 		for _, body := range bodies {
 			deliveredCount += min(h.deliveryCounts[body], 1)

@@ -36,10 +36,10 @@ func TestHostileBytes(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	healthy := newEchoClient(t, srv)
-	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
+	healthyClient := newEchoClient(t, srv)
+	baselineLatency := healthyClient.measure(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	attacks := allAttacks()
-	healthy.checkLatency(t, fmt.Sprintf("%d attacks", len(attacks)), baseline, func() {
+	healthyClient.checkLatency(t, fmt.Sprintf("%d attacks", len(attacks)), baselineLatency, func() {
 		// Run many attacks concurrently, but stay below limits.connections.
 		nextAttack := atomic.Int64{}
 		var group errorGroup
@@ -218,9 +218,9 @@ func (e *echoClient) run() error {
 // waitForRoundTrips waits until e has completed count more round trips.
 func waitForRoundTrips(t *testing.T, e *echoClient, count int64) {
 	t.Helper()
-	before := e.roundTrips.Load()
+	initialRoundTrips := e.roundTrips.Load()
 	poll.Until(t, func() error {
-		if n := e.roundTrips.Load() - before; n < count {
+		if n := e.roundTrips.Load() - initialRoundTrips; n < count {
 			return fmt.Errorf("%d echoes, want %d", n, count)
 		}
 		return nil

@@ -212,14 +212,14 @@ func (c *randomAckConsumer) drainAfterWriteError(err error) error {
 
 func (c *randomAckConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
 	id := f.Get("ack")
-	switch roll := c.rand.IntN(100); {
-	case c.unackedCount < c.prefetch/2 && roll < 10:
+	switch randomPercent := c.rand.IntN(100); {
+	case c.unackedCount < c.prefetch/2 && randomPercent < 10:
 		c.unackedCount++
 		return nil
-	case roll < 25:
+	case randomPercent < 25:
 		c.unackedCount = c.unackedAfterAck()
 		return c.conn.Send(stompclient.New("NACK", "id", id, "x-delay", fmt.Sprint(c.rand.IntN(20))))
-	case c.ackMode == "client" && roll < 80:
+	case c.ackMode == "client" && randomPercent < 80:
 		c.unackedCount++
 		if c.unackedCount < c.prefetch/2 {
 			return nil

@@ -251,23 +251,23 @@ func TestBlockingLogHandler(t *testing.T) {
 		c.Logger = slog.New(blockingHandler{release})
 		c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
 	})
-	slow, healthy := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
-	slow.Login()
-	healthy.Login()
-	slow.Subscribe("1", "/topic/log")
-	healthy.Subscribe("1", "/topic/log", "x-group", "one")
+	slowClient, healthyClient := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
+	slowClient.Login()
+	healthyClient.Login()
+	slowClient.Subscribe("1", "/topic/log")
+	healthyClient.Subscribe("1", "/topic/log", "x-group", "one")
 	publisher := srv.Dial(rig.DialOptions{})
 	publisher.Login()
 	body := strings.Repeat("x", 100<<10)
 	for range 200 { // The server closes the slow client during this loop, and logs that on the delivery path.
 		publisher.Publish("/topic/log", body, "receipt", "r")
 		publisher.ExpectReceipt("r")
-		healthy.ExpectFrame("MESSAGE")
+		healthyClient.ExpectFrame("MESSAGE")
 	}
 	start := time.Now()
 	srv.Stop()
-	if took := time.Since(start); took > 8*time.Second {
-		t.Errorf("the stop took %v", took)
+	if elapsed := time.Since(start); elapsed > 8*time.Second {
+		t.Errorf("the stop took %v", elapsed)
 	}
 }
 
@@ -308,8 +308,8 @@ func TestConnectLoop(t *testing.T) {
 		}
 		return n
 	}
-	longLived := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
-	longLived.Login()
+	longLivedClient := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
+	longLivedClient.Login()
 	const connections = 500
 	for range connections {
 		connectAndDisconnect("127.2.0.1")
@@ -318,7 +318,7 @@ func TestConnectLoop(t *testing.T) {
 		if n := countLogLines(message, "127.2.0.1"); n < 10 || n > 50 {
 			t.Errorf("%s: got %d lines for %d connections", message, n, connections)
 		}
-		if n := countLogLines(message, longLived.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
+		if n := countLogLines(message, longLivedClient.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
 			t.Errorf("%s: got %d lines for the long-lived connection", message, n)
 		}
 	}

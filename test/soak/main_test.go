@@ -83,8 +83,8 @@ func (g *errorGroup) wait() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	errs := g.errs
-	if omitted := len(errs) - 10; omitted > 0 {
-		errs = append(errs[:10:10], fmt.Errorf("and %d more errors", omitted))
+	if omittedCount := len(errs) - 10; omittedCount > 0 {
+		errs = append(errs[:10:10], fmt.Errorf("and %d more errors", omittedCount))
 	}
 	return errors.Join(errs...)
 }

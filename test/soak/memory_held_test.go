@@ -48,12 +48,12 @@ func TestMemoryHeld(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, "--memory-limit", "64MiB")
 			stop := make(chan struct{})
-			var bystanders, memoryHolders errorGroup
+			var wellBehavedClients, memoryHolders errorGroup
 			var maxLatency atomic.Int64
 			ready := new(sync.WaitGroup)
 			ready.Add(2)
-			bystanders.start(func() error { return runBystanderPublisher(srv, ready, stop, &maxLatency) })
-			bystanders.start(func() error { return runBystanderConsumer(srv, ready, stop) })
+			wellBehavedClients.start(func() error { return runBystanderPublisher(srv, ready, stop, &maxLatency) })
+			wellBehavedClients.start(func() error { return runBystanderConsumer(srv, ready, stop) })
 			ready.Wait()
 			start := time.Now()
 			for range tt.clientCount {
@@ -75,12 +75,12 @@ func TestMemoryHeld(t *testing.T) {
 			if !tt.wantRejection {
 				close(stop)
 			}
-			if err := bystanders.wait(); err != nil {
+			if err := wellBehavedClients.wait(); err != nil {
 				t.Errorf("well-behaved clients: %v", err)
 			}
-			peak := srv.Memory(t, "VmHWM")
+			peakMemory := srv.Memory(t, "VmHWM")
 			t.Logf("%v: a well-behaved SEND took %v at most; %d MiB at the peak, %d refused, %d closed", time.Since(start).Round(time.Millisecond),
-				time.Duration(maxLatency.Load()), peak>>20, intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), intMetric(t, srv, "natstomp_memory_closed_total"))
+				time.Duration(maxLatency.Load()), peakMemory>>20, intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), intMetric(t, srv, "natstomp_memory_closed_total"))
 			if got := time.Duration(maxLatency.Load()); got > extendForRace(maxBystanderDelay) {
 				t.Errorf("a well-behaved SEND took %v, want at most %v", got, maxBystanderDelay)
 			}

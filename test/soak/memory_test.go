@@ -27,9 +27,8 @@ const (
 	backlogSize = 20_000
 )
 
-// TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. It checks that the process
-// stays within its memory limit, that a queue consumer makes progress even while publishers are paused, and that the
-// server recovers afterwards.
+// TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. The process must stay
+// within its memory limit and recover afterwards. A queue consumer must make progress even while publishers are paused.
 // It covers report FR-153 (see test/field/reports_test.go).
 func TestMemoryLimit(t *testing.T) {
 	tier.Long(t)
@@ -46,12 +45,12 @@ func TestMemoryLimit(t *testing.T) {
 		senders[i] = rig.Connect(t, srv.TCPAddr).Conn
 		group.start(func() error { return floodTopic(senders[i], stop) })
 	}
-	consumed, consumerDone := new(atomic.Int64), make(chan struct{})
+	consumedCount, consumerDone := new(atomic.Int64), make(chan struct{})
 	group.start(func() error {
 		defer close(consumerDone)
-		return consumeBacklog(consumer.Conn, consumed)
+		return consumeBacklog(consumer.Conn, consumedCount)
 	})
-	stats := watchFlood(t, srv, consumed)
+	stats := watchFlood(t, srv, consumedCount)
 	close(stop)
 	for _, c := range senders {
 		_ = c.Close() // Interrupt a blocked write.
@@ -75,7 +74,7 @@ func TestMemoryLimit(t *testing.T) {
 		t.Error(err)
 	}
 	t.Logf("%d MiB at the peak, paused in %d of %d samples, %d connections closed to free memory, recovered after %v",
-		stats.peakMemory>>20, stats.pausedSamples, stats.samples, stats.closedConns, recoveryTime)
+		stats.peakMemory>>20, stats.pausedSamples, stats.sampleCount, stats.closedConns, recoveryTime)
 	if recoveryTime > extendForRace(15*time.Second) {
 		t.Errorf("served again after %v, want within 15 s", recoveryTime)
 	}
@@ -92,9 +91,9 @@ func TestMemoryLimit(t *testing.T) {
 
 // floodStats holds the measurements of watchFlood.
 type floodStats struct {
-	peakMemory                          int64
-	samples, pausedSamples, closedConns int
-	consumedWhilePaused                 int64
+	peakMemory                              int64
+	sampleCount, pausedSamples, closedConns int
+	consumedWhilePaused                     int64
 }
 
 // watchFlood samples the server's metrics for the duration of the flood.
@@ -103,13 +102,13 @@ func watchFlood(t *testing.T, srv *testserver.Server, consumed *atomic.Int64) (s
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(*floodDuration); time.Now().Before(end); <-tick.C {
-		before := consumed.Load()
-		stats.samples++
+		previousConsumedCount := consumed.Load()
+		stats.sampleCount++
 		alarmBefore := intMetric(t, srv, "natstomp_memory_alarm")
 		alarmAfter := intMetric(t, srv, "natstomp_memory_alarm")
 		if alarmBefore != 0 && alarmAfter != 0 {
 			stats.pausedSamples++
-			stats.consumedWhilePaused += consumed.Load() - before
+			stats.consumedWhilePaused += consumed.Load() - previousConsumedCount
 		}
 	}
 	stats.peakMemory = srv.Memory(t, "VmHWM")

@@ -46,7 +46,7 @@ func TestModel(t *testing.T) {
 		cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = modelMaxDeliveries, modelMaxReturns
 		cfg.Queues.RedeliveryDelay, cfg.Queues.RedeliveryDelayMax = time.Millisecond, 10*time.Millisecond
 	})
-	m := &model{t: t, srv: srv, rand: rand.New(rand.NewPCG(*modelSeed, 0)), messages: map[string]*modelMessage{}}
+	m := &queueModel{t: t, srv: srv, rand: rand.New(rand.NewPCG(*modelSeed, 0)), messages: map[string]*modelMessage{}}
 	m.idleWorker = &worker{model: m, name: "idle worker", ackMode: "client-individual"}
 	for i := range 3 {
 		w := &worker{model: m, name: fmt.Sprint("worker ", i)}
@@ -62,8 +62,8 @@ func TestModel(t *testing.T) {
 	m.finish()
 }
 
-// model holds the expected state of the queue and the clients that use it. Only the test's goroutine accesses it.
-type model struct {
+// queueModel holds the expected state of the queue and the clients that use it. Only the test's goroutine accesses it.
+type queueModel struct {
 	t                   *testing.T
 	srv                 *rig.Server
 	rand                *rand.Rand
@@ -80,7 +80,7 @@ type model struct {
 // modelMessage is the expected state of one message.
 type modelMessage struct {
 	body          string
-	holder        *worker // the worker that has the message unacked; nil if it is in the queue
+	holdingWorker *worker // the worker that has the message unacked; nil if it is in the queue
 	doneReason    string  // why the message must not be delivered again; empty if it still may be
 	seq           uint64
 	deliveryCount uint64 // x-delivery-count of the latest delivery
@@ -88,11 +88,11 @@ type modelMessage struct {
 	maxFailures   int    // minFailures plus the requeues that the server may have counted as timeouts
 	lastFailure   string // "nack" or "timeout"
 	lostConnCount int    // lost connections that count towards queues.max_returns for this message
-	rejected      bool   // The message was nacked with requeue:false.
+	isRejected    bool   // The message was nacked with requeue:false.
 }
 
 // runRound lets each worker send some frames, and then processes the responses.
-func (m *model) runRound() {
+func (m *queueModel) runRound() {
 	for _, w := range m.workers {
 		w.actAtRandom()
 	}
@@ -111,7 +111,7 @@ func (m *model) runRound() {
 }
 
 // finish acks the remaining messages until every message is accounted for, and then checks that the streams are empty.
-func (m *model) finish() {
+func (m *queueModel) finish() {
 	if m.idleWorker.conn != nil {
 		m.idleWorker.disconnect()
 	}
@@ -156,13 +156,13 @@ func (m *model) finish() {
 }
 
 // newMessage returns a message with the next number. The model does not track the message until recordSent is called.
-func (m *model) newMessage() *modelMessage {
+func (m *queueModel) newMessage() *modelMessage {
 	m.lastNumber++
 	return &modelMessage{body: strconv.Itoa(m.lastNumber)}
 }
 
 // recordSent records that the messages are in the queue.
-func (m *model) recordSent(msgs ...*modelMessage) {
+func (m *queueModel) recordSent(msgs ...*modelMessage) {
 	for _, msg := range msgs {
 		m.messages[msg.body] = msg
 		m.outstandingCount++
@@ -170,18 +170,18 @@ func (m *model) recordSent(msgs ...*modelMessage) {
 }
 
 // markDone records that msg must not be delivered again, and why.
-func (m *model) markDone(msg *modelMessage, reason string) {
-	msg.holder, msg.doneReason = nil, reason
+func (m *queueModel) markDone(msg *modelMessage, reason string) {
+	msg.holdingWorker, msg.doneReason = nil, reason
 	m.outstandingCount--
 }
 
-func (m *model) fatalf(f stompclient.Frame, msg *modelMessage, format string, args ...any) {
+func (m *queueModel) fatalf(f stompclient.Frame, msg *modelMessage, format string, args ...any) {
 	m.t.Helper()
 	m.t.Fatalf("step %d: %s: %s; model state: %+v", m.stepCount, f, fmt.Sprintf(format, args...), msg)
 }
 
 // readDeadLetters reads the available dead letters and checks each against the model.
-func (m *model) readDeadLetters() {
+func (m *queueModel) readDeadLetters() {
 	m.dlqReader.SendCommand("BEGIN", "transaction", "sync")
 	m.dlqReader.SendCommand("ABORT", "transaction", "sync", "receipt", "sync")
 	for f := m.dlqReader.ReadAny(); f.Command != "RECEIPT"; f = m.dlqReader.ReadAny() {
@@ -192,14 +192,14 @@ func (m *model) readDeadLetters() {
 		if reason == "timeout" && m.idleWorker.conn != nil {
 			m.idleWorker.sync()
 		}
-		if msg.holder == m.idleWorker {
+		if msg.holdingWorker == m.idleWorker {
 			msg.recordTimeout()
 		}
 		isValidReason := map[string]bool{
-			"requeue": msg.rejected, "returned": msg.lostConnCount >= modelMaxReturns,
+			"requeue": msg.isRejected, "returned": msg.lostConnCount >= modelMaxReturns,
 			"nack": msg.lastFailure == "nack" && msg.maxFailures >= modelMaxDeliveries, "timeout": msg.lastFailure == "timeout" && msg.maxFailures >= modelMaxDeliveries,
 		}
-		if !isValidReason[reason] || msg.doneReason != "" || msg.holder != nil || f.Get("x-dead-letter-from") != modelQueue {
+		if !isValidReason[reason] || msg.doneReason != "" || msg.holdingWorker != nil || f.Get("x-dead-letter-from") != modelQueue {
 			m.fatalf(f, msg, "unexpected dead letter, or wrong reason")
 		}
 		m.markDone(msg, "it is a dead letter")
@@ -212,7 +212,7 @@ func (m *model) readDeadLetters() {
 
 // recordTimeout records that the message exceeded the ack timeout.
 func (msg *modelMessage) recordTimeout() {
-	msg.holder, msg.lastFailure = nil, "timeout"
+	msg.holdingWorker, msg.lastFailure = nil, "timeout"
 	msg.minFailures++
 	msg.maxFailures++
 }

@@ -10,7 +10,7 @@ import (
 
 // worker is a client of TestModel.
 type worker struct {
-	model                *model
+	model                *queueModel
 	name                 string
 	conn                 *rig.Client // nil while disconnected
 	ackMode              string
@@ -94,15 +94,15 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 	if idleWorker := m.idleWorker; deliveryCount > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
 		idleWorker.sync() // The message may have timed out at the idle worker, which has not read it yet.
 	}
-	if msg.holder == m.idleWorker {
+	if msg.holdingWorker == m.idleWorker {
 		msg.recordTimeout()
 	}
 	switch {
 	case msg.doneReason != "":
 		m.fatalf(f, msg, "%s gets it, but %s", w.name, msg.doneReason)
-	case msg.holder != nil:
-		m.fatalf(f, msg, "%s gets it, but %s has it", w.name, msg.holder.name)
-	case msg.rejected || msg.minFailures >= modelMaxDeliveries || msg.lostConnCount >= modelMaxReturns:
+	case msg.holdingWorker != nil:
+		m.fatalf(f, msg, "%s gets it, but %s has it", w.name, msg.holdingWorker.name)
+	case msg.isRejected || msg.minFailures >= modelMaxDeliveries || msg.lostConnCount >= modelMaxReturns:
 		m.fatalf(f, msg, "it should be a dead letter")
 	case deliveryCount <= msg.deliveryCount:
 		m.fatalf(f, msg, "delivery %d after delivery %d", deliveryCount, msg.deliveryCount)
@@ -114,7 +114,7 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 	if deliveryCount == 1 {
 		w.lastFirstDeliverySeq = seq
 	}
-	msg.seq, msg.deliveryCount, msg.holder = seq, deliveryCount, w
+	msg.seq, msg.deliveryCount, msg.holdingWorker = seq, deliveryCount, w
 	if w.ackMode == "auto" {
 		m.markDone(msg, "it was delivered with ack:auto")
 		return
@@ -127,19 +127,19 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 func (w *worker) actAtRandom() {
 	r := w.model.rand
 	for range r.IntN(40) {
-		switch roll := r.IntN(100); {
-		case roll < 30 && w.model.outstandingCount < modelQueueDepth:
+		switch randomPercent := r.IntN(100); {
+		case randomPercent < 30 && w.model.outstandingCount < modelQueueDepth:
 			msg := w.model.newMessage()
 			w.sendStep(rig.Send(modelQueue, msg.body))
 			w.model.recordSent(msg)
-		case roll < 35:
+		case randomPercent < 35:
 			w.runTransaction()
 		case len(w.unacked) > 0:
 			w.ackOrNackAtRandom("")
 		}
 	}
-	// Unsubscribe more often if the oldest unacked message was already requeued after a lost connection, so that some
-	// messages reach queues.max_returns.
+	// Unsubscribe more often if the oldest unacked message was already requeued after a lost connection. Otherwise too
+	// few messages would reach queues.max_returns.
 	wasRequeuedBefore := len(w.unacked) > 0 && w.unacked[0].lostConnCount > 0
 	if r.IntN(10) == 0 || wasRequeuedBefore && r.IntN(2) == 0 {
 		w.unsubscribeAtRandom()
@@ -233,10 +233,10 @@ func (w *worker) dropConnection() {
 // recordRequeue records that the worker's unacked messages are back in the queue.
 func (w *worker) recordRequeue() {
 	for _, msg := range w.unacked {
-		if msg.holder != w {
+		if msg.holdingWorker != w {
 			continue // The message has already timed out.
 		}
-		msg.holder = nil
+		msg.holdingWorker = nil
 		if w == w.model.idleWorker { // The message may have timed out just before the requeue.
 			msg.maxFailures, msg.lastFailure = msg.maxFailures+1, "timeout"
 		}
@@ -263,26 +263,26 @@ func (w *worker) ackOrNackAtRandom(transaction string) (updateModel func()) {
 func (w *worker) acknowledge(command, transaction string, nameValue ...string) (updateModel func()) {
 	i := w.model.rand.IntN(len(w.unacked))
 	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, nameValue...)...)
-	from := i
+	firstIndex := i
 	if w.ackMode == "client" {
-		from = 0
+		firstIndex = 0
 	}
-	affected := slices.Clone(w.unacked[from : i+1])
-	w.unacked = slices.Delete(w.unacked, from, i+1)
+	affectedMessages := slices.Clone(w.unacked[firstIndex : i+1])
+	w.unacked = slices.Delete(w.unacked, firstIndex, i+1)
 	updateModel = func() {
-		for _, msg := range affected {
+		for _, msg := range affectedMessages {
 			switch {
 			case command == "ACK":
 				w.model.markDone(msg.modelMessage, "it is acknowledged")
 				continue
 			case slices.Contains(nameValue, "requeue"):
-				msg.rejected = true
+				msg.isRejected = true
 			default:
 				msg.lastFailure = "nack"
 				msg.minFailures++
 				msg.maxFailures++
 			}
-			msg.holder = nil
+			msg.holdingWorker = nil
 		}
 	}
 	if transaction == "" {

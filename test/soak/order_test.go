@@ -144,10 +144,10 @@ func checkBody(t *testing.T, i int, got, want []byte) {
 	}
 }
 
-// TestLargestBody checks the exact value of limits.body on a topic and on a queue. CONNECTED announces the limit. A
-// body of exactly that size is delivered, with or without content-length and with large headers, and one more byte
-// causes an ERROR that names the limit. A larger message from a native client is still delivered, because its publisher
-// cannot be notified.
+// TestLargestBody checks the exact value of limits.body on a topic and on a queue. CONNECTED must announce the limit. A
+// body of exactly that size must be delivered, with or without content-length and with large headers. One more byte
+// must cause an ERROR that names the limit. A larger message from a native client is still delivered, because its
+// publisher cannot be notified.
 func TestLargestBody(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)

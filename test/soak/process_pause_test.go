@@ -60,7 +60,7 @@ func TestProcessPause(t *testing.T) {
 	requester := rig.Connect(t, srv.TCPAddr)
 	requester.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
 
-	// The clients' timeouts start here, so the slowest setup step comes first.
+	// Do the slowest setup step first, because the timeouts of the other clients run from the moment they connect.
 	readResult, startReading := connectLaggingSubscriber(t, srv)
 	silentClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
 	worker.SendFrame(rig.Send("/queue/jobs", "job"))

@@ -15,8 +15,8 @@ import (
 const maxInFlight = 100
 
 // produceLoad sends to a queue at full speed until stop is set, and then waits for the remaining receipts. It counts
-// the receipts in sent.
-func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *atomic.Int64) error {
+// the receipts in receiptCount.
+func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, receiptCount *atomic.Int64) error {
 	body := []byte(strings.Repeat("load ", 50))
 	frame := rig.Send(queue, body, "receipt", "r").Encode("1.2")
 	burst := []byte(strings.Repeat(string(frame), maxInFlight/2))
@@ -25,8 +25,8 @@ func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *ato
 	}
 	pendingReceipts := maxInFlight / 2
 	for {
-		running := !stop.Load()
-		if running {
+		isRunning := !stop.Load()
+		if isRunning {
 			if err := c.Write(burst); err != nil {
 				return err
 			}
@@ -38,17 +38,17 @@ func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *ato
 				return unexpectedReadError(f, err, "a RECEIPT of "+queue)
 			}
 			pendingReceipts--
-			sent.Add(1)
+			receiptCount.Add(1)
 		}
-		if !running && pendingReceipts == 0 {
+		if !isRunning && pendingReceipts == 0 {
 			return nil
 		}
 	}
 }
 
-// consumeLoad counts messages in received until the connection is closed. If the subscription requires acks, it acks
-// every 50th message.
-func consumeLoad(c *stompclient.Conn, received *atomic.Int64) error {
+// consumeLoad counts messages in receivedCount until the connection is closed. If the subscription requires acks, it
+// acks every 50th message.
+func consumeLoad(c *stompclient.Conn, receivedCount *atomic.Int64) error {
 	for n := 1; ; n++ {
 		f, err := c.Read(2 * poll.Timeout)
 		if err != nil {
@@ -57,7 +57,7 @@ func consumeLoad(c *stompclient.Conn, received *atomic.Int64) error {
 		if f.Command != "MESSAGE" {
 			return unexpectedReadError(f, nil, "a MESSAGE")
 		}
-		received.Add(1)
+		receivedCount.Add(1)
 		if id, found := f.Lookup("ack"); found && n%50 == 0 {
 			if err := c.Send(stompclient.New("ACK", "id", id)); err != nil {
 				return nil //nolint:nilerr // The test closed the connection.

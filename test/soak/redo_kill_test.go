@@ -34,7 +34,7 @@ func TestRedoKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
-	p := &pipeline{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	p := &redoWorkload{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
 	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because scheduling varies from run to run.
 	for range killCount() / 2 {
 		group := p.start(srv, srv)
@@ -57,12 +57,12 @@ func TestRedoOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	natsHost := testserver.Start(t)
 	srv := testserver.Start(t, "--nats-url", natsHost.NATSURL)
-	p := &pipeline{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	p := &redoWorkload{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
 	for round := range 4 {
-		victim := testserver.Start(t, "--nats-url", natsHost.NATSURL)
-		group := p.start(victim, srv)
+		nodeToKill := testserver.Start(t, "--nats-url", natsHost.NATSURL)
+		group := p.start(nodeToKill, srv)
 		p.waitForOutput(t, p.outputCount()+50+17*round)
-		victim.Kill()
+		nodeToKill.Kill()
 		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
@@ -70,8 +70,9 @@ func TestRedoOfAnotherNode(t *testing.T) {
 	p.finish(t, srv)
 }
 
-// pipeline runs the producer, workers and readers of the redo tests, and records their input and output.
-type pipeline struct {
+// redoWorkload runs the producer, workers and readers of TestRedoKill and TestRedoOfAnotherNode. It records which
+// messages were sent and which reached the output queues.
+type redoWorkload struct {
 	producingDone bool // No more producers are started.
 
 	mu                sync.Mutex
@@ -82,7 +83,7 @@ type pipeline struct {
 
 // start starts a producer and three workers on workServer, which run until their connections are closed. It also starts
 // a reader for each output queue on readServer. The readers stop when the workers have stopped.
-func (p *pipeline) start(workServer, readServer *testserver.Server) *errorGroup {
+func (p *redoWorkload) start(workServer, readServer *testserver.Server) *errorGroup {
 	group, stop := &errorGroup{}, make(chan struct{})
 	var workers errorGroup
 	if !p.producingDone {
@@ -102,7 +103,7 @@ func (p *pipeline) start(workServer, readServer *testserver.Server) *errorGroup 
 }
 
 // finish processes the remaining messages, stops the server, and compares the output with the input.
-func (p *pipeline) finish(t *testing.T, srv *testserver.Server) {
+func (p *redoWorkload) finish(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	p.producingDone = true
 	group := p.start(srv, srv)
@@ -129,7 +130,7 @@ func (p *pipeline) finish(t *testing.T, srv *testserver.Server) {
 	}
 }
 
-func (p *pipeline) produce(srv *testserver.Server) error {
+func (p *redoWorkload) produce(srv *testserver.Server) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -152,7 +153,7 @@ func (p *pipeline) produce(srv *testserver.Server) error {
 }
 
 // runWorker processes messages from the input queue until the connection is closed.
-func (p *pipeline) runWorker(srv *testserver.Server) error {
+func (p *redoWorkload) runWorker(srv *testserver.Server) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -210,7 +211,7 @@ func framesForJob(f stompclient.Frame) ([]stompclient.Frame, error) {
 
 func shouldDeadLetter(n int) bool { return n%10 == 0 }
 
-func (p *pipeline) readOutput(srv *testserver.Server, queue string, stop <-chan struct{}) error {
+func (p *redoWorkload) readOutput(srv *testserver.Server, queue string, stop <-chan struct{}) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -245,14 +246,14 @@ func (p *pipeline) readOutput(srv *testserver.Server, queue string, stop <-chan 
 	}
 }
 
-func (p *pipeline) outputCount() int {
+func (p *redoWorkload) outputCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.outputSeqs)
 }
 
 // waitForOutput waits until the readers have received at least minCount distinct messages.
-func (p *pipeline) waitForOutput(t *testing.T, minCount int) {
+func (p *redoWorkload) waitForOutput(t *testing.T, minCount int) {
 	t.Helper()
 	poll.Until(t, func() error {
 		if n := p.outputCount(); n < minCount {
@@ -264,7 +265,7 @@ func (p *pipeline) waitForOutput(t *testing.T, minCount int) {
 
 // check returns an error unless each message sent to the input queue has appeared exactly once in the expected output
 // queues. A message that was never receipted may also be missing from all of them.
-func (p *pipeline) check() error {
+func (p *redoWorkload) check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for n, receipted := range p.receiptedByNumber {

@@ -55,14 +55,14 @@ func TestReplay(t *testing.T) {
 	rig.Connect(t, srv.TCPAddr).Subscribe("first", replayDestination) // Subscribing creates the stream.
 	storeReplayMessages(t, srv, messageCount)
 
-	started := time.Now()
+	startTime := time.Now()
 	fastPeakMemory := replay(t, srv, messageCount, 0)
-	fastDuration := time.Since(started)
+	fastDuration := time.Since(startTime)
 	t.Logf("%d messages replayed in %v, %.0f/s; resident memory up to %d MiB", messageCount, fastDuration, float64(messageCount)/fastDuration.Seconds(), fastPeakMemory>>20)
 
-	started = time.Now()
+	startTime = time.Now()
 	slowPeakMemory := replay(t, srv, messageCount, replaySlowdown*fastDuration/time.Duration(messageCount))
-	slowDuration := time.Since(started)
+	slowDuration := time.Since(startTime)
 	t.Logf("%d messages replayed in %v to a slow reader; resident memory up to %d MiB", messageCount, slowDuration, slowPeakMemory>>20)
 	if slowDuration < (replaySlowdown-1)*fastDuration {
 		t.Errorf("the slow reader took %v, want about %d times %v", slowDuration, replaySlowdown, fastDuration)
@@ -125,8 +125,8 @@ func replay(t *testing.T, srv *testserver.Server, messageCount int, interval tim
 		if i%1_000 == 0 {
 			peakMemory = max(peakMemory, srv.Memory(t, "VmRSS"))
 		}
-		if ahead := time.Until(started.Add(time.Duration(i) * interval)); ahead > 5*time.Millisecond {
-			time.Sleep(ahead) // Throttle the reader.
+		if timeUntilNextRead := time.Until(started.Add(time.Duration(i) * interval)); timeUntilNextRead > 5*time.Millisecond {
+			time.Sleep(timeUntilNextRead) // Throttle the reader.
 		}
 	}
 	return peakMemory

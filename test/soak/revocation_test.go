@@ -23,16 +23,16 @@ import (
 )
 
 var (
-	// revokedSessions is the number of sessions that lose their permission, and unaffectedSessions is the number that
-	// keep it. Each session has one subscription.
-	revokedSessions, unaffectedSessions = shrinkForRace(2_500), shrinkForRace(2_500)
+	// revokedSessionCount is the number of sessions that lose their permission, and unaffectedSessionCount is the
+	// number that keep it. Each session has one subscription.
+	revokedSessionCount, unaffectedSessionCount = shrinkForRace(2_500), shrinkForRace(2_500)
 	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
 	maxRevocationDelay = extendForRace(3 * time.Second)
 )
 
 const (
-	// watchedSessions is the number of unaffected sessions that receive messages throughout the test.
-	watchedSessions = 50
+	// trafficSessionCount is the number of unaffected sessions that receive messages throughout the test.
+	trafficSessionCount = 50
 	// tokenSecret signs the tokens of this test.
 	tokenSecret = "0123456789abcdef0123456789abcdef"
 
@@ -41,19 +41,19 @@ const (
 )
 
 // TestRevocation revokes access for up to half of 5,000 sessions in three ways: by a policy change, by token expiry and
-// through the admin API. It checks that these sessions are closed promptly, that their unacked messages are requeued,
-// and that the other sessions are not affected.
+// through the admin API. The revoked sessions must be closed promptly, and their unacked messages must be requeued. The
+// other sessions must not be affected.
 func TestRevocation(t *testing.T) {
 	tier.Long(t)
 	r := newRevocationServer(t)
-	unaffected := r.openSessions(t, unaffectedSessions, "kept", time.Hour)
-	finish := r.startTraffic(t, unaffected[:watchedSessions])
+	unaffectedConns := r.openSessions(t, unaffectedSessionCount, "kept", time.Hour)
+	finish := r.startTraffic(t, unaffectedConns[:trafficSessionCount])
 	t.Run("policy", func(t *testing.T) { r.revokeByPolicy(t) })
 	t.Run("expiry", func(t *testing.T) { r.revokeByExpiry(t) })
 	t.Run("operator", func(t *testing.T) { r.revokeByOperator(t) })
 	finish()
 	writer := r.connect(t, "writer", time.Hour)
-	for i, c := range unaffected {
+	for i, c := range unaffectedConns {
 		writer.SendFrame(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("still there")))
 		if f, err := c.Expect("MESSAGE", poll.Timeout); err != nil || string(f.Body) != "still there" {
 			t.Fatalf("session %d that kept its permission: got %s, %v", i, f, err)
@@ -123,8 +123,8 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (fini
 				if _, err := fmt.Sscan(string(f.Body), &number, &sentAt); err != nil || number != n {
 					return fmt.Errorf("session %d got %q, want message %d", i, f.Body, n)
 				}
-				for took := time.Now().UnixNano() - sentAt; ; {
-					if old := maxLatency.Load(); took <= old || maxLatency.CompareAndSwap(old, took) {
+				for latencyNanos := time.Now().UnixNano() - sentAt; ; {
+					if old := maxLatency.Load(); latencyNanos <= old || maxLatency.CompareAndSwap(old, latencyNanos) {
 						break
 					}
 				}
@@ -197,14 +197,14 @@ func waitForErrors(t *testing.T, conns []*rig.Client, text string, start time.Ti
 	return time.Since(start)
 }
 
-// checkRevocationDelay calls revoke, which returns how long a revocation took, up to three times. It fails the test if
-// every attempt exceeds maxRevocationDelay. A slow server is slow in every attempt, but unrelated load on the machine
-// is not.
+// checkRevocationDelay calls revoke up to three times. Each call returns how long a revocation took. The test fails
+// only if every attempt exceeds maxRevocationDelay, because a single slow attempt may be caused by unrelated load on
+// the machine.
 func checkRevocationDelay(t *testing.T, revoke func() time.Duration) {
 	t.Helper()
 	for attemptsLeft := 3; ; attemptsLeft-- {
 		took := revoke()
-		t.Logf("%d sessions ended within %v", revokedSessions, took)
+		t.Logf("%d sessions ended within %v", revokedSessionCount, took)
 		switch {
 		case took <= maxRevocationDelay:
 			return
@@ -220,14 +220,14 @@ func checkRevocationDelay(t *testing.T, revoke func() time.Duration) {
 func (r *revocationServer) revokeByPolicy(t *testing.T) {
 	owner := r.connect(t, "owner", time.Hour, "owner")
 	checkRevocationDelay(t, func() time.Duration {
-		conns := r.openSessions(t, revokedSessions-1, "lost", time.Hour)
-		holder := r.connect(t, "holder", time.Hour)
+		conns := r.openSessions(t, revokedSessionCount-1, "lost", time.Hour)
+		clientWithUnacked := r.connect(t, "holder", time.Hour)
 		owner.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
-		holder.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
-		holder.ExpectFrame("MESSAGE")
+		clientWithUnacked.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
+		clientWithUnacked.ExpectFrame("MESSAGE")
 		start := time.Now()
 		r.writePolicy(t, restrictedPolicy)
-		took := waitForErrors(t, append(conns, holder), "access denied, no right to read /", start)
+		took := waitForErrors(t, append(conns, clientWithUnacked), "access denied, no right to read /", start)
 		owner.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
 		f, err := owner.Expect("MESSAGE", maxRevocationDelay)
 		if err != nil {
@@ -251,7 +251,7 @@ func (r *revocationServer) revokeByExpiry(t *testing.T) {
 	checkRevocationDelay(t, func() time.Duration {
 		lifetime := extendForRace(4 * time.Second)
 		expiry := time.Now().Add(lifetime).Truncate(time.Second)
-		conns := make([]*rig.Client, revokedSessions)
+		conns := make([]*rig.Client, revokedSessionCount)
 		for i := range conns {
 			conns[i] = r.connect(t, fmt.Sprintf("lost-%d", i), time.Until(expiry)+time.Millisecond)
 			conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/lost/%d", i)))

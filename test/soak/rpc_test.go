@@ -47,9 +47,9 @@ var requestKinds = []requestKind{
 }
 
 // TestEachRequestIsAnsweredOnce sends requests with every outcome: normal, late and duplicate replies, timeouts,
-// service errors, no responder and overload. Responders and requesters disconnect at random. The test checks that each
-// request gets exactly one response, or at most one if its requester disconnected, and that no client receives a
-// response to another client's request.
+// service errors, no responder and overload. Responders and requesters disconnect at random. Each request must get
+// exactly one response, or at most one if its requester disconnected. No client may receive a response to another
+// client's request.
 func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--limits-rpc-pending", "150")

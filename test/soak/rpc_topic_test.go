@@ -43,10 +43,10 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	}
 	slices.Sort(busyTimes)
 	slices.Sort(quietTimes)
-	got, base := busyTimes[len(busyTimes)/2], quietTimes[len(quietTimes)/2]
-	t.Logf("median round trip with %d requests in flight %v, without %v", inFlight, got, base)
-	if got > 2*base+time.Millisecond {
-		t.Errorf("median round trip: got %v, want about the %v of a quiet connection", got, base)
+	got, baselineMedian := busyTimes[len(busyTimes)/2], quietTimes[len(quietTimes)/2]
+	t.Logf("median round trip with %d requests in flight %v, without %v", inFlight, got, baselineMedian)
+	if got > 2*baselineMedian+time.Millisecond {
+		t.Errorf("median round trip: got %v, want about the %v of a quiet connection", got, baselineMedian)
 	}
 	for range inFlight {
 		m, err := sub.NextMsg(poll.Timeout)
@@ -57,13 +57,13 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	seen := map[string]bool{}
+	seenCorrelationIDs := map[string]bool{}
 	for range inFlight {
 		f := busyClient.ExpectFrame("MESSAGE")
-		seen[f.Get("correlation-id")] = true
+		seenCorrelationIDs[f.Get("correlation-id")] = true
 	}
-	if len(seen) != inFlight {
-		t.Errorf("answered: got %d requests, want %d", len(seen), inFlight)
+	if len(seenCorrelationIDs) != inFlight {
+		t.Errorf("answered: got %d requests, want %d", len(seenCorrelationIDs), inFlight)
 	}
 }
 

@@ -37,37 +37,37 @@ func TestSessionQueuesExpire(t *testing.T) {
 	}
 	srv := testserver.Start(t, "--config", config)
 	_, js := natstest.Connect(t, srv.NATSURL)
-	application, err := rig.Open(srv.TCPAddr)
+	applicationConn, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer application.Close()
-	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
+	defer applicationConn.Close()
+	if err := applicationConn.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	var pages errorGroup
+	var pageGroup errorGroup
 	var sendMu sync.Mutex
 	for i := range sessions {
-		pages.start(func() error {
-			page, err := rig.Open(srv.TCPAddr)
+		pageGroup.start(func() error {
+			pageConn, err := rig.Open(srv.TCPAddr)
 			if err != nil {
 				return err
 			}
 			queue := fmt.Sprintf("/queue/errors-user%d", i)
-			if err := page.Confirm(rig.Subscribe("sub-1", queue), poll.Timeout); err != nil {
+			if err := pageConn.Confirm(rig.Subscribe("sub-1", queue), poll.Timeout); err != nil {
 				return err
 			}
 			sendMu.Lock()
-			err = application.Send(rig.Send(queue, "too late"))
+			err = applicationConn.Send(rig.Send(queue, "too late"))
 			sendMu.Unlock()
-			return errors.Join(err, page.Close())
+			return errors.Join(err, pageConn.Close())
 		})
 	}
-	if err := pages.wait(); err != nil {
+	if err := pageGroup.wait(); err != nil {
 		t.Fatal(err)
 	}
 	// The receipt confirms that all earlier SENDs are stored.
-	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
+	if err := applicationConn.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	lastPageLeftAt := time.Now()

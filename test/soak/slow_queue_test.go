@@ -35,7 +35,7 @@ func TestSlowQueueReader(t *testing.T) {
 	srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
 	c := newQueueConsumers(t, srv)
 	compareGaps(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
-		slow := c.connectStalledConsumer(t)
+		stalledConsumer := c.connectStalledConsumer(t)
 		gap := c.run(t, 400, func() {
 			poll.Until(t, func() error {
 				if got := strings.Count(srv.Log(), "client.slow"); got < round {
@@ -43,7 +43,7 @@ func TestSlowQueueReader(t *testing.T) {
 				}
 				return nil
 			})
-			c.drainStalledConsumer(t, slow)
+			c.drainStalledConsumer(t, stalledConsumer)
 		})
 		c.drainBulkQueue(t)
 		return gap
@@ -62,7 +62,7 @@ type queueConsumers struct {
 	runNumber int
 
 	mu                  sync.Mutex
-	closing             bool           // guarded by mu
+	isClosing           bool           // guarded by mu
 	gapMeters           []gapMeter     // guarded by mu; one per consumer, reset for each run
 	firstDeliveryCounts map[string]int // guarded by mu; deliveries without redelivered:true, by messageKey
 	firstErr            error          // guarded by mu
@@ -94,7 +94,7 @@ func (c *queueConsumers) consume(i int, conn *stompclient.Conn) error {
 		if err != nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			if c.closing {
+			if c.isClosing {
 				return nil
 			}
 			return fmt.Errorf("consumer %d: %w", i, err)
@@ -109,8 +109,8 @@ func (c *queueConsumers) recordDelivery(queue string, f stompclient.Frame, i int
 	defer c.mu.Unlock()
 	key := messageKey(queue, round, number)
 	isFlaggedRedelivered := f.Get("redelivered") == "true"
-	// A redelivery may be recorded before the first delivery, if the latter was waiting in the socket of the consumer
-	// that stopped reading.
+	// A redelivery may be recorded before the first delivery. This happens if the first delivery is still in the socket
+	// of the consumer that stopped reading.
 	firstDeliveries := c.firstDeliveryCounts[key]
 	if !isFlaggedRedelivered {
 		firstDeliveries++
@@ -269,7 +269,7 @@ func (c *queueConsumers) drainBulkQueue(t *testing.T) {
 
 func (c *queueConsumers) close() error {
 	c.mu.Lock()
-	c.closing = true
+	c.isClosing = true
 	c.mu.Unlock()
 	for _, conn := range c.conns {
 		_ = conn.Close()

@@ -182,8 +182,8 @@ func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) 
 	done := make(chan struct{})
 	var group errorGroup
 	group.start(func() error {
-		// Publish marker messages until c has caught up. The healthy subscribers also receive each marker, so read it
-		// from their connections.
+		// Publish extra messages, called markers, until c receives one and has thus caught up. The healthy subscribers
+		// receive each marker too, so it must also be read from their connections.
 		tick := time.NewTicker(sendInterval)
 		defer tick.Stop()
 		for {

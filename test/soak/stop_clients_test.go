@@ -22,8 +22,8 @@ import (
 const maxStopDuration = 10 * time.Second
 
 // TestStopWithAllKindsOfClients sends SIGTERM while clients are not reading, are in the middle of a frame, have open
-// transactions or have unacked messages. It checks that the server exits with status 0 in time, that reading clients
-// see the connection close without an ERROR, and that all unacked messages are redelivered after a restart.
+// transactions or have unacked messages. The server must exit with status 0 in time. Clients that are reading must see
+// the connection close without an ERROR. All unacked messages must be redelivered after a restart.
 func TestStopWithAllKindsOfClients(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
@@ -66,10 +66,10 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 	if err := srv.Stop(); err != nil { // Stop returns an error if the exit status is not 0.
 		t.Fatal(err)
 	}
-	took := time.Since(start)
-	t.Logf("stopped in %v", took)
-	if took > maxStopDuration {
-		t.Errorf("the stop took %v, want at most %v", took, maxStopDuration)
+	elapsed := time.Since(start)
+	t.Logf("stopped in %v", elapsed)
+	if elapsed > maxStopDuration {
+		t.Errorf("the stop took %v, want at most %v", elapsed, maxStopDuration)
 	}
 	for i, c := range readingClients {
 		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
@@ -110,9 +110,9 @@ func connectStalledSubscribers(t *testing.T, srv *testserver.Server, producer *r
 		if err := c.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 			t.Fatal(err)
 		}
-		stalled := rig.NewClient(t, stompclient.NewConn(c))
-		stalled.Login()
-		stalled.SendFrameWithReceipt(rig.Subscribe("t", "/topic/deaf"))
+		stalledClient := rig.NewClient(t, stompclient.NewConn(c))
+		stalledClient.Login()
+		stalledClient.SendFrameWithReceipt(rig.Subscribe("t", "/topic/deaf"))
 	}
 	body := strings.Repeat("x", 1<<20)
 	for range 12 { // The total is below limits.pending_bytes.

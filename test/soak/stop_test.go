@@ -13,9 +13,9 @@ import (
 
 const cleanStopMessages = 300
 
-// TestCleanStop sends SIGTERM while a consumer has unacked messages. It checks that these messages are flagged as
-// redelivered even after several restarts, that messages that were never delivered are not flagged, and that acked
-// messages are gone although their ACKs had no receipt.
+// TestCleanStop sends SIGTERM while a consumer has unacked messages. These messages must be flagged as redelivered,
+// even after several restarts. Messages that were never delivered must not be flagged. Acked messages must be removed,
+// although their ACKs requested no receipt.
 func TestCleanStop(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)

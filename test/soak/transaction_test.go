@@ -70,10 +70,10 @@ type txClient struct {
 	name  string
 	queue string
 
-	committed  []string // bodies of committed SENDs, in order
-	fromQueue  []string // bodies received from the queue
-	fromTopic  []string // bodies received from the topic
-	unackedIDs []string // ack IDs of unacked messages
+	committedBodies []string // bodies of committed SENDs, in order
+	queueBodies     []string // bodies received from the queue
+	topicBodies     []string // bodies received from the topic
+	unackedIDs      []string // ack IDs of unacked messages
 }
 
 // sendAndConfirm sends the frames in one write, each with receipt:0, and waits for all receipts. It records the
@@ -108,14 +108,14 @@ func (c *txClient) sendAndConfirm(frames ...stompclient.Frame) error {
 func (c *txClient) recordMessage(f stompclient.Frame) error {
 	switch {
 	case f.Command == "MESSAGE" && f.Get("subscription") == "s":
-		c.fromQueue = append(c.fromQueue, string(f.Body))
+		c.queueBodies = append(c.queueBodies, string(f.Body))
 		c.unackedIDs = append(c.unackedIDs, f.Get("ack"))
 		if f.Get("redelivered") != "" {
 			return fmt.Errorf("got %s, which was never requeued", f)
 		}
 		return nil
 	case f.Command == "MESSAGE" && f.Get("subscription") == "t":
-		c.fromTopic = append(c.fromTopic, string(f.Body))
+		c.topicBodies = append(c.topicBodies, string(f.Body))
 		return nil
 	}
 	return fmt.Errorf("got %s, want a MESSAGE or a RECEIPT", f)
@@ -143,7 +143,7 @@ func (c *txClient) runRound(n int) error {
 		finalCommand = "COMMIT"
 	}
 	frames = append(frames, stompclient.New(finalCommand, "transaction", "tx-1"))
-	acked := len(c.unackedIDs)
+	ackedCount := len(c.unackedIDs)
 	if n%2 == 0 {
 		if err := c.sendAndConfirm(frames...); err != nil {
 			return err
@@ -156,9 +156,9 @@ func (c *txClient) runRound(n int) error {
 		}
 	}
 	if commit {
-		c.committed = append(c.committed, bodies...)
+		c.committedBodies = append(c.committedBodies, bodies...)
 		if n%4 == 3 {
-			c.unackedIDs = c.unackedIDs[acked:]
+			c.unackedIDs = c.unackedIDs[ackedCount:]
 		}
 	}
 	return nil
@@ -168,38 +168,38 @@ func (c *txClient) runRound(n int) error {
 func (c *txClient) finish(clients []*txClient) error {
 	wantFromTopic := 0
 	for _, other := range clients {
-		wantFromTopic += len(other.committed)
+		wantFromTopic += len(other.committedBodies)
 	}
-	for len(c.fromQueue) < len(c.committed) || len(c.fromTopic) < wantFromTopic {
+	for len(c.queueBodies) < len(c.committedBodies) || len(c.topicBodies) < wantFromTopic {
 		f, err := c.conn.Read(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("%d of %d from the queue, %d of %d from the topic: %w",
-				len(c.fromQueue), len(c.committed), len(c.fromTopic), wantFromTopic, err)
+				len(c.queueBodies), len(c.committedBodies), len(c.topicBodies), wantFromTopic, err)
 		}
 		if err := c.recordMessage(f); err != nil {
 			return err
 		}
 	}
-	if !slices.Equal(c.fromQueue, c.committed) {
-		return fmt.Errorf("got from its queue %q, want %q", c.fromQueue, c.committed)
+	if !slices.Equal(c.queueBodies, c.committedBodies) {
+		return fmt.Errorf("got from its queue %q, want %q", c.queueBodies, c.committedBodies)
 	}
 	for _, other := range clients {
 		var got []string
-		for _, body := range c.fromTopic {
+		for _, body := range c.topicBodies {
 			if bytes.HasPrefix([]byte(body), []byte(other.name+" ")) {
 				got = append(got, body)
 			}
 		}
-		if !slices.Equal(got, other.committed) {
-			return fmt.Errorf("got from the topic %q, want %q", got, other.committed)
+		if !slices.Equal(got, other.committedBodies) {
+			return fmt.Errorf("got from the topic %q, want %q", got, other.committedBodies)
 		}
 	}
 	// Check that tx-1 is no longer open and that no more messages are pending.
 	if err := c.sendAndConfirm(stompclient.New("BEGIN", "transaction", "tx-1"), stompclient.New("ABORT", "transaction", "tx-1")); err != nil {
 		return err
 	}
-	if len(c.fromQueue) != len(c.committed) || len(c.fromTopic) != wantFromTopic {
-		return fmt.Errorf("got more: %q, %q", c.fromQueue, c.fromTopic)
+	if len(c.queueBodies) != len(c.committedBodies) || len(c.topicBodies) != wantFromTopic {
+		return fmt.Errorf("got more: %q, %q", c.queueBodies, c.topicBodies)
 	}
 	return nil
 }
@@ -216,8 +216,8 @@ func checkQueueState(t *testing.T, srv *testserver.Server, clients []*txClient) 
 			t.Fatal(err)
 		}
 		got, want := s.CachedInfo().State, len(c.unackedIDs)
-		if got.Msgs != uint64(want) || got.LastSeq != uint64(len(c.committed)) {
-			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", c.name, got.Msgs, got.LastSeq, want, len(c.committed))
+		if got.Msgs != uint64(want) || got.LastSeq != uint64(len(c.committedBodies)) {
+			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", c.name, got.Msgs, got.LastSeq, want, len(c.committedBodies))
 		}
 		if info := consumerInfo(t, js, "tx."+c.name); info.NumAckPending != want {
 			t.Errorf("queue of %s: %d messages held, want %d", c.name, info.NumAckPending, want)

@@ -55,9 +55,9 @@ func median(values []float64) float64 {
 
 // throughputRun is a producer and a consumer that use one queue at full speed.
 type throughputRun struct {
-	producer *rig.Client
-	sent     atomic.Int64
-	received atomic.Int64
+	producer      *rig.Client
+	sentCount     atomic.Int64
+	receivedCount atomic.Int64
 }
 
 const (
@@ -71,7 +71,7 @@ func newThroughputRun(b *testing.B, srv *testserver.Server) *throughputRun {
 	consumer := rig.Connect(b, srv.TCPAddr)
 	consumer.SendFrameWithReceipt(rig.Subscribe("q", throughputQueue, "ack", "auto", "prefetch-count", "500"))
 	var group errorGroup
-	group.start(func() error { return consumeLoad(consumer.Conn, &r.received) })
+	group.start(func() error { return consumeLoad(consumer.Conn, &r.receivedCount) })
 	b.Cleanup(func() {
 		_ = consumer.Close()
 		if err := group.wait(); err != nil {
@@ -84,16 +84,16 @@ func newThroughputRun(b *testing.B, srv *testserver.Server) *throughputRun {
 // measure sends for throughputDuration and returns the number of messages stored and consumed per second.
 func (r *throughputRun) measure(b *testing.B) float64 {
 	b.Helper()
-	before, start := r.received.Load(), time.Now()
+	initialReceivedCount, start := r.receivedCount.Load(), time.Now()
 	var stop atomic.Bool
 	timer := time.AfterFunc(throughputDuration, func() { stop.Store(true) })
 	defer timer.Stop()
-	err := produceLoad(r.producer.Conn, throughputQueue, &stop, &r.sent)
+	err := produceLoad(r.producer.Conn, throughputQueue, &stop, &r.sentCount)
 	if err == nil {
-		err = waitForCount(&r.received, &r.sent)
+		err = waitForCount(&r.receivedCount, &r.sentCount)
 	}
 	if err != nil {
 		b.Fatal(fmt.Errorf("full speed: %w", err))
 	}
-	return float64(r.received.Load()-before) / time.Since(start).Seconds()
+	return float64(r.receivedCount.Load()-initialReceivedCount) / time.Since(start).Seconds()
 }

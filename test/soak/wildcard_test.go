@@ -42,11 +42,11 @@ var wildcardFilters = []struct {
 func TestLeadingWildcard(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
-	var watchers errorGroup
+	var subscriberGroup errorGroup
 	for i, filter := range wildcardFilters {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("w", filter.destination))
-		watchers.start(func() error {
+		subscriberGroup.start(func() error {
 			if err := checkWildcardMessages(c.Conn, filter.matchesOneToken, filter.matchesTwoTokens); err != nil {
 				return fmt.Errorf("filter %d, %s: %w", i, filter.destination, err)
 			}
@@ -79,7 +79,7 @@ func TestLeadingWildcard(t *testing.T) {
 	for _, destination := range []string{"/topic/" + endMarker, "/topic/" + endMarker + "/b"} {
 		publisher.SendFrameWithReceipt(rig.Send(destination, []byte(endMarker)))
 	}
-	if err := watchers.wait(); err != nil {
+	if err := subscriberGroup.wait(); err != nil {
 		t.Error(err)
 	}
 }
@@ -101,7 +101,7 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 				continue // Wait for the second end marker, which is sent last.
 			}
 			for stream, n := range nextNumberBySource {
-				if wanted := wantDestination[strings.Fields(stream)[0]]; wanted && n < wildcardMessageCount {
+				if isWanted := wantDestination[strings.Fields(stream)[0]]; isWanted && n < wildcardMessageCount {
 					return fmt.Errorf("of %s the messages from %d on are missing", stream, n)
 				}
 			}
@@ -109,12 +109,12 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 		case destination == "/topic/paced/by/this" && body == "" && matchesTwoTokens:
 		default:
 			publisher, number, _ := strings.Cut(body, " ")
-			stream := destination + " " + publisher
-			n, known := nextNumberBySource[stream]
+			source := destination + " " + publisher
+			n, known := nextNumberBySource[source]
 			if !known || !wantDestination[destination] || number != fmt.Sprint(n) {
-				return fmt.Errorf("got %s, want message %d of %s", f, n, stream)
+				return fmt.Errorf("got %s, want message %d of %s", f, n, source)
 			}
-			nextNumberBySource[stream] += 2
+			nextNumberBySource[source] += 2
 		}
 	}
 }

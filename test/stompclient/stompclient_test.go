@@ -43,8 +43,8 @@ func tcpPair(t *testing.T) (client *stompclient.Conn, server net.Conn) {
 	return client, server
 }
 
-// clientReceiving returns a client whose server writes data and then closes the connection.
-func clientReceiving(t *testing.T, data string) *stompclient.Conn {
+// newClientWithInput returns a client whose server writes data and then closes the connection.
+func newClientWithInput(t *testing.T, data string) *stompclient.Conn {
 	t.Helper()
 	client, server := tcpPair(t)
 	done := make(chan struct{})
@@ -89,7 +89,7 @@ func TestReadUnescapesByVersion(t *testing.T) {
 		{"1.1", `a\cb:c\nd\\e`, `a:b`, "c\nd\\e"},
 		{"1.2", `a\cb:c\r\nd\\e`, `a:b`, "c\r\nd\\e"},
 	} {
-		c := clientReceiving(t, "CONNECTED\nversion:"+tt.version+"\n\n\x00\n\n\n"+
+		c := newClientWithInput(t, "CONNECTED\nversion:"+tt.version+"\n\n\x00\n\n\n"+
 			"MESSAGE\n"+tt.line+"\ncontent-length:2\n\n\x00\n\x00\n\n")
 		if _, err := c.Read(poll.Timeout); err != nil {
 			t.Fatal(err)
@@ -145,7 +145,7 @@ func TestReadRejectsMalformedFrames(t *testing.T) {
 	}
 	for name, data := range tests {
 		t.Run(name, func(t *testing.T) {
-			c := clientReceiving(t, connectedFrameV12+data)
+			c := newClientWithInput(t, connectedFrameV12+data)
 			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
@@ -154,7 +154,7 @@ func TestReadRejectsMalformedFrames(t *testing.T) {
 			}
 		})
 		t.Run(name+", close expected", func(t *testing.T) {
-			c := clientReceiving(t, connectedFrameV12+data)
+			c := newClientWithInput(t, connectedFrameV12+data)
 			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}

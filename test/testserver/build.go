@@ -18,8 +18,8 @@ var binaries struct {
 }
 
 // Binary returns the path of the natstomp executable. The Makefile builds the executable once for all packages and
-// passes its path in TEST_BINARY. Without that variable, the first call builds it, with the race detector if the test
-// binary uses the race detector.
+// passes its path in TEST_BINARY. If that variable is not set, the first call builds the executable. That build uses
+// the race detector if the test binary does.
 func Binary() (string, error) {
 	if path := os.Getenv("TEST_BINARY"); path != "" {
 		return path, nil

@@ -22,13 +22,13 @@ type Stopper interface {
 type Pool[S Stopper] struct {
 	dir string // Parent of the servers' directories.
 
-	mu        sync.Mutex
-	entries   map[string]*poolEntry[S]
-	nextDirID int
+	mu           sync.Mutex
+	serversByKey map[string]*pooledServer[S]
+	nextDirID    int
 }
 
-// poolEntry is the result of starting the server for one key.
-type poolEntry[S Stopper] struct {
+// pooledServer is the result of starting the server for one key.
+type pooledServer[S Stopper] struct {
 	dir       string
 	startOnce sync.Once
 	server    S
@@ -39,10 +39,10 @@ type poolEntry[S Stopper] struct {
 func NewPool[S Stopper](tb testing.TB) *Pool[S] {
 	tb.Helper()
 	// StoreDir registers its cleanup first, so the directory is removed after the servers have stopped.
-	p := &Pool[S]{dir: natstest.StoreDir(tb), entries: map[string]*poolEntry[S]{}}
+	p := &Pool[S]{dir: natstest.StoreDir(tb), serversByKey: map[string]*pooledServer[S]{}}
 	tb.Cleanup(func() {
 		var wg sync.WaitGroup
-		for key, entry := range p.entries {
+		for key, entry := range p.serversByKey {
 			wg.Go(func() { entry.stop(tb, key) })
 		}
 		wg.Wait()
@@ -54,10 +54,10 @@ func NewPool[S Stopper](tb testing.TB) *Pool[S] {
 // key wait for start to return, and get the same server or error.
 func (p *Pool[S]) Get(key string, start func(dir string) (S, error)) (S, error) {
 	p.mu.Lock()
-	entry := p.entries[key]
+	entry := p.serversByKey[key]
 	if entry == nil {
-		entry = &poolEntry[S]{dir: filepath.Join(p.dir, strconv.Itoa(p.nextDirID))}
-		p.entries[key] = entry
+		entry = &pooledServer[S]{dir: filepath.Join(p.dir, strconv.Itoa(p.nextDirID))}
+		p.serversByKey[key] = entry
 		p.nextDirID++
 	}
 	p.mu.Unlock()
@@ -74,13 +74,13 @@ func (p *Pool[S]) Get(key string, start func(dir string) (S, error)) (S, error) 
 func (p *Pool[S]) Stop(tb testing.TB, key string) {
 	tb.Helper()
 	p.mu.Lock()
-	entry := p.entries[key]
-	delete(p.entries, key)
+	entry := p.serversByKey[key]
+	delete(p.serversByKey, key)
 	p.mu.Unlock()
 	entry.stop(tb, key)
 }
 
-func (e *poolEntry[S]) stop(tb testing.TB, key string) {
+func (e *pooledServer[S]) stop(tb testing.TB, key string) {
 	tb.Helper()
 	if e.startErr != nil {
 		return

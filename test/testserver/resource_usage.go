@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-// Memory returns a memory statistic of the process in bytes. name is a field of /proc/PID/status, such as VmRSS. It
-// works only on Linux.
-func (s *Server) Memory(tb testing.TB, name string) int64 {
+// Memory returns a memory statistic of the process in bytes. statusField is a field of /proc/PID/status, such as VmRSS.
+// It works only on Linux.
+func (s *Server) Memory(tb testing.TB, statusField string) int64 {
 	tb.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.PID()))
 	if err != nil {
 		tb.Fatal(err)
 	}
 	for line := range strings.Lines(string(status)) {
-		value, found := strings.CutPrefix(line, name+":")
+		value, found := strings.CutPrefix(line, statusField+":")
 		if !found {
 			continue
 		}
@@ -29,7 +29,7 @@ func (s *Server) Memory(tb testing.TB, name string) int64 {
 		}
 		return kib << 10
 	}
-	tb.Fatalf("no %s in the status of the process", name)
+	tb.Fatalf("no %s in the status of the process", statusField)
 	return 0
 }
 

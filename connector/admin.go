@@ -26,10 +26,10 @@ func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 		if err != nil {
 			return nil, err
 		}
-		guard.Authenticate = func(ctx context.Context, token string, remote netip.Addr) (string, bool, error) {
-			name, role, err := operators.Authenticate(ctx, token, remote)
+		guard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
+			name, role, err := operators.Authenticate(ctx, token, clientIP)
 			if err != nil {
-				s.env.Logs.LogLimiter.Logger(s.log, remote).Warn("an operator was refused", "remote", remote.String())
+				s.env.Logs.LogLimiter.Logger(s.log, clientIP).Warn("an operator was refused", "remote", clientIP.String())
 			}
 			return name, role == auth.RoleOperate, err
 		}
@@ -105,10 +105,10 @@ func (n adminNode) Describe() admin.Overview {
 // Subscribe calls Server.Subscribe for the admin API endpoint /api/v1/tail, which streams a topic's messages to an
 // operator.
 func (n adminNode) Subscribe(
-	ctx context.Context, destination string, headers map[string]string, handle func(session.Message),
+	ctx context.Context, destination string, headers map[string]string, onMessage func(session.Message),
 ) (admin.Tail, error) {
 	sub, err := n.server.Subscribe(ctx, destination, headers, func(_ context.Context, m Message) error {
-		handle(session.Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
+		onMessage(session.Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
 		return nil
 	})
 	if err != nil {

@@ -46,8 +46,8 @@ func TestOverview(t *testing.T) {
 	if overview.Version != "1.2.3" || overview.NotReady != "" || overview.Transports["tcp"] != 1 || overview.NATS.Mode != "embedded" || !overview.Caller.ReadOnly || len(overview.Samples) == 0 {
 		t.Fatalf("got %+v", overview)
 	}
-	if latest := overview.Samples[len(overview.Samples)-1]; latest.Connections != 1 || latest.Subscriptions != 1 || latest.MessagesIn != 1 || latest.Memory < 1<<20 || latest.NATS == nil || *latest.NATS <= 0 {
-		t.Errorf("got %+v", latest)
+	if latestSample := overview.Samples[len(overview.Samples)-1]; latestSample.Connections != 1 || latestSample.Subscriptions != 1 || latestSample.MessagesIn != 1 || latestSample.Memory < 1<<20 || latestSample.NATS == nil || *latestSample.NATS <= 0 {
+		t.Errorf("got %+v", latestSample)
 	}
 	if got, want := adminGet(t, s, "/api/v1/config", 200), `{"settings":[{"key":"limits.body","value":"1MiB","source":"natstomp.yaml:3"}]}`+"\n"; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -128,8 +128,8 @@ func TestTail(t *testing.T) {
 		BinaryBody        []byte `json:"body_base64"`
 		Size              int
 	}
-	var first, second tailEntry
-	for _, l := range []*tailEntry{&first, &second} {
+	var firstEntry, secondEntry tailEntry
+	for _, l := range []*tailEntry{&firstEntry, &secondEntry} {
 		if !lines.Scan() {
 			t.Fatal(lines.Err())
 		}
@@ -137,10 +137,10 @@ func TestTail(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if first.Destination != "/topic/a" || first.Headers["n"] != "2" || first.Size != 20_001 || first.Body != longBody[:16<<10-1] {
-		t.Errorf("got %s with %d of %d bytes", first.Destination, len(first.Body), first.Size)
+	if firstEntry.Destination != "/topic/a" || firstEntry.Headers["n"] != "2" || firstEntry.Size != 20_001 || firstEntry.Body != longBody[:16<<10-1] {
+		t.Errorf("got %s with %d of %d bytes", firstEntry.Destination, len(firstEntry.Body), firstEntry.Size)
 	}
-	if second.Destination != "/topic/b" || string(second.BinaryBody) != "\xff" || second.Size != 1 {
-		t.Errorf("got %+v", second)
+	if secondEntry.Destination != "/topic/b" || string(secondEntry.BinaryBody) != "\xff" || secondEntry.Size != 1 {
+		t.Errorf("got %+v", secondEntry)
 	}
 }

@@ -48,9 +48,9 @@ func adminListenSpec(l config.AdminListener) listenSpec {
 	}
 }
 
-// bind opens the TCP socket for spec. Depending on spec, it adds PROXY protocol parsing, a timeout for blocked writes
-// (limits.write_stall) and TLS.
-func (s *Server) bind(spec listenSpec) (net.Listener, error) {
+// bindSocket opens the TCP socket for spec. Depending on spec, it adds PROXY protocol parsing, a timeout for blocked
+// writes (limits.write_stall) and TLS.
+func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 	log := s.log.With("listener", spec.name)
 	loggerFor := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }
 	var serverTLS *listen.TLS

@@ -116,23 +116,23 @@ func (c Config) Validate() error {
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
 		RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing,
-		HasLoginHook: c.Hooks.Login != nil, HostExchanges: c.hostExchanges(),
+		HasLoginHook: c.Hooks.Login != nil, HostExchanges: c.hostExchangeHasFunc(),
 	})
 }
 
-// hostExchanges returns a map with the same keys as c.Exchanges. Each value reports whether that exchange has a non-nil
-// routing function.
-func (c Config) hostExchanges() map[string]bool {
-	names := make(map[string]bool, len(c.Exchanges))
+// hostExchangeHasFunc returns a map with the same keys as c.Exchanges. Each value reports whether that exchange has a
+// non-nil routing function.
+func (c Config) hostExchangeHasFunc() map[string]bool {
+	hasFunc := make(map[string]bool, len(c.Exchanges))
 	for name, route := range c.Exchanges {
-		names[name] = route != nil
+		hasFunc[name] = route != nil
 	}
-	return names
+	return hasFunc
 }
 
-// embeddedListenAddress returns the client address of the embedded NATS server. It returns "off" if STOMP clients must
-// log in but the NATS server has neither users nor a configuration file, because native clients could then bypass
-// authentication.
+// embeddedListenAddress returns the address at which the embedded NATS server accepts native clients. It returns "off"
+// if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would then
+// let native clients bypass authentication.
 func (c Config) embeddedListenAddress() string {
 	embedded := c.NATS.Embedded
 	if c.Auth.Mode != "none" && len(embedded.Users) == 0 && embedded.ConfigFile == "" {

@@ -13,11 +13,11 @@ func TestDefaultPatternWarning(t *testing.T) {
 	runInMemory(t, nil, func(t *testing.T, srv *node) {
 		countWarnings := func(words ...string) (n int) {
 			for line := range strings.Lines(srv.Log.String()) {
-				found := strings.Contains(line, `"level":"WARN"`) && strings.Contains(line, "destinations.default_pattern")
+				isMatch := strings.Contains(line, `"level":"WARN"`) && strings.Contains(line, "destinations.default_pattern")
 				for _, word := range words {
-					found = found && strings.Contains(line, word)
+					isMatch = isMatch && strings.Contains(line, word)
 				}
-				if found {
+				if isMatch {
 					n++
 				}
 			}

@@ -9,7 +9,7 @@ import (
 
 // ErrorText returns the text that a client sees for err. The second result is false for internal errors, whose details
 // are only logged.
-func ErrorText(err error) (text string, known bool) {
+func ErrorText(err error) (text string, isKnownError bool) {
 	e := clienterr.From(err)
 	return e.Text, !clienterr.IsInternal(e)
 }
@@ -19,14 +19,14 @@ func (s *Server) Admit(nc net.Conn) { s.sessions.Admit(nc, nil) }
 
 // IsClosing reports whether Close or Shutdown has started to close the subscription. From then on, the handler receives
 // no new messages.
-func (sub *Subscription) IsClosing() bool { return sub.closing.Load() }
+func (sub *Subscription) IsClosing() bool { return sub.isClosing.Load() }
 
 // SessionCount returns the number of sessions that have not ended. Once a session has ended, its messages have been
 // requeued.
 func (s *Server) SessionCount() int { return len(s.sessions.Conns()) }
 
-// TakeStarved reports whether any subscription has had to wait for its connection's limits (on unacked messages or
-// pending bytes) since the last call. It resets that flag.
+// TakeStarved reports whether any subscription has been blocked since the last call, and resets that flag. A
+// subscription is blocked when its connection reaches the limit on unacked messages or pending bytes.
 func (s *Server) TakeStarved() (wasStarved bool) {
 	for _, c := range s.sessions.Conns() {
 		wasStarved = c.TakeStarved() || wasStarved

@@ -15,8 +15,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestLeavingAGroup checks that while members leave a group, each message is either read by one member or counted as
-// lost, and that no MESSAGE follows the RECEIPT of UNSUBSCRIBE.
+// TestLeavingAGroup removes members from a subscription group while messages are being published. It checks that each
+// message is either read by one member or counted as lost. It also checks that no MESSAGE follows the RECEIPT of
+// UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
 	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
 	t.Parallel()
@@ -86,11 +87,11 @@ func TestLeavingAGroup(t *testing.T) {
 	close(stopSending)
 	sender.Wait()
 	poll.True(t, "all messages were read or counted as lost", func() bool {
-		lost := srv.metric(`natstomp_deliveries_total{pattern="events"}`) - srv.metric(`natstomp_frames_sent_total{command="MESSAGE"}`)
-		lost += srv.metric("natstomp_group_drops_total")
+		lostCount := srv.metric(`natstomp_deliveries_total{pattern="events"}`) - srv.metric(`natstomp_frames_sent_total{command="MESSAGE"}`)
+		lostCount += srv.metric("natstomp_group_drops_total")
 		mu.Lock()
 		defer mu.Unlock()
-		return len(deliveryCounts)+lost == sentCount
+		return len(deliveryCounts)+lostCount == sentCount
 	})
 	permanentMember.SendCommand("DISCONNECT", "receipt", "end")
 	reader.Wait()
@@ -125,8 +126,8 @@ func (srv *node) metric(sample string) int {
 	srv.t.Helper()
 	w := httptest.NewRecorder()
 	srv.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	_, afterName, found := strings.Cut(w.Body.String(), "\n"+sample+" ")
-	value, _, _ := strings.Cut(afterName, "\n")
+	_, textAfterName, found := strings.Cut(w.Body.String(), "\n"+sample+" ")
+	value, _, _ := strings.Cut(textAfterName, "\n")
 	n, err := strconv.ParseFloat(value, 64)
 	if !found || err != nil {
 		srv.t.Fatalf("metric %s: %v", sample, err)

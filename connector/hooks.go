@@ -27,8 +27,8 @@ import (
 // Hooks are not called for the host application's own calls of [Server.Publish] and [Server.Subscribe].
 type Hooks struct {
 	// Login authenticates a CONNECT frame and returns the user. It replaces the authentication selected by auth.mode.
-	// Returning a nil user with a nil error also rejects the client. The context is also canceled after
-	// limits.connect_timeout, and a user returned after that is rejected.
+	// Returning a nil user with a nil error rejects the client. The hook must return within limits.connect_timeout.
+	// After that time the context is canceled and the client is rejected, even if the hook returns a user.
 	Login func(ctx context.Context, l *Login) (*User, error)
 	// Allow decides whether a client may subscribe to a destination (authz.Read) or send to it (authz.Write). It is
 	// called after the policy has allowed the action, and again at COMMIT for each SEND of the transaction.
@@ -47,9 +47,10 @@ type Hooks struct {
 	Send func(ctx context.Context, s *Session, m *Message) error
 	// Connected is called for a new session, before the client receives CONNECTED.
 	Connected func(s *Session)
-	// Disconnected is called when a session for which Connected was called has ended, for whatever reason. By then
-	// Unsubscribed has been called for its remaining subscriptions, its unacked messages have been requeued, and
-	// [Server.Connections] no longer lists it. The session counts toward limits.connections until the hook returns.
+	// Disconnected is called when a session has ended, for any reason. It is only called if Connected was called. By
+	// then Unsubscribed has been called for the remaining subscriptions, and the unacked messages have been requeued.
+	// [Server.Connections] no longer lists the session, but the session counts toward limits.connections until the hook
+	// returns.
 	//
 	// The cause is nil after a DISCONNECT frame, a [*ClientError] if the client was sent an ERROR frame, [ErrStopped]
 	// during Shutdown, io.EOF if the client closed the connection without DISCONNECT, or another error.

@@ -123,9 +123,9 @@ func TestShutdownInterruptsHook(t *testing.T) {
 			c := srv.dial()
 			c.send("/topic/a", nil, "receipt", "never")
 			<-hookCalled
-			var stopped sync.WaitGroup
-			defer stopped.Wait()
-			stopped.Go(srv.stop)
+			var shutdownDone sync.WaitGroup
+			defer shutdownDone.Wait()
+			shutdownDone.Go(srv.stop)
 			if err := c.ExpectClose(poll.Timeout); err != nil {
 				t.Error(err)
 			}
@@ -160,10 +160,10 @@ func TestUserReconnectsWhileDisconnectedHookRuns(t *testing.T) {
 // hooks may modify the metadata of a session without affecting other sessions.
 func TestMetadataIsCopiedPerSession(t *testing.T) {
 	t.Parallel()
-	shared := map[string]string{"plan": "free"}
+	sharedMetadata := map[string]string{"plan": "free"}
 	runInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
-			return &connector.User{Metadata: shared}, nil
+			return &connector.User{Metadata: sharedMetadata}, nil
 		}
 		cfg.Hooks.Send = func(_ context.Context, s *connector.Session, m *connector.Message) error {
 			s.User().Metadata["sent"] += "x"
@@ -171,12 +171,12 @@ func TestMetadataIsCopiedPerSession(t *testing.T) {
 			return nil
 		}
 	}, func(_ *testing.T, srv *node) {
-		c, other := srv.dial(), srv.dial()
+		c, otherClient := srv.dial(), srv.dial()
 		c.subscribe("/topic/a", "auto")
 		for _, step := range []struct {
 			sender *client
 			want   string
-		}{{c, "x"}, {c, "xx"}, {other, "x"}} {
+		}{{c, "x"}, {c, "xx"}, {otherClient, "x"}} {
 			step.sender.send("/topic/a", nil)
 			c.ExpectMessage(step.want)
 		}

@@ -59,17 +59,17 @@ func TestLoginByCookie(t *testing.T) {
 // when many TCP clients connect and disconnect concurrently.
 func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 	t.Parallel()
-	var connected, disconnected atomic.Int32
+	var connectedCalls, disconnectedCalls atomic.Int32
 	var openSessions sync.Map
 	srv := startInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Connected = func(s *connector.Session) {
-			connected.Add(1)
+			connectedCalls.Add(1)
 			if _, duplicate := openSessions.Swap(s.ID(), s); duplicate {
 				t.Errorf("%s connected twice", s.ID())
 			}
 		}
 		cfg.Hooks.Disconnected = func(s *connector.Session, _ error) {
-			disconnected.Add(1)
+			disconnectedCalls.Add(1)
 			if stored, _ := openSessions.LoadAndDelete(s.ID()); stored != s {
 				t.Errorf("%s disconnected without having connected", s.ID())
 			}
@@ -104,7 +104,7 @@ func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 		t.Error(err)
 	}
 	srv.stop()
-	if n := connected.Load(); n != workers*perWorker || disconnected.Load() != n {
-		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnected.Load(), workers*perWorker)
+	if n := connectedCalls.Load(); n != workers*perWorker || disconnectedCalls.Load() != n {
+		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnectedCalls.Load(), workers*perWorker)
 	}
 }

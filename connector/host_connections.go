@@ -61,9 +61,9 @@ type ConnectionSubscription struct {
 
 // Connections returns the sessions on this node that have received CONNECTED and are still open, oldest first.
 func (s *Server) Connections() []Connection {
-	open := s.sessions.Connections()
-	list := make([]Connection, len(open))
-	for i, c := range open {
+	openConns := s.sessions.Connections()
+	list := make([]Connection, len(openConns))
+	for i, c := range openConns {
 		subs := make([]ConnectionSubscription, len(c.Subscriptions))
 		for j, sub := range c.Subscriptions {
 			subs[j] = newConnectionSubscription(sub)

@@ -34,7 +34,8 @@ func (s *Server) History(ctx context.Context, destination string, opts HistoryOp
 	return messages, nil
 }
 
-// readHistory implements History with a temporary subscription on a pooled pipeClient.
+// readHistory implements History. It borrows an in-process STOMP client from the pool and reads the messages through a
+// temporary subscription.
 func (s *Server) readHistory(ctx context.Context, destination string, opts HistoryOptions) ([]Message, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -46,22 +47,22 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 	if opts.Limit <= 0 {
 		opts.Limit = defaultHistoryLimit
 	}
-	subscribe := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{
+	subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{
 		newHeader("id", "1"), newHeader("destination", destination), newHeader("receipt", "open"),
 		newHeader("x-start", "seq:"+strconv.FormatUint(opts.After+1, 10)), newHeader("x-end", "now"),
 		newHeader("x-limit", strconv.Itoa(opts.Limit)),
 	}}
 	if route.Pattern == router.Queues {
-		subscribe.Headers = append(subscribe.Headers, newHeader("browser", "true"))
+		subscribeFrame.Headers = append(subscribeFrame.Headers, newHeader("browser", "true"))
 	}
 	client, err := s.acquirePipeClient()
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, client.close)
-	messages, err := client.readStoredMessages(&subscribe)
+	stopCloseOnCancel := context.AfterFunc(ctx, client.close)
+	messages, err := client.readStoredMessages(&subscribeFrame)
 	switch {
-	case !stop():
+	case !stopCloseOnCancel():
 		client.close()
 		if err != nil {
 			err = ctx.Err()
@@ -76,8 +77,8 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 
 // readStoredMessages sends the given SUBSCRIBE frame, collects messages until the MESSAGE that marks the end of the
 // history, and unsubscribes.
-func (pc *pipeClient) readStoredMessages(subscribe *frame.Frame) ([]Message, error) {
-	if err := pc.roundTrip(subscribe, frame.Receipt); err != nil {
+func (pc *pipeClient) readStoredMessages(subscribeFrame *frame.Frame) ([]Message, error) {
+	if err := pc.roundTrip(subscribeFrame, frame.Receipt); err != nil {
 		return nil, err
 	}
 	var messages []Message
@@ -86,14 +87,15 @@ func (pc *pipeClient) readStoredMessages(subscribe *frame.Frame) ([]Message, err
 		if err != nil {
 			return nil, err
 		}
-		// Only the end-of-history MESSAGE lacks x-seq; publishers cannot remove it.
-		if _, stored := f.Lookup("x-seq"); !stored {
+		// The server marks the end of the history with a MESSAGE that has no x-seq header. Every stored message has
+		// that header, and a publisher cannot remove it.
+		if _, hasSequence := f.Lookup("x-seq"); !hasSequence {
 			break
 		}
 		messages = append(messages, messageFromFrame(f))
 	}
-	unsubscribe := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
+	unsubscribeFrame := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
 		newHeader("id", "1"), newHeader("receipt", "close"),
 	}}
-	return messages, pc.roundTrip(&unsubscribe, frame.Receipt)
+	return messages, pc.roundTrip(&unsubscribeFrame, frame.Receipt)
 }

@@ -24,7 +24,8 @@ const maxIdleClients = 16
 // ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.
 var ErrStopped = session.ErrStopped
 
-// mapShutdownError returns ErrStopped if err reports a session that was aborted during Shutdown, and otherwise err.
+// mapShutdownError returns ErrStopped if err reports a session that was aborted during Shutdown. It returns any other
+// error unchanged.
 func (s *Server) mapShutdownError(err error) error {
 	if s.env.Stopping.Load() && errors.Is(err, session.ErrAborted) {
 		return ErrStopped
@@ -35,11 +36,11 @@ func (s *Server) mapShutdownError(err error) error {
 // pipeClient is an in-process STOMP client that is connected to a session through pipes. Publish, Subscribe and History
 // use it, so they follow the same rules as network clients. One goroutine may send while another one receives.
 type pipeClient struct {
-	toServer, fromServer net.Conn
-	session              *session.Conn
-	dec                  *frame.Decoder
-	lastFrame            frame.Frame
-	encodeBuf            []byte
+	writePipe, readPipe net.Conn
+	session             *session.Conn
+	dec                 *frame.Decoder
+	lastFrame           frame.Frame
+	encodeBuf           []byte
 }
 
 // dialPipeClient opens a new in-process session and completes the CONNECT handshake.
@@ -49,10 +50,10 @@ func (s *Server) dialPipeClient() (*pipeClient, error) {
 	}
 	clientOut, serverIn := net.Pipe()
 	clientIn, serverOut := net.Pipe()
-	client := &pipeClient{toServer: clientOut, fromServer: clientIn, dec: frame.NewDecoder(clientIn, frame.Limits{})}
+	client := &pipeClient{writePipe: clientOut, readPipe: clientIn, dec: frame.NewDecoder(clientIn, frame.Limits{})}
 	client.session = s.sessions.Admit(socket.NewHostConn(serverIn, serverOut), nil)
-	connect := frame.Frame{Command: frame.Connect, Headers: []frame.Header{newHeader("accept-version", "1.2")}}
-	if err := client.roundTrip(&connect, frame.Connected); err != nil {
+	connectFrame := frame.Frame{Command: frame.Connect, Headers: []frame.Header{newHeader("accept-version", "1.2")}}
+	if err := client.roundTrip(&connectFrame, frame.Connected); err != nil {
 		client.close()
 		return nil, s.mapShutdownError(err)
 	}
@@ -85,7 +86,7 @@ func newHostFrame(command frame.Command, fixedHeaders []frame.Header, hostHeader
 // send encodes f and writes it to the session.
 func (pc *pipeClient) send(f *frame.Frame) error {
 	pc.encodeBuf = frame.Append(pc.encodeBuf[:0], frame.V12, f)
-	_, err := pc.toServer.Write(pc.encodeBuf)
+	_, err := pc.writePipe.Write(pc.encodeBuf)
 	if cap(pc.encodeBuf) > maxRetainedBufferSize {
 		pc.encodeBuf = nil
 	}
@@ -94,12 +95,12 @@ func (pc *pipeClient) send(f *frame.Frame) error {
 
 // receive reads the next frame, which must have one of the wanted commands. An ERROR frame is returned as a
 // *ClientError. The frame is valid until the next call.
-func (pc *pipeClient) receive(want ...frame.Command) (*frame.Frame, error) {
+func (pc *pipeClient) receive(wantCommands ...frame.Command) (*frame.Frame, error) {
 	f := &pc.lastFrame
 	if err := pc.dec.Decode(f); err != nil {
 		return nil, mapPipeError(err)
 	}
-	for _, command := range want {
+	for _, command := range wantCommands {
 		if f.Command == command {
 			return f, nil
 		}
@@ -107,14 +108,14 @@ func (pc *pipeClient) receive(want ...frame.Command) (*frame.Frame, error) {
 	if f.Command == frame.Error {
 		return nil, &clienterr.Error{Text: f.Get("message")}
 	}
-	return nil, fmt.Errorf("got %s instead of %v", f.Command, want)
+	return nil, fmt.Errorf("got %s instead of %v", f.Command, wantCommands)
 }
 
 // roundTrip sends f and waits for a response with the wanted command. If sending and receiving both fail, roundTrip
 // returns the receive error, because the server's ERROR frame explains why the send failed.
-func (pc *pipeClient) roundTrip(f *frame.Frame, want frame.Command) error {
+func (pc *pipeClient) roundTrip(f *frame.Frame, wantCommand frame.Command) error {
 	sendErr := pc.send(f)
-	_, err := pc.receive(want)
+	_, err := pc.receive(wantCommand)
 	if err == nil {
 		err = sendErr
 	}
@@ -130,8 +131,8 @@ func mapPipeError(err error) error {
 }
 
 func (pc *pipeClient) close() {
-	_ = pc.toServer.Close() // Closing a pipe cannot fail.
-	_ = pc.fromServer.Close()
+	_ = pc.writePipe.Close() // Closing a pipe cannot fail.
+	_ = pc.readPipe.Close()
 }
 
 // Publish sends a message to a destination, like a SEND frame with a receipt header. It returns when a client would
@@ -157,10 +158,10 @@ func (s *Server) Publish(ctx context.Context, destination string, headers map[st
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, client.close)
+	stopCloseOnCancel := context.AfterFunc(ctx, client.close)
 	err = client.roundTrip(f, frame.Receipt)
 	switch {
-	case !stop():
+	case !stopCloseOnCancel():
 		client.close()
 		if err != nil {
 			err = ctx.Err()
@@ -212,28 +213,28 @@ func (s *Server) acquirePipeClient() (*pipeClient, error) {
 // releasePipeClient returns a client to the pool. It closes the client if the pool is full or the Server is stopping.
 func (s *Server) releasePipeClient(client *pipeClient) {
 	s.mu.Lock()
-	keep := len(s.idleClients) < maxIdleClients && !s.env.Stopping.Load()
-	if keep {
+	canReuse := len(s.idleClients) < maxIdleClients && !s.env.Stopping.Load()
+	if canReuse {
 		s.idleClients = append(s.idleClients, client)
 	}
 	s.mu.Unlock()
-	if !keep {
+	if !canReuse {
 		client.close()
 	}
 }
 
-// closeHostSessions closes the idle pipeClients and asks each Subscription to stop after its current message. It
-// returns the subscriptions without waiting for them to end, so that the caller can wait.
+// closeHostSessions closes the idle in-process clients and asks each Subscription to stop after its current message. It
+// does not wait for the subscriptions to end. It returns them so that the caller can wait.
 func (s *Server) closeHostSessions() []*Subscription {
 	s.mu.Lock()
-	idle := s.idleClients
+	idleClients := s.idleClients
 	s.idleClients = nil
 	subscriptions := make([]*Subscription, 0, len(s.subscriptions))
 	for sub := range s.subscriptions {
 		subscriptions = append(subscriptions, sub)
 	}
 	s.mu.Unlock()
-	for _, client := range idle {
+	for _, client := range idleClients {
 		client.close()
 	}
 	for _, sub := range subscriptions {

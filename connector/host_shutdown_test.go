@@ -25,29 +25,29 @@ func TestCloseWaitsForRunningHandler(t *testing.T) {
 	for n := range 5 {
 		publish(t, s, "/queue/work", nil, fmt.Sprint(n))
 	}
-	started, finish := make(chan struct{}), make(chan struct{})
+	handlerStarted, releaseHandler := make(chan struct{}), make(chan struct{})
 	var calls atomic.Int32
 	sub := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
 		calls.Add(1)
-		close(started)
-		<-finish
+		close(handlerStarted)
+		<-releaseHandler
 		return nil
 	})
-	<-started
-	closed := make(chan error, 1)
-	go func() { closed <- sub.Close() }()
+	<-handlerStarted
+	closeResult := make(chan error, 1)
+	go func() { closeResult <- sub.Close() }()
 	poll.True(t, "Close has begun", sub.IsClosing)
 	select {
-	case err := <-closed:
+	case err := <-closeResult:
 		t.Fatalf("Close returned while the handler ran: %v", err)
 	case <-time.After(50 * time.Millisecond):
 	}
-	close(finish)
-	if err := <-closed; err != nil {
+	close(releaseHandler)
+	if err := <-closeResult; err != nil {
 		t.Fatal(err)
 	}
 	got := make(inbox, 10)
-	other := subscribe(t, s, "/queue/work", nil, got.handle)
+	otherSub := subscribe(t, s, "/queue/work", nil, got.handle)
 	for n := 1; n < 5; n++ {
 		if m := got.next(t); string(m.Body) != fmt.Sprint(n) {
 			t.Errorf("got %q, want %d", m.Body, n)
@@ -57,7 +57,7 @@ func TestCloseWaitsForRunningHandler(t *testing.T) {
 	if n := calls.Load(); n != 1 {
 		t.Errorf("the closed handler was called %d times, want once", n)
 	}
-	if err := other.Close(); err != nil {
+	if err := otherSub.Close(); err != nil {
 		t.Error(err)
 	}
 }
@@ -68,26 +68,26 @@ func TestCallsFailWhenNotRunning(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := func(when string) {
+	check := func(phase string) {
 		t.Helper()
 		if err := s.Publish(t.Context(), "/topic/x", nil, nil); !errors.Is(err, connector.ErrStopped) {
-			t.Errorf("Publish %s: got %v", when, err)
+			t.Errorf("Publish %s: got %v", phase, err)
 		}
 		if _, err := s.Subscribe(t.Context(), "/topic/x", nil, nil); !errors.Is(err, connector.ErrStopped) {
-			t.Errorf("Subscribe %s: got %v", when, err)
+			t.Errorf("Subscribe %s: got %v", phase, err)
 		}
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Serve(l); !errors.Is(err, connector.ErrStopped) {
-			t.Errorf("Serve %s: got %v", when, err)
+			t.Errorf("Serve %s: got %v", phase, err)
 		}
 		if _, err := net.Dial("tcp", l.Addr().String()); err == nil {
-			t.Errorf("%s the listener is open", when)
+			t.Errorf("%s the listener is open", phase)
 		}
 		if s.Ready() == nil {
-			t.Errorf("%s the server is ready", when)
+			t.Errorf("%s the server is ready", phase)
 		}
 	}
 	check("before Start")
@@ -108,30 +108,30 @@ func TestShutdownLetsHandlersFinish(t *testing.T) {
 	s := startServer(t, c)
 	publish(t, s, "/queue/work", nil, "first")
 	publish(t, s, "/queue/work", nil, "second")
-	started, finish := make(chan struct{}), make(chan struct{})
+	handlerStarted, releaseHandler := make(chan struct{}), make(chan struct{})
 	sub := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
-		close(started)
-		<-finish
+		close(handlerStarted)
+		<-releaseHandler
 		return nil
 	})
-	<-started
-	stopped := make(chan struct{})
-	go func() { defer close(stopped); rig.Shutdown(t, s) }()
+	<-handlerStarted
+	shutdownDone := make(chan struct{})
+	go func() { defer close(shutdownDone); rig.Shutdown(t, s) }()
 	poll.True(t, "Shutdown has started to close the subscription", sub.IsClosing)
 	select {
-	case <-stopped:
+	case <-shutdownDone:
 		t.Fatal("Shutdown did not wait for the handler")
 	case <-time.After(50 * time.Millisecond):
 	}
-	close(finish)
-	<-stopped
+	close(releaseHandler)
+	<-shutdownDone
 	<-sub.Done()
 	if err := sub.Err(); err != nil {
 		t.Errorf("Err: got %v", err)
 	}
-	restarted := startServer(t, c)
+	restartedServer := startServer(t, c)
 	got := make(inbox, 10)
-	subscribe(t, restarted, "/queue/work", nil, got.handle)
+	subscribe(t, restartedServer, "/queue/work", nil, got.handle)
 	if m := got.next(t); string(m.Body) != "second" {
 		t.Errorf("after the restart: got %q", m.Body)
 	}
@@ -144,14 +144,14 @@ func TestShutdownCancelsStuckHandlers(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
-	started := make(chan struct{})
+	handlerStarted := make(chan struct{})
 	sub := subscribe(t, s, "/topic/x", nil, func(ctx context.Context, _ connector.Message) error {
-		close(started)
+		close(handlerStarted)
 		<-ctx.Done()
 		return ctx.Err()
 	})
 	publish(t, s, "/topic/x", nil, "")
-	<-started
+	<-handlerStarted
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := s.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {

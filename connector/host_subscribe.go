@@ -47,7 +47,7 @@ type Subscription struct {
 	handler     Handler
 	ctx         context.Context // passed to the handler
 	cancel      context.CancelFunc
-	closing     atomic.Bool
+	isClosing   atomic.Bool
 	writeMu     sync.Mutex    // serializes writes; held from the handler call until its ACK or NACK is sent
 	done        chan struct{} // closed when the subscription has ended
 	err         error         // why the subscription ended; set before done is closed
@@ -76,12 +76,12 @@ func (s *Server) Subscribe(
 		return nil, fmt.Errorf("subscribing to %s: %w", destination, err)
 	}
 	s.mu.Lock()
-	stopped := s.env.Stopping.Load()
-	if !stopped {
+	isStopping := s.env.Stopping.Load()
+	if !isStopping {
 		s.subscriptions[sub] = struct{}{}
 	}
 	s.mu.Unlock()
-	if stopped {
+	if isStopping {
 		s.env.HostSubscriptions.Add(-1)
 		sub.cancel()
 		sub.client.close()
@@ -107,9 +107,9 @@ func (sub *Subscription) open(ctx context.Context, headers map[string]string) er
 	if sub.client, err = sub.server.dialPipeClient(); err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, sub.client.close)
+	stopCloseOnCancel := context.AfterFunc(ctx, sub.client.close)
 	err = sub.client.roundTrip(f, frame.Receipt)
-	if !stop() {
+	if !stopCloseOnCancel() {
 		err = ctx.Err()
 	}
 	if err != nil {
@@ -156,15 +156,15 @@ func (sub *Subscription) waitOrCancel(ctx context.Context) {
 
 // stop sends UNSUBSCRIBE once the current handler call has finished. The run goroutine exits when the RECEIPT arrives.
 func (sub *Subscription) stop() {
-	if sub.closing.Swap(true) {
+	if sub.isClosing.Swap(true) {
 		return
 	}
 	sub.writeMu.Lock()
 	defer sub.writeMu.Unlock()
-	unsubscribe := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
+	unsubscribeFrame := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
 		newHeader("id", "1"), newHeader("receipt", "close"),
 	}}
-	_ = sub.client.send(&unsubscribe) // If this fails, the session has ended and run exits anyway.
+	_ = sub.client.send(&unsubscribeFrame) // If this fails, the session has ended and run exits anyway.
 }
 
 // run handles messages until the subscription ends, then releases its resources and closes done.
@@ -197,22 +197,22 @@ func (sub *Subscription) receiveLoop() error {
 	}
 }
 
-// handleMessage calls the handler for a MESSAGE frame and sends ACK or NACK. Once the subscription is closing, the
-// frame is ignored, so a queue message stays unacked and is requeued.
+// handleMessage calls the handler for a MESSAGE frame and sends ACK or NACK. It ignores the frame if the subscription
+// is closing. An ignored queue message stays unacked, and the server requeues it.
 func (sub *Subscription) handleMessage(f *frame.Frame) {
 	sub.writeMu.Lock()
 	defer sub.writeMu.Unlock()
-	if sub.closing.Load() {
+	if sub.isClosing.Load() {
 		return
 	}
-	response := frame.Frame{Command: frame.Ack, Headers: []frame.Header{newHeader("id", f.Get("ack"))}}
+	ackOrNack := frame.Frame{Command: frame.Ack, Headers: []frame.Header{newHeader("id", f.Get("ack"))}}
 	m := messageFromFrame(f)
 	m.Session = sessionOf(sub.server.sessions.Lookup(f.Get(session.OriginHeader)))
 	if err := sub.callHandler(m); err != nil {
 		sub.server.log.Warn("message not handled", "destination", sub.destination, "err", err)
-		response.Command = frame.Nack
+		ackOrNack.Command = frame.Nack
 	}
-	_ = sub.client.send(&response) // If this fails, the next receive reports the reason.
+	_ = sub.client.send(&ackOrNack) // If this fails, the next receive reports the reason.
 }
 
 // callHandler calls the handler and converts a panic to an error.

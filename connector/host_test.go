@@ -132,19 +132,19 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 		publish(t, s, "/topic-store/news", nil, fmt.Sprint(n))
 	}
 	got := make(inbox, 10)
-	replay := subscribe(t, s, "/topic-store/news", map[string]string{"x-start": "first"}, got.handle)
+	replaySub := subscribe(t, s, "/topic-store/news", map[string]string{"x-start": "first"}, got.handle)
 	for n := range 3 {
 		if m := got.next(t); string(m.Body) != fmt.Sprint(n) || m.Headers["x-seq"] != fmt.Sprint(n+1) {
 			t.Errorf("got %+v, want %d", m, n)
 		}
 	}
-	if err := replay.Close(); err != nil {
+	if err := replaySub.Close(); err != nil {
 		t.Error(err)
 	}
-	durable := map[string]string{"durable-subscription-name": "reader", "x-start": "first"}
+	durableHeaders := map[string]string{"durable-subscription-name": "reader", "x-start": "first"}
 	blockCtx, release := context.WithCancel(t.Context())
 	defer release()
-	first := subscribe(t, s, "/topic-store/news", durable, func(ctx context.Context, m connector.Message) error {
+	firstSub := subscribe(t, s, "/topic-store/news", durableHeaders, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "1" {
 			return errors.New("rejected by the handler")
 		}
@@ -160,14 +160,14 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 	if m := got.next(t); string(m.Body) != "2" {
 		t.Errorf("got %+v", m)
 	}
-	closed := make(chan error, 1)
-	go func() { closed <- first.Close() }()
-	poll.True(t, "Close has begun", first.IsClosing)
+	closeResult := make(chan error, 1)
+	go func() { closeResult <- firstSub.Close() }()
+	poll.True(t, "Close has begun", firstSub.IsClosing)
 	release()
-	if err := <-closed; err != nil {
+	if err := <-closeResult; err != nil {
 		t.Error(err)
 	}
-	subscribe(t, s, "/topic-store/news", durable, got.handle)
+	subscribe(t, s, "/topic-store/news", durableHeaders, got.handle)
 	if m := got.next(t); string(m.Body) != "1" || m.Headers["redelivered"] != "true" {
 		t.Errorf("got %+v", m)
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// PublishToUser sends a message to all connections of a user, on all nodes. It is delivered to their subscriptions to
-// "/user" followed by destination: /user/queue/events for the destination /queue/events. If destination is a topic, the
-// user's subscriptions to that topic receive the message too. The message is not stored, so a user who is not connected
-// misses it. Native NATS clients can receive it on the subject stomp.user.<name>.<channel>.
+// PublishToUser sends a message to all connections of a user, on all nodes. The user receives it by subscribing to
+// "/user" followed by destination. For example, a message for /queue/events arrives on /user/queue/events. If
+// destination is a topic, the user's subscriptions to that topic receive the message too. The message is not stored, so
+// a user who is not connected misses it. Native NATS clients can receive it on the subject stomp.user.<name>.<channel>.
 //
 // PublishToUser returns once the NATS server has received the message for the other nodes. The result is the number of
-// subscriptions on this node that received it. Headers and errors are as for [Server.Publish].
+// subscriptions on this node that received the message. Headers and errors are as for [Server.Publish].
 func (s *Server) PublishToUser(
 	ctx context.Context, user, destination string, headers map[string]string, body []byte,
 ) (int, error) {
@@ -32,11 +32,11 @@ func (s *Server) PublishToSession(
 	return s.publishToRecipient(ctx, id, true, destination, headers, body)
 }
 
-// publishToRecipient implements PublishToUser and PublishToSession. The recipient is a session ID if isSession is set,
-// and otherwise a user name.
+// publishToRecipient implements PublishToUser and PublishToSession. The recipient is a session ID if isSessionID is
+// set, and otherwise a user name.
 func (s *Server) publishToRecipient(
-	ctx context.Context, recipient string, isSession bool, destination string, headers map[string]string, body []byte,
-) (delivered int, err error) {
+	ctx context.Context, recipient string, isSessionID bool, destination string, headers map[string]string, body []byte,
+) (deliveryCount int, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("publishing to %s of %s: %w", destination, recipient, s.mapShutdownError(clienterr.ForHost(err)))
@@ -61,15 +61,15 @@ func (s *Server) publishToRecipient(
 	if maxBody := int(s.env.MaxBody.Load()); len(body) > maxBody {
 		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBody, len(body))
 	}
-	m, err := s.userRelay.NewMessage(recipient, isSession, userRoute, topicSubject, f.Headers, body)
+	m, err := s.userRelay.NewMessage(recipient, isSessionID, userRoute, topicSubject, f.Headers, body)
 	if err != nil {
 		return 0, err
 	}
-	delivered, connected := s.sessions.DeliverToUser(m)
-	if isSession && connected {
-		return delivered, nil // The session is on this node, so no other node needs the message.
+	deliveryCount, isConnectedLocally := s.sessions.DeliverToUser(m)
+	if isSessionID && isConnectedLocally {
+		return deliveryCount, nil // The session is on this node, so no other node needs the message.
 	}
-	return delivered, s.userRelay.Send(ctx, m)
+	return deliveryCount, s.userRelay.Send(ctx, m)
 }
 
 // resolveUserRoute returns the route under /user that corresponds to destination. If destination is a topic, it also

@@ -15,13 +15,13 @@ import (
 // recordingListener sends each connection that it accepts to a channel.
 type recordingListener struct {
 	net.Listener
-	accepted chan *net.TCPConn
+	acceptedConns chan *net.TCPConn
 }
 
 func (l recordingListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err == nil {
-		l.accepted <- nc.(*net.TCPConn)
+		l.acceptedConns <- nc.(*net.TCPConn)
 	}
 	return nc, err
 }
@@ -39,16 +39,16 @@ func TestKeepAliveOnWrappedSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	accepted := make(chan *net.TCPConn, 1)
-	wrapped := tls.NewListener(listen.WithStallTimeout(recordingListener{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
-	go func() { _ = s.Serve(wrapped) }() // Serve returns when the server stops.
+	acceptedConns := make(chan *net.TCPConn, 1)
+	wrappedListener := tls.NewListener(listen.WithStallTimeout(recordingListener{l, acceptedConns}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
+	go func() { _ = s.Serve(wrappedListener) }() // Serve returns when the server stops.
 	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().ClientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := rig.NewClient(t, stompclient.NewConn(nc))
 	c.Login()
-	raw, err := (<-accepted).SyscallConn()
+	raw, err := (<-acceptedConns).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}

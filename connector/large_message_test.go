@@ -65,16 +65,16 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 			}
 		})
 	}
-	seen := make(map[int]bool)
-	for len(seen) < messages {
+	seenNumbers := make(map[int]bool)
+	for len(seenNumbers) < messages {
 		select {
 		case n := <-receivedNumbers:
-			if n < 0 || seen[n] {
+			if n < 0 || seenNumbers[n] {
 				t.Fatalf("message %d was delivered twice", n)
 			}
-			seen[n] = true
+			seenNumbers[n] = true
 		case <-time.After(poll.Timeout):
-			t.Fatalf("timed out after %s with %d of %d messages; the server logged\n%.2000s", poll.Timeout, len(seen), messages, srv.Log)
+			t.Fatalf("timed out after %s with %d of %d messages; the server logged\n%.2000s", poll.Timeout, len(seenNumbers), messages, srv.Log)
 		}
 	}
 	for _, c := range clients {

@@ -28,31 +28,31 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 			t.Run(mode+" "+command, func(t *testing.T) {
 				t.Parallel()
 				srv, longAckWaitHeaders := startWithShortAckTimeout(t)
-				producer, c, other := srv.dial(), srv.dial(), srv.dial()
+				producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
 				c.subscribe("/queue/late", mode, "prefetch-count", "1")
 				producer.sendConfirmed("/queue/late", []byte("0"))
-				original := c.ExpectFrame("MESSAGE")
-				other.subscribe("/queue/late", "client-individual", longAckWaitHeaders...)
-				redelivered := other.ExpectFrame("MESSAGE") // The ack timeout of c has expired.
-				if got, want := redelivered.Get("redelivered"), "true"; got != want {
+				firstDelivery := c.ExpectFrame("MESSAGE")
+				otherConsumer.subscribe("/queue/late", "client-individual", longAckWaitHeaders...)
+				redelivery := otherConsumer.ExpectFrame("MESSAGE") // The ack timeout of c has expired.
+				if got, want := redelivery.Get("redelivered"), "true"; got != want {
 					t.Errorf("redelivered:%s, want %s", got, want)
 				}
-				c.SendCommand(command, "id", original.Get("ack"), "receipt", "late")
+				c.SendCommand(command, "id", firstDelivery.Get("ack"), "receipt", "late")
 				c.ExpectReceipt("late")
 				if got := srv.LateAcks(); got != 1 {
 					t.Errorf("%d late ACKs are counted, want 1", got)
 				}
-				c.SendCommand(command, "id", original.Get("ack"), "receipt", "twice")
+				c.SendCommand(command, "id", firstDelivery.Get("ack"), "receipt", "twice")
 				if got := c.ExpectError("is settled already").Get("receipt-id"); got != "twice" {
 					t.Errorf("the ERROR has receipt-id %q, want twice", got)
 				}
 				if got := srv.LateAcks(); got != 1 {
 					t.Errorf("%d late ACKs are counted after the rejected duplicate, want 1", got)
 				}
-				_ = other.Close() // Close without an ACK. The message must still be in the queue.
-				third := srv.dial()
-				third.subscribe("/queue/late", "auto")
-				if got, want := third.ExpectFrame("MESSAGE").Get("x-delivery-count"), "3"; got != want {
+				_ = otherConsumer.Close() // Close without an ACK. The message must still be in the queue.
+				thirdConsumer := srv.dial()
+				thirdConsumer.subscribe("/queue/late", "auto")
+				if got, want := thirdConsumer.ExpectFrame("MESSAGE").Get("x-delivery-count"), "3"; got != want {
 					t.Errorf("x-delivery-count:%s, want %s", got, want)
 				}
 			})
@@ -66,15 +66,15 @@ func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv, longAckWaitHeaders := startWithShortAckTimeout(t)
-	producer, c, other := srv.dial(), srv.dial(), srv.dial()
+	producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
 	c.subscribe("/queue/late", "client", "prefetch-count", "1")
 	producer.sendConfirmed("/queue/late", []byte("0"))
-	first := c.ExpectFrame("MESSAGE")
-	other.subscribe("/queue/late", "client", append(longAckWaitHeaders, "prefetch-count", "1")...)
-	other.ExpectFrame("MESSAGE")
+	firstMessage := c.ExpectFrame("MESSAGE")
+	otherConsumer.subscribe("/queue/late", "client", append(longAckWaitHeaders, "prefetch-count", "1")...)
+	otherConsumer.ExpectFrame("MESSAGE")
 	producer.sendConfirmed("/queue/late", []byte("1"))
-	second := c.ExpectFrame("MESSAGE")
-	c.SendCommand("ACK", "id", second.Get("ack"), "receipt", "both")
+	secondMessage := c.ExpectFrame("MESSAGE")
+	c.SendCommand("ACK", "id", secondMessage.Get("ack"), "receipt", "both")
 	// On a slow machine the second message may also time out and be redelivered before the RECEIPT.
 	f := c.readSkipping("MESSAGE")
 	if f.Command != "RECEIPT" || f.Get("receipt-id") != "both" {
@@ -83,7 +83,7 @@ func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	if got := srv.LateAcks(); got == 0 {
 		t.Error("no late ACK is counted")
 	}
-	c.SendCommand("ACK", "id", first.Get("ack"))
+	c.SendCommand("ACK", "id", firstMessage.Get("ack"))
 	if f := c.readSkipping("MESSAGE"); f.Command != "ERROR" {
 		t.Errorf("got %s for a duplicate ACK, want an ERROR", f)
 	}
@@ -117,9 +117,9 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 						t.Errorf("%d late ACKs are counted, want 3", got)
 					}
 					if destination == "/queue/cross" {
-						other := srv.dial()
-						other.subscribe(destination, "auto")
-						other.expectSequence(0, 2) // All messages were requeued, and the late ACK had no effect.
+						otherConsumer := srv.dial()
+						otherConsumer.subscribe(destination, "auto")
+						otherConsumer.expectSequence(0, 2) // All messages were requeued, and the late ACK had no effect.
 					}
 					c.subscribe(destination, mode) // This is a new subscription that reuses the ID.
 					c.SendCommand("ACK", "id", ids[0][:len(ids[0])-1]+"9", "receipt", "never")
@@ -157,17 +157,17 @@ func TestAckForForgottenSubscription(t *testing.T) {
 func TestCommitFailsIfAckCoversTimedOutDelivery(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, srv *node) {
-		producer, c, other := srv.dial(), srv.dial(), srv.dial()
+		producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
 		c.subscribe("/queue/late", "client", "prefetch-count", "1", "x-ack-wait", "5000")
 		producer.sendConfirmed("/queue/late", []byte("0"))
 		c.ExpectFrame("MESSAGE")
-		redelivered := c.ExpectFrame("MESSAGE")
+		redelivery := c.ExpectFrame("MESSAGE")
 		c.SendWithReceipt("BEGIN", "transaction", "t")
-		c.SendCommand("ACK", "id", redelivered.Get("ack"), "transaction", "t")
+		c.SendCommand("ACK", "id", redelivery.Get("ack"), "transaction", "t")
 		c.SendCommand("COMMIT", "transaction", "t", "receipt", "c")
 		c.ExpectError("COMMIT refused")
-		other.subscribe("/queue/late", "auto")
-		other.ExpectMessage("0")
+		otherConsumer.subscribe("/queue/late", "auto")
+		otherConsumer.ExpectMessage("0")
 	})
 }
 
@@ -176,7 +176,7 @@ func TestCommitFailsIfAckCoversTimedOutDelivery(t *testing.T) {
 func TestCommitWithUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, nil, func(t *testing.T, srv *node) {
-		c, other := srv.dial(), srv.dial()
+		c, otherConsumer := srv.dial(), srv.dial()
 		c.sendConfirmed("/queue/in", []byte("job"))
 		c.subscribe("/queue/in", "client-individual")
 		job := c.ExpectFrame("MESSAGE")
@@ -187,7 +187,7 @@ func TestCommitWithUnknownOutcome(t *testing.T) {
 		if got := c.ExpectError("NATS is not available").Get("receipt-id"); got != "c" {
 			t.Errorf("the ERROR has receipt-id %q, want c", got)
 		}
-		other.subscribe("/queue/in", "auto")
-		other.ExpectMessage("job")
+		otherConsumer.subscribe("/queue/in", "auto")
+		otherConsumer.ExpectMessage("job")
 	})
 }

@@ -62,7 +62,7 @@ func isEnabled(address string) bool { return address != "" && address != "off" }
 // openListener binds the socket for spec and runs serve in a new goroutine. If an optional listener cannot be bound,
 // the error is logged and not returned.
 func (s *Server) openListener(spec listenSpec, serve func(net.Listener)) error {
-	l, err := s.bind(spec)
+	l, err := s.bindSocket(spec)
 	if err != nil {
 		if spec.Optional {
 			s.log.Error("optional listener did not start", "listener", spec.name, "err", err)
@@ -141,8 +141,8 @@ func (s *Server) isAcceptingClients() bool { return s.isRunning() && !s.env.Drai
 
 // requestLogger returns a logger for events caused by r. It is rate-limited per client address.
 func (s *Server) requestLogger(r *http.Request) *slog.Logger {
-	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // A listener of the host application may not have IP addresses.
-	return s.env.Logs.LogLimiter.Logger(s.log, remote.Addr()).With("remote", r.RemoteAddr)
+	remoteAddr, _ := netip.ParseAddrPort(r.RemoteAddr) // A listener of the host application may not have IP addresses.
+	return s.env.Logs.LogLimiter.Logger(s.log, remoteAddr.Addr()).With("remote", r.RemoteAddr)
 }
 
 // closeListeners closes the listeners with the given names. Without arguments it closes all listeners and HTTP servers.

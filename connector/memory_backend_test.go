@@ -98,10 +98,10 @@ func newNATSMessage(subject string, headers []frame.Header, body []byte) *nats.M
 
 // memoryTopicSubscription is a subscription to a topic of a MemoryBackend.
 type memoryTopicSubscription struct {
-	backend  *MemoryBackend
-	subject  string
-	view     message.View
-	receiver bridge.TopicReceiver
+	backend     *MemoryBackend
+	subject     string
+	messageView message.View
+	receiver    bridge.TopicReceiver
 }
 
 func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, onSubscribed func(error)) backend.TopicSubscription {
@@ -158,11 +158,11 @@ func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body
 	topics := slices.Clone(s.backend.topics)
 	s.backend.mu.Unlock()
 	for _, t := range topics {
-		if !matchesSubject(t.subject, m.Subject) || !t.view.Matches(m, nil) {
+		if !matchesSubject(t.subject, m.Subject) || !t.messageView.Matches(m, nil) {
 			continue
 		}
-		if destination, ok := t.view.DestinationFor(s.backend.router, m.Subject); ok {
-			t.receiver.DeliverTopic(message.AppendTail(nil, t.view.Version, destination, m, nil), true, origin)
+		if destination, ok := t.messageView.DestinationFor(s.backend.router, m.Subject); ok {
+			t.receiver.DeliverTopic(message.AppendTail(nil, t.messageView.Version, destination, m, nil), true, origin)
 		}
 	}
 	if done != nil {

@@ -30,8 +30,8 @@ func (s *Server) sampleMetrics() metrics.Sample {
 	m := s.sessions.Sample()
 	m.DroppedLines, m.Links = s.countDroppedLogRecords(), make(map[string]metrics.Link)
 	if s.env.Authorizer != nil {
-		status := s.env.Authorizer.Status()
-		m.Policy = metrics.Policy{Epoch: status.Epoch, Refused: status.FailedLoads, Rules: status.Rules}
+		policyStatus := s.env.Authorizer.Status()
+		m.Policy = metrics.Policy{Epoch: policyStatus.Epoch, Refused: policyStatus.FailedLoads, Rules: policyStatus.Rules}
 	}
 	m.SettingsRefused = s.authSettingsError() != nil
 	m.StoreAlarm = s.storeError() != nil

@@ -129,12 +129,12 @@ func TestMetrics(t *testing.T) {
 		return strings.Contains(adminGet(t, s, "/metrics", 200), "\nnatstomp_deleted_queues_total 1\n")
 	})
 
-	third := dialFirstListener(t, s)
-	if _, err := third.Connect("1.2"); err == nil || !strings.Contains(err.Error(), "connection limit reached") {
+	thirdClient := dialFirstListener(t, s)
+	if _, err := thirdClient.Connect("1.2"); err == nil || !strings.Contains(err.Error(), "connection limit reached") {
 		t.Errorf("the third connection: got %v", err)
 	}
 	roundTrip(t, queueClient, stompclient.New("SEND", "destination", "/queue//", "receipt", "3"), "ERROR")
-	_ = third.Close()
+	_ = thirdClient.Close()
 	_ = queueClient.Close()
 	poll.True(t, "one connection is left", func() bool { return s.SessionCount() == 1 && len(s.Connections()) == 1 })
 	expectMetrics(t, s,
@@ -197,14 +197,14 @@ func TestRegisterer(t *testing.T) {
 	c := embeddedConfig(t)
 	registry := prometheus.NewRegistry()
 	c.Registerer = registry
-	first, err := connector.New(c)
+	firstServer, err := connector.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if n := countSeries(t, registry); n != 0 {
 		t.Errorf("before Start: got %d series", n)
 	}
-	if err := first.Start(t.Context()); err != nil {
+	if err := firstServer.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	waitForQueueMetrics(t, registry)
@@ -217,17 +217,17 @@ func TestRegisterer(t *testing.T) {
 	}
 	secondConfig := embeddedConfig(t)
 	secondConfig.Registerer = registry
-	second, err := connector.New(secondConfig)
+	secondServer, err := connector.New(secondConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := second.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "registering the metrics") {
+	if err := secondServer.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "registering the metrics") {
 		t.Errorf("a second server on one registry: got %v", err)
 	}
 	if n := countSeries(t, registry); n != seriesBefore {
 		t.Errorf("after the second server failed to start: got %d series, want %d", n, seriesBefore)
 	}
-	rig.Shutdown(t, first)
+	rig.Shutdown(t, firstServer)
 	if n := countSeries(t, registry); n != 0 {
 		t.Errorf("after Shutdown: got %d series", n)
 	}
@@ -275,18 +275,18 @@ func TestConnections(t *testing.T) {
 	if len(list) != 3 {
 		t.Fatalf("got %d connections, want those of the client, of Publish and of Subscribe: %+v", len(list), list)
 	}
-	first := list[0]
-	if first.Session != "ann" || first.Login != "ann" || first.Version != "1.2" || first.Transport != "tcp" ||
-		!strings.HasPrefix(first.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), first.ID+"-") || first.ConnectedAt.Before(testStart) ||
-		first.Unacked != 1 || first.FramesIn != 3 || first.BytesIn == 0 || first.BytesOut == 0 {
-		t.Errorf("got %+v", first)
+	firstConn := list[0]
+	if firstConn.Session != "ann" || firstConn.Login != "ann" || firstConn.Version != "1.2" || firstConn.Transport != "tcp" ||
+		!strings.HasPrefix(firstConn.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), firstConn.ID+"-") || firstConn.ConnectedAt.Before(testStart) ||
+		firstConn.Unacked != 1 || firstConn.FramesIn != 3 || firstConn.BytesIn == 0 || firstConn.BytesOut == 0 {
+		t.Errorf("got %+v", firstConn)
 	}
 	wantSubs := []connector.ConnectionSubscription{
 		{ID: "s-1", Destination: "/queue/a/b", Pattern: "queues", Channel: "a.b", Ack: "client-individual", Unacked: 1},
 		{ID: "s-2", Destination: "/topic/>", Pattern: "events", Channel: ">", Ack: "auto"},
 	}
-	if fmt.Sprint(first.Subscriptions) != fmt.Sprint(wantSubs) {
-		t.Errorf("got %+v, want %+v", first.Subscriptions, wantSubs)
+	if fmt.Sprint(firstConn.Subscriptions) != fmt.Sprint(wantSubs) {
+		t.Errorf("got %+v, want %+v", firstConn.Subscriptions, wantSubs)
 	}
 	if list[2].Transport != "local" || list[0].ID == list[1].ID {
 		t.Errorf("got %+v", list)
@@ -303,7 +303,7 @@ func TestConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	if response.Error || response.Data.Total != 3 || response.Data.Connections[0]["client_id"] != "ann" ||
-		response.Data.Connections[0]["remote_addr"] != first.Remote || response.Data.Connections[0]["id"] != first.ID {
+		response.Data.Connections[0]["remote_addr"] != firstConn.Remote || response.Data.Connections[0]["id"] != firstConn.ID {
 		t.Errorf("got %+v", response)
 	}
 	roundTrip(t, c, stompclient.New("UNSUBSCRIBE", "id", "s-1", "receipt", "3"), "RECEIPT")
@@ -362,27 +362,27 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exported := map[string]bool{}
+	exportedMetrics := map[string]bool{}
 	for _, f := range families {
 		var labels []string
 		for _, l := range f.GetMetric()[0].GetLabel() {
 			labels = append(labels, l.GetName())
 		}
-		exported[f.GetName()] = true
+		exportedMetrics[f.GetName()] = true
 		row := regexp.MustCompile("(?m)^\\| `" + f.GetName() + "` \\| (.*?) ?\\| ").FindStringSubmatch(string(page))
 		if row == nil {
 			t.Errorf("%s is not documented", f.GetName())
 			continue
 		}
-		documented := strings.Split(row[1], ", ")
-		slices.Sort(documented)
-		if row[1] != "" && !slices.Equal(documented, labels) || row[1] == "" && len(labels) > 0 {
+		documentedLabels := strings.Split(row[1], ", ")
+		slices.Sort(documentedLabels)
+		if row[1] != "" && !slices.Equal(documentedLabels, labels) || row[1] == "" && len(labels) > 0 {
 			t.Errorf("%s: documented labels %q, got %q", f.GetName(), row[1], labels)
 		}
 	}
 	serverSection, _, _ := strings.Cut(string(page), "### Single queues") // Per-queue metrics are not in /metrics.
 	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(serverSection, -1) {
-		if !exported[m[1]] {
+		if !exportedMetrics[m[1]] {
 			t.Errorf("%s is documented and does not exist", m[1])
 		}
 	}

@@ -64,7 +64,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		s.updateMaxBody()
 		s.bridge.Streams.NotifyReconnect(role == broker.ControlRole)
 		if role == broker.ControlRole {
-			s.nodes.Announce()
+			s.nodeGroup.Announce()
 		}
 	})
 	s.updateMaxBody()
@@ -107,8 +107,8 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 }
 
 // startAbandonTimer starts the timer that limits how long Shutdown waits for an external NATS server. When the timer
-// fires, all operations that still wait for NATS are aborted. It fires immediately if NATS is known to be unavailable,
-// and has no effect with an embedded server. The caller must stop the timer.
+// fires, all operations that still wait for NATS are aborted. The timer fires immediately if NATS is known to be
+// unavailable. With an embedded server the timer has no effect. The caller must stop the timer.
 func (s *Server) startAbandonTimer() *time.Timer {
 	if !s.broker.External() {
 		return time.NewTimer(0)
@@ -120,36 +120,36 @@ func (s *Server) startAbandonTimer() *time.Timer {
 	return time.AfterFunc(delay, s.bridge.Streams.Abandon)
 }
 
-// updateMaxBody sets the maximum body size to limits.body, or lower if an external NATS server's max_payload requires
-// it.
+// updateMaxBody sets the maximum size of a message body to limits.body. It uses a lower value if such a body and its
+// headers would not fit in the max_payload of an external NATS server.
 func (s *Server) updateMaxBody() {
 	maxBody := int64(s.cfg.Limits.Body)
-	if payload := s.broker.Data.MaxPayload(); s.broker.External() && payload > 0 {
-		maxBody = min(maxBody, max(payload-externalHeaderReserve, payload/2))
+	if maxPayload := s.broker.Data.MaxPayload(); s.broker.External() && maxPayload > 0 {
+		maxBody = min(maxBody, max(maxPayload-externalHeaderReserve, maxPayload/2))
 	}
 	s.env.MaxBody.Store(maxBody)
 }
 
 // retryWithBackoff calls try until it succeeds or ctx is done, with growing delays. It logs a warning with the given
 // message whenever the error differs from the previous one.
-func (s *Server) retryWithBackoff(ctx context.Context, message string, try func() error) {
-	lastLogged := ""
+func (s *Server) retryWithBackoff(ctx context.Context, logMessage string, try func() error) {
+	lastLoggedError := ""
 	_, _ = backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, try() }, // It fails only if ctx is done.
 		backoff.WithBackOff(&backoff.ExponentialBackOff{
 			InitialInterval: minRetryDelay, Multiplier: 2, MaxInterval: maxRetryDelay,
 		}),
 		backoff.WithMaxElapsedTime(0),
 		backoff.WithNotify(func(err error, _ time.Duration) {
-			if text := err.Error(); text != lastLogged {
-				lastLogged = text
-				s.log.Warn(message, "err", err)
+			if errorText := err.Error(); errorText != lastLoggedError {
+				lastLoggedError = errorText
+				s.log.Warn(logMessage, "err", err)
 			}
 		}))
 }
 
-// newDurableFilter returns a function that reports whether durable subscriptions are allowed on a subject, according to
-// destinations.durable_topics. If that list is empty, all subjects are allowed with an embedded NATS server and none
-// with an external one.
+// newDurableFilter returns a function that reports whether durable subscriptions are allowed on a subject. The setting
+// destinations.durable_topics lists the allowed topics. If the list is empty, an embedded NATS server allows all
+// subjects and an external server allows none.
 func (s *Server) newDurableFilter() func(subject string) bool {
 	topics := resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics)
 	return func(subject string) bool {
@@ -166,7 +166,7 @@ func (s *Server) registerService() {
 	for _, l := range s.Status().Listeners {
 		metadata[l.Name] = l.Address
 	}
-	if err := s.nodes.Register(s.cfg.Version, metadata); err != nil {
+	if err := s.nodeGroup.Register(s.cfg.Version, metadata); err != nil {
 		s.log.Warn("nats micro does not show this node", "err", err)
 	}
 }
@@ -210,13 +210,13 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			MaxDurables:  s.cfg.Limits.Durables,
 		},
 	})
-	s.redo = redo.New(redo.Config{
+	s.redoLog = redo.New(redo.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
 		CleanStart: watermarks.Clean, Timeout: s.cfg.NATS.PublishTimeout,
 	})
-	s.env.Backend = backend.New(s.bridge, s.redo, b)
-	s.nodes = nodes.New(b.Control, s.log, s.operator.NodeHandlers())
-	err = s.operator.Attach(b, s.bridge, s.redo, s.nodes)
+	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
+	s.nodeGroup = nodes.New(b.Control, s.log, s.operator.NodeHandlers())
+	err = s.operator.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
 	if err == nil {
 		err = s.bridge.Start(ctx)
 	}
@@ -225,10 +225,10 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
 	})
 	if err == nil {
-		err = errors.Join(s.nodes.Start(), s.userRelay.Start())
+		err = errors.Join(s.nodeGroup.Start(), s.userRelay.Start())
 	}
 	if err == nil {
-		err = s.redo.Start(ctx)
+		err = s.redoLog.Start(ctx)
 	}
 	if err == nil {
 		err = s.initNATS(ctx, serverCtx)
@@ -239,16 +239,16 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	return nil
 }
 
-// stopBridge stops the components that use NATS, saves the watermarks (the record of how far each queue has been
-// delivered) and stops NATS. The watermarks are collected even if ctx is already done.
+// stopBridge stops the components that use NATS and then stops NATS. In between, it saves how far each queue has been
+// delivered, so that the next start can mark redeliveries. It collects these positions even if ctx is already done.
 //
-// NATS may take until the deadline of ctx to stop. It always gets at least minNATSStopTimeout, because the shutdown is
-// unclean if NATS cannot save its state.
+// NATS may take until the deadline of ctx to stop. NATS always gets at least minNATSStopTimeout, because the shutdown
+// is unclean if NATS cannot save its state.
 func (s *Server) stopBridge(ctx context.Context) error {
 	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()
-	s.nodes.Stop()
-	s.redo.Stop()
+	s.nodeGroup.Stop()
+	s.redoLog.Stop()
 	watermarks, timeout := s.bridge.Stop(bridgeCtx), minNATSStopTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(timeout, time.Until(deadline)-processExitReserve)

@@ -73,8 +73,8 @@ func (s *Server) Reload() error {
 	return err
 }
 
-// authSettingsError returns an error if the policy or the authentication files could not be loaded, so that the
-// settings in effect are missing or out of date.
+// authSettingsError returns an error if the policy or the authentication files could not be loaded. The settings in
+// effect are then missing or out of date.
 func (s *Server) authSettingsError() error {
 	if s.env.Authorizer == nil {
 		return nil
@@ -92,11 +92,11 @@ func (s *Server) authSettingsError() error {
 
 // summarizeError shortens a multi-line error to its first line and a count of the remaining lines.
 func summarizeError(err error) error {
-	first, remaining, isMultiline := strings.Cut(err.Error(), "\n")
+	firstLine, remainingLines, isMultiline := strings.Cut(err.Error(), "\n")
 	if !isMultiline {
 		return err
 	}
-	return fmt.Errorf("%s (and %d more faults)", first, strings.Count(remaining, "\n")+1)
+	return fmt.Errorf("%s (and %d more faults)", firstLine, strings.Count(remainingLines, "\n")+1)
 }
 
 // onPolicyChange is called after each attempt to load a policy. It writes an audit record and, if the policy was
@@ -122,12 +122,12 @@ func (s *Server) watchPolicyBucket(ctx context.Context) {
 	s.retryWithBackoff(ctx, "the policy cannot be followed, trying on", watch)
 }
 
-// applyBucketPolicy loads a policy revision from the NATS bucket. A nil text means that the policy was deleted. Errors
-// are reported through onPolicyChange.
-func (s *Server) applyBucketPolicy(revision uint64, text []byte) {
-	if text == nil {
+// applyBucketPolicy loads a policy revision from the NATS key-value bucket. A nil policyText means that the policy was
+// deleted. Errors are reported through onPolicyChange.
+func (s *Server) applyBucketPolicy(revision uint64, policyText []byte) {
+	if policyText == nil {
 		s.env.Authorizer.ReportLoadError(broker.PolicyBucket, errors.New("the policy was deleted"))
 		return
 	}
-	_ = s.env.Authorizer.Load(fmt.Sprintf("%s, revision %d", broker.PolicyBucket, revision), text)
+	_ = s.env.Authorizer.Load(fmt.Sprintf("%s, revision %d", broker.PolicyBucket, revision), policyText)
 }

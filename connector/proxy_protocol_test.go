@@ -56,12 +56,12 @@ func startProxy(t *testing.T, header, target string) string {
 // version 1 or 2.
 func TestClientsBehindProxies(t *testing.T) {
 	t.Parallel()
-	trusted := []string{"127.0.0.0/8"}
+	trustedNetworks := []string{"127.0.0.0/8"}
 	srv, issuer, _ := startTLSNode(t, func(c *connector.Config) {
 		l := &c.Listeners
 		l.Admin.Address = "127.0.0.1:0"
 		l.WS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}}
-		l.TCP.ProxyProtocol, l.TLS.ProxyProtocol, l.WS.ProxyProtocol, l.WSS.ProxyProtocol, l.Admin.ProxyProtocol = trusted, trusted, trusted, trusted, trusted
+		l.TCP.ProxyProtocol, l.TLS.ProxyProtocol, l.WS.ProxyProtocol, l.WSS.ProxyProtocol, l.Admin.ProxyProtocol = trustedNetworks, trustedNetworks, trustedNetworks, trustedNetworks, trustedNetworks
 	})
 	const (
 		headerV1 = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"

@@ -38,8 +38,8 @@ func (s *Server) checkAcceptingClients() error {
 	return nil
 }
 
-// checkAvailable returns nil if sessions can be opened, and otherwise the reason why they cannot. It ignores draining,
-// which does not affect the sessions of the host application.
+// checkAvailable returns nil if sessions can be opened, and otherwise the reason why they cannot. It also returns nil
+// on a node that an operator has drained, because the host application can still open sessions there.
 func (s *Server) checkAvailable() error {
 	switch {
 	case s.env.Stopping.Load():

@@ -49,13 +49,13 @@ func (srv *node) waitForStoreStatus(want int, reason string) {
 }
 
 // expectStoreAlarmLogs checks that the log reports a store failure, and a recovery, exactly the given number of times.
-func (srv *node) expectStoreAlarmLogs(times int) {
+func (srv *node) expectStoreAlarmLogs(wantCount int) {
 	srv.t.Helper()
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {
 		// The log may lag behind /readyz.
-		poll.True(srv.t, text, func() bool { return strings.Count(srv.Log.String(), text) >= times })
-		if got := strings.Count(srv.Log.String(), text); got != times {
-			srv.t.Errorf("log: got %d times %s, want %d", got, text, times)
+		poll.True(srv.t, text, func() bool { return strings.Count(srv.Log.String(), text) >= wantCount })
+		if got := strings.Count(srv.Log.String(), text); got != wantCount {
+			srv.t.Errorf("log: got %d times %s, want %d", got, text, wantCount)
 		}
 	}
 }
@@ -87,23 +87,23 @@ func TestFullDisk(t *testing.T) {
 	srv.waitForStoreStatus(http.StatusOK, "ok")
 	body := make([]byte, 1<<20)
 	c := srv.dial()
-	stored := 0
+	storedCount := 0
 	f := stompclient.Frame{Command: "RECEIPT"}
-	for ; f.Command == "RECEIPT"; stored++ {
+	for ; f.Command == "RECEIPT"; storedCount++ {
 		c.send("/queue/a", body, "receipt", "r")
 		f = c.ReadAny()
 	}
-	stored--
+	storedCount--
 	if f.Get("message") != storeFailureText {
 		t.Fatalf("got %s, want the ERROR for a store failure", f)
 	}
-	if stored < 15 {
-		t.Errorf("got %d MiB on a disk of 24", stored)
+	if storedCount < 15 {
+		t.Errorf("got %d MiB on a disk of 24", storedCount)
 	}
 	srv.waitForStoreStatus(http.StatusServiceUnavailable, "is full")
 	c = srv.dial()
 	c.subscribe("/queue/a", "client-individual")
-	for range stored {
+	for range storedCount {
 		c.SendCommand("ACK", "id", c.ExpectFrame("MESSAGE").Get("ack"))
 	}
 	srv.waitForStoreStatus(http.StatusOK, "ok")

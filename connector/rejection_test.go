@@ -22,14 +22,14 @@ func TestStreamNameCollisionIsRejected(t *testing.T) {
 	producer.sendConfirmed(existingQueue, []byte("0"))
 	c.expectSequence(0, 0)
 	for range 2 {
-		other := srv.dial()
-		other.SendCommand("SUBSCRIBE", "id", "1", "destination", collidingQueue, "receipt", "r")
-		if got := other.ExpectError(wantError).Get("receipt-id"); got != "r" {
+		otherClient := srv.dial()
+		otherClient.SendCommand("SUBSCRIBE", "id", "1", "destination", collidingQueue, "receipt", "r")
+		if got := otherClient.ExpectError(wantError).Get("receipt-id"); got != "r" {
 			t.Errorf("the ERROR has receipt-id %q, want r", got)
 		}
-		other = srv.dial()
-		other.send(collidingQueue, []byte("stray"), "receipt", "s")
-		if got := other.ExpectError(wantError).Get("receipt-id"); got != "s" {
+		otherClient = srv.dial()
+		otherClient.send(collidingQueue, []byte("stray"), "receipt", "s")
+		if got := otherClient.ExpectError(wantError).Get("receipt-id"); got != "s" {
 			t.Errorf("the ERROR has receipt-id %q, want s", got)
 		}
 	}

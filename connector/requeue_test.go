@@ -23,31 +23,31 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 		cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
 		cfg.Limits.WriteStall = time.Hour
 	})
-	producer, slow, other := srv.dial(), srv.dialUnbuffered(), srv.dial()
+	producer, slowConsumer, otherConsumer := srv.dial(), srv.dialUnbuffered(), srv.dial()
 	producer.sendConfirmed("/queue/slow", numberedBodies(messages, size)...)
-	slow.subscribeWithID("flood", "/topic/flood", "auto")
-	slow.subscribe("/queue/slow", "auto", "prefetch-count", "100")
+	slowConsumer.subscribeWithID("flood", "/topic/flood", "auto")
+	slowConsumer.subscribe("/queue/slow", "auto", "prefetch-count", "100")
 	poll.True(t, "the consumer has reached its limits", srv.TakeStarved)
-	other.subscribe("/queue/slow", "client", "prefetch-count", "1000")
+	otherConsumer.subscribe("/queue/slow", "client", "prefetch-count", "1000")
 	for range 4 {
 		producer.send("/topic/flood", make([]byte, 1<<20))
 	}
 
-	seen := make(map[int]bool)
+	seenNumbers := make(map[int]bool)
 	countRequeued := func() (n int) { // Skips the messages that may be in the first write batch.
 		for i := maxWriteBatch; i < messages; i++ {
-			if seen[i] {
+			if seenNumbers[i] {
 				n++
 			}
 		}
 		return n
 	}
 	for countRequeued() < messages-maxWriteBatch {
-		seen[other.nextUnseen(seen)] = true
+		seenNumbers[otherConsumer.nextUnseen(seenNumbers)] = true
 	}
 	// The slow client now reads the messages that the server was already writing to its socket.
 	for {
-		f, err := slow.Read(poll.Timeout)
+		f, err := slowConsumer.Read(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,14 +58,14 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 			break
 		}
 		n := messageNumber(t, f)
-		if seen[n] {
+		if seenNumbers[n] {
 			t.Errorf("message %d was both delivered and requeued", n)
 		}
-		seen[n] = true
+		seenNumbers[n] = true
 	}
-	_ = slow.Close() // The server waits for the client to close.
-	for len(seen) < messages {
-		seen[other.nextUnseen(seen)] = true
+	_ = slowConsumer.Close() // The server waits for the client to close.
+	for len(seenNumbers) < messages {
+		seenNumbers[otherConsumer.nextUnseen(seenNumbers)] = true
 	}
 }
 
@@ -105,11 +105,11 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 				}
 				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 				producer.sendConfirmed(queue, []byte(fmt.Sprint(messages))) // Make sure that the queue is not empty.
-				next := srv.dial()
-				next.subscribe(queue, "auto", "prefetch-count", "1000")
-				first := messageNumber(t, next.ExpectFrame("MESSAGE")) // Messages already written to the socket are lost.
-				next.expectSequence(first+1, messages)
-				_ = next.Close() // This client has no unacked messages.
+				nextConsumer := srv.dial()
+				nextConsumer.subscribe(queue, "auto", "prefetch-count", "1000")
+				firstNumber := messageNumber(t, nextConsumer.ExpectFrame("MESSAGE")) // Messages already written to the socket are lost.
+				nextConsumer.expectSequence(firstNumber+1, messages)
+				_ = nextConsumer.Close() // This client has no unacked messages.
 				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 			}
 		})
@@ -148,14 +148,14 @@ func TestUnsubscribeWakesBlockedSubscriptions(t *testing.T) {
 	c.subscribeWithID("a", "/queue/a", "client", "prefetch-count", "0")
 	c.expectSequence(0, maxUnacked-1)
 	srv.TakeStarved()
-	begin := time.Now()
+	startTime := time.Now()
 	c.subscribeWithID("b", "/queue/b", "client")
 	poll.True(t, "a subscription is blocked by the limit", srv.TakeStarved)
 	c.SendCommand("UNSUBSCRIBE", "id", "a")
 	if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
 		t.Errorf("got a message of subscription %q, want b", got)
 	}
-	if elapsed := time.Since(begin); tier.IsLong() && elapsed >= retryInterval {
+	if elapsed := time.Since(startTime); tier.IsLong() && elapsed >= retryInterval {
 		t.Errorf("the message arrived after %s, so UNSUBSCRIBE did not wake the subscription", elapsed)
 	}
 }

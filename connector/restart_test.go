@@ -40,14 +40,14 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 		clients = append(clients, c)
 	}
 	producer.sendConfirmed("/queue/other", numberedBodies(1, 0)...)
-	stopped := make(chan struct{})
-	go func() { defer close(stopped); srv.Stop() }()
+	shutdownDone := make(chan struct{})
+	go func() { defer close(shutdownDone); srv.Stop() }()
 	for _, c := range append(clients, producer) {
 		if err := c.ExpectClose(poll.Timeout); err != nil { // No frame may arrive before the close.
 			t.Error(err)
 		}
 	}
-	<-stopped
+	<-shutdownDone
 
 	srv = startNode(t, withStoreDir(store))
 	c := srv.dial()

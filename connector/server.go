@@ -47,8 +47,8 @@ type Server struct {
 	// Set by Start.
 	broker         *broker.Broker
 	bridge         *bridge.Bridge
-	redo           *redo.Log
-	nodes          *nodes.Group
+	redoLog        *redo.Log
+	nodeGroup      *nodes.Group
 	userRelay      *user.Relay        // carries messages for users to the other nodes
 	stopBackground context.CancelFunc // stops the background goroutines
 
@@ -59,7 +59,7 @@ type Server struct {
 
 	// Guarded by mu.
 	mu            sync.Mutex
-	started       bool
+	startCalled   bool
 	listeners     []namedListener
 	httpServers   []*http.Server
 	certificates  []*listen.TLS
@@ -104,18 +104,18 @@ func (s *Server) newEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	declared, err := resolve.DeclaredQueues(r, cfg.Queues.Declare)
+	declaredQueues, err := resolve.DeclaredQueues(r, cfg.Queues.Declare)
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := resolve.Exchanges(r, cfg.Destinations, cfg.hostExchanges())
+	exchanges, err := resolve.Exchanges(r, cfg.Destinations, cfg.hostExchangeHasFunc())
 	if err != nil {
 		return nil, err
 	}
 	env := &session.Env{
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
 		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie, Version: cfg.Version,
-		DeclaredQueues: declared, Router: r, Exchanges: exchanges,
+		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 
 		Hooks:          cfg.Hooks.toSessionHooks(),
 		RouteExchange:  s.routeExchange,
@@ -145,11 +145,11 @@ func (s *Server) newEnv() (*session.Env, error) {
 // Start can only be called once. If it fails, it stops all components that it had started.
 func (s *Server) Start(ctx context.Context) error {
 	s.mu.Lock()
-	if s.started {
+	if s.startCalled {
 		s.mu.Unlock()
 		return errors.New("server was started before")
 	}
-	s.started = true
+	s.startCalled = true
 	s.mu.Unlock()
 	if err := s.env.Metrics.Register(); err != nil {
 		return err
@@ -193,9 +193,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if !s.broker.External() {
 		s.bridge.Streams.SetServerClosing()
 	}
-	cancelAbandon := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
+	stopAbandonOnCancel := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
 	err := s.closeSessions(ctx)
-	cancelAbandon()
+	stopAbandonOnCancel()
 	s.closeListeners()
 	s.waitForGoroutines()
 	s.env.Metrics.Unregister()
@@ -233,9 +233,9 @@ func (s *Server) closeSessions(ctx context.Context) error {
 	return err
 }
 
-// drain closes all client connections as Shutdown does and refuses new ones, so that the clients move to other nodes.
-// The sessions of the host application stay open. drain returns the number of closed connections. A drained node
-// accepts clients again only after a restart.
+// drain moves the clients to other nodes: it closes all client connections as Shutdown does, and refuses new
+// connections. It returns the number of closed connections. The sessions of the host application stay open. A drained
+// node accepts clients again only after a restart.
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.env.Draining.Store(true)
 	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)

@@ -48,56 +48,56 @@ func sessionOf(c *session.Conn) *Session {
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
 // skip the call.
-func (h Hooks) toSessionHooks() (adapted session.Hooks) {
+func (h Hooks) toSessionHooks() (sessionHooks session.Hooks) {
 	if h.Login != nil {
-		adapted.Login = h.callLogin
+		sessionHooks.Login = h.callLogin
 	}
 	if h.Allow != nil {
-		adapted.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, destination string) error {
+		sessionHooks.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, destination string) error {
 			return h.Allow(ctx, sessionOf(c), action, destination)
 		}
 	}
 	if h.Send != nil {
-		adapted.Send = h.callSend
+		sessionHooks.Send = h.callSend
 	}
 	if h.Connected != nil {
-		adapted.Connected = func(c *session.Conn) { h.Connected(sessionOf(c)) }
+		sessionHooks.Connected = func(c *session.Conn) { h.Connected(sessionOf(c)) }
 	}
 	if h.Disconnected != nil {
-		adapted.Disconnected = func(c *session.Conn, cause error) { h.Disconnected(sessionOf(c), cause) }
+		sessionHooks.Disconnected = func(c *session.Conn, cause error) { h.Disconnected(sessionOf(c), cause) }
 	}
 	if h.Subscribed != nil {
-		adapted.Subscribed = func(c *session.Conn, sub admin.Subscription) {
+		sessionHooks.Subscribed = func(c *session.Conn, sub admin.Subscription) {
 			h.Subscribed(sessionOf(c), newConnectionSubscription(sub))
 		}
 	}
 	if h.Unsubscribed != nil {
-		adapted.Unsubscribed = func(c *session.Conn, sub admin.Subscription) {
+		sessionHooks.Unsubscribed = func(c *session.Conn, sub admin.Subscription) {
 			h.Unsubscribed(sessionOf(c), newConnectionSubscription(sub))
 		}
 	}
 	if h.Settled != nil {
-		adapted.Settled = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
+		sessionHooks.Settled = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
 			h.Settled(sessionOf(c), newConnectionSubscription(sub), messageID, ack)
 		}
 	}
 	if h.Dropped != nil {
-		adapted.Dropped = func(c *session.Conn, sub admin.Subscription, messages int) {
-			h.Dropped(sessionOf(c), newConnectionSubscription(sub), messages)
+		sessionHooks.Dropped = func(c *session.Conn, sub admin.Subscription, droppedCount int) {
+			h.Dropped(sessionOf(c), newConnectionSubscription(sub), droppedCount)
 		}
 	}
-	return adapted
+	return sessionHooks
 }
 
 // callLogin calls the Login hook for a CONNECT frame.
-func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, upgrade *http.Request) (*session.User, error) {
+func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpRequest *http.Request) (*session.User, error) {
 	login := &Login{
 		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"),
 		Headers: make(map[string]string, len(f.Headers)),
-		Remote:  nc.RemoteAddr(), TLS: listen.TLSState(nc), Request: upgrade,
+		Remote:  nc.RemoteAddr(), TLS: listen.TLSState(nc), Request: httpRequest,
 	}
 	for _, field := range f.Headers {
-		if _, repeated := login.Headers[string(field.Name)]; !repeated && string(field.Name) != "passcode" {
+		if _, isDuplicate := login.Headers[string(field.Name)]; !isDuplicate && string(field.Name) != "passcode" {
 			login.Headers[string(field.Name)] = string(field.Value)
 		}
 	}

@@ -28,7 +28,7 @@ func (s *Server) newSockJS(cfg config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
 		Origins: cfg.Origins, MaxFrame: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
 		IsAccepting: s.isAcceptingClients,
-		Admit:       func(nc net.Conn, upgrade *http.Request) { s.sessions.Admit(nc, upgrade) },
+		Admit:       func(nc net.Conn, httpRequest *http.Request) { s.sessions.Admit(nc, httpRequest) },
 	})
 }
 

@@ -89,13 +89,13 @@ func (s sockJSEndpoint) openStream(session, frames string) sockJSResponse {
 // readUntil reads the body up to and including the first line that contains text.
 func (resp sockJSResponse) readUntil(text string) sockJSResponse {
 	resp.t.Helper()
-	for consumed := ""; ; {
+	for textSoFar := ""; ; {
 		line, err := resp.lines.ReadString('\n')
 		if strings.Contains(line, text) {
 			return resp
 		}
-		if consumed += line; err != nil {
-			resp.t.Fatalf("got %d %.500q, %v, want %q", resp.status, consumed, err, text)
+		if textSoFar += line; err != nil {
+			resp.t.Fatalf("got %d %.500q, %v, want %q", resp.status, textSoFar, err, text)
 		}
 	}
 }
@@ -198,13 +198,15 @@ func TestSockJSLimits(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
-	first := site.openStream("a", "").readUntil("CONNECTED")
+	firstStream := site.openStream("a", "").readUntil("CONNECTED")
 	site.openStream("b", "").readUntil("connection limit reached").readUntil("c[1008,")
 	site.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
-	first.readUntil("limits.body").readUntil("c[1008,")
+	firstStream.readUntil("limits.body").readUntil("c[1008,")
 
 	_, site = startSockJS(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	poll.Until(t, func() error { // Retry, because the timeout also applies to the HTTP headers.
+	// The 1 s limits.connect_timeout also limits how long the server waits for the HTTP request headers. On a slow
+	// machine the request can therefore fail before a session is opened, so retry it.
+	poll.Until(t, func() error {
 		resp, err := site.client.Get(site.url + "/0/a/eventsource")
 		if err != nil {
 			return err
@@ -223,17 +225,17 @@ func TestSockJSRequeuesOnClose(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
 	srv, site := startSockJS(t, func(*connector.Config) {})
-	other := srv.dial()
-	other.sendConfirmed("/queue/a", []byte("held"))
+	otherConsumer := srv.dial()
+	otherConsumer.sendConfirmed("/queue/a", []byte("held"))
 	_ = site.openStream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").readUntil("held").Close()
-	other.Subscribe("1", "/queue/a")
-	other.ExpectMessage("held")
+	otherConsumer.Subscribe("1", "/queue/a")
+	otherConsumer.ExpectMessage("held")
 
 	site.do("POST /0/b/xhr", nil).drain()
 	site.send("b", connectFrame)
 	site.do("POST /0/b/xhr", nil).readUntil("CONNECTED").drain()
 	site.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
-	other.sendConfirmed("/queue/b", []byte("not fetched"))
+	otherConsumer.sendConfirmed("/queue/b", []byte("not fetched"))
 	poll.Until(t, func() error {
 		for _, c := range srv.Connections() {
 			if c.Transport == "sockjs" && c.Unacked == 1 && c.Subscriptions[0].Channel == "b" {
@@ -243,8 +245,8 @@ func TestSockJSRequeuesOnClose(t *testing.T) {
 		}
 		return errors.New("the message is not pending for the client yet")
 	})
-	other.Subscribe("2", "/queue/b")
-	other.ExpectMessage("not fetched")
+	otherConsumer.Subscribe("2", "/queue/b")
+	otherConsumer.ExpectMessage("not fetched")
 }
 
 // TestSockJSShutdown checks that a shutdown sends a close frame to streaming clients and ends all requests, including

@@ -20,14 +20,14 @@ func TestSubscriberLimitPerDestination(t *testing.T) {
 			_ = c.Close()
 		}
 		expectRejected("selector", "selector", "(") // A rejected SUBSCRIBE does not count towards the limit.
-		first, second := srv.dialAs("ann"), srv.dialAs("ann")
-		first.Subscribe("1", destination)
-		second.Subscribe("1", alias)
+		firstClient, secondClient := srv.dialAs("ann"), srv.dialAs("ann")
+		firstClient.Subscribe("1", destination)
+		secondClient.Subscribe("1", alias)
 		expectRejected("limits.subscribers is 2")
-		first.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-		first.Subscribe("2", destination)
-		second.SendWithReceipt("DISCONNECT")
-		first.Subscribe("3", destination)
+		firstClient.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+		firstClient.Subscribe("2", destination)
+		secondClient.SendWithReceipt("DISCONNECT")
+		firstClient.Subscribe("3", destination)
 		expectRejected("limits.subscribers is 2")
 	}
 	// The limit does not affect another user's destination of the same name, reply destinations, or the host

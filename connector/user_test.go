@@ -133,21 +133,21 @@ func TestPublishToSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, second := srv.dialAs("ann"), srv.dialAs("ann")
-	first.Subscribe("1", "/user/queue/events")
-	second.Subscribe("1", "/user/queue/events")
-	second.Subscribe("2", "/topic/a")
+	firstClient, secondClient := srv.dialAs("ann"), srv.dialAs("ann")
+	firstClient.Subscribe("1", "/user/queue/events")
+	secondClient.Subscribe("1", "/user/queue/events")
+	secondClient.Subscribe("2", "/topic/a")
 	connections := srv.Connections()
 	for _, to := range []string{"/queue/events", "/topic/a"} {
 		if n, err := srv.PublishToSession(t.Context(), connections[1].ID, to, nil, []byte(to)); n != 1 || err != nil {
 			t.Errorf("%s: got %d, %v", to, n, err)
 		}
-		second.ExpectMessage(to)
+		secondClient.ExpectMessage(to)
 	}
 	if n, err := srv.PublishToSession(t.Context(), "AAAAAAAAAAAA", "/queue/events", nil, nil); n != 0 || err != nil {
 		t.Errorf("unknown session: got %d, %v", n, err)
 	}
-	first.ExpectIdle()
+	firstClient.ExpectIdle()
 	if m, err := nativeSub.NextMsg(1); err == nil {
 		t.Errorf("a native client got %v", m)
 	}
@@ -200,16 +200,16 @@ func TestUserDestinationErrors(t *testing.T) {
 // server.
 func TestUserDestinationsAcrossNodes(t *testing.T) {
 	t.Parallel()
-	first, nc := startWithNativeClient(t, nil)
-	second := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
+	firstNode, nc := startWithNativeClient(t, nil)
+	secondNode := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
 	var annClients []*client
 	for i := range 5 {
-		c := []*node{first, second}[i%2].dialAs("ann")
+		c := []*node{firstNode, secondNode}[i%2].dialAs("ann")
 		c.Subscribe("1", "/user/queue/events")
 		c.Subscribe("2", "/topic/news")
 		annClients = append(annClients, c)
 	}
-	bob := second.dialAs("bob")
+	bob := secondNode.dialAs("bob")
 	bob.Subscribe("2", "/topic/news")
 	expectOnAll := func(text string) {
 		t.Helper()
@@ -218,24 +218,24 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 		}
 	}
 	for _, to := range []string{"/queue/events", "/topic/news"} {
-		if n, err := first.PublishToUser(t.Context(), "ann", to, nil, []byte("1"+to)); n != 3 || err != nil {
+		if n, err := firstNode.PublishToUser(t.Context(), "ann", to, nil, []byte("1"+to)); n != 3 || err != nil {
 			t.Errorf("the first node reached %d local subscriptions, %v", n, err)
 		}
 		expectOnAll("1" + to)
-		if n, err := second.PublishToUser(t.Context(), "ann", to, nil, []byte("2"+to)); n != 2 || err != nil {
+		if n, err := secondNode.PublishToUser(t.Context(), "ann", to, nil, []byte("2"+to)); n != 2 || err != nil {
 			t.Errorf("the second node reached %d local subscriptions, %v", n, err)
 		}
 		expectOnAll("2" + to)
 	}
 	annClients[0].Publish("/user/queue/events", "own")
 	expectOnAll("own")
-	for _, s := range second.Connections() {
-		n, err := first.PublishToSession(t.Context(), s.ID, "/topic/news", nil, []byte(s.ID))
+	for _, s := range secondNode.Connections() {
+		n, err := firstNode.PublishToSession(t.Context(), s.ID, "/topic/news", nil, []byte(s.ID))
 		if n != 0 || err != nil {
 			t.Errorf("got %d, %v", n, err)
 		}
 	}
-	for i, s := range second.Connections() {
+	for i, s := range secondNode.Connections() {
 		[]*client{annClients[1], annClients[3], bob}[i].ExpectMessage(s.ID)
 	}
 	for _, c := range append(annClients, bob) {
@@ -247,12 +247,12 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	first, nc := startWithNativeClient(t, nil)
-	second := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
-	ann, _, bob, _ := first.dialAs("ann"), second.dialAs("ann"), second.dialAs("bob"), second.dialAs("")
+	firstNode, nc := startWithNativeClient(t, nil)
+	secondNode := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
+	ann, _, bob, _ := firstNode.dialAs("ann"), secondNode.dialAs("ann"), secondNode.dialAs("bob"), secondNode.dialAs("")
 	expectUsers := func(want ...string) {
 		t.Helper()
-		for _, srv := range []*node{first, second} {
+		for _, srv := range []*node{firstNode, secondNode} {
 			if srv.Ready() != nil {
 				continue
 			}
@@ -278,7 +278,7 @@ func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
 		targetNode  *node
 		target      *client
 		text        string
-	}{{first, second, bob, "you were rude, bob"}, {second, first, ann, ""}} {
+	}{{firstNode, secondNode, bob, "you were rude, bob"}, {secondNode, firstNode, ann, ""}} {
 		found, err := tt.callingNode.Disconnect(t.Context(), tt.targetNode.connectionID(tt.target), tt.text)
 		if !found || err != nil {
 			t.Errorf("got %t, %v", found, err)
@@ -290,13 +290,13 @@ func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
 		}
 	}
 	expectUsers("", "ann")
-	if found, err := first.Disconnect(t.Context(), "AAAAAAAAAAAA", "x"); found || err != nil {
+	if found, err := firstNode.Disconnect(t.Context(), "AAAAAAAAAAAA", "x"); found || err != nil {
 		t.Errorf("unknown session: got %t, %v", found, err)
 	}
-	second.stop()
+	secondNode.stop()
 	expectUsers("")
-	first.stop()
-	if _, err := first.Presence(t.Context()); !errors.Is(err, connector.ErrStopped) {
+	firstNode.stop()
+	if _, err := firstNode.Presence(t.Context()); !errors.Is(err, connector.ErrStopped) {
 		t.Errorf("after Shutdown: got %v", err)
 	}
 }

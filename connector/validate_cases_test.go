@@ -118,7 +118,7 @@ func invalidAuthCases() []invalidCase {
 }
 
 func invalidNATSCases() []invalidCase {
-	external := func(c *connector.Config) *broker.Config {
+	useExternalNATS := func(c *connector.Config) *broker.Config {
 		c.NATS.URL = "nats://example.org:4222"
 		return &c.NATS
 	}
@@ -130,21 +130,21 @@ func invalidNATSCases() []invalidCase {
 		}, errorsAt("nats.creds", "nats.nkey", "nats.user", "nats.token")},
 		{"TLS without an external server", func(c *connector.Config) { c.NATS.TLS.First = true }, errorsAt("nats.tls")},
 		{"CA without an external server", func(c *connector.Config) { c.NATS.TLS.CAFile = "f" }, errorsAt("nats.tls")},
-		{"two credentials", func(c *connector.Config) { n := external(c); n.Creds, n.Token = "f", "t" }, errorsAt("nats.token")},
+		{"two credentials", func(c *connector.Config) { n := useExternalNATS(c); n.Creds, n.Token = "f", "t" }, errorsAt("nats.token")},
 		{"all credentials", func(c *connector.Config) {
-			n := external(c)
+			n := useExternalNATS(c)
 			n.URL = "nats://u:p@example.org"
 			n.Creds, n.NKey, n.User, n.Token = "f", "f", "u", "t"
 		}, errorsAt("nats.creds", "nats.nkey", "nats.user", "nats.token")},
-		{"password without user", func(c *connector.Config) { external(c).Password = "p" }, errorsAt("nats.password")},
-		{"client certificate alone", func(c *connector.Config) { external(c).TLS.CertFile = "f" }, errorsAt("nats.tls.key_file")},
-		{"client key alone", func(c *connector.Config) { external(c).TLS.KeyFile = "f" }, errorsAt("nats.tls.cert_file")},
-		{"domain", func(c *connector.Config) { external(c).Domain = "a.b" }, errorsAt("nats.domain")},
+		{"password without user", func(c *connector.Config) { useExternalNATS(c).Password = "p" }, errorsAt("nats.password")},
+		{"client certificate alone", func(c *connector.Config) { useExternalNATS(c).TLS.CertFile = "f" }, errorsAt("nats.tls.key_file")},
+		{"client key alone", func(c *connector.Config) { useExternalNATS(c).TLS.KeyFile = "f" }, errorsAt("nats.tls.cert_file")},
+		{"domain", func(c *connector.Config) { useExternalNATS(c).Domain = "a.b" }, errorsAt("nats.domain")},
 		{"replicas", func(c *connector.Config) { c.NATS.Replicas = "2" }, errorsAt("nats.replicas")},
 		{"nats.durability with the embedded server", func(c *connector.Config) { c.NATS.Durability = "x" }, errorsAt("nats.durability")},
-		{"durability with line end", func(c *connector.Config) { external(c).Durability = "a\nb:c" }, errorsAt("nats.durability")},
-		{"durability with backslash", func(c *connector.Config) { external(c).Durability = `a\n` }, errorsAt("nats.durability")},
-		{"long durability", func(c *connector.Config) { external(c).Durability = strings.Repeat("x", 65) }, errorsAt("nats.durability")},
+		{"durability with line end", func(c *connector.Config) { useExternalNATS(c).Durability = "a\nb:c" }, errorsAt("nats.durability")},
+		{"durability with backslash", func(c *connector.Config) { useExternalNATS(c).Durability = `a\n` }, errorsAt("nats.durability")},
+		{"long durability", func(c *connector.Config) { useExternalNATS(c).Durability = strings.Repeat("x", 65) }, errorsAt("nats.durability")},
 		{"publish timeout", func(c *connector.Config) { c.NATS.PublishTimeout = 0 }, errorsAt("nats.publish_timeout")},
 		{"no store", func(c *connector.Config) { c.NATS.Embedded.StoreDir = "" }, errorsAt("nats.embedded.store_dir")},
 		{"embedded durability", func(c *connector.Config) { c.NATS.Embedded.Durability = "disk" }, errorsAt("nats.embedded.durability")},

@@ -9,8 +9,8 @@ const headerContentLength = "content-length"
 // represent an LF, or a colon in a name. The zero Version follows the rules of [V10]. Pass V10 for the headers of
 // CONNECT, STOMP and CONNECTED, which are never escaped.
 func Representable[N, V ~string | ~[]byte](v Version, name N, value V) bool {
-	names, values := v.escapeTables()
-	return len(name) > 0 && canEncode(names, name) && canEncode(values, value)
+	nameEscapes, valueEscapes := v.escapeTables()
+	return len(name) > 0 && canEncode(nameEscapes, name) && canEncode(valueEscapes, value)
 }
 
 // AppendHeader appends one header line, escaped for version v and terminated by LF, and returns the extended slice.
@@ -20,14 +20,14 @@ func AppendHeader[N, V ~string | ~[]byte](dst []byte, v Version, name N, value V
 	if len(name) == 0 {
 		return dst
 	}
-	names, values := v.escapeTables()
+	nameEscapes, valueEscapes := v.escapeTables()
 	origLen := len(dst)
-	dst, ok := appendEscaped(dst, names, name)
+	dst, ok := appendEscaped(dst, nameEscapes, name)
 	if !ok {
 		return dst[:origLen]
 	}
 	dst = append(dst, ':')
-	if dst, ok = appendEscaped(dst, values, value); !ok {
+	if dst, ok = appendEscaped(dst, valueEscapes, value); !ok {
 		return dst[:origLen]
 	}
 	return append(dst, '\n')

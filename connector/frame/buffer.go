@@ -118,10 +118,10 @@ func (b *buffer) shrinkWhenIdle() error {
 	case b.end-b.start <= smallSizeThreshold:
 		return b.resize(minBufferSize, 0)
 	}
-	return b.reserve(len(b.data), len(b.data))
+	return b.reserveMemory(len(b.data), len(b.data))
 }
 
-func (b *buffer) reserve(size, frameSize int) error {
+func (b *buffer) reserveMemory(size, frameSize int) error {
 	if b.limiter == nil {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (b *buffer) reserve(size, frameSize int) error {
 }
 
 func (b *buffer) resize(size, frameSize int) error {
-	if err := b.reserve(size, frameSize); err != nil {
+	if err := b.reserveMemory(size, frameSize); err != nil {
 		return err
 	}
 	data := make([]byte, size)
@@ -140,16 +140,16 @@ func (b *buffer) resize(size, frameSize int) error {
 
 // nextSize returns the size in bytes that the buffer should have for the next read.
 func (b *buffer) nextSize(maxFrameSize int) int {
-	size, buffered := len(b.data), b.end-b.start
+	size, bufferedBytes := len(b.data), b.end-b.start
 	switch {
-	case buffered == size:
+	case bufferedBytes == size:
 		// Grow with the bytes received, not with the declared content-length, which a peer could inflate.
 		return max(min(2*size, maxFrameSize+bufferSlack), size+1)
-	case size > maxBulkBufferSize && buffered < maxBulkBufferSize:
+	case size > maxBulkBufferSize && bufferedBytes < maxBulkBufferSize:
 		return maxBulkBufferSize
 	case size < maxBulkBufferSize && b.lastReadFilledBuffer && b.framesSinceRead > 0:
 		return min(2*size, maxBulkBufferSize)
-	case size > minBufferSize && size <= maxBulkBufferSize && b.smallReadCount >= smallReadsToShrink && buffered <= smallSizeThreshold:
+	case size > minBufferSize && size <= maxBulkBufferSize && b.smallReadCount >= smallReadsToShrink && bufferedBytes <= smallSizeThreshold:
 		return minBufferSize
 	default:
 		return size

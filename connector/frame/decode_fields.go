@@ -5,39 +5,39 @@ import (
 	"math"
 )
 
-// decodeHeader parses the header line at offsets from:to of the frame, unescapes it in place and appends its offsets to
-// d.headerSpans.
-func (d *Decoder) decodeHeader(from, to int) error {
+// decodeHeader parses the header line at offsets lineStart:lineEnd of the frame. It unescapes the line in place and
+// appends the offsets of the name and the value to d.headerSpans.
+func (d *Decoder) decodeHeader(lineStart, lineEnd int) error {
 	if len(d.headerSpans) >= d.limits.Headers {
 		return &LimitError{Name: limitHeaders, Max: d.limits.Headers, Got: len(d.headerSpans) + 1}
 	}
-	line := d.in.data[d.in.start+from : d.in.start+to]
+	line := d.in.data[d.in.start+lineStart : d.in.start+lineEnd]
 	// Split at the first colon, because many clients send unescaped colons in values, in all versions.
-	colon := bytes.IndexByte(line, ':')
-	if colon <= 0 {
-		return d.malformedHeaderError(line, colon)
+	colonIndex := bytes.IndexByte(line, ':')
+	if colonIndex <= 0 {
+		return d.malformedHeaderError(line, colonIndex)
 	}
-	s := headerSpan{nameStart: from, nameEnd: from + colon, valueStart: from + colon + 1, valueEnd: to}
+	s := headerSpan{nameStart: lineStart, nameEnd: lineStart + colonIndex, valueStart: lineStart + colonIndex + 1, valueEnd: lineEnd}
 	if d.version >= V11 && !d.command.hasRawHeaders() {
 		if err := d.unescapeHeader(line, &s); err != nil {
 			return err
 		}
 	}
-	if d.contentLengthIndex < 0 && string(line[:colon]) == headerContentLength {
+	if d.contentLengthIndex < 0 && string(line[:colonIndex]) == headerContentLength {
 		d.contentLengthIndex = len(d.headerSpans)
 	}
 	d.headerSpans = append(d.headerSpans, s)
 	return nil
 }
 
-// malformedHeaderError returns the error for a header line that has no name (colon is 0) or no colon (colon is -1). The
-// error does not quote lines of CONNECT and STOMP frames, because they may contain part of a passcode.
-func (d *Decoder) malformedHeaderError(line []byte, colon int) error {
+// malformedHeaderError returns the error for a header line that has no name (colonIndex is 0) or no colon (colonIndex
+// is -1). The error does not quote lines of CONNECT and STOMP frames, because they may contain part of a passcode.
+func (d *Decoder) malformedHeaderError(line []byte, colonIndex int) error {
 	description := "a header line"
 	if d.command != Connect && d.command != Stomp {
 		description = "header line " + quoteInput(line)
 	}
-	if colon < 0 {
+	if colonIndex < 0 {
 		return syntaxErrorf("%s of %s has no colon", description, d.command)
 	}
 	return syntaxErrorf("%s of %s has no name", description, d.command)
@@ -45,10 +45,10 @@ func (d *Decoder) malformedHeaderError(line []byte, colon int) error {
 
 // unescapeHeader unescapes a header line in place and adjusts the end offsets in s.
 func (d *Decoder) unescapeHeader(line []byte, s *headerSpan) error {
-	colon := s.nameEnd - s.nameStart
+	colonIndex := s.nameEnd - s.nameStart
 	// In STOMP 1.2, an unescaped CR is only allowed as part of a line end (see "Augmented BNF").
 	if d.version == V12 && bytes.IndexByte(line, '\r') >= 0 {
-		return syntaxErrorf("raw carriage return in header %s of %s", quoteInput(line[:colon]), d.command)
+		return syntaxErrorf("raw carriage return in header %s of %s", quoteInput(line[:colonIndex]), d.command)
 	}
 	if bytes.IndexByte(line, '\\') < 0 {
 		return nil
@@ -60,10 +60,10 @@ func (d *Decoder) unescapeHeader(line []byte, s *headerSpan) error {
 			nextChar = quoteInput(escape[1:])
 		}
 		return syntaxErrorf("undefined escape in header %s of %s, a backslash before %s; STOMP %s was agreed on",
-			quoteInput(line[:colon]), d.command, nextChar, d.version)
+			quoteInput(line[:colonIndex]), d.command, nextChar, d.version)
 	}
-	s.nameEnd = s.nameStart + unescape(line[:colon])
-	s.valueEnd = s.valueStart + unescape(line[colon+1:])
+	s.nameEnd = s.nameStart + unescape(line[:colonIndex])
+	s.valueEnd = s.valueStart + unescape(line[colonIndex+1:])
 	return nil
 }
 
@@ -104,7 +104,7 @@ func (d *Decoder) decodeBody() error {
 	if nul < 0 {
 		return &LimitError{Name: limitBody, Max: d.limits.Body}
 	}
-	d.body.from, d.body.to, d.pos = d.pos, nul, nul+1
+	d.bodySpan.start, d.bodySpan.end, d.pos = d.pos, nul, nul+1
 	return nil
 }
 
@@ -118,7 +118,7 @@ func (d *Decoder) discardBody() error {
 	if nul < 0 {
 		return &LimitError{Name: limitHeaderLine, Max: d.limits.HeaderLine, Bodiless: d.command}
 	}
-	d.body.from, d.body.to, d.pos = d.pos, d.pos, nul+1
+	d.bodySpan.start, d.bodySpan.end, d.pos = d.pos, d.pos, nul+1
 	return nil
 }
 
@@ -146,10 +146,10 @@ func (d *Decoder) decodeSizedBody() error {
 	if err := d.readAtLeast(end + 1); err != nil {
 		return err
 	}
-	if d.buffered()[end] != 0 {
+	if d.bufferedFrameBytes()[end] != 0 {
 		return syntaxErrorf("%s frame has no NUL after its body, its content-length of %d is wrong", d.command, length)
 	}
-	d.body.from, d.body.to, d.pos = d.pos, end, end+1
+	d.bodySpan.start, d.bodySpan.end, d.pos = d.pos, end, end+1
 	return nil
 }
 

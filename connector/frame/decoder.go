@@ -18,7 +18,7 @@ type Decoder struct {
 	headerSpans        []headerSpan
 	headerBytes        int // The total length in bytes of the header lines decoded so far.
 	contentLengthIndex int // The index in headerSpans of the first content-length header, or -1.
-	body               struct{ from, to int }
+	bodySpan           struct{ start, end int }
 
 	headers []Header // The headers returned to the caller, built from headerSpans.
 	err     error    // The error that stopped decoding.
@@ -62,7 +62,7 @@ func (d *Decoder) Decode(f *Frame) error {
 		return d.err
 	}
 	b := d.in.data[d.in.start:d.in.end]
-	f.Body = b[d.body.from:d.body.to:d.body.to]
+	f.Body = b[d.bodySpan.start:d.bodySpan.end:d.bodySpan.end]
 	d.in.consumeFrame(d.pos)
 	d.in.skipLineEnds()
 	return nil
@@ -115,17 +115,17 @@ func (d *Decoder) decodeFrame() error {
 // decodeHeaders reads header lines up to and including the blank line.
 func (d *Decoder) decodeHeaders() error {
 	for {
-		from, to, err := d.readHeaderLine()
+		lineStart, lineEnd, err := d.readHeaderLine()
 		if err != nil {
 			return err
 		}
-		if from == to {
+		if lineStart == lineEnd {
 			if d.version < V11 {
 				d.trimLeadingSpaces()
 			}
 			return nil
 		}
-		if err := d.decodeHeader(from, to); err != nil {
+		if err := d.decodeHeader(lineStart, lineEnd); err != nil {
 			return err
 		}
 	}

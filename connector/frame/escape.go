@@ -24,7 +24,7 @@ var escapesV11 = escapeTable{0: unrepresentable, '\r': unrepresentable, '\n': 'n
 var escapesV12 = escapeTable{0: unrepresentable, '\r': 'r', '\n': 'n', ':': 'c', '\\': '\\'}
 
 // escapeTables returns the tables for header names and values in version v. The zero Version uses the tables of V10.
-func (v Version) escapeTables() (name, value *escapeTable) {
+func (v Version) escapeTables() (nameEscapes, valueEscapes *escapeTable) {
 	switch v {
 	case V11:
 		return &escapesV11, &escapesV11
@@ -38,7 +38,7 @@ func (v Version) escapeTables() (name, value *escapeTable) {
 // appendEscaped appends s, escaped according to t. If s is not representable, it returns false and may have appended a
 // prefix of s.
 func appendEscaped[T ~string | ~[]byte](dst []byte, t *escapeTable, s T) ([]byte, bool) {
-	from := 0
+	copyStart := 0
 	for i := range len(s) {
 		c := t[s[i]]
 		if c == 0 {
@@ -47,11 +47,11 @@ func appendEscaped[T ~string | ~[]byte](dst []byte, t *escapeTable, s T) ([]byte
 		if c == unrepresentable {
 			return dst, false
 		}
-		dst = append(dst, s[from:i]...)
+		dst = append(dst, s[copyStart:i]...)
 		dst = append(dst, '\\', c)
-		from = i + 1
+		copyStart = i + 1
 	}
-	return append(dst, s[from:]...), true
+	return append(dst, s[copyStart:]...), true
 }
 
 func canEncode[T ~string | ~[]byte](t *escapeTable, s T) bool {
@@ -100,12 +100,12 @@ func findUndefinedEscape(b []byte, v Version) []byte {
 
 // unescape unescapes b in place and returns the new length. All escape sequences in b must be valid.
 func unescape(b []byte) int {
-	first := bytes.IndexByte(b, '\\')
-	if first < 0 {
+	firstBackslash := bytes.IndexByte(b, '\\')
+	if firstBackslash < 0 {
 		return len(b)
 	}
-	writePos := first
-	for readPos := first; readPos < len(b); readPos++ {
+	writePos := firstBackslash
+	for readPos := firstBackslash; readPos < len(b); readPos++ {
 		c := b[readPos]
 		if c == '\\' {
 			readPos++

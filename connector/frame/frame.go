@@ -37,9 +37,9 @@ func (f *Frame) Clone() Frame {
 	}
 	buf := make([]byte, 0, size)
 	copyToBuf := func(b []byte) []byte {
-		from := len(buf)
+		startOffset := len(buf)
 		buf = append(buf, b...)
-		return buf[from:len(buf):len(buf)]
+		return buf[startOffset:len(buf):len(buf)]
 	}
 	c := Frame{Command: f.Command, Headers: make([]Header, len(f.Headers))}
 	for i, h := range f.Headers {

@@ -54,8 +54,8 @@ func TestClone(t *testing.T) {
 	if got := formatFrame(&c); got != want {
 		t.Errorf("after appends to its slices: got %s, want %s", got, want)
 	}
-	empty := frame.Frame{Command: frame.Ack}
-	if got, want := formatFrame(new(empty.Clone())), `ACK{}""`; got != want {
+	emptyFrame := frame.Frame{Command: frame.Ack}
+	if got, want := formatFrame(new(emptyFrame.Clone())), `ACK{}""`; got != want {
 		t.Errorf("without headers: got %s, want %s", got, want)
 	}
 }

@@ -46,8 +46,8 @@ func FuzzDecode(f *testing.F) {
 		}
 		got := decodeAll(v, limits, [][]byte{input})
 		for _, chunks := range [][][]byte{splitIntoBytes(input), splitRandomly(rand.New(rand.NewPCG(seed, 0)), input)} {
-			if chunked := decodeAll(v, limits, chunks); chunked.String() != got.String() {
-				t.Errorf("in chunks: got %v, want the result of a single read: %v", chunked, got)
+			if chunkedResult := decodeAll(v, limits, chunks); chunkedResult.String() != got.String() {
+				t.Errorf("in chunks: got %v, want the result of a single read: %v", chunkedResult, got)
 			}
 		}
 		checkDecodeError(t, got.err, hasLimits)

@@ -96,15 +96,15 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 // TestIdlePreservesPartialFrame checks that a frame is decoded correctly if the reader becomes idle in the middle of it
 // and the buffer shrinks.
 func TestIdlePreservesPartialFrame(t *testing.T) {
-	bulk := []byte(strings.Repeat(string(encodedSend(100)), 3000))
-	next := append(encodedSend(3000), encodedSend(500)...)
-	for cut := 1; cut < len(next); cut += 61 {
+	manySmallFrames := []byte(strings.Repeat(string(encodedSend(100)), 3000))
+	followingFrames := append(encodedSend(3000), encodedSend(500)...)
+	for cut := 1; cut < len(followingFrames); cut += 61 {
 		reader := &limiterReader{}
-		reader.add(bulk)
+		reader.add(manySmallFrames)
 		r := readerFunc(func(p []byte) (int, error) {
 			n, err := reader.Read(p)
 			if errors.Is(err, frame.ErrIdle) {
-				reader.add(next[cut:])
+				reader.add(followingFrames[cut:])
 			}
 			return n, err
 		})
@@ -113,7 +113,7 @@ func TestIdlePreservesPartialFrame(t *testing.T) {
 		for range 3000 {
 			decodeNext(t, d, &f, 100)
 		}
-		reader.add(next[:cut])
+		reader.add(followingFrames[:cut])
 		decodeNext(t, d, &f, 3000)
 		if string(f.Body) != strings.Repeat("b", 3000) {
 			t.Fatalf("cut after %d bytes: got the wrong body", cut)

@@ -91,7 +91,7 @@ const (
 
 // wantCaptureErrors lists the captures that contain an invalid SEND frame, with the expected error without and with
 // version negotiation. These clients send a header value with an unescaped LF or backslash.
-var wantCaptureErrors = map[string]struct{ withoutVersion, withVersion string }{
+var wantCaptureErrors = map[string]struct{ errWithoutVersion, errWithVersion string }{
 	"gozirra-session":         {"", undefinedEscapePrefix + "1.1 was agreed on"},
 	"netstomp-1.2-session":    {noColonMessage, noColonMessage},
 	"netstomp-def-session":    {noColonMessage, noColonMessage},
@@ -120,8 +120,8 @@ func TestReplayOfRealClients(t *testing.T) {
 				t.Fatalf("got %d connections, want %d", got, want)
 			}
 			for _, c := range connections {
-				checkReplay(t, c, false, wantCaptureErrors[name].withoutVersion)
-				checkReplay(t, c, true, wantCaptureErrors[name].withVersion)
+				checkReplay(t, c, false, wantCaptureErrors[name].errWithoutVersion)
+				checkReplay(t, c, true, wantCaptureErrors[name].errWithVersion)
 			}
 		})
 	}
@@ -134,8 +134,8 @@ func checkReplay(t *testing.T, c recordedConn, negotiate bool, wantErr string) {
 	input := bytes.Join(c, nil)
 	got := decodeLikeServer(t, c, negotiate)
 	for _, chunks := range [][][]byte{{input}, splitIntoBytes(input)} {
-		if rechunked := decodeLikeServer(t, chunks, negotiate); rechunked.String() != got.String() {
-			t.Errorf("in %d chunks: got %v, want the result for the recorded chunks: %v", len(chunks), rechunked, got)
+		if rechunkedResult := decodeLikeServer(t, chunks, negotiate); rechunkedResult.String() != got.String() {
+			t.Errorf("in %d chunks: got %v, want the result for the recorded chunks: %v", len(chunks), rechunkedResult, got)
 		}
 	}
 	for _, f := range got.clones {

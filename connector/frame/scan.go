@@ -17,15 +17,15 @@ const maxCommandLine = 32
 func (d *Decoder) findFrame() error {
 	for {
 		d.in.skipLineEnds()
-		buffered := d.in.data[d.in.start:d.in.end]
-		if len(buffered) > 0 && buffered[0] != '\r' {
+		undecodedBytes := d.in.data[d.in.start:d.in.end]
+		if len(undecodedBytes) > 0 && undecodedBytes[0] != '\r' {
 			return nil
 		}
-		if len(buffered) > 1 {
+		if len(undecodedBytes) > 1 {
 			return syntaxErrorf("carriage return without line feed between frames")
 		}
-		if err := d.in.fill(len(buffered) + 1); err != nil {
-			if len(buffered) > 0 && errors.Is(err, io.EOF) {
+		if err := d.in.fill(len(undecodedBytes) + 1); err != nil {
+			if len(undecodedBytes) > 0 && errors.Is(err, io.EOF) {
 				return io.ErrUnexpectedEOF
 			}
 			return err
@@ -33,8 +33,8 @@ func (d *Decoder) findFrame() error {
 	}
 }
 
-// buffered returns the bytes read since the start of the frame, truncated to the frame size limit.
-func (d *Decoder) buffered() []byte {
+// bufferedFrameBytes returns the bytes read since the start of the frame, truncated to the frame size limit.
+func (d *Decoder) bufferedFrameBytes() []byte {
 	b := d.in.data[d.in.start:d.in.end]
 	if len(b) > d.limits.Frame {
 		b = b[:d.limits.Frame]
@@ -58,7 +58,7 @@ func (d *Decoder) readMore(maxFrameSize int) error {
 // decodeCommand reads the command line.
 func (d *Decoder) decodeCommand() error {
 	for {
-		b := d.buffered()
+		b := d.bufferedFrameBytes()
 		line := b[:min(len(b), maxCommandLine+1)]
 		end := bytes.IndexByte(line, '\n')
 		if end >= 0 {
@@ -97,36 +97,36 @@ func (d *Decoder) commandError(line []byte, nulIndex int, isComplete bool) error
 }
 
 // readHeaderLine reads a header line and returns its offsets, excluding the line end. For the blank line that ends the
-// headers, from equals to.
-func (d *Decoder) readHeaderLine() (from, to int, err error) {
-	for scanned := d.pos; ; {
-		b := d.buffered()
-		end := bytes.IndexByte(b[scanned:], '\n')
+// headers, lineStart equals lineEnd.
+func (d *Decoder) readHeaderLine() (lineStart, lineEnd int, err error) {
+	for scanOffset := d.pos; ; {
+		b := d.bufferedFrameBytes()
+		end := bytes.IndexByte(b[scanOffset:], '\n')
 		isComplete := end >= 0
 		if isComplete {
-			end += scanned
+			end += scanOffset
 		} else {
 			end = len(b)
 		}
 		line := b[d.pos:end]
-		limit := min(d.limits.HeaderLine, d.limits.HeaderBytes-d.headerBytes)
-		if bytes.IndexByte(b[min(scanned, d.pos+limit):min(end, d.pos+limit)], 0) >= 0 {
+		maxLineLength := min(d.limits.HeaderLine, d.limits.HeaderBytes-d.headerBytes)
+		if bytes.IndexByte(b[min(scanOffset, d.pos+maxLineLength):min(end, d.pos+maxLineLength)], 0) >= 0 {
 			return 0, 0, syntaxErrorf("%s frame ended inside its headers, before a blank line", d.command)
 		}
 		if isComplete {
 			line = trimCR(line)
 		}
 		switch {
-		case len(line) > limit && (isComplete || len(line) > limit+1 || line[limit] != '\r'):
-			return 0, 0, d.lineTooLongError(limit)
+		case len(line) > maxLineLength && (isComplete || len(line) > maxLineLength+1 || line[maxLineLength] != '\r'):
+			return 0, 0, d.lineTooLongError(maxLineLength)
 		case isComplete:
-			from, d.pos = d.pos, end+1
+			lineStart, d.pos = d.pos, end+1
 			d.headerBytes += len(line)
-			return from, from + len(line), nil
+			return lineStart, lineStart + len(line), nil
 		}
-		scanned = end
+		scanOffset = end
 		// Adding a quarter of the bytes decoded so far makes the buffer grow geometrically, not line by line.
-		if err := d.readMore(d.pos + min(d.pos/4+limit, d.limits.HeaderBytes-d.headerBytes) + len("\r\n")); err != nil {
+		if err := d.readMore(d.pos + min(d.pos/4+maxLineLength, d.limits.HeaderBytes-d.headerBytes) + len("\r\n")); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -152,7 +152,7 @@ func trimCR(line []byte) []byte {
 
 // readAtLeast reads until n bytes of the frame are buffered.
 func (d *Decoder) readAtLeast(n int) error {
-	for len(d.buffered()) < n {
+	for len(d.bufferedFrameBytes()) < n {
 		if err := d.readMore(n); err != nil {
 			return err
 		}
@@ -162,16 +162,16 @@ func (d *Decoder) readAtLeast(n int) error {
 
 // findNUL returns the offset of the NUL that ends the frame, or -1 if it does not occur within limit bytes after d.pos.
 func (d *Decoder) findNUL(limit int) (int, error) {
-	for scanned := d.pos; ; {
-		b := d.buffered()
-		last := min(len(b), d.pos+limit+1)
-		if i := bytes.IndexByte(b[scanned:last], 0); i >= 0 {
-			return scanned + i, nil
+	for scanOffset := d.pos; ; {
+		b := d.bufferedFrameBytes()
+		scanEnd := min(len(b), d.pos+limit+1)
+		if i := bytes.IndexByte(b[scanOffset:scanEnd], 0); i >= 0 {
+			return scanOffset + i, nil
 		}
 		if len(b)-d.pos > limit {
 			return -1, nil
 		}
-		scanned = len(b)
+		scanOffset = len(b)
 		if err := d.readMore(d.pos + limit + 1); err != nil {
 			return -1, err
 		}

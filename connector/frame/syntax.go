@@ -29,8 +29,8 @@ const maxQuotedLength = 32
 // characters with "?". It also replaces colons and backslashes, because many clients would display them in the escaped
 // form that they have in the header of an ERROR frame.
 func quoteInput(b []byte) string {
-	truncated := len(b) > maxQuotedLength
-	if truncated {
+	isTruncated := len(b) > maxQuotedLength
+	if isTruncated {
 		b = b[:maxQuotedLength]
 	}
 	text := strings.Map(func(r rune) rune {
@@ -39,7 +39,7 @@ func quoteInput(b []byte) string {
 		}
 		return r
 	}, string(b))
-	if truncated {
+	if isTruncated {
 		text += "..."
 	}
 	return `"` + text + `"`

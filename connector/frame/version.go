@@ -30,23 +30,23 @@ func (v Version) String() string {
 // returns false if no listed version is supported. Versions may appear in any order and be surrounded by spaces or
 // tabs. Empty and unknown elements are ignored. An empty list, as for a missing header, means STOMP 1.0.
 func Negotiate(acceptVersion string) (Version, bool) {
-	var best Version
+	var highestVersion Version
 	hasElement := false
 	for element := range strings.SplitSeq(acceptVersion, ",") {
 		switch strings.Trim(element, " \t") {
 		case "":
 			continue
 		case "1.0":
-			best = max(best, V10)
+			highestVersion = max(highestVersion, V10)
 		case "1.1":
-			best = max(best, V11)
+			highestVersion = max(highestVersion, V11)
 		case "1.2":
-			best = max(best, V12)
+			highestVersion = max(highestVersion, V12)
 		}
 		hasElement = true
 	}
 	if !hasElement {
 		return V10, true // A missing header means 1.0 (STOMP 1.1, "Protocol Negotiation").
 	}
-	return best, best != 0
+	return highestVersion, highestVersion != 0
 }

@@ -21,9 +21,9 @@ const maxQueuedRecords = 16_384
 // as the target accepts a record again. Handler is safe for concurrent use. Create it with New.
 type Handler struct {
 	// Immutable.
-	queue  *queue                          // shared with all handlers derived through WithAttrs and WithGroup
-	parent *Handler                        // the handler this one was derived from; nil if created by New
-	derive func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
+	queue        *queue                          // shared with all handlers derived through WithAttrs and WithGroup
+	parent       *Handler                        // the handler this one was derived from; nil if created by New
+	deriveTarget func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
 
 	next slog.Handler // The target handler. Owned by the writer goroutine, which creates it on first use.
 }
@@ -32,17 +32,17 @@ var _ slog.Handler = (*Handler)(nil)
 
 // queue holds the records that wait to be written. Its writer goroutine runs only while the queue is not empty.
 type queue struct {
-	base slog.Handler // the handler passed to New
+	rootHandler slog.Handler // the handler passed to New
 
 	mu              sync.Mutex
-	pending         []entry
+	pendingRecords  []queuedRecord
 	writerDone      chan struct{} // guarded by mu; closed when the writer exits; nil if none is running
 	droppedTotal    uint64        // guarded by mu
 	unreportedDrops uint64        // guarded by mu; dropped records that no warning has reported yet
 }
 
-// entry is a queued record and the handler that received it.
-type entry struct {
+// queuedRecord is a log record that waits to be written, with the Handler that received the record.
+type queuedRecord struct {
 	handler *Handler
 	record  slog.Record
 }
@@ -52,28 +52,28 @@ func New(next slog.Handler) *Handler {
 	if h, ok := next.(*Handler); ok {
 		return h
 	}
-	return &Handler{queue: &queue{base: next}, next: next}
+	return &Handler{queue: &queue{rootHandler: next}, next: next}
 }
 
 // Enabled implements slog.Handler.
 func (h *Handler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.queue.base.Enabled(ctx, level)
+	return h.queue.rootHandler.Enabled(ctx, level)
 }
 
 // WithAttrs implements slog.Handler.
 func (h *Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &Handler{queue: h.queue, parent: h, derive: func(next slog.Handler) slog.Handler { return next.WithAttrs(attrs) }}
+	return &Handler{queue: h.queue, parent: h, deriveTarget: func(next slog.Handler) slog.Handler { return next.WithAttrs(attrs) }}
 }
 
 // WithGroup implements slog.Handler.
 func (h *Handler) WithGroup(name string) slog.Handler {
-	return &Handler{queue: h.queue, parent: h, derive: func(next slog.Handler) slog.Handler { return next.WithGroup(name) }}
+	return &Handler{queue: h.queue, parent: h, deriveTarget: func(next slog.Handler) slog.Handler { return next.WithGroup(name) }}
 }
 
-// target returns the handler that receives h's records, creating it on first use.
-func (h *Handler) target() slog.Handler {
+// targetHandler returns the wrapped handler that writes h's records, creating it on first use.
+func (h *Handler) targetHandler() slog.Handler {
 	if h.next == nil {
-		h.next = h.derive(h.parent.target())
+		h.next = h.deriveTarget(h.parent.targetHandler())
 	}
 	return h.next
 }
@@ -83,12 +83,12 @@ func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 	q := h.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.pending) >= maxQueuedRecords {
+	if len(q.pendingRecords) >= maxQueuedRecords {
 		q.droppedTotal++
 		q.unreportedDrops++
 		return nil
 	}
-	q.pending = append(q.pending, entry{h, r.Clone()})
+	q.pendingRecords = append(q.pendingRecords, queuedRecord{h, r.Clone()})
 	if q.writerDone == nil {
 		q.writerDone = make(chan struct{})
 		go q.writeLoop()
@@ -125,14 +125,15 @@ func (h *Handler) Flush(timeout time.Duration) bool {
 func (q *queue) writeLoop() {
 	for {
 		q.mu.Lock()
-		batch, unreportedDrops := q.pending, q.unreportedDrops
+		batch, unreportedDrops := q.pendingRecords, q.unreportedDrops
 		if len(batch) == 0 {
 			close(q.writerDone)
 			q.writerDone = nil
 			q.mu.Unlock()
 			return
 		}
-		q.pending, q.unreportedDrops = nil, 0 // The drops came after this batch, so their warning is written after it.
+		// Records were dropped only after this batch filled the queue, so the warning about them follows the batch.
+		q.pendingRecords, q.unreportedDrops = nil, 0
 		q.mu.Unlock()
 		failedWrites, lastWriteOK := uint64(0), false
 		for _, e := range batch {
@@ -144,7 +145,7 @@ func (q *queue) writeLoop() {
 		if unreportedDrops > 0 && lastWriteOK {
 			r := slog.NewRecord(time.Now(), slog.LevelWarn, "log records were dropped: the log did not take them", 0)
 			r.AddAttrs(slog.Uint64("dropped", unreportedDrops))
-			if writeRecord(&Handler{next: q.base}, r) {
+			if writeRecord(&Handler{next: q.rootHandler}, r) {
 				unreportedDrops = 0
 			}
 		}
@@ -163,5 +164,5 @@ func writeRecord(h *Handler, r slog.Record) (ok bool) {
 			ok = false
 		}
 	}()
-	return h.target().Handle(context.Background(), r) == nil
+	return h.targetHandler().Handle(context.Background(), r) == nil
 }

@@ -19,15 +19,15 @@ import (
 type faultyWriter struct {
 	bytes.Buffer
 
-	unblock chan struct{} // if not nil, Write blocks until it is closed
-	broken  atomic.Bool
+	unblock    chan struct{} // if not nil, Write blocks until it is closed
+	failWrites atomic.Bool
 }
 
 func (w *faultyWriter) Write(line []byte) (int, error) {
 	if w.unblock != nil {
 		<-w.unblock
 	}
-	if w.broken.Load() {
+	if w.failWrites.Load() {
 		return 0, errors.New("broken pipe")
 	}
 	return w.Buffer.Write(line)
@@ -45,9 +45,9 @@ func textHandler(w *faultyWriter) slog.Handler {
 
 // TestRecordsKeepOrder checks that the output is the same with and without the queue.
 func TestRecordsKeepOrder(t *testing.T) {
-	var direct, queued faultyWriter
-	h := logqueue.New(textHandler(&queued))
-	for _, handler := range []slog.Handler{textHandler(&direct), h} {
+	var directOutput, queuedOutput faultyWriter
+	h := logqueue.New(textHandler(&queuedOutput))
+	for _, handler := range []slog.Handler{textHandler(&directOutput), h} {
 		log := slog.New(handler)
 		for i := range 1000 {
 			log.With("of", i).WithGroup("g").Info("line", "n", i)
@@ -57,8 +57,8 @@ func TestRecordsKeepOrder(t *testing.T) {
 	if !h.Flush(time.Minute) {
 		t.Fatal("not flushed")
 	}
-	if queued.String() != direct.String() || strings.Count(direct.String(), "\n") != 1000 {
-		t.Errorf("got\n%swant\n%s", &queued.Buffer, &direct.Buffer)
+	if queuedOutput.String() != directOutput.String() || strings.Count(directOutput.String(), "\n") != 1000 {
+		t.Errorf("got\n%swant\n%s", &queuedOutput.Buffer, &directOutput.Buffer)
 	}
 	if n := h.Dropped(); n != 0 {
 		t.Errorf("%d records were dropped", n)
@@ -116,8 +116,8 @@ func TestBurst(t *testing.T) {
 	if !h.Flush(time.Minute) {
 		t.Fatal("not flushed")
 	}
-	if n, lost := strings.Count(out.String(), "client.disconnected"), h.Dropped(); n != clients || lost != 0 {
-		t.Errorf("got %d lines of %d, %d were dropped", n, clients, lost)
+	if n, droppedCount := strings.Count(out.String(), "client.disconnected"), h.Dropped(); n != clients || droppedCount != 0 {
+		t.Errorf("got %d lines of %d, %d were dropped", n, clients, droppedCount)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestFailingWriter(t *testing.T) {
 	var out faultyWriter
 	h := logqueue.New(textHandler(&out))
 	log := slog.New(h).With("a", "b")
-	out.broken.Store(true)
+	out.failWrites.Store(true)
 	for range 3 {
 		log.Info("lost")
 		h.Flush(time.Minute)
@@ -134,7 +134,7 @@ func TestFailingWriter(t *testing.T) {
 	if n := h.Dropped(); n != 3 {
 		t.Errorf("%d records were dropped, want 3", n)
 	}
-	out.broken.Store(false)
+	out.failWrites.Store(false)
 	log.Info("taken")
 	h.Flush(time.Minute)
 	want := "level=INFO msg=taken a=b\nlevel=WARN msg=\"log records were dropped: the log did not take them\" dropped=3\n"
@@ -160,7 +160,7 @@ func TestHandlerPanicDropsRecord(t *testing.T) {
 
 func TestNewDoesNotWrapTwice(t *testing.T) {
 	h := logqueue.New(slog.DiscardHandler)
-	if again := logqueue.New(h); again != h {
+	if rewrappedHandler := logqueue.New(h); rewrappedHandler != h {
 		t.Error("New wrapped a Handler in a second queue")
 	}
 }

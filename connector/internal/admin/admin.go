@@ -25,8 +25,8 @@ type Server interface {
 	// Checks returns the individual checks that /readyz reports.
 	Checks() []Check
 
-	// Overview describes this node. The result includes the metric samples that were taken after the given time.
-	Overview(since time.Time) Overview
+	// Overview describes this node. The result includes the metric samples that were taken after samplesSince.
+	Overview(samplesSince time.Time) Overview
 	// Settings returns the effective configuration without secrets, or nil if a host application supplied the
 	// configuration.
 	Settings() []Setting

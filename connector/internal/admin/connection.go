@@ -126,8 +126,8 @@ func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 }
 
 // Merge combines the results of Select from all nodes into the requested page.
-func (q ConnectionQuery) Merge(nodePages []ConnectionPage, silentNodes []string) ConnectionPage {
-	page := ConnectionPage{SilentNodes: append([]string{}, silentNodes...)}
+func (q ConnectionQuery) Merge(nodePages []ConnectionPage, unresponsiveNodes []string) ConnectionPage {
+	page := ConnectionPage{SilentNodes: append([]string{}, unresponsiveNodes...)}
 	for _, nodePage := range nodePages {
 		page.Connections = append(page.Connections, nodePage.Connections...)
 		page.Total += nodePage.Total

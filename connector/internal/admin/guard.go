@@ -19,9 +19,9 @@ type Guard struct {
 	Host string
 	// Authenticate returns the name of a token's owner and whether the token allows changes. It is nil if no tokens are
 	// configured.
-	Authenticate func(ctx context.Context, token string, from netip.Addr) (name string, canWrite bool, err error)
+	Authenticate func(ctx context.Context, token string, clientIP netip.Addr) (name string, canWrite bool, err error)
 	// FailureDelay returns how long to delay the response to an invalid token. It is required if Authenticate is set.
-	FailureDelay func(from netip.Addr) time.Duration
+	FailureDelay func(clientIP netip.Addr) time.Duration
 	// ProtectMetrics makes remote clients authenticate for /metrics too.
 	ProtectMetrics bool
 }
@@ -58,13 +58,13 @@ func callerOf(ctx context.Context) Caller {
 //   - on a loopback address, any request with an untrusted Host header, which indicates DNS rebinding;
 //   - on any address, a state-changing request from a page of another site or of an untrusted host name.
 func (g Guard) Handler(next http.Handler) http.Handler {
-	protection := http.NewCrossOriginProtection()
+	csrfProtection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || r.URL.Path == "/startupz" {
 			next.ServeHTTP(w, r)
 			return
 		}
-		if reason := g.checkHostAndOrigin(protection, r); reason != "" {
+		if reason := g.checkHostAndOrigin(csrfProtection, r); reason != "" {
 			writeError(w, r, &StatusError{http.StatusForbidden, reason})
 			return
 		}
@@ -81,9 +81,9 @@ func (g Guard) Handler(next http.Handler) http.Handler {
 }
 
 // checkHostAndOrigin returns the reason to refuse a request regardless of its credentials, or "" if there is none.
-func (g Guard) checkHostAndOrigin(protection *http.CrossOriginProtection, r *http.Request) string {
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if (local == nil || isLoopback(local.String())) && !g.isTrustedHost(r.Host) {
+func (g Guard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r *http.Request) string {
+	listenerAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	if (listenerAddr == nil || isLoopback(listenerAddr.String())) && !g.isTrustedHost(r.Host) {
 		return msgForeignHost
 	}
 	if !isMutating(r) {
@@ -92,7 +92,7 @@ func (g Guard) checkHostAndOrigin(protection *http.CrossOriginProtection, r *htt
 	// A page served through DNS rebinding counts as same-origin, so check the host name in Origin too.
 	origin := r.Header.Get("Origin")
 	originURL, err := url.Parse(origin)
-	if protection.Check(r) != nil || origin != "" && (err != nil || !g.isTrustedHost(originURL.Host)) {
+	if csrfProtection.Check(r) != nil || origin != "" && (err != nil || !g.isTrustedHost(originURL.Host)) {
 		return msgCrossSite
 	}
 	return ""
@@ -113,12 +113,12 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgNoCredentials}
 	}
-	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // Fails only in tests.
-	name, canWrite, err := g.Authenticate(r.Context(), token, remote.Addr())
+	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr) // Fails only in tests.
+	name, canWrite, err := g.Authenticate(r.Context(), token, clientAddr.Addr())
 	switch {
 	case err != nil:
 		select {
-		case <-time.After(g.FailureDelay(remote.Addr())):
+		case <-time.After(g.FailureDelay(clientAddr.Addr())):
 		case <-r.Context().Done():
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgInvalidToken}
@@ -141,8 +141,8 @@ func tokenOf(r *http.Request) string {
 	return strings.TrimSpace(token)
 }
 
-// isForwarded reports whether the request came through a proxy, in which case a loopback address does not mean a local
-// client.
+// isForwarded reports whether the request came through a proxy. Such a request can have a loopback address even though
+// the client is on another machine.
 func isForwarded(r *http.Request) bool {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"} {
 		if r.Header.Get(name) != "" {

@@ -42,7 +42,7 @@ func TestGuard(t *testing.T) {
 		listPath, probePath           = "/api/stomp/connections", "/readyz"
 		disconnectPath                = "/api/v1/connections/c1"
 	)
-	inner := admin.Handler(stubServer{}, http.NotFoundHandler(), http.NotFoundHandler())
+	unguardedHandler := admin.Handler(stubServer{}, http.NotFoundHandler(), http.NotFoundHandler())
 	for _, tt := range []requestCase{
 		{"the command line", "DELETE", disconnectPath, loopbackListener, localClient, "127.0.0.1:8161", "", 200},
 		{"curl", "GET", listPath, loopbackListener, localClient, "localhost:8161", "", 200},
@@ -83,7 +83,7 @@ func TestGuard(t *testing.T) {
 		{"a remote probe", "GET", "/livez", publicListener, remoteClient, "10.0.0.5:8161", "", 200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if got, text := tt.send(admin.Guard{Host: "admin.example"}.Handler(inner)); got != tt.wantStatus {
+			if got, text := tt.send(admin.Guard{Host: "admin.example"}.Handler(unguardedHandler)); got != tt.wantStatus {
 				t.Errorf("got %d %s, want %d", got, text, tt.wantStatus)
 			}
 		})
@@ -109,7 +109,7 @@ func TestGuardTokens(t *testing.T) {
 		FailureDelay: func(netip.Addr) time.Duration { return 0 },
 	}
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	inner := admin.Handler(stubServer{}, okHandler, okHandler)
+	unguardedHandler := admin.Handler(stubServer{}, okHandler, okHandler)
 	for _, tt := range []requestCase{
 		{"a read", "GET", listPath, publicListener, remoteClient, host, readToken, 200},
 		{"a read with Basic credentials", "GET", listPath, publicListener, remoteClient, host, "Authorization:Basic." + base64.StdEncoding.EncodeToString([]byte(":reader")), 200},
@@ -130,7 +130,7 @@ func TestGuardTokens(t *testing.T) {
 		{"a proxy on this machine", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-For:10.0.0.9", 401},
 		{"a proxy on this machine with a token", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-For:10.0.0.9 " + readToken, 200},
 	} {
-		if got, text := tt.send(g.Handler(inner)); got != tt.wantStatus {
+		if got, text := tt.send(g.Handler(unguardedHandler)); got != tt.wantStatus {
 			t.Errorf("%s: got %d %s, want %d", tt.name, got, text, tt.wantStatus)
 		}
 	}
@@ -141,7 +141,7 @@ func TestGuardTokens(t *testing.T) {
 		{"protected metrics on this machine", "GET", "/metrics", loopbackListener, localClient, "localhost", "", 200},
 		{"a probe with protected metrics", "GET", "/readyz", publicListener, remoteClient, host, "", 200},
 	} {
-		if got, text := tt.send(g.Handler(inner)); got != tt.wantStatus {
+		if got, text := tt.send(g.Handler(unguardedHandler)); got != tt.wantStatus {
 			t.Errorf("%s: got %d %s, want %d", tt.name, got, text, tt.wantStatus)
 		}
 	}
@@ -152,14 +152,14 @@ func TestGuardTokens(t *testing.T) {
 func TestGuardEveryRoute(t *testing.T) {
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	readOnlyGuard := admin.Guard{Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) { return "ann", false, nil }}
-	public := map[string]bool{"/livez": true, "/readyz": true, "/startupz": true, "/metrics": true}
+	publicPaths := map[string]bool{"/livez": true, "/readyz": true, "/startupz": true, "/metrics": true}
 	for _, pattern := range admin.Patterns(stubServer{}) {
 		method, path, _ := strings.Cut(strings.NewReplacer("{$}", "", "{name}", "app.js", "{id}", "c1").Replace(pattern), " ")
 		req := requestCase{method: method, path: path, listenerAddr: "10.0.0.5:8161", clientAddr: "10.0.0.9:40000", host: "10.0.0.5:8161"}
-		if got, _ := req.send(admin.Guard{}.Handler(okHandler)); (got == 200) != public[path] {
+		if got, _ := req.send(admin.Guard{}.Handler(okHandler)); (got == 200) != publicPaths[path] {
 			t.Errorf("%s where there are no tokens: got %d", pattern, got)
 		}
-		if got, _ := req.send(readOnlyGuard.Handler(okHandler)); (got == 200) != (public[path] || strings.HasPrefix(path, "/stomp")) {
+		if got, _ := req.send(readOnlyGuard.Handler(okHandler)); (got == 200) != (publicPaths[path] || strings.HasPrefix(path, "/stomp")) {
 			t.Errorf("%s without a token: got %d", pattern, got)
 		}
 		req.headers = "Authorization:Bearer.reader"
@@ -177,11 +177,11 @@ func (c requestCase) send(h http.Handler) (status int, text string) {
 		// A dot in the Authorization value stands for a space, because spaces separate the pairs in c.headers.
 		r.Header.Set(name, strings.Replace(value, ".", " ", strings.Count(name, "Authorization")))
 	}
-	local, err := net.ResolveTCPAddr("tcp", c.listenerAddr)
+	localAddr, err := net.ResolveTCPAddr("tcp", c.listenerAddr)
 	if err != nil {
 		panic(err)
 	}
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.Addr(local))))
+	h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.Addr(localAddr))))
 	return w.Code, w.Body.String()
 }

@@ -103,15 +103,15 @@ func (closedTail) Done() <-chan struct{} {
 func (closedTail) Err() error   { return nil }
 func (closedTail) Close() error { return nil }
 
-// object is a mapping in the OpenAPI document.
-type object = map[string]any
+// specObject is a mapping in the OpenAPI document.
+type specObject = map[string]any
 
 // lookup returns the object at path below root. It resolves $ref references against spec, the whole OpenAPI document.
-func lookup(t *testing.T, spec object, root any, path ...string) object {
+func lookup(t *testing.T, spec specObject, root any, path ...string) specObject {
 	t.Helper()
-	o, _ := root.(object)
+	o, _ := root.(specObject)
 	for _, name := range path {
-		o, _ = o[name].(object)
+		o, _ = o[name].(specObject)
 		if ref, ok := o["$ref"].(string); ok {
 			o = lookup(t, spec, spec, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 		}
@@ -122,19 +122,19 @@ func lookup(t *testing.T, spec object, root any, path ...string) object {
 // TestOpenAPI checks that openapi.yaml documents exactly the routes that are served, and that each response has exactly
 // the fields of its schema.
 func TestOpenAPI(t *testing.T) {
-	var spec object
+	var spec specObject
 	if err := yaml.Unmarshal(admin.OpenAPISpec, &spec); err != nil {
 		t.Fatal(err)
 	}
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := admin.Handler(populatedServer{}, okHandler, okHandler)
-	documented := []string{"GET /{$}"} // The index is not part of the API.
-	for path, item := range spec["paths"].(object) {
-		for method, operation := range item.(object) {
+	documentedRoutes := []string{"GET /{$}"} // The index is not part of the API.
+	for path, item := range spec["paths"].(specObject) {
+		for method, operation := range item.(specObject) {
 			if method == "parameters" {
 				continue
 			}
-			documented = append(documented, strings.ToUpper(method)+" "+path)
+			documentedRoutes = append(documentedRoutes, strings.ToUpper(method)+" "+path)
 			w := httptest.NewRecorder()
 			url := strings.NewReplacer("{name}", "orders.eu", "{id}", "c1", "/stomp/{name}", "/stomp/app.js").Replace(path)
 			handler.ServeHTTP(w, httptest.NewRequest(strings.ToUpper(method), url, nil))
@@ -153,29 +153,29 @@ func TestOpenAPI(t *testing.T) {
 			checkSchema(t, spec, method+" "+path, schema, got)
 		}
 	}
-	slices.Sort(documented)
-	if served := admin.Patterns(populatedServer{}); !slices.Equal(documented, served) {
-		t.Errorf("documented are\n%s\nserved are\n%s", strings.Join(documented, "\n"), strings.Join(served, "\n"))
+	slices.Sort(documentedRoutes)
+	if servedRoutes := admin.Patterns(populatedServer{}); !slices.Equal(documentedRoutes, servedRoutes) {
+		t.Errorf("documented are\n%s\nserved are\n%s", strings.Join(documentedRoutes, "\n"), strings.Join(servedRoutes, "\n"))
 	}
 }
 
 // schemaProperties returns the properties of a schema, including those inherited through allOf.
-func schemaProperties(t *testing.T, spec, schema object) object {
+func schemaProperties(t *testing.T, spec, schema specObject) specObject {
 	t.Helper()
 	all := maps.Clone(lookup(t, spec, schema, "properties"))
 	baseSchemas, _ := schema["allOf"].([]any)
 	for _, base := range baseSchemas {
-		maps.Copy(all, schemaProperties(t, spec, lookup(t, spec, object{"it": base}, "it")))
+		maps.Copy(all, schemaProperties(t, spec, lookup(t, spec, specObject{"it": base}, "it")))
 	}
 	return all
 }
 
 // checkSchema checks that a decoded JSON value matches its schema.
-func checkSchema(t *testing.T, spec object, location string, schema object, got any) {
+func checkSchema(t *testing.T, spec specObject, location string, schema specObject, got any) {
 	t.Helper()
 	kind := fmt.Sprint(schema["type"])
 	switch v := got.(type) {
-	case object:
+	case specObject:
 		if schema["additionalProperties"] != nil {
 			return
 		}

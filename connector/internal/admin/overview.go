@@ -74,14 +74,14 @@ type Setting struct {
 
 func handleOverview(s Server) http.Handler {
 	return jsonHandler(func(ctx context.Context, r *http.Request) (Overview, error) {
-		var since time.Time
+		var samplesSince time.Time
 		if text := r.URL.Query().Get("since"); text != "" {
 			var err error
-			if since, err = time.Parse(time.RFC3339Nano, text); err != nil {
+			if samplesSince, err = time.Parse(time.RFC3339Nano, text); err != nil {
 				return Overview{}, &StatusError{http.StatusBadRequest, "since is no time, such as 2026-01-02T15:04:05Z"}
 			}
 		}
-		o := s.Overview(since)
+		o := s.Overview(samplesSince)
 		o.Caller = callerOf(ctx)
 		return o, nil
 	})

@@ -117,7 +117,7 @@ func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64,
 	})
 }
 
-// RedriveResult is the result of a redrive.
+// RedriveResult is the result of moving a queue's dead letters back into the queue.
 type RedriveResult struct {
 	// Messages is the number of dead letters moved back to their queue.
 	Messages int `json:"messages"`

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// maxRefusals is the number of distinct refusals that a node remembers.
+// maxRefusals is the number of distinct ERROR frames (refusals) that a node remembers for the admin API.
 const maxRefusals = 100
 
 // Refusal describes an ERROR frame that was sent to a client one or more times.

@@ -27,7 +27,7 @@ const (
 	maxTails = 32
 	// tailBufferSize is the number of messages buffered for one HTTP client. Further messages are skipped and counted.
 	tailBufferSize = 256
-	// maxTailBodySize is the length in bytes at which bodies are truncated.
+	// maxTailBodySize is the length in bytes at which /api/v1/tail truncates a message body.
 	maxTailBodySize = 16 << 10
 	// tailKeepAliveInterval is how often an empty line is written to detect a disconnected client. tailWriteTimeout
 	// bounds each write.
@@ -44,24 +44,24 @@ type tailLine struct {
 
 // handleTail streams a topic's messages as JSON lines until the client disconnects.
 func handleTail(s Server) http.Handler {
-	slots := make(chan struct{}, maxTails)
+	requestSlots := make(chan struct{}, maxTails)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
+		case requestSlots <- struct{}{}:
+			defer func() { <-requestSlots }()
 		default:
 			writeError(w, r, &StatusError{http.StatusTooManyRequests, "too many look at topics already"})
 			return
 		}
 		lines := make(chan tailLine, tailBufferSize)
-		var skipped atomic.Uint64
+		var skippedCount atomic.Uint64
 		t, err := s.Tail(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m Message) {
 			line := newTailLine(m)
-			line.Skipped = skipped.Swap(0)
+			line.Skipped = skippedCount.Swap(0)
 			select {
 			case lines <- line:
 			default:
-				skipped.Add(line.Skipped + 1)
+				skippedCount.Add(line.Skipped + 1)
 			}
 		})
 		if err != nil {
@@ -74,7 +74,8 @@ func handleTail(s Server) http.Handler {
 	})
 }
 
-// writeTail writes lines until the client disconnects or the subscription ends.
+// writeTail writes each message from lines to the HTTP response as a line of JSON. It returns when the client
+// disconnects or the subscription ends.
 func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tailLine) {
 	c := http.NewResponseController(w)
 	keepAlive := time.NewTicker(tailKeepAliveInterval)
@@ -89,8 +90,8 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 			return
 		}
 		select {
-		case next := <-lines:
-			text, err := json.Marshal(next)
+		case nextLine := <-lines:
+			text, err := json.Marshal(nextLine)
 			if err != nil {
 				return
 			}
@@ -114,8 +115,8 @@ func newTailLine(m Message) tailLine {
 	if m.Body != nil {
 		l.Size = len(*m.Body)
 		if l.Size > maxTailBodySize {
-			truncated := strings.ToValidUTF8((*m.Body)[:maxTailBodySize], "") // Drop a character that was cut in half.
-			l.Body = &truncated
+			truncatedBody := strings.ToValidUTF8((*m.Body)[:maxTailBodySize], "") // Drop a character that was cut in half.
+			l.Body = &truncatedBody
 		}
 	}
 	l.BinaryBody = m.BinaryBody[:min(len(m.BinaryBody), maxTailBodySize)]

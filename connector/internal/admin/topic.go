@@ -57,24 +57,24 @@ func parseTopicQuery(values url.Values) (TopicQuery, error) {
 }
 
 // Merge combines the topics of all nodes and returns the requested page.
-func (q TopicQuery) Merge(topicsByNode [][]Topic, silentNodes []string) TopicPage {
+func (q TopicQuery) Merge(topicsByNode [][]Topic, unresponsiveNodes []string) TopicPage {
 	search := strings.ToLower(q.Search)
-	byChannel := make(map[Topic]*Topic)
+	topicsByChannel := make(map[Topic]*Topic)
 	for _, nodeTopics := range topicsByNode {
 		for _, t := range nodeTopics {
 			key := Topic{Channel: t.Channel, Stored: t.Stored}
-			merged := byChannel[key]
-			if merged == nil {
-				merged = &Topic{Destination: t.Destination, Channel: t.Channel, Stored: t.Stored}
-				byChannel[key] = merged
+			mergedTopic := topicsByChannel[key]
+			if mergedTopic == nil {
+				mergedTopic = &Topic{Destination: t.Destination, Channel: t.Channel, Stored: t.Stored}
+				topicsByChannel[key] = mergedTopic
 			}
-			merged.Destination = min(merged.Destination, t.Destination)
-			merged.Subscribers += t.Subscribers
-			merged.Dropped += t.Dropped
+			mergedTopic.Destination = min(mergedTopic.Destination, t.Destination)
+			mergedTopic.Subscribers += t.Subscribers
+			mergedTopic.Dropped += t.Dropped
 		}
 	}
-	all := make([]Topic, 0, len(byChannel))
-	for _, t := range byChannel {
+	all := make([]Topic, 0, len(topicsByChannel))
+	for _, t := range topicsByChannel {
 		if strings.Contains(strings.ToLower(t.Destination), search) {
 			all = append(all, *t)
 		}
@@ -83,7 +83,7 @@ func (q TopicQuery) Merge(topicsByNode [][]Topic, silentNodes []string) TopicPag
 		return cmp.Or(topicComparators[q.Sort](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
 	})
 	n := len(all)
-	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, SilentNodes: append([]string{}, silentNodes...)}
+	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, SilentNodes: append([]string{}, unresponsiveNodes...)}
 }
 
 func handleTopics(s Server) http.Handler {

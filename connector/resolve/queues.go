@@ -89,12 +89,12 @@ func IsAutoDelete(q *config.Queues, channel string) bool {
 	return slices.ContainsFunc(q.AutoDelete, func(pattern string) bool { return matchesQueuePattern(pattern, channel) })
 }
 
-// BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. The declared map is
+// BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. declaredQueues is
 // the result of DeclaredQueues, and isExternal is true if an external NATS server is used.
-func BridgeQueueSettings(q *config.Queues, declared map[string]bool, isExternal bool) func(channel string) bridge.QueueSettings {
+func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternal bool) func(channel string) bridge.QueueSettings {
 	return func(channel string) bridge.QueueSettings {
 		setting := QueueSettingFor(q, channel)
-		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, Expires: setting.Expires, Declared: declared[channel]}
+		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, Expires: setting.Expires, Declared: declaredQueues[channel]}
 		if !result.Declared && IsAutoDelete(q, channel) {
 			result.AutoDelete = AutoDeleteDelay
 		}

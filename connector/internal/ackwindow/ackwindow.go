@@ -9,49 +9,49 @@ const Size = 1_024
 // subscriptions to stored topics use it in the client ack modes, to detect a repeated ack and to enforce prefetch.
 // Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
 type Window struct {
-	unackedBits []uint64
-	Unacked     int // the number of unacked messages in the window
+	unackedBits  []uint64
+	UnackedCount int // the number of unacked messages in the window
 }
 
-// locate returns the word and the bit that represent message n.
-func (w *Window) locate(n uint64) (word *uint64, bit uint64) {
+// locateBit returns the word of unackedBits and the bit in that word that represent message n.
+func (w *Window) locateBit(n uint64) (word *uint64, bit uint64) {
 	i := n % Size
 	return &w.unackedBits[i/64], 1 << (i % 64)
 }
 
-// Add records message n as unacked. It replaces the entry of message n-Size.
+// Add records message n as unacked. Message n-Size uses the same bit, so it is no longer tracked.
 func (w *Window) Add(n uint64) {
 	if w.unackedBits == nil {
 		w.unackedBits = make([]uint64, Size/64)
 	}
-	word, bit := w.locate(n)
+	word, bit := w.locateBit(n)
 	if *word&bit == 0 {
-		w.Unacked++
+		w.UnackedCount++
 	}
 	*word |= bit
 }
 
-// Ack marks message n as acked, and all earlier messages too if cumulative is set. The newest parameter is the number
-// of the most recent message. Ack returns false if n had already been acked.
-func (w *Window) Ack(n, newest uint64, cumulative bool) bool {
-	if newest-n >= Size {
-		return true // The message has left the window, so accept the ack.
+// Ack marks message n as acked, and all earlier messages too if cumulative is set. newestMsgNum is the number of the
+// most recent message. Ack returns false if n had already been acked.
+func (w *Window) Ack(n, newestMsgNum uint64, cumulative bool) bool {
+	if newestMsgNum-n >= Size {
+		return true // The message is too old to be tracked, so accept the ack.
 	}
-	word, bit := w.locate(n)
+	word, bit := w.locateBit(n)
 	if *word&bit == 0 {
 		return false
 	}
 	w.markAcked(n)
-	for i := n; cumulative && i > 1 && newest-(i-1) < Size; i-- {
+	for i := n; cumulative && i > 1 && newestMsgNum-(i-1) < Size; i-- {
 		w.markAcked(i - 1)
 	}
 	return true
 }
 
 func (w *Window) markAcked(n uint64) {
-	word, bit := w.locate(n)
+	word, bit := w.locateBit(n)
 	if *word&bit != 0 {
 		*word &^= bit
-		w.Unacked--
+		w.UnackedCount--
 	}
 }

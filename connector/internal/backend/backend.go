@@ -43,8 +43,9 @@ type Backend interface {
 	// SubscribeQueue starts consuming from a queue.
 	SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
-	// SubscribeDurable starts consuming from a durable subscription. parent is an additional subject to read, or empty.
-	SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start, view message.View,
+	// SubscribeDurable starts consuming from a durable subscription. parentSubject is an additional subject to read, or
+	// empty.
+	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start, view message.View,
 		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
 	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View,
@@ -75,14 +76,14 @@ type Backend interface {
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
 	WasCommitted(id string) (bool, error)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
-	MoveToDLQ(letter redo.DeadLetter)
+	MoveToDLQ(deadLetter redo.DeadLetter)
 
 	// Request sends a request to /command or /query.
 	Request(req rpc.Request) (PendingRequest, error)
 	// Serve registers a responder, and calls onReady when NATS has confirmed or refused its subscription.
 	Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service
 	// Reject sends an error response to a request's reply subject.
-	Reject(replySubject, text string) error
+	Reject(replySubject, errorText string) error
 	// OpenAddress creates a reply address whose messages go to r.
 	OpenAddress(view message.View, r rpc.Receiver) ReplyAddress
 }
@@ -111,7 +112,8 @@ type Pull interface {
 
 // TopicSubscription is a subscription to the live messages of a topic.
 type TopicSubscription interface {
-	// IsOrdered reports whether later SENDs reach NATS after the subscription, even before it is confirmed.
+	// IsOrdered reports whether the subscription is certain to reach NATS before later SENDs, even if NATS has not
+	// confirmed it yet.
 	IsOrdered() bool
 	Close()
 }
@@ -163,10 +165,10 @@ func (b natsBackend) SubscribeQueue(route router.Route, view message.View, prefe
 	return asPull(b.Bridge.SubscribeQueue(route, view, prefetch, policy, options, r))
 }
 
-func (b natsBackend) SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start,
+func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start,
 	view message.View, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.SubscribeDurable(route, parent, id, start, view, prefetch, policy, r))
+	return asPull(b.Bridge.SubscribeDurable(route, parentSubject, id, start, view, prefetch, policy, r))
 }
 
 func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End,
@@ -199,7 +201,9 @@ func (b natsBackend) Requeue(deliveries []stream.Delivery) error {
 	return b.Streams.Requeue(deliveries)
 }
 
-func (b natsBackend) Reject(replySubject, text string) error { return b.RPC.Reject(replySubject, text) }
+func (b natsBackend) Reject(replySubject, errorText string) error {
+	return b.RPC.Reject(replySubject, errorText)
+}
 
 func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
 	p, err := b.RPC.Request(req)

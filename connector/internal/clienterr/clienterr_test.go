@@ -18,9 +18,9 @@ import (
 func TestErrorTexts(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		err   error
-		want  string
-		known bool
+		err            error
+		want           string
+		wantRecognized bool
 	}{
 		{New("slow_consumer", "slow consumer"), "slow consumer", true},
 		{&frame.LimitError{Name: "body", Max: 10, Got: 11}, "body too large, limits.body is 10 (got 11)", true},
@@ -28,13 +28,13 @@ func TestErrorTexts(t *testing.T) {
 		{errors.New("dial tcp 10.0.0.1: secret"), "internal error", false},
 	} {
 		e := From(tt.err)
-		if known := e.reason != reasonInternal; e.Text != tt.want || known != tt.known {
-			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, e.Text, known, tt.want, tt.known)
+		if isRecognized := e.reason != reasonInternal; e.Text != tt.want || isRecognized != tt.wantRecognized {
+			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, e.Text, isRecognized, tt.want, tt.wantRecognized)
 		}
 	}
-	encoded := Encode(frame.V12, Newf("a\r\nb\x00\x1b[31m\u2028%s", strings.Repeat("x", 10_000)), "r\n1")
-	if n := strings.Count(string(encoded), "\x00"); n != 1 || len(encoded) > 2_500 || strings.Contains(string(encoded), "\x1b") {
-		t.Errorf("got %q, want a single frame of at most 2,500 bytes without escape characters", encoded)
+	errorFrame := Encode(frame.V12, Newf("a\r\nb\x00\x1b[31m\u2028%s", strings.Repeat("x", 10_000)), "r\n1")
+	if n := strings.Count(string(errorFrame), "\x00"); n != 1 || len(errorFrame) > 2_500 || strings.Contains(string(errorFrame), "\x1b") {
+		t.Errorf("got %q, want a single frame of at most 2,500 bytes without escape characters", errorFrame)
 	}
 }
 

@@ -18,13 +18,13 @@ func NewConnectionID() string { return rand.Text()[:connectionIDSize] }
 
 // ParseMessageID splits a message id into its parts. ok is false if id is not in the format that natstomp generates.
 // The returned connection id is a subslice of id.
-func ParseMessageID(id []byte) (connection []byte, subscription uint32, number uint64, ok bool) {
-	connection, rest, _ := bytes.Cut(id, []byte{'-'})
-	indexText, numberText, _ := bytes.Cut(rest, []byte{'-'})
+func ParseMessageID(id []byte) (connectionID []byte, subscriptionIndex uint32, msgNum uint64, ok bool) {
+	connectionID, indexAndNumber, _ := bytes.Cut(id, []byte{'-'})
+	indexText, numberText, _ := bytes.Cut(indexAndNumber, []byte{'-'})
 	index, indexErr := strconv.ParseUint(string(indexText), 10, 32)
-	number, numberErr := strconv.ParseUint(string(numberText), 10, 64)
-	ok = isConnectionID(connection) && indexErr == nil && numberErr == nil && indexText[0] != '0' && numberText[0] != '0'
-	return connection, uint32(index), number, ok
+	msgNum, numberErr := strconv.ParseUint(string(numberText), 10, 64)
+	ok = isConnectionID(connectionID) && indexErr == nil && numberErr == nil && indexText[0] != '0' && numberText[0] != '0'
+	return connectionID, uint32(index), msgNum, ok
 }
 
 // isConnectionID reports whether NewConnectionID could have returned id.
@@ -38,6 +38,6 @@ func isConnectionID(id []byte) bool {
 }
 
 // MessageIDPrefix returns the text that all message ids of a subscription start with.
-func MessageIDPrefix(connectionID string, subscription uint32) string {
-	return connectionID + "-" + strconv.FormatUint(uint64(subscription), 10) + "-"
+func MessageIDPrefix(connectionID string, subscriptionIndex uint32) string {
+	return connectionID + "-" + strconv.FormatUint(uint64(subscriptionIndex), 10) + "-"
 }

@@ -7,9 +7,9 @@ import "testing"
 func TestParseMessageID(t *testing.T) {
 	t.Parallel()
 	connID := NewConnectionID()
-	connection, index, number, ok := ParseMessageID([]byte(MessageIDPrefix(connID, 7) + "18446744073709551615"))
-	if string(connection) != connID || index != 7 || number != 1<<64-1 || !ok {
-		t.Errorf("got %s, %d, %d, %t, want %s, 7, %d, true", connection, index, number, ok, connID, uint64(1<<64-1))
+	gotConnID, index, number, ok := ParseMessageID([]byte(MessageIDPrefix(connID, 7) + "18446744073709551615"))
+	if string(gotConnID) != connID || index != 7 || number != 1<<64-1 || !ok {
+		t.Errorf("got %s, %d, %d, %t, want %s, 7, %d, true", gotConnID, index, number, ok, connID, uint64(1<<64-1))
 	}
 	for _, id := range []string{
 		"", "-", "--", "1-5", "1-1-5", connID, connID + "-1", connID + "-1-", connID + "--1",

@@ -16,9 +16,9 @@ const (
 	maxExpiration = 100 * 365 * 24 * time.Hour
 )
 
-// SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests. identity
-// is the sender's user name; it is included in the result only if there is a deduplication id.
-func SendOptions(f *frame.Frame, identity string) (opts bridge.SendOptions, err error) {
+// SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests. userName
+// is the sender's name; it is included in the result only if there is a deduplication id.
+func SendOptions(f *frame.Frame, userName string) (opts bridge.SendOptions, err error) {
 	hasOptions := false
 	for _, h := range f.Headers {
 		switch string(h.Name) {
@@ -43,7 +43,7 @@ func SendOptions(f *frame.Frame, identity string) (opts bridge.SendOptions, err 
 		return opts, err
 	}
 	if opts.DedupID = dedupID(f); opts.DedupID != "" {
-		opts.Identity = identity
+		opts.Identity = userName
 	}
 	return opts, nil
 }

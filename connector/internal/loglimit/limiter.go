@@ -46,16 +46,16 @@ func (s Summary) Remote() string {
 }
 
 type counterKey struct {
-	from  netip.Addr
-	event string
+	source netip.Addr
+	event  string
 }
 
 // counter holds the event counts of one counterKey for the current interval.
 type counter struct {
-	totalEvents int // events in this interval, allowed or suppressed
-	allowance   int // events that may still be logged
-	suppressed  int // events that the next summary reports
-	timer       *time.Timer
+	totalEvents     int // events in this interval, allowed or suppressed
+	allowance       int // events that may still be logged
+	suppressedCount int // events that the next summary reports
+	timer           *time.Timer
 }
 
 // New returns a Limiter that allows the first burst events of each source and event name. A source gets a new allowance
@@ -68,15 +68,15 @@ func New(burst int, onSummary func(Summary)) *Limiter {
 
 // Allow records an event and reports whether the caller should log it. If not, the event is included in a summary
 // within a minute.
-func (l *Limiter) Allow(from netip.Addr, event string) bool {
-	key := counterKey{sourceNetwork(from), event}
+func (l *Limiter) Allow(source netip.Addr, event string) bool {
+	key := counterKey{sourceNetwork(source), event}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopped {
 		return true // No summary will follow, so a suppressed event would be lost.
 	}
 	if _, ok := l.counters[key]; !ok && len(l.counters) >= maxCounters {
-		key.from = netip.Addr{}
+		key.source = netip.Addr{}
 	}
 	c := l.counters[key]
 	if c == nil {
@@ -88,15 +88,15 @@ func (l *Limiter) Allow(from netip.Addr, event string) bool {
 		c.allowance--
 		return true
 	}
-	c.suppressed++
+	c.suppressedCount++
 	return false
 }
 
 // IsLimited reports whether the next such event would be suppressed. It does not record an event.
-func (l *Limiter) IsLimited(from netip.Addr, event string) bool {
+func (l *Limiter) IsLimited(source netip.Addr, event string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := l.counters[counterKey{sourceNetwork(from), event}]
+	c := l.counters[counterKey{sourceNetwork(source), event}]
 	return c != nil && c.allowance == 0
 }
 
@@ -104,17 +104,17 @@ func (l *Limiter) IsLimited(from netip.Addr, event string) bool {
 // removes the counter otherwise.
 func (l *Limiter) finishInterval(key counterKey) {
 	l.mu.Lock()
-	c, suppressed, floodOver := l.counters[key], 0, true
+	c, suppressedCount, floodOver := l.counters[key], 0, true
 	if c != nil {
-		suppressed, floodOver = c.suppressed, c.suppressed == 0 || c.totalEvents < l.burst
-		c.totalEvents, c.allowance, c.suppressed = 0, 0, 0
+		suppressedCount, floodOver = c.suppressedCount, c.suppressedCount == 0 || c.totalEvents < l.burst
+		c.totalEvents, c.allowance, c.suppressedCount = 0, 0, 0
 	}
 	if floodOver {
 		delete(l.counters, key)
 	}
 	l.mu.Unlock()
-	if suppressed > 0 {
-		l.onSummary(Summary{From: key.from, Event: key.event, Count: suppressed})
+	if suppressedCount > 0 {
+		l.onSummary(Summary{From: key.source, Event: key.event, Count: suppressedCount})
 	}
 	l.mu.Lock()
 	if !floodOver && !l.stopped {
@@ -132,8 +132,8 @@ func (l *Limiter) Stop() {
 	l.mu.Unlock()
 	for key, c := range counters {
 		c.timer.Stop()
-		if c.suppressed > 0 {
-			l.onSummary(Summary{From: key.from, Event: key.event, Count: c.suppressed})
+		if c.suppressedCount > 0 {
+			l.onSummary(Summary{From: key.source, Event: key.event, Count: c.suppressedCount})
 		}
 	}
 }

@@ -31,10 +31,10 @@ func (r *summaryRecorder) drain() []loglimit.Summary {
 	return all
 }
 
-func expectSummaries(t *testing.T, recorder *summaryRecorder, when string, want ...loglimit.Summary) {
+func expectSummaries(t *testing.T, recorder *summaryRecorder, stepName string, want ...loglimit.Summary) {
 	t.Helper()
 	if got := recorder.drain(); !reflect.DeepEqual(got, want) {
-		t.Errorf("%s: got %v, want %v", when, got, want)
+		t.Errorf("%s: got %v, want %v", stepName, got, want)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestLimitIsPerSourceAndEvent(t *testing.T) {
 		limiter := loglimit.New(1, recorder.record)
 		for _, tt := range []struct {
 			from, event string
-			allowed     bool
+			wantAllowed bool
 		}{
 			{"192.0.2.1", "expired", true},
 			{"192.0.2.1", "passcode", true},
@@ -88,7 +88,7 @@ func TestLimitIsPerSourceAndEvent(t *testing.T) {
 			{"2001:db8::2", "expired", false}, // Same /64 as the previous address.
 			{"2001:db8:0:1::1", "expired", true},
 		} {
-			if allowed := limiter.Allow(netip.MustParseAddr(tt.from), tt.event); allowed != tt.allowed {
+			if allowed := limiter.Allow(netip.MustParseAddr(tt.from), tt.event); allowed != tt.wantAllowed {
 				t.Errorf("%s, %s: got %v", tt.from, tt.event, allowed)
 			}
 		}
@@ -104,22 +104,22 @@ func TestLimitIsPerSourceAndEvent(t *testing.T) {
 // TestCountersAreBounded checks that sources beyond the first 10,000 share one counter and are still counted.
 func TestCountersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const attackers = 50_000
+		const sourceCount = 50_000
 		var recorder summaryRecorder
 		limiter := loglimit.New(1, recorder.record)
-		lines := 0
+		allowedCount := 0
 		from := netip.MustParseAddr("10.0.0.0")
-		for range attackers {
+		for range sourceCount {
 			from = from.Next()
 			if limiter.Allow(from, "passcode") {
-				lines++
+				allowedCount++
 			}
 		}
-		if lines != 10_001 {
-			t.Errorf("%d events were allowed", lines)
+		if allowedCount != 10_001 {
+			t.Errorf("%d events were allowed", allowedCount)
 		}
 		limiter.Stop()
-		expectSummaries(t, &recorder, "the others", loglimit.Summary{Event: "passcode", Count: attackers - lines})
+		expectSummaries(t, &recorder, "the others", loglimit.Summary{Event: "passcode", Count: sourceCount - allowedCount})
 		if !limiter.Allow(from, "passcode") {
 			t.Error("an event after Stop was suppressed")
 		}
@@ -133,14 +133,14 @@ func TestBurstIsRestoredAfterFlood(t *testing.T) {
 		var recorder summaryRecorder
 		limiter := loglimit.New(burst, recorder.record)
 		from := netip.MustParseAddr("192.0.2.1")
-		runMinute := func(when string, count, wantAllowed int) {
+		runMinute := func(stepName string, eventCount, wantAllowed int) {
 			t.Helper()
-			for n := range count {
+			for n := range eventCount {
 				if limited := limiter.IsLimited(from, "x"); limited != (n >= wantAllowed) {
-					t.Errorf("%s, event %d: IsLimited returned %v", when, n, limited)
+					t.Errorf("%s, event %d: IsLimited returned %v", stepName, n, limited)
 				}
 				if allowed := limiter.Allow(from, "x"); allowed != (n < wantAllowed) {
-					t.Errorf("%s, event %d: Allow returned %v", when, n, allowed)
+					t.Errorf("%s, event %d: Allow returned %v", stepName, n, allowed)
 				}
 			}
 			time.Sleep(time.Minute)

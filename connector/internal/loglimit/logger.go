@@ -34,11 +34,11 @@ func NewClientLimiter(log *slog.Logger) *ClientLimiter {
 
 // Logger wraps log for the records about one client, whose session starts now. Pass the zero Addr for records that no
 // client address caused. On a nil ClientLimiter, Logger returns log unchanged.
-func (c *ClientLimiter) Logger(log *slog.Logger, from netip.Addr) *slog.Logger {
+func (c *ClientLimiter) Logger(log *slog.Logger, clientAddr netip.Addr) *slog.Logger {
 	if c == nil {
 		return log
 	}
-	return slog.New(&handler{log.Handler(), &session{limiter: c.limiter, from: from, started: time.Now()}})
+	return slog.New(&handler{log.Handler(), &session{limiter: c.limiter, clientAddr: clientAddr, startedAt: time.Now()}})
 }
 
 // Stop logs all pending summaries. Later records are not limited.
@@ -47,8 +47,8 @@ func (c *ClientLimiter) Stop() { c.limiter.Stop() }
 // session is the state shared by a client's logger and all loggers derived from it.
 type session struct {
 	limiter       *Limiter
-	from          netip.Addr
-	started       time.Time
+	clientAddr    netip.Addr
+	startedAt     time.Time
 	connectLogged atomic.Bool
 }
 
@@ -59,16 +59,16 @@ func (s *session) allow(r slog.Record) bool {
 	case r.Level < slog.LevelInfo: // Debug records are never limited.
 		return true
 	case r.Message == ClientConnected:
-		s.connectLogged.Store(!s.limiter.IsLimited(s.from, ClientConnected))
+		s.connectLogged.Store(!s.limiter.IsLimited(s.clientAddr, ClientConnected))
 		return s.connectLogged.Load()
 	case r.Message == ClientDisconnected:
-		if r.Time.Sub(s.started) >= longSessionAge {
+		if r.Time.Sub(s.startedAt) >= longSessionAge {
 			return true // Short sessions from the same address must not hide the end of a long one.
 		}
-		s.limiter.Allow(s.from, ClientConnected)
+		s.limiter.Allow(s.clientAddr, ClientConnected)
 		return s.connectLogged.Load()
 	}
-	return s.limiter.Allow(s.from, r.Message)
+	return s.limiter.Allow(s.clientAddr, r.Message)
 }
 
 // handler is a slog.Handler that passes on only the records that its session allows.

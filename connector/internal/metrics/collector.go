@@ -88,10 +88,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for labels, n := range s.Connections {
 		gauge(connectionsDesc, float64(n), labels.Transport, labels.Version)
 	}
-	counters(acceptedConnsDesc, s.Accepted)
-	counters(rejectedConnsDesc, s.Rejected)
-	counters(framesReceivedDesc, s.Received)
-	counters(framesSentDesc, s.Sent)
+	counters(acceptedConnsDesc, s.AcceptedConns)
+	counters(rejectedConnsDesc, s.RejectedConns)
+	counters(framesReceivedDesc, s.FramesReceived)
+	counters(framesSentDesc, s.FramesSent)
 	counters(bytesReceivedDesc, s.BytesReceived)
 	counters(bytesSentDesc, s.BytesSent)
 	counters(deliveriesDesc, s.Deliveries)
@@ -104,7 +104,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	counters(slowConsumerEventsDesc, s.SlowConsumers)
 	gauge(memoryAlarmDesc, boolToFloat(s.MemoryPaused))
 	gauge(unfinishedBytesDesc, float64(s.UnfinishedBytes))
-	counter(connsClosedForMemoryDesc, s.Shed)
+	counter(connsClosedForMemoryDesc, s.ConnsClosedForMemory)
 	counter(droppedLogRecordsDesc, s.DroppedLines)
 	gauge(policyEpochDesc, float64(s.Policy.Epoch))
 	gauge(policyRulesDesc, float64(s.Policy.Rules))

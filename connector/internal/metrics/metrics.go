@@ -37,7 +37,7 @@ type Metrics struct {
 	authFailuresByCode map[string]prometheus.Counter
 	authFailures       *prometheus.CounterVec
 	timers             map[string]*Timer
-	errors             *prometheus.CounterVec
+	errorFrames        *prometheus.CounterVec
 	publishDurations   *prometheus.HistogramVec
 	connDurations      prometheus.Histogram
 }
@@ -51,7 +51,7 @@ func New(cfg Config) *Metrics {
 		errorsByReason:     make(map[string]prometheus.Counter, len(cfg.ErrorReasons)),
 		authFailuresByCode: make(map[string]prometheus.Counter, len(cfg.AuthFailureCodes)),
 		timers:             make(map[string]*Timer, len(cfg.Patterns)),
-		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
+		errorFrames: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "errors_total",
 			Help: "ERROR frames, each of which ended a session, by reason.",
 		}, []string{"reason"}),
@@ -74,15 +74,15 @@ func New(cfg Config) *Metrics {
 		}),
 	}
 	for _, reason := range cfg.ErrorReasons {
-		m.errorsByReason[reason] = m.errors.WithLabelValues(reason)
+		m.errorsByReason[reason] = m.errorFrames.WithLabelValues(reason)
 	}
 	for _, code := range cfg.AuthFailureCodes {
 		m.authFailuresByCode[code] = m.authFailures.WithLabelValues(code)
 	}
 	for _, pattern := range cfg.Patterns {
 		m.timers[pattern] = &Timer{
-			stored: m.publishDurations.WithLabelValues(pattern, "stored"),
-			failed: m.publishDurations.WithLabelValues(pattern, "failed"),
+			storedDurations: m.publishDurations.WithLabelValues(pattern, "stored"),
+			failedDurations: m.publishDurations.WithLabelValues(pattern, "failed"),
 		}
 	}
 	m.registry.MustRegister(m.serverCollectors()...)
@@ -91,7 +91,7 @@ func New(cfg Config) *Metrics {
 }
 
 func (m *Metrics) serverCollectors() []prometheus.Collector {
-	return []prometheus.Collector{&collector{m.cfg, runtime.Version()}, m.errors, m.authFailures, m.publishDurations, m.connDurations}
+	return []prometheus.Collector{&collector{m.cfg, runtime.Version()}, m.errorFrames, m.authFailures, m.publishDurations, m.connDurations}
 }
 
 // Register adds the metrics to the host application's Registerer, if there is one. On error none of them stays
@@ -149,14 +149,14 @@ func (m *Metrics) ObserveConnection(duration time.Duration) {
 func (m *Metrics) Timer(pattern string) *Timer { return m.timers[pattern] }
 
 // Timer records publish durations. It holds the two histograms of one pattern, which saves a label lookup per message.
-type Timer struct{ stored, failed prometheus.Observer }
+type Timer struct{ storedDurations, failedDurations prometheus.Observer }
 
 // Done records a publish that began at start and has just finished with err.
 func (t *Timer) Done(start time.Time, err error) {
 	seconds := time.Since(start).Seconds()
 	if err != nil {
-		t.failed.Observe(seconds)
+		t.failedDurations.Observe(seconds)
 		return
 	}
-	t.stored.Observe(seconds)
+	t.storedDurations.Observe(seconds)
 }

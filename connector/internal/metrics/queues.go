@@ -19,10 +19,10 @@ type Queues struct {
 	DeadLetters uint64
 	// Bytes is the size of the queues on disk.
 	Bytes uint64
-	// Oldest is the time at which the oldest message was stored, or zero if there is none.
-	Oldest time.Time
-	// Fullest is the fill ratio of the fullest queue, from 0 to 1.
-	Fullest float64
+	// OldestStoredAt is the time at which the oldest message was stored, or zero if there is none.
+	OldestStoredAt time.Time
+	// MaxFillRatio is the fill ratio of the fullest queue, from 0 to 1.
+	MaxFillRatio float64
 	// AbsentServers is the number of NATS servers that should hold queue replicas but do not respond.
 	AbsentServers int
 }
@@ -37,10 +37,10 @@ type Queue struct {
 	Consumers int
 	// Bytes is the size of the queue on disk.
 	Bytes uint64
-	// Oldest is the time at which the first message was stored, or zero if the queue is empty.
-	Oldest time.Time
-	// Stored and Removed count the messages that entered and left the queue since it was created.
-	Stored, Removed uint64
+	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
+	OldestStoredAt time.Time
+	// StoredCount and RemovedCount count the messages that entered and left the queue since it was created.
+	StoredCount, RemovedCount uint64
 }
 
 var (
@@ -71,9 +71,9 @@ func (q *Queues) collect(gauge func(d *prometheus.Desc, value float64, labels ..
 	gauge(totalMessagesDesc, float64(q.Messages))
 	gauge(totalDeadLettersDesc, float64(q.DeadLetters))
 	gauge(totalQueueBytesDesc, float64(q.Bytes))
-	gauge(oldestMessageAgeDesc, ageSeconds(q.Oldest))
+	gauge(oldestMessageAgeDesc, ageSeconds(q.OldestStoredAt))
 	gauge(absentServersDesc, float64(q.AbsentServers))
-	gauge(fullestQueueRatioDesc, q.Fullest)
+	gauge(fullestQueueRatioDesc, q.MaxFillRatio)
 }
 
 // ageSeconds returns the seconds since t, or 0 if t is zero.
@@ -107,27 +107,27 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queueUnackedDesc, prometheus.GaugeValue, float64(q.Unacked))
 		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.Consumers))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
-		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.Oldest))
-		emit(queueStoredMessagesDesc, prometheus.CounterValue, float64(q.Stored))
-		emit(queueRemovedMessagesDesc, prometheus.CounterValue, float64(q.Removed))
+		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
+		emit(queueStoredMessagesDesc, prometheus.CounterValue, float64(q.StoredCount))
+		emit(queueRemovedMessagesDesc, prometheus.CounterValue, float64(q.RemovedCount))
 	}
 }
 
-// PerObject returns a handler that serves one series for each queue that list returns. The optional query parameter
-// "family" must be "queues", the only family so far.
-func PerObject(list func(context.Context) ([]Queue, error)) http.Handler {
+// PerObject returns a handler that serves one series for each queue that listQueues returns. The optional query
+// parameter "family" must be "queues", the only family so far.
+func PerObject(listQueues func(context.Context) ([]Queue, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if family := r.URL.Query().Get("family"); family != "" && family != "queues" {
 			http.Error(w, "family is queues, or left out", http.StatusBadRequest)
 			return
 		}
-		found, err := list(r.Context())
+		queues, err := listQueues(r.Context())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		registry := prometheus.NewPedanticRegistry()
-		registry.MustRegister(perQueueCollector(found))
+		registry.MustRegister(perQueueCollector(queues))
 		promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
 }

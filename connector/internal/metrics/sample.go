@@ -5,12 +5,12 @@ package metrics
 type Sample struct {
 	// Connections is the number of open connections.
 	Connections map[ConnLabels]int
-	// Accepted counts connections since the start, by transport.
-	Accepted map[string]uint64
-	// Rejected counts rejected connections, by reason.
-	Rejected map[string]uint64
-	// Received and Sent count frames, by command.
-	Received, Sent map[string]uint64
+	// AcceptedConns counts connections since the start, by transport.
+	AcceptedConns map[string]uint64
+	// RejectedConns counts rejected connections, by reason.
+	RejectedConns map[string]uint64
+	// FramesReceived and FramesSent count frames, by command.
+	FramesReceived, FramesSent map[string]uint64
 	// BytesReceived and BytesSent count STOMP bytes by transport, excluding TLS and WebSocket framing.
 	BytesReceived, BytesSent map[string]uint64
 	// Deliveries counts the messages passed to connections, by pattern.
@@ -27,8 +27,8 @@ type Sample struct {
 	SlowConsumers map[string]uint64
 	// MemoryPaused is true while publishers are paused because memory is low.
 	MemoryPaused bool
-	// Shed counts the connections that were closed to free memory.
-	Shed uint64
+	// ConnsClosedForMemory counts the connections that were closed to free memory.
+	ConnsClosedForMemory uint64
 	// DroppedLines counts the log records that were dropped.
 	DroppedLines uint64
 	// UnfinishedBytes is the size of partly received frames and open transactions. It is counted only if a memory limit

@@ -52,9 +52,9 @@ type Node interface {
 	Describe() admin.Overview
 	// Drain closes all client connections and rejects new ones. It returns the number of connections closed.
 	Drain(ctx context.Context) (int, error)
-	// Subscribe subscribes to a topic without checking permissions and calls handle for each message.
+	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
-		handle func(session.Message)) (admin.Tail, error)
+		handleMessage func(session.Message)) (admin.Tail, error)
 }
 
 // Config holds the dependencies and settings of an Operator.
@@ -103,7 +103,8 @@ func (o *Operator) Handler() http.Handler {
 	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.PerObject(o.perQueueMetrics))
 }
 
-// kickRequest asks a node to close the session ID after sending it an ERROR frame with Text.
+// kickRequest asks a node to close a session. ID is the id of the connection. Text is the message of the ERROR frame
+// that the client receives first; if Text is empty, no ERROR frame is sent.
 type kickRequest struct{ ID, Text string }
 
 // NodeHandlers returns the handlers with which this node responds to requests from other nodes, keyed by request name.
@@ -143,12 +144,12 @@ func encodeJSON(v any) []byte {
 // requestAll sends a request to all nodes, including this one, and decodes each response as a T. It also returns the
 // names of the nodes that sent no valid response.
 func requestAll[T any](
-	ctx context.Context, o *Operator, name string, request []byte,
+	ctx context.Context, o *Operator, requestName string, request []byte,
 ) (results []T, unresponsiveNodes []string, err error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, nil, ErrNotStarted
 	}
-	responses, unresponsiveNodes, err := o.nodes.RequestAll(ctx, name, request)
+	responses, unresponsiveNodes, err := o.nodes.RequestAll(ctx, requestName, request)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -199,20 +200,20 @@ func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (ad
 
 // Sessions implements admin.Server.
 func (o *Operator) Sessions() []admin.Connection {
-	list := o.cfg.Sessions.Connections()
-	for i := range list {
-		list[i].Node = o.nodeName()
+	connections := o.cfg.Sessions.Connections()
+	for i := range connections {
+		connections[i].Node = o.nodeName()
 	}
-	return list
+	return connections
 }
 
-// Kick sends an ERROR frame with text to the session with the given id and closes it. The session may be on any node.
-// If the session is not found, unresponsiveNodes lists the nodes that did not respond.
-func (o *Operator) Kick(ctx context.Context, id, text string) (found bool, unresponsiveNodes []string, err error) {
-	if o.cfg.Sessions.Kick(id, text) {
+// Kick sends an ERROR frame with errorText to the session with the given id and closes it. The session may be on any
+// node. If the session is not found, unresponsiveNodes lists the nodes that did not respond.
+func (o *Operator) Kick(ctx context.Context, id, errorText string) (found bool, unresponsiveNodes []string, err error) {
+	if o.cfg.Sessions.Kick(id, errorText) {
 		return true, nil, nil
 	}
-	results, unresponsiveNodes, err := requestAll[bool](ctx, o, requestDisconnect, encodeJSON(kickRequest{id, text}))
+	results, unresponsiveNodes, err := requestAll[bool](ctx, o, requestDisconnect, encodeJSON(kickRequest{id, errorText}))
 	return slices.Contains(results, true), unresponsiveNodes, err
 }
 
@@ -237,12 +238,12 @@ func (o *Operator) Presence(ctx context.Context) (map[string][]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	users := make(map[string][]string, len(responses))
+	usersByNode := make(map[string][]string, len(responses))
 	for _, response := range responses {
 		var names []string
 		if json.Unmarshal(response.Data, &names) == nil { // Otherwise the node runs an incompatible version.
-			users[response.Node] = names
+			usersByNode[response.Node] = names
 		}
 	}
-	return users, nil
+	return usersByNode, nil
 }

@@ -13,16 +13,16 @@ import (
 )
 
 // Overview implements admin.Server.
-func (o *Operator) Overview(since time.Time) admin.Overview {
+func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	overview := o.cfg.Node.Describe()
 	overview.Checks, overview.Transports = admin.Results(o.cfg.Node.Checks()), map[string]int{}
-	current := o.cfg.Node.Sample()
-	for labels, n := range current.Connections {
+	currentMetrics := o.cfg.Node.Sample()
+	for labels, n := range currentMetrics.Connections {
 		if n > 0 {
 			overview.Transports[labels.Transport] += n
 		}
 	}
-	overview.Samples = append(o.history.since(since), o.newSample(current))
+	overview.Samples = append(o.history.samplesAfter(historySince), o.newSample(currentMetrics))
 	if o.cfg.Node.IsStarted() {
 		overview.Node, overview.StartedAt = o.nodeName(), o.history.startedAt
 	}
@@ -34,27 +34,27 @@ func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settin
 
 // localTopics returns the topics that clients of this node are subscribed to, with their subscriber and drop counts.
 func (o *Operator) localTopics() []admin.Topic {
-	byChannel := make(map[string]*admin.Topic)
+	topicsByChannel := make(map[string]*admin.Topic)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
 			if s.Pattern != router.Events.String() && s.Pattern != router.Store.String() {
 				continue
 			}
-			t := byChannel[s.Pattern+" "+s.Channel]
+			t := topicsByChannel[s.Pattern+" "+s.Channel]
 			if t == nil {
 				t = &admin.Topic{Destination: s.Filter, Channel: s.Channel, Stored: s.Pattern == router.Store.String()}
-				byChannel[s.Pattern+" "+s.Channel] = t
+				topicsByChannel[s.Pattern+" "+s.Channel] = t
 			}
 			t.Destination = min(t.Destination, s.Filter)
 			t.Subscribers++
 			t.Dropped += s.Dropped
 		}
 	}
-	list := make([]admin.Topic, 0, len(byChannel))
-	for _, t := range byChannel {
-		list = append(list, *t)
+	topics := make([]admin.Topic, 0, len(topicsByChannel))
+	for _, t := range topicsByChannel {
+		topics = append(topics, *t)
 	}
-	return list
+	return topics
 }
 
 // Topics implements admin.Server.
@@ -67,7 +67,7 @@ func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicP
 }
 
 // Tail implements admin.Server.
-func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, handle func(admin.Message)) (admin.Tail, error) {
+func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, handleMessage func(admin.Message)) (admin.Tail, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
 	}
@@ -86,7 +86,7 @@ func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, handle func(admi
 		headers["selector"] = q.Selector
 	}
 	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m session.Message) {
-		handle(newAdminMessage(m.Destination, m.Headers, m.Body))
+		handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))
 	})
 	if err != nil {
 		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}

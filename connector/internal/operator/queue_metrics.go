@@ -18,8 +18,8 @@ const (
 	queueScanTimeout = 30 * time.Second
 	// scrapeWaitTimeout is how long a metrics scrape waits for a running scan before it uses the previous totals.
 	scrapeWaitTimeout = time.Second
-	// scanIntervalFactor limits the load that scans put on NATS: the totals are reused for this multiple of the time
-	// that their scan took.
+	// scanIntervalFactor limits the load that scans of all queues put on NATS. The next scan starts only after this
+	// multiple of the previous scan's duration has passed.
 	scanIntervalFactor = 20
 	// maxScanInterval caps the time for which totals are reused. A scan may have been slow only because it waited for a
 	// NATS server that had just failed.
@@ -92,15 +92,15 @@ func sumQueues(queues []monitor.Queue) *metrics.Queues {
 		q := &queues[i]
 		totals.Bytes += q.Bytes
 		if q.MaxBytes > 0 {
-			totals.Fullest = max(totals.Fullest, float64(q.Bytes)/float64(q.MaxBytes))
+			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
 		}
 		if redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
 			totals.DeadLetters += q.Messages
 			continue
 		}
 		totals.Messages += q.Messages
-		if !q.Oldest.IsZero() && (totals.Oldest.IsZero() || q.Oldest.Before(totals.Oldest)) {
-			totals.Oldest = q.Oldest
+		if !q.Oldest.IsZero() && (totals.OldestStoredAt.IsZero() || q.Oldest.Before(totals.OldestStoredAt)) {
+			totals.OldestStoredAt = q.Oldest
 		}
 	}
 	return totals
@@ -126,7 +126,7 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	series := make([]metrics.Queue, len(queues))
 	for i, q := range queues {
 		series[i] = metrics.Queue{
-			Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, Oldest: q.Oldest, Stored: q.Stored, Removed: q.Removed,
+			Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, OldestStoredAt: q.Oldest, StoredCount: q.Stored, RemovedCount: q.Removed,
 		}
 		for _, usage := range usagePerNode {
 			series[i].Consumers += usage[q.Channel].Consumers

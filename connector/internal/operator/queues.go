@@ -97,22 +97,22 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		AbsentServers: append([]string{}, monitor.AbsentServers(queues)...),
 	}
 	for _, q := range queues {
-		entry := admin.Queue{
+		adminQueue := admin.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, Bound: q.Bound,
 			Messages: q.Messages, Bytes: q.Bytes, MaxBytes: q.MaxBytes, In: q.InRate, Out: q.OutRate,
 		}
 		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
-			entry.DeadLetters = messageCounts[redo.DLQChannel(route)]
+			adminQueue.DeadLetters = messageCounts[redo.DLQChannel(route)]
 		}
 		if !q.Oldest.IsZero() {
-			entry.OldestAt = &q.Oldest
+			adminQueue.OldestAt = &q.Oldest
 		}
 		for _, usage := range usagePerNode {
-			entry.Consumers += usage[q.Channel].Consumers
-			entry.Unacked += usage[q.Channel].Unacked
+			adminQueue.Consumers += usage[q.Channel].Consumers
+			adminQueue.Unacked += usage[q.Channel].Unacked
 		}
-		entry.Remark = queueRemark(&entry)
-		list.Queues = append(list.Queues, entry)
+		adminQueue.Remark = queueRemark(&adminQueue)
+		list.Queues = append(list.Queues, adminQueue)
 	}
 	return list, nil
 }
@@ -237,24 +237,24 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	if q.Consumers > 0 {
 		return 0, conflictError("%q has consumers, which would make it anew: end them first, or purge it", name)
 	}
-	total := uint64(0)
+	purgedCount := uint64(0)
 	// The bridge deletes only an empty queue, so purge again if a message arrives between the two steps.
 	for range 5 {
 		n, err := o.monitor.Purge(ctx, route)
 		if err != nil {
-			return total, mapQueueError(name, err)
+			return purgedCount, mapQueueError(name, err)
 		}
-		total += n
+		purgedCount += n
 		err = o.bridge.DeleteQueue(route)
 		if err == nil {
-			o.cfg.Env.Logs.Audit.Info("queue.deleted", "by", admin.CallerOf(ctx), "queue", route.Channel, "messages", total)
-			return total, nil
+			o.cfg.Env.Logs.Audit.Info("queue.deleted", "by", admin.CallerOf(ctx), "queue", route.Channel, "messages", purgedCount)
+			return purgedCount, nil
 		}
 		if !errors.Is(err, bridge.ErrInUse) {
-			return total, fmt.Errorf("the queue is empty now, but was not deleted: %w", err)
+			return purgedCount, fmt.Errorf("the queue is empty now, but was not deleted: %w", err)
 		}
 	}
-	return total, conflictError("%q is empty now, but somebody uses it, here or on NATS, so it was not deleted", name)
+	return purgedCount, conflictError("%q is empty now, but somebody uses it, here or on NATS, so it was not deleted", name)
 }
 
 // Redrive implements admin.Server.
@@ -332,7 +332,7 @@ func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 		c.done <- err
 		return false
 	}
-	if _, stored := f.Lookup("x-seq"); !stored { // Only the MESSAGE that ends the browse has no x-seq.
+	if _, hasSequence := f.Lookup("x-seq"); !hasSequence { // Only the MESSAGE that ends the browse has no x-seq.
 		c.done <- nil
 		return false
 	}

@@ -35,8 +35,8 @@ func (h *statsHistory) add(sample admin.Sample) {
 	h.samples = append(h.samples, sample)
 }
 
-// since returns a copy of the samples taken after t.
-func (h *statsHistory) since(t time.Time) []admin.Sample {
+// samplesAfter returns a copy of the samples taken after t.
+func (h *statsHistory) samplesAfter(t time.Time) []admin.Sample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range h.samples {
@@ -69,7 +69,7 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 func (o *Operator) newSample(m metrics.Sample) admin.Sample {
 	sample := admin.Sample{
 		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: memoryUsed(),
-		Sent: m.Received["SEND"], Delivered: m.Sent["MESSAGE"], Errors: m.Sent["ERROR"],
+		Sent: m.FramesReceived["SEND"], Delivered: m.FramesSent["MESSAGE"], Errors: m.FramesSent["ERROR"],
 	}
 	for _, n := range m.Connections {
 		sample.Connections += n

@@ -51,7 +51,7 @@ type Chunk struct {
 	Data           []byte
 	Frames         traffic.SentFrames // the frames that start in this chunk
 	continuesFrame bool               // the chunk continues a frame that started in the previous chunk
-	shared         bool               // several connections write the same Data, so it must not be modified
+	isShared       bool               // several connections write the same Data, so it must not be modified
 }
 
 // AutoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
@@ -84,8 +84,8 @@ func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }
 func (o *Outbox[S]) Buffer(size int) []byte {
 	n := len(o.chunks)
 	if n > 0 {
-		if last := &o.chunks[n-1]; !last.shared && cap(last.Data)-len(last.Data) >= size {
-			return last.Data
+		if lastChunk := &o.chunks[n-1]; !lastChunk.isShared && cap(lastChunk.Data)-len(lastChunk.Data) >= size {
+			return lastChunk.Data
 		}
 	}
 	buf := newChunk(n == 0, size)
@@ -93,20 +93,20 @@ func (o *Outbox[S]) Buffer(size int) []byte {
 	return buf
 }
 
-// Commit stores buf, which is the result of Buffer with frames appended. command and frames give the type and the
+// Commit stores buf, which is the result of Buffer with frames appended. command and frameCount give the type and the
 // number of those frames, for the metrics.
-func (o *Outbox[S]) Commit(command frame.Command, frames uint32, buf []byte) {
-	last := &o.chunks[len(o.chunks)-1]
-	o.bytesAppended += uint64(len(buf) - len(last.Data))
-	last.Data = buf
-	last.Frames.Count(command, frames)
+func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte) {
+	lastChunk := &o.chunks[len(o.chunks)-1]
+	o.bytesAppended += uint64(len(buf) - len(lastChunk.Data))
+	lastChunk.Data = buf
+	lastChunk.Frames.Count(command, frameCount)
 }
 
 // AppendShared appends the rest of the frame that was just committed, without copying it. Other connections write the
 // same bytes, so they must not be modified.
-func (o *Outbox[S]) AppendShared(shared []byte) {
-	o.chunks = append(o.chunks, Chunk{Data: shared, continuesFrame: true, shared: true})
-	o.bytesAppended += uint64(len(shared))
+func (o *Outbox[S]) AppendShared(sharedBytes []byte) {
+	o.chunks = append(o.chunks, Chunk{Data: sharedBytes, continuesFrame: true, isShared: true})
+	o.bytesAppended += uint64(len(sharedBytes))
 }
 
 // AckWhenWritten records that the frame appended last is a delivery to acknowledge once it has been written.
@@ -123,9 +123,9 @@ func (o *Outbox[S]) TakeBurst(dst []Chunk) []Chunk {
 		n++
 	}
 	dst = append(dst, o.chunks[:n]...)
-	remaining := copy(o.chunks, o.chunks[n:])
-	clear(o.chunks[remaining:])
-	o.chunks = o.chunks[:remaining]
+	remainingCount := copy(o.chunks, o.chunks[n:])
+	clear(o.chunks[remainingCount:])
+	o.chunks = o.chunks[:remainingCount]
 	o.bytesTaken += uint64(size)
 	return dst
 }
@@ -135,7 +135,7 @@ func (o *Outbox[S]) TakeBurst(dst []Chunk) []Chunk {
 func (o *Outbox[S]) MarkWritten(burst []Chunk, writtenAt time.Time) []AutoAck[S] {
 	o.BytesWritten, o.LastWrite = o.bytesTaken, writtenAt
 	for _, c := range burst {
-		if !c.shared {
+		if !c.isShared {
 			freeChunk(c.Data)
 		}
 	}
@@ -146,11 +146,11 @@ func (o *Outbox[S]) MarkWritten(burst []Chunk, writtenAt time.Time) []AutoAck[S]
 	if n == 0 {
 		return nil
 	}
-	written := append([]AutoAck[S](nil), o.AutoAcks[:n]...)
-	remaining := copy(o.AutoAcks, o.AutoAcks[n:])
-	clear(o.AutoAcks[remaining:])
-	o.AutoAcks = o.AutoAcks[:remaining]
-	return written
+	writtenAutoAcks := append([]AutoAck[S](nil), o.AutoAcks[:n]...)
+	remainingCount := copy(o.AutoAcks, o.AutoAcks[n:])
+	clear(o.AutoAcks[remainingCount:])
+	o.AutoAcks = o.AutoAcks[:remainingCount]
+	return writtenAutoAcks
 }
 
 // Discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
@@ -161,18 +161,18 @@ func (o *Outbox[S]) Discard() []AutoAck[S] {
 	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.bytesTaken {
 		n++
 	}
-	unsent := append([]AutoAck[S](nil), o.AutoAcks[n:]...)
+	unsentAutoAcks := append([]AutoAck[S](nil), o.AutoAcks[n:]...)
 	o.AutoAcks = o.AutoAcks[:n]
-	return unsent
+	return unsentAutoAcks
 }
 
 // Abandon closes the outbox after the writer has exited. It returns the ack:auto deliveries that are not known to have
 // been written.
 func (o *Outbox[S]) Abandon() []AutoAck[S] {
-	unsent := o.AutoAcks
+	unsentAutoAcks := o.AutoAcks
 	o.AutoAcks, o.chunks = nil, nil
 	o.Closed = true
-	return unsent
+	return unsentAutoAcks
 }
 
 // Totals returns the number of bytes and frames in a burst.

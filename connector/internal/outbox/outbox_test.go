@@ -30,13 +30,13 @@ func (o *Outbox[S]) flush() (text string, acked []AutoAck[S]) {
 func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 	t.Parallel()
 	var o Outbox[int]
-	var added strings.Builder
+	var addedText strings.Builder
 	for i := range 10_000 {
 		text := fmt.Sprintf("frame %d;", i)
 		o.add(text)
-		added.WriteString(text)
+		addedText.WriteString(text)
 	}
-	want := added.String()
+	want := addedText.String()
 	if got := o.Pending(); got != len(want) {
 		t.Errorf("pending is %d, want %d", got, len(want))
 	}
@@ -72,16 +72,16 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 	t.Parallel()
 	var o Outbox[int]
-	shared := append(make([]byte, 0, 100), "shared"...)
+	sharedBytes := append(make([]byte, 0, 100), "shared"...)
 	o.Commit(frame.Message, 1, append(o.Buffer(2), "a "...))
-	o.AppendShared(shared)
+	o.AppendShared(sharedBytes)
 	o.add("b")
 	if text, _ := o.flush(); text != "a sharedb" {
 		t.Errorf("got %q", text)
 	}
 	o.add("overwrite?")
-	if string(shared[:cap(shared)][:16]) != "shared\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" {
-		t.Errorf("shared bytes changed: %q", shared[:cap(shared)])
+	if string(sharedBytes[:cap(sharedBytes)][:16]) != "shared\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" {
+		t.Errorf("shared bytes changed: %q", sharedBytes[:cap(sharedBytes)])
 	}
 }
 
@@ -94,10 +94,10 @@ func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 	}
 	burst := o.TakeBurst(nil)
 	o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
-	if written := o.MarkWritten(burst, time.Time{}); len(written) != 3 || written[2].Delivery.Sequence != 2 {
-		t.Errorf("written: got %v, want the first three", written)
+	if writtenAutoAcks := o.MarkWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].Delivery.Sequence != 2 {
+		t.Errorf("written: got %v, want the first three", writtenAutoAcks)
 	}
-	if unsent := o.Discard(); len(unsent) != 1 || unsent[0].Delivery.Sequence != 3 || o.Pending() != 0 {
-		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsent, o.Pending())
+	if unsentAutoAcks := o.Discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].Delivery.Sequence != 3 || o.Pending() != 0 {
+		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.Pending())
 	}
 }

@@ -33,9 +33,9 @@ type Budget struct {
 
 // waiter is a blocked call of Take.
 type waiter struct {
-	size    int
-	since   time.Time
-	granted chan struct{}
+	size         int
+	waitingSince time.Time
+	granted      chan struct{}
 }
 
 // NewBudget returns a Budget with a limit in bytes.
@@ -65,9 +65,9 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if b == nil {
 		return nil
 	}
-	w := &waiter{size: size, since: time.Now(), granted: make(chan struct{})}
+	w := &waiter{size: size, waitingSince: time.Now(), granted: make(chan struct{})}
 	b.mu.Lock()
-	if eligible := size < LargeSize || b.allowLarge && len(b.waiters) == 0; eligible && b.shortfall(w) <= 0 {
+	if maySkipQueue := size < LargeSize || b.allowLarge && len(b.waiters) == 0; maySkipQueue && b.shortfall(w) <= 0 {
 		b.reservedBytes += size
 		b.mu.Unlock()
 		return nil
@@ -94,8 +94,10 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 }
 
 // hasTooManyWaiters reports whether adding a waiter for size bytes would let the waiters hold over half of the Budget.
-// A waiter is assumed to hold as much as it requests, because callers grow their buffers by doubling. The estimate is
-// capped at LargeSize, because a large buffer is requested in a single step. The caller holds b.mu.
+// The caller holds b.mu.
+//
+// The memory that a waiter already holds is estimated. Callers double their buffers, so a waiter holds about as much as
+// it requests. The estimate is capped at LargeSize, because a large buffer is requested in a single step.
 func (b *Budget) hasTooManyWaiters(size int) bool {
 	heldBytes := min(size, LargeSize)
 	for _, w := range b.waiters {
@@ -146,14 +148,14 @@ func (b *Budget) shortfall(w *waiter) int {
 
 // deficit returns how many bytes must be released, and since when they have been needed. If the Budget is over its
 // limit, the size is the excess. Otherwise it is the number of bytes that the first waiter lacks.
-func (b *Budget) deficit() (size int, since time.Time) {
+func (b *Budget) deficit() (size int, neededSince time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.overLimitSince.IsZero() {
 		return b.reservedBytes - b.limit, b.overLimitSince
 	}
 	if len(b.waiters) > 0 {
-		return b.shortfall(b.waiters[0]), b.waiters[0].since
+		return b.shortfall(b.waiters[0]), b.waiters[0].waitingSince
 	}
-	return 0, since
+	return 0, neededSince
 }

@@ -25,25 +25,25 @@ const kib = 1 << 10
 func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
-		first, second, third := f.takeAsync(200*kib, nil), f.takeAsync(200*kib, nil), f.takeAsync(70*kib, nil)
+		firstTake, secondTake, thirdTake := f.takeAsync(200*kib, nil), f.takeAsync(200*kib, nil), f.takeAsync(70*kib, nil)
 		f.pollWithUsage(100)
 		synctest.Wait()
-		if !hasReturned(first) || hasReturned(second) || hasReturned(third) {
-			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large reservations", hasReturned(first), hasReturned(second), hasReturned(third))
+		if !hasReturned(firstTake) || hasReturned(secondTake) || hasReturned(thirdTake) {
+			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large reservations", hasReturned(firstTake), hasReturned(secondTake), hasReturned(thirdTake))
 		}
-		if small := f.takeAsync(60*kib, nil); !hasReturned(small) {
+		if smallTake := f.takeAsync(60*kib, nil); !hasReturned(smallTake) {
 			t.Error("a small reservation had to wait")
 		}
 		f.budget.Add(-200 * kib)
 		f.pollWithUsage(750) // Starts a pause.
 		synctest.Wait()
-		if hasReturned(second) {
+		if hasReturned(secondTake) {
 			t.Error("a large reservation was granted during a pause")
 		}
 		f.pollWithUsage(100)
 		synctest.Wait()
-		if !hasReturned(second) || !hasReturned(third) {
-			t.Errorf("got %v, %v after there was room, want both", hasReturned(second), hasReturned(third))
+		if !hasReturned(secondTake) || !hasReturned(thirdTake) {
+			t.Errorf("got %v, %v after there was room, want both", hasReturned(secondTake), hasReturned(thirdTake))
 		}
 		if got, want := f.budget.Taken(), 330*kib; got != want {
 			t.Errorf("got %d taken, want %d", got, want)
@@ -61,9 +61,9 @@ func TestLargeReservationIsImmediateIfItFits(t *testing.T) {
 		if !hasReturned(f.takeAsync(200*kib, cancel)) {
 			t.Error("a large reservation had to wait, though there was room")
 		}
-		second, third := f.takeAsync(200*kib, cancel), f.takeAsync(70*kib, cancel)
-		if hasReturned(second) || hasReturned(third) {
-			t.Errorf("got %v, %v, want neither: the first does not fit, and the second is queued behind it", hasReturned(second), hasReturned(third))
+		secondTake, thirdTake := f.takeAsync(200*kib, cancel), f.takeAsync(70*kib, cancel)
+		if hasReturned(secondTake) || hasReturned(thirdTake) {
+			t.Errorf("got %v, %v, want neither: the first does not fit, and the second is queued behind it", hasReturned(secondTake), hasReturned(thirdTake))
 		}
 		f.budget.Add(-200 * kib)
 		f.pollWithUsage(100)

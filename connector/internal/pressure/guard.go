@@ -23,14 +23,14 @@ const (
 	minShedInterval = 100 * time.Millisecond
 )
 
-// The thresholds, as fractions of the limit. The memory above shedRatio is headroom for the executable and for messages
-// in flight when a pause begins, which NATS still copies for each subscriber.
+// The thresholds, as fractions of the memory limit. The memory above shedRatio is headroom. It is needed for the
+// executable, and for the copies that NATS makes of the messages that are in flight when publishers are paused.
 const (
 	resumeRatio       = 0.65 // A pause ends when usage falls below this ratio.
-	gcLimitRatio      = 0.7  // The Go runtime's soft memory limit, so memory above pauseRatio is not garbage.
+	gcLimitRatio      = 0.7  // Sets the Go runtime's soft memory limit, so that garbage alone does not cause a pause.
 	pauseRatio        = 0.75 // A pause begins when usage reaches this ratio.
 	shedRatio         = 0.8  // Above this ratio, load is shed without waiting for shedDelay.
-	reshedGrowthRatio = 0.04 // After this much growth, load is shed again without waiting for a GC.
+	reshedGrowthRatio = 0.04 // After this much growth, more connections are closed without waiting for a GC.
 )
 
 // ShedReason says why the Guard sheds load, that is, closes connections to free memory.
@@ -50,17 +50,18 @@ type Config struct {
 	// Limit is the memory limit of the process, in bytes.
 	Limit uint64
 	// Unfinished is the budget for memory that only clients can free: partly received frames and open transactions. The
-	// Guard grants its waiting reservations, but large ones only outside a pause.
+	// Guard grants the reservations that wait for this budget. It grants large reservations only while publishers are
+	// not paused.
 	Unfinished *Budget
 	// Shed frees about size bytes by closing clients that do not read their queued data or that hold unfinished memory.
 	// It returns the number of bytes it freed. The Guard calls it from its own goroutine.
 	Shed func(size uint64, reason ShedReason) uint64
-	// Release is like Shed, but frees bytes of Unfinished that other clients are waiting for. If overdue is set, they
-	// have waited so long that no client is exempt.
+	// Release closes clients to free about size bytes of the Unfinished budget, which other clients are waiting for. If
+	// overdue is set, the wait has lasted so long that any client may be closed.
 	Release func(size int, overdue bool)
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
-	OnPauseChange func(paused bool, used uint64)
+	OnPauseChange func(paused bool, usedBytes uint64)
 }
 
 // Guard monitors the memory of the process between Start and Stop. Its other methods are safe for concurrent use. A nil
@@ -71,9 +72,9 @@ type Guard struct {
 	readMemory func() uint64
 	runGC      func()
 
-	lastUsedBytes atomic.Uint64 // memory in use at the last poll
-	pendingBytes  atomic.Uint64 // estimated memory of the Throttle calls since the last poll
-	permits       chan struct{} // each value unblocks one Throttle call
+	lastUsedBytes   atomic.Uint64 // memory in use at the last poll
+	throttledBytes  atomic.Uint64 // estimated memory of the Throttle calls since the last poll
+	throttlePermits chan struct{} // each value unblocks one Throttle call
 
 	mu      sync.Mutex
 	resumed chan struct{} // guarded by mu; closed at the end of the pause
@@ -98,7 +99,7 @@ type Guard struct {
 func New(cfg Config) *Guard {
 	return &Guard{
 		cfg: cfg, readMemory: memoryInUse, runGC: debug.FreeOSMemory,
-		permits: make(chan struct{}), stop: make(chan struct{}), stopped: make(chan struct{}),
+		throttlePermits: make(chan struct{}), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
@@ -163,19 +164,19 @@ func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	return true
 }
 
-// Throttle is like Wait, for a message of size bytes whose processing frees memory. These messages must make progress
-// during a pause, so the Guard lets one call continue at each poll. Calls are throttled in the same way outside a pause
-// if too many bytes arrive between two polls.
+// Throttle is like Wait, but for a message of size bytes whose processing frees memory. Blocking such messages for a
+// whole pause would keep that memory in use. The Guard therefore lets one call continue each time it measures memory.
+// The same limit applies outside a pause if too many bytes arrive between two measurements.
 func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 	if g == nil {
 		return true
 	}
-	pending := g.pendingBytes.Add(copiesPerMessage * uint64(size))
-	if !g.Paused() && g.lastUsedBytes.Load()+pending < g.threshold(pauseRatio) {
+	throttledBytes := g.throttledBytes.Add(copiesPerMessage * uint64(size))
+	if !g.Paused() && g.lastUsedBytes.Load()+throttledBytes < g.threshold(pauseRatio) {
 		return true
 	}
 	select {
-	case <-g.permits:
+	case <-g.throttlePermits:
 		return true
 	case <-cancel:
 		return false
@@ -188,57 +189,57 @@ func (g *Guard) poll(now time.Time) {
 		g.processResumedAt = now // The process was suspended, and the clients' input from that time is still unread.
 	}
 	g.lastPoll = now
-	used := g.readMemory()
-	g.lastUsedBytes.Store(used)
-	g.pendingBytes.Store(0)
-	g.applyThresholds(now, used)
-	g.grantPermit(now, used)
+	usedBytes := g.readMemory()
+	g.lastUsedBytes.Store(usedBytes)
+	g.throttledBytes.Store(0)
+	g.applyThresholds(now, usedBytes)
+	g.grantPermit(now, usedBytes)
 	g.cfg.Unfinished.grantWaiters(!g.paused.Load())
-	deficit, since := g.cfg.Unfinished.deficit()
-	if waited := now.Sub(latest(since, g.processResumedAt)); deficit > 0 && waited >= shedDelay && now.Sub(g.lastRelease) >= minShedInterval {
+	deficit, neededSince := g.cfg.Unfinished.deficit()
+	if waitDuration := now.Sub(laterTime(neededSince, g.processResumedAt)); deficit > 0 && waitDuration >= shedDelay && now.Sub(g.lastRelease) >= minShedInterval {
 		g.lastRelease = now
-		g.cfg.Release(deficit, waited >= shedAllDelay)
+		g.cfg.Release(deficit, waitDuration >= shedAllDelay)
 	}
 }
 
 // applyThresholds starts or ends a pause, and sheds load during one, depending on the memory in use.
-func (g *Guard) applyThresholds(now time.Time, used uint64) {
+func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 	if !g.paused.Load() {
-		if used < g.threshold(pauseRatio) {
+		if usedBytes < g.threshold(pauseRatio) {
 			return
 		}
-		g.pause(now, used)
+		g.pause(now, usedBytes)
 	}
 	g.maybeStartGC(now)
 	switch {
-	case used < g.threshold(resumeRatio):
+	case usedBytes < g.threshold(resumeRatio):
 		g.resume()
-		g.cfg.OnPauseChange(false, used)
-	case g.usedBytesAtShed > 0 && used < g.usedBytesAtShed+g.threshold(reshedGrowthRatio):
+		g.cfg.OnPauseChange(false, usedBytes)
+	case g.usedBytesAtShed > 0 && usedBytes < g.usedBytesAtShed+g.threshold(reshedGrowthRatio):
 		// The memory that was shed has not been collected yet.
 	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.processResumedAt) < shedDelay:
-	case used >= g.threshold(shedRatio) || now.Sub(g.lastPauseOrShed) >= shedDelay:
+	case usedBytes >= g.threshold(shedRatio) || now.Sub(g.lastPauseOrShed) >= shedDelay:
 		g.lastShedAttempt = now
 		reason := ShedIneffectivePause
 		switch {
-		case now.Sub(latest(g.pausedAt, g.processResumedAt)) >= shedAllDelay:
+		case now.Sub(laterTime(g.pausedAt, g.processResumedAt)) >= shedAllDelay:
 			reason = ShedAll
-		case used >= g.threshold(shedRatio):
+		case usedBytes >= g.threshold(shedRatio):
 			reason = ShedUrgent
 		}
-		if g.cfg.Shed(used-g.threshold(resumeRatio), reason) > 0 {
-			g.lastPauseOrShed, g.usedBytesAtShed, g.lastGC = now, used, time.Time{}
+		if g.cfg.Shed(usedBytes-g.threshold(resumeRatio), reason) > 0 {
+			g.lastPauseOrShed, g.usedBytesAtShed, g.lastGC = now, usedBytes, time.Time{}
 		}
 	}
 }
 
 // grantPermit unblocks one Throttle call. Above shedRatio it does so only once per minGCInterval.
-func (g *Guard) grantPermit(now time.Time, used uint64) {
-	if used >= g.threshold(shedRatio) && now.Sub(g.lastPermit) < minGCInterval {
+func (g *Guard) grantPermit(now time.Time, usedBytes uint64) {
+	if usedBytes >= g.threshold(shedRatio) && now.Sub(g.lastPermit) < minGCInterval {
 		return
 	}
 	select {
-	case g.permits <- struct{}{}:
+	case g.throttlePermits <- struct{}{}:
 		g.lastPermit = now
 	default: // No call is waiting.
 	}
@@ -270,13 +271,13 @@ func (g *Guard) maybeStartGC(now time.Time) {
 	}()
 }
 
-func (g *Guard) pause(now time.Time, used uint64) {
+func (g *Guard) pause(now time.Time, usedBytes uint64) {
 	g.mu.Lock()
 	g.resumed = make(chan struct{})
 	g.mu.Unlock()
 	g.paused.Store(true)
 	g.pausedAt, g.lastPauseOrShed = now, now
-	g.cfg.OnPauseChange(true, used)
+	g.cfg.OnPauseChange(true, usedBytes)
 }
 
 func (g *Guard) resume() {
@@ -289,7 +290,7 @@ func (g *Guard) resume() {
 	g.mu.Unlock()
 }
 
-func latest(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}

@@ -67,8 +67,8 @@ func newFixture() *fixture {
 }
 
 // pollWithUsage sets the memory in use and polls once.
-func (f *fixture) pollWithUsage(used uint64) {
-	f.usedBytes = used
+func (f *fixture) pollWithUsage(usedBytes uint64) {
+	f.usedBytes = usedBytes
 	f.pollAgain()
 }
 
@@ -181,15 +181,15 @@ func TestWait(t *testing.T) {
 		go func() { result <- f.Wait(cancel) }()
 		return result
 	}
-	first := waitAsync()
+	firstWait := waitAsync()
 	f.pollWithUsage(100)
-	if got := <-first; !got {
+	if got := <-firstWait; !got {
 		t.Error("Wait returned false when the pause ended")
 	}
 	f.pollWithUsage(760)
-	second := waitAsync()
+	secondWait := waitAsync()
 	close(cancel)
-	if got := <-second; got {
+	if got := <-secondWait; got {
 		t.Error("Wait returned true when it was canceled")
 	}
 	f.pollWithUsage(100)
@@ -207,8 +207,8 @@ func TestNilGuard(t *testing.T) {
 }
 
 func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
-	const before = int64(math.MaxInt64)
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(before)) // GOMEMLIMIT may be set for the test process.
+	const initialLimit = int64(math.MaxInt64)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit)) // GOMEMLIMIT may be set for the test process.
 	g := pressure.New(pressure.Config{
 		Limit: 1 << 30, Unfinished: pressure.NewBudget(1), Shed: func(uint64, pressure.ShedReason) uint64 { return 0 }, Release: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
 	})
@@ -217,8 +217,8 @@ func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 		t.Errorf("got a limit of %d, want one below %d", got, limit)
 	}
 	g.Stop()
-	if got := debug.SetMemoryLimit(-1); got != before {
-		t.Errorf("got a limit of %d after Stop, want %d", got, before)
+	if got := debug.SetMemoryLimit(-1); got != initialLimit {
+		t.Errorf("got a limit of %d after Stop, want %d", got, initialLimit)
 	}
 }
 
@@ -242,23 +242,23 @@ func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
 		cancel := make(chan struct{})
-		passed := make(chan bool, 5)
+		throttleResults := make(chan bool, 5)
 		throttleAsync := func(size int) {
-			go func() { passed <- f.Throttle(size, cancel) }()
+			go func() { throttleResults <- f.Throttle(size, cancel) }()
 			synctest.Wait()
 		}
-		pollAndCount := func(used uint64) int {
-			f.pollWithUsage(used)
+		pollAndCount := func(usedBytes uint64) int {
+			f.pollWithUsage(usedBytes)
 			synctest.Wait()
-			return len(passed)
+			return len(throttleResults)
 		}
 		f.pollWithUsage(100)
 		throttleAsync(100)
-		if got := len(passed); got != 1 {
+		if got := len(throttleResults); got != 1 {
 			t.Fatal("a call was throttled although memory use was low")
 		}
 		throttleAsync(200) // With three copies each, the two messages together exceed the pause threshold.
-		if got := len(passed); got != 1 {
+		if got := len(throttleResults); got != 1 {
 			t.Fatal("too many passed at once")
 		}
 		if got := pollAndCount(100); got != 2 {
@@ -283,11 +283,11 @@ func TestThrottle(t *testing.T) {
 		close(cancel)
 		synctest.Wait()
 		for range 4 {
-			if !<-passed {
+			if !<-throttleResults {
 				t.Error("a call that got a permit returned false")
 			}
 		}
-		if <-passed {
+		if <-throttleResults {
 			t.Error("a canceled call returned true")
 		}
 	})

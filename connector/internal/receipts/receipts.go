@@ -17,11 +17,11 @@ const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 // frames have taken effect (STOMP 1.2, RECEIPT). A frame that failed closes the connection when it reaches the front.
 // The connection's mutex guards the Queue.
 type Queue struct {
-	slots      []Slot
-	head       int       // the index in slots of the oldest pending slot
-	headNumber uint64    // the slot number of slots[head]
-	Bytes      int       // the total Size of the pending slots
-	SpaceFreed sync.Cond // signaled by the connection after it pops slots, and when it closes
+	slots        []Slot
+	headIndex    int       // the index in slots of the oldest pending slot
+	headNumber   uint64    // the slot number of slots[headIndex]
+	PendingBytes int       // the total Size of the pending slots
+	SpaceFreed   sync.Cond // signaled by the connection after it pops slots, and when it closes
 }
 
 // Slot represents one client frame in a Queue, from when it is read until its RECEIPT or ERROR is due.
@@ -35,31 +35,31 @@ type Slot struct {
 }
 
 // Len returns the number of pending slots.
-func (q *Queue) Len() int { return len(q.slots) - q.head }
+func (q *Queue) Len() int { return len(q.slots) - q.headIndex }
 
 // Capacity returns the number of slots for which the queue holds memory.
 func (q *Queue) Capacity() int { return cap(q.slots) }
 
 // Push adds a slot and returns its number.
 func (q *Queue) Push(s Slot) uint64 {
-	if q.head > 0 && q.head == len(q.slots) {
-		q.slots, q.head = q.slots[:0], 0
+	if q.headIndex > 0 && q.headIndex == len(q.slots) {
+		q.slots, q.headIndex = q.slots[:0], 0
 	}
-	if q.head > 1024 && q.head > len(q.slots)/2 {
-		n := copy(q.slots, q.slots[q.head:])
+	if q.headIndex > 1024 && q.headIndex > len(q.slots)/2 {
+		n := copy(q.slots, q.slots[q.headIndex:])
 		clear(q.slots[n:])
-		q.slots, q.head = q.slots[:n], 0
+		q.slots, q.headIndex = q.slots[:n], 0
 	}
 	q.slots = append(q.slots, s)
-	q.Bytes += s.Size
+	q.PendingBytes += s.Size
 	return q.headNumber + uint64(q.Len()) - 1
 }
 
 // Complete records the result of a slot. stream.ErrDuplicate counts as success. Complete ignores an unknown number,
 // which occurs after the connection has failed.
-func (q *Queue) Complete(number uint64, err error) {
-	if i := number - q.headNumber; i < uint64(q.Len()) {
-		s := &q.slots[q.head+int(i)]
+func (q *Queue) Complete(slotNumber uint64, err error) {
+	if i := slotNumber - q.headNumber; i < uint64(q.Len()) {
+		s := &q.slots[q.headIndex+int(i)]
 		s.completed, s.Err = true, err
 		if errors.Is(err, stream.ErrDuplicate) {
 			s.duplicate, s.Err = true, nil
@@ -69,14 +69,14 @@ func (q *Queue) Complete(number uint64, err error) {
 
 // Pop removes and returns the oldest slot. It returns false if the queue is empty or that slot has not completed.
 func (q *Queue) Pop() (Slot, bool) {
-	if q.Len() == 0 || !q.slots[q.head].completed {
+	if q.Len() == 0 || !q.slots[q.headIndex].completed {
 		return Slot{}, false
 	}
-	s := q.slots[q.head]
-	q.slots[q.head] = Slot{}
-	q.head++
+	s := q.slots[q.headIndex]
+	q.slots[q.headIndex] = Slot{}
+	q.headIndex++
 	q.headNumber++
-	q.Bytes -= s.Size
+	q.PendingBytes -= s.Size
 	return s, true
 }
 

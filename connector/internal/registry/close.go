@@ -59,10 +59,10 @@ func (r *Registry) abortClients() {
 // CloseAll, so that requeued messages do not go to another connection that is about to close.
 func (r *Registry) HaltPulls() { haltPulls(r.Conns()) }
 
-// CloseAll closes all client connections gracefully, calls closeHost to close those of the host application, and waits
-// until all have ended. If ctx is done first, it aborts the remaining connections and returns an error. The caller sets
-// Env.Stopping first.
-func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
+// CloseAll closes all client connections gracefully and calls closeHostConns to close those of the host application. It
+// then waits until all have ended. If ctx is done first, it aborts the remaining connections and returns an error. The
+// caller sets Env.Stopping first.
+func (r *Registry) CloseAll(ctx context.Context, closeHostConns func()) error {
 	for _, c := range r.Conns() {
 		if c.Transport() != traffic.Local {
 			c.Shutdown()
@@ -70,7 +70,7 @@ func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
 	}
 	abortTimer := time.AfterFunc(shutdownGracePeriod, r.abortClients)
 	defer abortTimer.Stop()
-	closeHost()
+	closeHostConns()
 	var err error
 	for _, c := range r.Conns() {
 		if err = r.waitForEnd(ctx, c); err != nil {
@@ -80,11 +80,11 @@ func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
 	if err == nil {
 		return nil
 	}
-	remaining := r.Conns()
-	for _, c := range remaining {
+	remainingConns := r.Conns()
+	for _, c := range remainingConns {
 		c.Abort()
 	}
-	for _, c := range remaining {
+	for _, c := range remainingConns {
 		_ = r.waitForEnd(context.WithoutCancel(ctx), c) // It fails only if its context is done.
 	}
 	return fmt.Errorf("sessions were cut: %w", err)

@@ -27,23 +27,23 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
 		Limit:      uint64(limit),
 		Unfinished: budget,
-		OnPauseChange: func(paused bool, used uint64) {
+		OnPauseChange: func(paused bool, usedBytes uint64) {
 			if paused {
 				for _, c := range r.Conns() {
 					c.RecordPauseStart()
 				}
 			}
-			log.logChange(paused, used, budget.Taken())
+			log.logChange(paused, usedBytes, budget.Taken())
 		},
-		Shed: func(target uint64, reason pressure.ShedReason) uint64 {
-			freed := r.closeStalledReaders(int(target), reason)
-			freed += r.closeMemoryHolders(int(target)-freed, reason == pressure.ShedAll)
-			if freed == 0 && reason == pressure.ShedAll {
+		Shed: func(targetBytes uint64, reason pressure.ShedReason) uint64 {
+			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
+			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ShedAll)
+			if freedBytes == 0 && reason == pressure.ShedAll {
 				log.logExhausted()
 			}
-			return uint64(freed)
+			return uint64(freedBytes)
 		},
-		Release: func(target int, force bool) { r.closeMemoryHolders(target, force) },
+		Release: func(targetBytes int, force bool) { r.closeMemoryHolders(targetBytes, force) },
 	}), budget
 	return r.env.MemoryGuard
 }
@@ -51,7 +51,7 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 // pauseLog logs when publishers are paused and resumed because of memory_limit, at a limited rate.
 type pauseLog struct {
 	log             *slog.Logger
-	lastLogged      time.Time // when the start of a pause was last logged
+	lastLoggedAt    time.Time // when the start of a pause was last logged
 	pauseStart      time.Time // zero unless the start of the current pause was logged
 	exhaustedLogged bool      // logExhausted has logged the current pause
 }
@@ -60,8 +60,8 @@ func (l *pauseLog) logChange(paused bool, usedBytes uint64, clientBytes int) {
 	now := time.Now()
 	l.exhaustedLogged = false
 	switch {
-	case paused && now.Sub(l.lastLogged) >= minPauseLogInterval:
-		l.lastLogged, l.pauseStart = now, now
+	case paused && now.Sub(l.lastLoggedAt) >= minPauseLogInterval:
+		l.lastLoggedAt, l.pauseStart = now, now
 		l.log.Warn("memory.paused", "used", usedBytes, "unfinished", clientBytes)
 	case !paused && !l.pauseStart.IsZero():
 		l.log.Info("memory.resumed", "used", usedBytes, "unfinished", clientBytes,
@@ -80,9 +80,9 @@ func (l *pauseLog) logExhausted() {
 	}
 }
 
-// pickLargest picks connections in descending order of sizeOf, until their sizes add up to target bytes. It returns
-// them and their total size. It calls sizeOf for every connection, with r.mu held.
-func (r *Registry) pickLargest(target int, sizeOf func(*session.Conn) int) (chosen []*session.Conn, total int) {
+// pickLargest picks connections in descending order of sizeOf, until their sizes add up to targetBytes. It returns them
+// and their total size. It calls sizeOf for every connection, with r.mu held.
+func (r *Registry) pickLargest(targetBytes int, sizeOf func(*session.Conn) int) (chosenConns []*session.Conn, totalBytes int) {
 	type candidate struct {
 		c    *session.Conn
 		size int
@@ -97,45 +97,45 @@ func (r *Registry) pickLargest(target int, sizeOf func(*session.Conn) int) (chos
 	r.mu.Unlock()
 	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(b.size, a.size) })
 	for _, next := range candidates {
-		if total >= target {
+		if totalBytes >= targetBytes {
 			break
 		}
-		total += next.size
-		chosen = append(chosen, next.c)
+		totalBytes += next.size
+		chosenConns = append(chosenConns, next.c)
 	}
-	return chosen, total
+	return chosenConns, totalBytes
 }
 
-// closeStalledReaders closes the connections of clients that do not read, largest outbox first, until about target
-// bytes are freed. It returns the number of bytes freed.
-func (r *Registry) closeStalledReaders(target int, reason pressure.ShedReason) int {
+// closeStalledReaders closes the connections of clients that do not read, largest outbox first, until about targetBytes
+// are freed. It returns the number of bytes freed.
+func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReason) int {
 	now := time.Now()
-	slow, freed := r.pickLargest(target, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
-	for _, c := range slow {
+	stalledConns, freedBytes := r.pickLargest(targetBytes, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
+	for _, c := range stalledConns {
 		c.CloseForMemory()
 	}
-	return freed
+	return freedBytes
 }
 
-// closeMemoryHolders frees about target bytes of incomplete frames and open transactions by closing connections with an
+// closeMemoryHolders frees about targetBytes of incomplete frames and open transactions by closing connections with an
 // ERROR. It starts with clients that make no progress. If force is set, it continues with clients that have open
 // transactions, and then with all others. It returns the number of bytes freed.
-func (r *Registry) closeMemoryHolders(target int, force bool) (freed int) {
+func (r *Registry) closeMemoryHolders(targetBytes int, force bool) (freedBytes int) {
 	now := time.Now()
-	criteria := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
+	sizeFuncs := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
 	if force {
-		criteria = append(criteria, func(c *session.Conn) int { return c.Memory().TransactionBytes() },
+		sizeFuncs = append(sizeFuncs, func(c *session.Conn) int { return c.Memory().TransactionBytes() },
 			func(c *session.Conn) int { return c.Memory().Total() })
 	}
-	for _, sizeOf := range criteria {
-		if freed >= target {
+	for _, sizeOf := range sizeFuncs {
+		if freedBytes >= targetBytes {
 			break
 		}
-		holders, n := r.pickLargest(target-freed, sizeOf)
+		holders, n := r.pickLargest(targetBytes-freedBytes, sizeOf)
 		for _, c := range holders {
 			c.Fail(clienterr.ErrMemoryLimit)
 		}
-		freed += n
+		freedBytes += n
 	}
-	return freed
+	return freedBytes
 }

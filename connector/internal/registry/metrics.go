@@ -24,16 +24,16 @@ var rejectReasonNames = [numRejectReasons]string{"connection_limit", "connection
 // Sample returns the metrics of all connections, past and present.
 func (r *Registry) Sample() metrics.Sample {
 	m := metrics.Sample{
-		Connections:     make(map[metrics.ConnLabels]int),
-		Accepted:        make(map[string]uint64),
-		Rejected:        make(map[string]uint64),
-		Subscriptions:   make(map[string]int),
-		SlowConsumers:   map[string]uint64{"close": 0, "drop": 0},
-		LateAcks:        r.env.Stats.LateAcks.Load(),
-		DeadLetters:     make(map[string]uint64),
-		MemoryPaused:    r.env.MemoryGuard.Paused(),
-		Shed:            r.env.Stats.ClosedForMemory.Load(),
-		UnfinishedBytes: r.env.MemoryBudget.Taken(),
+		Connections:          make(map[metrics.ConnLabels]int),
+		AcceptedConns:        make(map[string]uint64),
+		RejectedConns:        make(map[string]uint64),
+		Subscriptions:        make(map[string]int),
+		SlowConsumers:        map[string]uint64{"close": 0, "drop": 0},
+		LateAcks:             r.env.Stats.LateAcks.Load(),
+		DeadLetters:          make(map[string]uint64),
+		MemoryPaused:         r.env.MemoryGuard.Paused(),
+		ConnsClosedForMemory: r.env.Stats.ClosedForMemory.Load(),
+		UnfinishedBytes:      r.env.MemoryBudget.Taken(),
 		DroppedReplies: map[string]uint64{
 			"late": 0, "no_address": 0, "unsubscribed": r.env.Stats.LostReplies.Load(),
 			"after_deadline": r.env.Stats.LateReplies.Load(),
@@ -58,11 +58,11 @@ func (r *Registry) Sample() metrics.Sample {
 		sums.Add(c.Traffic(), c.Transport())
 	}
 	for transport, n := range r.acceptedCounts {
-		m.Accepted[traffic.Transport(transport).String()] = n
+		m.AcceptedConns[traffic.Transport(transport).String()] = n
 	}
 	r.mu.Unlock()
 	for reason := range r.rejectedCounts {
-		m.Rejected[rejectReasonNames[reason]] = r.rejectedCounts[reason].Load()
+		m.RejectedConns[rejectReasonNames[reason]] = r.rejectedCounts[reason].Load()
 	}
 	sums.CopyTo(&m)
 	return m

@@ -159,16 +159,16 @@ func (r *Registry) RecheckUsers() {
 // Connections describes this node's open connections that have logged in, oldest first.
 func (r *Registry) Connections() []admin.Connection {
 	conns := r.Conns()
-	list := make([]admin.Connection, 0, len(conns))
+	descriptions := make([]admin.Connection, 0, len(conns))
 	for _, c := range conns {
 		if description, ok := c.Describe(); ok {
-			list = append(list, description)
+			descriptions = append(descriptions, description)
 		}
 	}
-	slices.SortFunc(list, func(a, b admin.Connection) int {
+	slices.SortFunc(descriptions, func(a, b admin.Connection) int {
 		return cmp.Or(a.ConnectedAt.Compare(b.ConnectedAt), strings.Compare(a.ID, b.ID))
 	})
-	return list
+	return descriptions
 }
 
 // AcquireUserSlot implements session.Owner.

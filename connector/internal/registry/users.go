@@ -68,12 +68,12 @@ func (r *Registry) Lookup(id string) *session.Conn {
 
 // DeliverToUser passes m to the matching subscriptions of its user or session on this node. It returns the number of
 // subscriptions that accepted m, and whether the user or session is connected to this node.
-func (r *Registry) DeliverToUser(m *user.Message) (accepted int, connected bool) {
+func (r *Registry) DeliverToUser(m *user.Message) (acceptedCount int, connected bool) {
 	conns := r.recipientsOf(m)
 	for _, c := range conns {
-		accepted += c.DeliverToUser(m)
+		acceptedCount += c.DeliverToUser(m)
 	}
-	return accepted, len(conns) > 0
+	return acceptedCount, len(conns) > 0
 }
 
 // Users returns the sorted names of the users that are connected to this node.

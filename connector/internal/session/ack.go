@@ -70,16 +70,16 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 // parseAck parses an ACK or NACK frame. The frame names the message in the id header (STOMP 1.2) or in message-id,
 // which is accepted in all versions because some 1.2 clients use it.
 func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
-	name := "message-id"
-	id, ok := f.Lookup(name)
+	headerName := "message-id"
+	id, ok := f.Lookup(headerName)
 	if v, has := f.Lookup("id"); has && c.version >= frame.V12 {
-		name, id, ok = "id", v, true
+		headerName, id, ok = "id", v, true
 	}
 	if !ok || len(id) == 0 {
 		if c.version >= frame.V12 {
-			name = "id"
+			headerName = "id"
 		}
-		return ackRequest{}, clienterr.Newf("%s needs a header %s", f.Command, name)
+		return ackRequest{}, clienterr.Newf("%s needs a header %s", f.Command, headerName)
 	}
 	sub, msgNum, err := c.resolveMessageID(f, id)
 	if err != nil {
@@ -98,9 +98,11 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	return ack, err
 }
 
-// resolveMessageID returns the subscription that a message id belongs to, and the message's number within it. It
-// returns a nil subscription without an error if the message has already been requeued. That is the case if it was
-// delivered on another connection, typically before the client reconnected, or if the ACK crossed an UNSUBSCRIBE.
+// resolveMessageID returns the subscription that a message id belongs to, and the message's number within that
+// subscription.
+//
+// If the message has already been requeued, the subscription is nil and there is no error. That happens when the client
+// acks a message from its previous connection, or acks a message after UNSUBSCRIBE.
 func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint64, error) {
 	connID, index, n, ok := headers.ParseMessageID(id)
 	if ok && string(connID) != c.id {
@@ -158,13 +160,13 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 // acceptLateAcks accepts and counts acks for messages that were requeued after their ack timeout. The caller holds
 // c.mu.
 func (c *Conn) acceptLateAcks(ack ackRequest) {
-	countBefore := len(ack.sub.timedOutMsgNums)
-	ack.sub.timedOutMsgNums = slices.DeleteFunc(ack.sub.timedOutMsgNums, ack.covers)
-	c.env.Stats.LateAcks.Add(uint64(countBefore - len(ack.sub.timedOutMsgNums)))
+	timedOutCountBefore := len(ack.sub.timedOutMsgNums)
+	ack.sub.timedOutMsgNums = slices.DeleteFunc(ack.sub.timedOutMsgNums, ack.coversMessage)
+	c.env.Stats.LateAcks.Add(uint64(timedOutCountBefore - len(ack.sub.timedOutMsgNums)))
 }
 
-// covers reports whether the ack applies to message n. With ack:client it also applies to all earlier messages.
-func (a ackRequest) covers(n uint64) bool {
+// coversMessage reports whether the ack applies to message n. With ack:client it also applies to all earlier messages.
+func (a ackRequest) coversMessage(n uint64) bool {
 	return n == a.msgNum || n < a.msgNum && a.sub.mode == ackClient
 }
 
@@ -209,7 +211,7 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay
-	for n := s.conn.env.failureCounts.add(s.keyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
+	for n := s.conn.env.failureCounts.add(s.messageKeyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
 		delay *= 2
 	}
 	return min(delay, q.RedeliveryDelayMax)
@@ -258,17 +260,17 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 	c.wakePullsAfterAck(ack.sub)
 }
 
-// wakePullsAfterAck lets s fetch more messages. If any subscription was blocked by the connection's limits, it wakes
-// all of the connection's subscriptions.
+// wakePullsAfterAck lets s fetch more messages from JetStream. The ack also frees room under the connection's limits.
+// If those limits had blocked a subscription, all subscriptions of the connection are woken.
 func (c *Conn) wakePullsAfterAck(s *subscription) {
 	c.mu.Lock()
-	blocked := c.pullBlocked
+	wasPullBlocked := c.pullBlocked
 	c.pullBlocked = false
-	if !blocked && s.pull != nil {
+	if !wasPullBlocked && s.pull != nil {
 		s.pull.Wake()
 	}
 	c.mu.Unlock()
-	if blocked {
+	if wasPullBlocked {
 		c.wakePulls()
 	}
 }

@@ -48,7 +48,7 @@ func (c *Conn) deny(action authz.Action, destination []byte) error {
 
 func (c *Conn) auditDenied(action authz.Action, destination []byte) {
 	c.mu.Lock()
-	sessionID := c.info.sessionID
+	sessionID := c.loginInfo.sessionID
 	c.mu.Unlock()
 	c.audit.Warn("client.denied", "session", sessionID, "action", action.String(),
 		"destination", clienterr.Printable(string(destination)))

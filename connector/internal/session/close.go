@@ -16,8 +16,8 @@ import (
 const (
 	// lingerTimeout is how long a closing connection waits for the client to read the last frame.
 	lingerTimeout = time.Second
-	// shutdownWriteTimeout replaces limits.write_stall, the time for which a write may block, when the server stops.
-	// The timeout restarts if a write made progress, so a client that does not read is aborted after at most 2 s.
+	// shutdownWriteTimeout is how long a write may block while the server is stopping. It replaces limits.write_stall.
+	// A write that made progress restarts the timeout, so a client that does not read is aborted after at most 2 s.
 	shutdownWriteTimeout = time.Second
 )
 
@@ -44,26 +44,27 @@ func (c *Conn) teardown(receipt string, cause error) {
 		s.stopDelivery()
 		s.releaseSubscriberSlot()
 	}
-	graceful := errors.Is(cause, errDisconnect) || isShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
-	peerGone := !graceful && isPeerGone(cause)
+	isGraceful := errors.Is(cause, errDisconnect) || isShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
+	peerGone := !isGraceful && isPeerGone(cause)
 	c.mu.Lock()
-	c.closedAbruptly = !graceful || errors.Is(cause, io.EOF)
+	c.closedAbruptly = !isGraceful || errors.Is(cause, io.EOF)
 	c.mu.Unlock()
 	if peerGone {
-		// The client will not read the remaining frames, so stop the writer before it can delay the requeue. The socket
-		// is closed later, so that a client that sees the close finds its messages requeued.
-		stop := c.interruptWriter(cause)
+		// The client will not read the remaining frames, so stop the writer now. A blocked write would delay the
+		// requeue. The socket stays open until after the requeue, so a client that reconnects finds its messages in the
+		// queue.
+		stopCloseTimer := c.interruptWriter(cause)
 		c.waitForWriter() // This returns quickly. Afterwards the unsent ack:auto deliveries are known.
-		stop()
+		stopCloseTimer()
 	}
 	c.closeSubscriptions()
 	if !peerGone {
-		c.queueFinalFrame(receipt, cause, graceful)
+		c.queueFinalFrame(receipt, cause, isGraceful)
 	}
 	c.requeueUnsent() // Messages that the slow-consumer policy discarded need not wait for the writer.
-	stop := c.startAbortTimer()
+	stopAbortTimer := c.startAbortTimer()
 	c.waitForWriter()
-	stop()
+	stopAbortTimer()
 	c.requeueUnsent()
 	c.backgroundWG.Wait()
 	reason := c.closeCause(cause)
@@ -86,7 +87,8 @@ func (c *Conn) closeCause(readErr error) error {
 }
 
 // startAbortTimer starts a timer that aborts the connection after lingerTimeout, in case the client does not read its
-// ERROR. It does so only if the server has evicted the client. The caller calls stop when the writer has exited.
+// ERROR. The timer starts only for an evicted client: one that was kicked, or lost its credentials or a permission. The
+// caller calls stop when the writer has exited.
 func (c *Conn) startAbortTimer() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,14 +130,14 @@ func (c *Conn) closeSubscriptions() {
 }
 
 // queueFinalFrame queues the last RECEIPT or the ERROR of the connection, behind the receipts that are still pending.
-func (c *Conn) queueFinalFrame(receipt string, cause error, graceful bool) {
+func (c *Conn) queueFinalFrame(receipt string, cause error, isGraceful bool) {
 	switch {
 	case errors.Is(cause, errAlreadyFailed):
 		return // The ERROR has already been queued.
 	case isShutdown(cause):
 		receipt = "" // The receipt header belongs to an incomplete frame.
 		fallthrough
-	case graceful:
+	case isGraceful:
 		slot := c.reserveReceipt(receipt, 0, func() { c.outbox.Closed = true })
 		c.flushSends(func(err error) { c.completeReceipt(slot, err) })
 	default:
@@ -206,9 +208,10 @@ func (c *Conn) closeSocket() {
 	_ = listen.Abort(c.netConn) // The session is over either way.
 }
 
-// Shutdown starts to close the connection because the server is stopping. Frames that were received take effect,
-// pending frames are written, and then the socket is closed. No ERROR is sent, because client libraries reconnect after
-// a close but pass an ERROR on to the application.
+// Shutdown starts to close the connection because the server is stopping. Frames that were already received still take
+// effect. The socket is closed after the pending frames have been written.
+//
+// No ERROR is sent. Client libraries reconnect after a plain close, but they pass an ERROR on to the application.
 func (c *Conn) Shutdown() {
 	c.reader.Interrupt()
 	c.stallGuard.Shorten(c.netConn, shutdownWriteTimeout)
@@ -218,18 +221,18 @@ func (c *Conn) Shutdown() {
 // and then an ERROR with text, unless text is empty. Kick does not wait.
 func (c *Conn) Kick(text string) {
 	c.mu.Lock()
-	sessionID := c.info.sessionID
+	sessionID := c.loginInfo.sessionID
 	c.mu.Unlock()
 	c.audit.Info("client.kicked", "session", sessionID)
 	c.closeWithError(clienterr.New("kicked", text), false)
 }
 
-// closeWithError queues an ERROR and closes the connection. If discard is set, unsent frames are dropped first. A
+// closeWithError queues an ERROR and closes the connection. If discardUnsent is set, unsent frames are dropped first. A
 // client that does not read the ERROR is aborted after lingerTimeout.
-func (c *Conn) closeWithError(err error, discard bool) {
+func (c *Conn) closeWithError(err error, discardUnsent bool) {
 	c.mu.Lock()
 	if !c.closing.Load() {
-		if discard {
+		if discardUnsent {
 			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
 		}
 		c.evicted = true
@@ -239,9 +242,9 @@ func (c *Conn) closeWithError(err error, discard bool) {
 	c.wakeWriter()
 }
 
-// lingerClose half-closes the socket and discards input until the client closes too, so that the client reads the last
-// frame instead of a TCP reset. A WebSocket gets a close frame with the reason. If peerGone is set, lingerClose does
-// not wait.
+// lingerClose half-closes the socket and discards incoming data until the client closes too. Otherwise a TCP reset
+// could keep the client from reading the last frame. A WebSocket gets a close frame with the reason. If peerGone is
+// set, lingerClose does not wait.
 func (c *Conn) lingerClose(cause error, peerGone bool) {
 	switch nc := c.netConn.(type) {
 	case interface{ CloseReason(code int, text string) }:
@@ -280,7 +283,7 @@ func wsCloseReason(cause error) (code int, text string) {
 // requeueUnsent requeues the ack:auto deliveries that never reached the socket.
 func (c *Conn) requeueUnsent() {
 	c.mu.Lock()
-	unsent := c.unsentAutoAcks
+	unsentAutoAcks := c.unsentAutoAcks
 	c.unsentAutoAcks = nil
 	c.mu.Unlock()
 	type sourceKey struct {
@@ -288,13 +291,13 @@ func (c *Conn) requeueUnsent() {
 		durable bridge.DurableID
 	}
 	bySource := make(map[sourceKey][]stream.Delivery)
-	for _, a := range unsent {
-		from := sourceKey{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
-		bySource[from] = append(bySource[from], a.Delivery)
+	for _, a := range unsentAutoAcks {
+		source := sourceKey{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
+		bySource[source] = append(bySource[source], a.Delivery)
 	}
-	for from, deliveries := range bySource {
+	for source, deliveries := range bySource {
 		if err := c.env.Backend.Requeue(deliveries); err != nil {
-			c.log.Warn("returning messages failed; they come back after the ack wait", "channel", from.channel, "err", err)
+			c.log.Warn("returning messages failed; they come back after the ack wait", "channel", source.channel, "err", err)
 		}
 	}
 }

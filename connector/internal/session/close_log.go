@@ -19,10 +19,10 @@ func (c *Conn) logClose(cause error) {
 		return
 	}
 	reason := auditReason(cause)
-	received, sent := traffic.Total(c.traffic.Received[:]), traffic.Total(c.traffic.Sent[:])
+	framesReceived, framesSent := traffic.Total(c.traffic.FramesReceived[:]), traffic.Total(c.traffic.FramesSent[:])
 	attrs := []any{
-		"session", c.sessionID, "reason", reason, "duration", time.Since(c.info.connectedAt).Round(time.Millisecond).String(),
-		"frames_in", received, "frames_out", sent,
+		"session", c.sessionID, "reason", reason, "duration", time.Since(c.loginInfo.connectedAt).Round(time.Millisecond).String(),
+		"frames_in", framesReceived, "frames_out", framesSent,
 	}
 	if ws, ok := c.netConn.(interface {
 		Closed() (code int, text string)
@@ -88,7 +88,7 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 		refusal.Host = addr.String()
 	}
 	c.mu.Lock()
-	refusal.Username, refusal.Roles = c.info.login, c.authIdentity.Roles
+	refusal.Username, refusal.Roles = c.loginInfo.login, c.authIdentity.Roles
 	c.mu.Unlock()
 	c.env.RecordRefusal(refusal)
 }

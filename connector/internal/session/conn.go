@@ -52,27 +52,27 @@ type Conn struct {
 	acceptedAt          time.Time
 
 	// Owned by the reader. Only registerSubscription and unregisterSubscription change subs, and they hold mu.
-	decoder           *frame.Decoder
-	connected         bool
-	sessionID         string
-	userName          string                   // authIdentity.Name; durable names and x-dedup-ids are per user
-	handshake         handshake                // from the WebSocket request; cleared after CONNECT
-	subs              map[string]*subscription // by id, or by NUL + destination for a STOMP 1.0 client without ids
-	subsByIndex       map[uint32]*subscription
-	closedSubs        map[uint32]uint64 // the last message number of closed subscriptions, by index
-	maxForgottenIndex uint32            // closedSubs may have evicted subscriptions up to this index
-	lastSubIndex      uint32
-	noLocalCount      int // the number of subscriptions with no-local
-	transactions      map[string]*transaction
-	txBytes           int
-	privateSubs       map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
-	routeCache        map[string]router.Route       // the parsed destinations of earlier SENDs
-	ackBuf            [1]stream.Delivery            // saves an allocation for an ACK of one message
-	needsFlush        bool                          // a message that bypasses JetStream may not have reached NATS yet
-	requestPrefix     string                        // the start of the reply-to name of each incoming request
-	sendSpan          trace.Span                    // the span of the SEND being handled, or nil
-	frameRate         frameRate
-	maxBodyBytes      int // the body limit that the decoder currently applies
+	decoder              *frame.Decoder
+	connected            bool
+	sessionID            string
+	userName             string                   // authIdentity.Name; durable names and x-dedup-ids are per user
+	handshake            handshake                // from the WebSocket request; cleared after CONNECT
+	subs                 map[string]*subscription // by id, or by NUL + destination for a STOMP 1.0 client without ids
+	subsByIndex          map[uint32]*subscription
+	closedSubs           map[uint32]uint64 // the last message number of closed subscriptions, by index
+	maxForgottenIndex    uint32            // closedSubs may no longer list the closed subscriptions up to this index
+	lastSubIndex         uint32
+	noLocalCount         int // the number of subscriptions with no-local
+	transactions         map[string]*transaction
+	txBytes              int
+	privateSubs          map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
+	routeCache           map[string]router.Route       // the parsed destinations of earlier SENDs
+	ackBuf               [1]stream.Delivery            // saves an allocation for an ACK of one message
+	needsFlush           bool                          // a message that bypasses JetStream may not have reached NATS yet
+	requestReplyToPrefix string                        // the start of the reply-to name of each incoming request
+	sendSpan             trace.Span                    // the span of the SEND being handled, or nil
+	frameRate            frameRate
+	maxBodyBytes         int // the body limit that the decoder currently applies
 
 	sender backend.Sender
 
@@ -87,7 +87,7 @@ type Conn struct {
 
 	// mu guards all fields below, and the mutable state of the connection's subscriptions.
 	mu               sync.Mutex
-	info             connInfo
+	loginInfo        connInfo
 	unregistered     bool              // the connection no longer appears in the admin API and the metrics
 	metadata         map[string]string // from the Login hook
 	hookLock         chan struct{}     // holds a value while a hook runs; nil before the first hook
@@ -312,9 +312,9 @@ func (c *Conn) rewordLimitError(err error) error {
 	}
 	switch {
 	case limitErr.Name == "header_line" && !c.connected:
-		renamed := *limitErr
-		renamed.Name = "passcode"
-		return &renamed
+		passcodeErr := *limitErr
+		passcodeErr.Name = "passcode"
+		return &passcodeErr
 	case limitErr.Name == "body" && limitErr.Max < int(c.env.Limits.Body):
 		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)",
 			limitErr.Max)

@@ -56,8 +56,8 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 // serveAndReadAll serves c until it closes, and returns all that the client received.
 func serveAndReadAll(t *testing.T, c *Conn, peer net.Conn) string {
 	t.Helper()
-	ended := make(chan struct{})
-	go func() { defer close(ended); c.Serve() }()
+	serveDone := make(chan struct{})
+	go func() { defer close(serveDone); c.Serve() }()
 	if err := peer.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func serveAndReadAll(t *testing.T, c *Conn, peer net.Conn) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-ended
+	<-serveDone
 	return string(got)
 }
 
@@ -127,7 +127,7 @@ func TestReceiptsAreSentInOrder(t *testing.T) {
 	for _, id := range []string{"a", "", "b", "c"} {
 		slots = append(slots, c.reserveReceipt(id, 10, nil))
 	}
-	read := func() string {
+	readReceiptIDs := func() string {
 		text := flushOutbox(c)
 		return strings.NewReplacer("RECEIPT\nreceipt-id:", "", "\n\n\x00\n", " ").Replace(text)
 	}
@@ -136,12 +136,12 @@ func TestReceiptsAreSentInOrder(t *testing.T) {
 		want           string
 	}{{2, ""}, {0, "a "}, {1, "b "}, {3, "c "}} {
 		c.completeReceipt(slots[step.slotToComplete], nil)
-		if got := read(); got != step.want {
+		if got := readReceiptIDs(); got != step.want {
 			t.Errorf("after slot %d: got %q, want %q", step.slotToComplete, got, step.want)
 		}
 	}
-	if c.receipts.Len() != 0 || c.receipts.Bytes != 0 {
-		t.Errorf("%d slots, %d bytes left", c.receipts.Len(), c.receipts.Bytes)
+	if c.receipts.Len() != 0 || c.receipts.PendingBytes != 0 {
+		t.Errorf("%d slots, %d bytes left", c.receipts.Len(), c.receipts.PendingBytes)
 	}
 }
 
@@ -173,18 +173,18 @@ func TestReserveReceiptBlocksWhenWindowIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newTestConn(t)
 		c.env.Limits.PublishWindow = 2
-		first := c.reserveReceipt("", 0, nil)
+		firstSlot := c.reserveReceipt("", 0, nil)
 		c.reserveReceipt("", 0, nil)
-		third := make(chan uint64, 1)
-		go func() { third <- c.reserveReceipt("", 0, nil) }()
+		thirdSlot := make(chan uint64, 1)
+		go func() { thirdSlot <- c.reserveReceipt("", 0, nil) }()
 		synctest.Wait()
 		select {
-		case <-third:
+		case <-thirdSlot:
 			t.Error("a third slot was reserved, although the window is 2")
 		default:
 		}
-		c.completeReceipt(first, nil)
-		<-third
+		c.completeReceipt(firstSlot, nil)
+		<-thirdSlot
 	})
 }
 
@@ -193,11 +193,11 @@ func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 	c, _ := newTestConn(t)
 	c.version = frame.V12
 	c.env.Limits.PublishWindow = 10
-	pending := []uint64{c.reserveReceipt("", 0, nil)}
+	pendingSlots := []uint64{c.reserveReceipt("", 0, nil)}
 	for range 100_000 {
-		pending = append(pending, c.reserveReceipt("", 0, nil))
-		c.completeReceipt(pending[0], nil)
-		pending = pending[1:]
+		pendingSlots = append(pendingSlots, c.reserveReceipt("", 0, nil))
+		c.completeReceipt(pendingSlots[0], nil)
+		pendingSlots = pendingSlots[1:]
 	}
 	if n := c.receipts.Capacity(); n > 8_192 {
 		t.Errorf("the FIFO has grown to %d slots", n)

@@ -22,12 +22,12 @@ var reservedConnectedHeaders = []string{
 // handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
 // server, limits.connections, the credentials and limits.connections_per_user.
 func (c *Conn) handleConnect(f *frame.Frame) error {
-	accept, _ := f.Lookup("accept-version")
-	version, ok := frame.Negotiate(string(accept))
+	acceptVersion, _ := f.Lookup("accept-version")
+	version, ok := frame.Negotiate(string(acceptVersion))
 	if !ok {
-		supported := "1.0,1.1,1.2"
-		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", supported),
-			"version", supported)
+		supportedVersions := "1.0,1.1,1.2"
+		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", supportedVersions),
+			"version", supportedVersions)
 	}
 	if err := c.env.CheckAvailable(); err != nil {
 		return err
@@ -47,15 +47,15 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 }
 
 // startSession negotiates heart-beats, registers the connection, calls the Connected hook and queues CONNECTED.
-func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, login string) error {
+func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Heartbeat, login string) error {
 	limits := &c.env.Limits
 	c.decoder.SetVersion(version)
 	c.applyFrameLimits()
 	c.reader.Deadline = time.Time{}
 	var serverHeartbeat, clientHeartbeat time.Duration // the heart-beat intervals in each direction
 	if version > frame.V10 {
-		serverHeartbeat = negotiateHeartbeat(requested.In, limits.Heartbeat)
-		clientHeartbeat = negotiateHeartbeat(requested.Out, limits.Heartbeat)
+		serverHeartbeat = negotiateHeartbeat(requestedHeartbeat.In, limits.Heartbeat)
+		clientHeartbeat = negotiateHeartbeat(requestedHeartbeat.Out, limits.Heartbeat)
 	}
 	c.reader.IdleTimeout = 2 * clientHeartbeat
 	c.mu.Lock()
@@ -69,7 +69,7 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // The login header is not verified and may differ.
 	}
-	c.info = connInfo{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
+	c.loginInfo = connInfo{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
 	if c.transport != traffic.Local {
 		c.owner.Register(c, c.userName)
@@ -98,9 +98,11 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	return nil
 }
 
-// negotiateHeartbeat returns the heart-beat interval for one direction. A client that asks for no heart-beats gets
-// none, because some clients disconnect when they miss heart-beats that they never asked for. The result is never below
-// the client's value, so it is also the effective interval (STOMP 1.2, Heart-beating).
+// negotiateHeartbeat returns the heart-beat interval for one direction. It returns 0 if the client asks for no
+// heart-beats, because some clients disconnect when they miss heart-beats that they never asked for.
+//
+// STOMP 1.2 (Heart-beating) makes both sides use the larger of the two intervals. The result is never below the
+// client's value, so both sides use the result.
 func negotiateHeartbeat(clientMillis int, minInterval time.Duration) time.Duration {
 	if clientMillis == 0 || minInterval == 0 {
 		return 0

@@ -10,10 +10,10 @@ import (
 // room. A message larger than the request is fetched separately.
 const minPullBytes = 64 << 10
 
-// Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch. The
-// outstanding parameter is the number of messages that have been requested but have not arrived. The pull subscriptions
-// of a connection share the connection's limits equally.
-func (s *subscription) Credit(outstanding int) (messages, maxBytes int) {
+// Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch.
+// requestedCount is the number of messages that have been requested but have not arrived. The pull subscriptions of a
+// connection share the connection's limits equally.
+func (s *subscription) Credit(requestedCount int) (messages, maxBytes int) {
 	c := s.conn
 	limits := &c.env.Limits
 	c.mu.Lock()
@@ -26,20 +26,20 @@ func (s *subscription) Credit(outstanding int) (messages, maxBytes int) {
 	minBytes := minPullBytes
 	switch {
 	case s.acksToJetStream:
-		if !s.tryStartPull(outstanding) {
+		if !s.tryStartPull(requestedCount) {
 			c.pullBlocked = true
 			return 0, 0
 		}
-		messages = s.prefetch - s.unackedCount - outstanding
+		messages = s.prefetch - s.unackedCount - requestedCount
 		if limits.Unacked > 0 {
-			messages = min(messages, max((limits.Unacked-c.unackedCount)/numSubs, 1)-outstanding)
+			messages = min(messages, max((limits.Unacked-c.unackedCount)/numSubs, 1)-requestedCount)
 		}
 		if limits.UnackedBytes > 0 {
-			room := int(limits.UnackedBytes) - c.unackedBytes
-			maxBytes, minBytes = min(maxBytes, room), min(minBytes, room)
+			freeUnackedBytes := int(limits.UnackedBytes) - c.unackedBytes
+			maxBytes, minBytes = min(maxBytes, freeUnackedBytes), min(minBytes, freeUnackedBytes)
 		}
 	case s.prefetch > 0:
-		messages = s.prefetch - s.ackWindow.Unacked - outstanding
+		messages = s.prefetch - s.ackWindow.UnackedCount - requestedCount
 	default:
 		messages = math.MaxInt32 // Only the byte credit limits the pull.
 	}
@@ -60,15 +60,15 @@ func (c *Conn) hasUnackedRoom(size int) bool {
 	return limits.UnackedBytes == 0 || c.unackedCount == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
 }
 
-// tryStartPull reports whether the limits on unacked messages allow the subscription to fetch. If they do not, the
-// subscription becomes the connection's nextSubToPull, and the other subscriptions must wait for it. Without that rule,
-// they would use up all freed room, and a large message would never fit. The caller holds conn.mu.
-func (s *subscription) tryStartPull(outstanding int) bool {
+// tryStartPull reports whether the limits on unacked messages allow the subscription to fetch. A subscription that must
+// wait becomes the connection's nextSubToPull and is served first. Otherwise the other subscriptions would use up all
+// freed room, and a large message would never fit. The caller holds conn.mu.
+func (s *subscription) tryStartPull(requestedCount int) bool {
 	c := s.conn
 	if c.nextSubToPull != nil && c.nextSubToPull != s {
 		return false
 	}
-	if s.refusedMsgSize > 0 && outstanding > 0 || !c.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize)) {
+	if s.refusedMsgSize > 0 && requestedCount > 0 || !c.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize)) {
 		c.nextSubToPull = s
 		return false
 	}
@@ -90,17 +90,17 @@ func (s *subscription) stopWaitingForRoom() {
 
 // wakeOtherPulls wakes all pull subscriptions except s, because the limits may have room again. The caller holds c.mu.
 func (c *Conn) wakeOtherPulls(s *subscription) {
-	for other := range c.pullSubs {
-		if other != s && other.pull != nil {
-			other.pull.Wake()
+	for otherSub := range c.pullSubs {
+		if otherSub != s && otherSub.pull != nil {
+			otherSub.pull.Wake()
 		}
 	}
 }
 
-// tryAdmit reports whether a fetched message of size bytes fits within the limits on unacked messages. A message can
-// exceed them, because subscriptions fetch independently and do not know message sizes in advance. After one refusal,
-// tryAdmit also refuses the remaining messages of the same pull request, to keep the order. The caller holds conn.mu.
-func (s *subscription) tryAdmit(size int) bool {
+// tryAdmitMessage reports whether a fetched message of size bytes fits within the limits on unacked messages. A message
+// may not fit, because subscriptions fetch independently and do not know message sizes in advance. After one refusal,
+// the remaining messages of the same pull request are refused too, to keep the order. The caller holds conn.mu.
+func (s *subscription) tryAdmitMessage(size int) bool {
 	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
 	if s.refusedMsgSize == 0 && s.conn.hasUnackedRoom(size) {
 		return true
@@ -122,7 +122,7 @@ func (c *Conn) attachPull(s *subscription, p backend.Pull) {
 	c.pullSubCount.Add(1)
 }
 
-// Pulls returns the pulls of all subscriptions of the connection that fetch from JetStream.
+// Pulls returns the backend.Pull of each subscription of the connection that fetches messages from JetStream.
 func (c *Conn) Pulls() []backend.Pull {
 	c.mu.Lock()
 	defer c.mu.Unlock()

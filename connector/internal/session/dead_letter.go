@@ -58,25 +58,25 @@ func (fc *failureCounter) forget(s *subscription, deliveries []stream.Delivery) 
 		return
 	}
 	for _, d := range deliveries {
-		fc.counts.Remove(s.keyOf(d))
+		fc.counts.Remove(s.messageKeyOf(d))
 	}
 }
 
-func (s *subscription) keyOf(d stream.Delivery) messageKey {
-	position, _ := message.ParseAckSubject(d.Reply)
-	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, position.StoredAt.UnixNano()}
+func (s *subscription) messageKeyOf(d stream.Delivery) messageKey {
+	ackMetadata, _ := message.ParseAckSubject(d.Reply)
+	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, ackMetadata.StoredAt.UnixNano()}
 }
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
-	n := s.conn.env.failureCounts.add(s.keyOf(d), 1)
+	n := s.conn.env.failureCounts.add(s.messageKeyOf(d), 1)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDLQ(s.route)
 }
 
 // deadLetter moves a message to the dead-letter queue in the background. If the move fails, the message is nacked with
-// the maximum delay, and the move is tried again after its next failure.
+// the maximum delay. The move is then tried again the next time a client fails to process the message.
 //
-// If done is not nil, it is called when JetStream has confirmed the move or the nack. It must not block.
+// If done is not nil, it is called when JetStream has confirmed the move or the nack. The done function must not block.
 func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done func(error)) {
 	env := s.conn.env
 	if done == nil {

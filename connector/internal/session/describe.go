@@ -24,24 +24,24 @@ type connInfo struct {
 func (c *Conn) Describe() (admin.Connection, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.info.connectedAt.IsZero() || c.unregistered {
+	if c.loginInfo.connectedAt.IsZero() || c.unregistered {
 		return admin.Connection{}, false
 	}
-	list := make([]*subscription, 0, len(c.subs))
+	sortedSubs := make([]*subscription, 0, len(c.subs))
 	for _, s := range c.subs {
-		list = append(list, s)
+		sortedSubs = append(sortedSubs, s)
 	}
-	slices.SortFunc(list, func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })
-	subs := make([]admin.Subscription, len(list))
-	for i, s := range list {
+	slices.SortFunc(sortedSubs, func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })
+	subs := make([]admin.Subscription, len(sortedSubs))
+	for i, s := range sortedSubs {
 		subs[i] = s.describeLocked()
 	}
 	return admin.Connection{
-		ID: c.id, ClientID: c.info.sessionID, Username: c.info.login, RemoteAddr: c.netConn.RemoteAddr().String(),
-		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.info.connectedAt,
+		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
+		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
 		Subscriptions: subs,
 		PendingBytes:  c.outbox.Pending(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
-		FramesIn: traffic.Total(c.traffic.Received[:]), FramesOut: traffic.Total(c.traffic.Sent[:]),
+		FramesIn: traffic.Total(c.traffic.FramesReceived[:]), FramesOut: traffic.Total(c.traffic.FramesSent[:]),
 		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true
 }

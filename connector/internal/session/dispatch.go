@@ -20,7 +20,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return clienterr.Newf("second %s on one connection", f.Command)
 	}
 	if c.transport != traffic.Local {
-		if err := c.frameRate.count(c.env.Limits.FramesPerSecond); err != nil {
+		if err := c.frameRate.countFrame(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}
 	}
@@ -77,8 +77,9 @@ type frameRate struct {
 	frameCount int
 }
 
-// count counts one frame and returns an error if the current second has more than limit frames. 0 means no limit.
-func (r *frameRate) count(limit int) error {
+// countFrame counts one frame and returns an error if the current second has more than limit frames. A limit of 0 means
+// no limit.
+func (r *frameRate) countFrame(limit int) error {
 	if limit == 0 {
 		return nil
 	}

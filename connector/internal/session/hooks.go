@@ -25,7 +25,7 @@ import (
 // Hooks are the callbacks of the host application. Each may be nil. Package connector fills them from its own Hooks,
 // whose comments say when each is called. The hooks of one connection never run concurrently.
 type Hooks struct {
-	Login        func(ctx context.Context, connect *frame.Frame, nc net.Conn, upgrade *http.Request) (*User, error)
+	Login        func(ctx context.Context, connectFrame *frame.Frame, nc net.Conn, upgrade *http.Request) (*User, error)
 	Allow        func(ctx context.Context, c *Conn, a authz.Action, destination string) error
 	Send         func(ctx context.Context, c *Conn, m *Message) error
 	Connected    func(c *Conn)
@@ -33,7 +33,7 @@ type Hooks struct {
 	Subscribed   func(c *Conn, sub admin.Subscription)
 	Unsubscribed func(c *Conn, sub admin.Subscription)
 	Settled      func(c *Conn, sub admin.Subscription, messageID string, ack bool)
-	Dropped      func(c *Conn, sub admin.Subscription, messages int)
+	Dropped      func(c *Conn, sub admin.Subscription, droppedCount int)
 }
 
 // User is the identity of a client. It has the same fields as connector.User.
@@ -57,7 +57,7 @@ var noHooks Hooks
 // callHook runs call once no other hook of the connection is running, and turns a panic into an error. A
 // *clienterr.Error is returned unchanged. Any other error is reduced to its text, so that errors.Is cannot confuse an
 // error of the host application with an error of the server.
-func (c *Conn) callHook(hook string, call func() error) (err error) {
+func (c *Conn) callHook(hookName string, call func() error) (err error) {
 	c.mu.Lock()
 	if c.hookLock == nil {
 		c.hookLock = make(chan struct{}, 1)
@@ -68,8 +68,8 @@ func (c *Conn) callHook(hook string, call func() error) (err error) {
 	defer func() { <-lock }()
 	defer func() {
 		if p := recover(); p != nil {
-			c.log.Error("panic in a hook", "hook", hook, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			err = fmt.Errorf("panic in the hook %s", hook)
+			c.log.Error("panic in a hook", "hook", hookName, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			err = fmt.Errorf("panic in the hook %s", hookName)
 		}
 	}()
 	var clientErr *clienterr.Error
@@ -79,15 +79,15 @@ func (c *Conn) callHook(hook string, call func() error) (err error) {
 	case errors.As(err, &clientErr) && clientErr != nil:
 		return clientErr
 	case c.env.Stopping.Load(), c.env.Draining.Load() && c.transport != traffic.Local:
-		c.log.Debug("a hook failed while the server stops", "hook", hook, "err", err)
+		c.log.Debug("a hook failed while the server stops", "hook", hookName, "err", err)
 		return ErrStopping // The hook's context was probably canceled. The client will reconnect.
 	}
-	return errors.New("hook " + hook + ": " + err.Error())
+	return errors.New("hook " + hookName + ": " + err.Error())
 }
 
 // notifyHook is callHook for hooks that return no result.
-func (c *Conn) notifyHook(hook string, call func()) {
-	_ = c.callHook(hook, func() error { // callHook logs a panic.
+func (c *Conn) notifyHook(hookName string, call func()) {
+	_ = c.callHook(hookName, func() error { // callHook logs a panic.
 		call()
 		return nil
 	})
@@ -214,7 +214,7 @@ func (c *Conn) messageOf(f *frame.Frame) (m *Message, frameHeaders []frame.Heade
 	for _, h := range f.Headers {
 		if isFrameHeader(string(h.Name)) {
 			frameHeaders = append(frameHeaders, h)
-		} else if _, repeated := m.Headers[string(h.Name)]; !repeated {
+		} else if _, isRepeated := m.Headers[string(h.Name)]; !isRepeated {
 			m.Headers[string(h.Name)] = string(h.Value)
 		}
 	}
@@ -247,8 +247,8 @@ func (c *Conn) notifyDisconnected(cause error) {
 	c.mu.Unlock()
 	c.owner.Unregister(c, c.userName)
 	if c.hooks.Unsubscribed != nil || c.hooks.Dropped != nil {
-		byIndex := func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }
-		for _, s := range slices.SortedFunc(maps.Values(c.subs), byIndex) {
+		compareByIndex := func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }
+		for _, s := range slices.SortedFunc(maps.Values(c.subs), compareByIndex) {
 			s.notifyUnsubscribed()
 		}
 	}
@@ -270,9 +270,10 @@ func causeForHook(cause error) error {
 	return clienterr.ForHost(cause)
 }
 
-// notifySubscribed calls the Subscribed hook, unless the subscription is implicit.
+// notifySubscribed calls the Subscribed hook. It skips an implicit subscription, which a reply-to header created
+// without a SUBSCRIBE.
 func (s *subscription) notifySubscribed() {
-	if hooks := s.conn.hooks; hooks.Subscribed != nil && !s.implicit {
+	if hooks := s.conn.hooks; hooks.Subscribed != nil && !s.isImplicit {
 		s.conn.notifyHook("Subscribed", func() { hooks.Subscribed(s.conn, s.snapshot()) })
 	}
 }
@@ -280,7 +281,7 @@ func (s *subscription) notifySubscribed() {
 // notifyUnsubscribed reports any remaining dropped messages of a closed subscription, and calls the Unsubscribed hook.
 func (s *subscription) notifyUnsubscribed() {
 	s.notifyDropped()
-	if hooks := s.conn.hooks; hooks.Unsubscribed != nil && !s.implicit {
+	if hooks := s.conn.hooks; hooks.Unsubscribed != nil && !s.isImplicit {
 		s.conn.notifyHook("Unsubscribed", func() { hooks.Unsubscribed(s.conn, s.snapshot()) })
 	}
 }
@@ -294,8 +295,10 @@ func (a ackRequest) notifySettled(deliveries []stream.Delivery) {
 }
 
 // scheduleNotifyDropped counts a dropped message and calls the Dropped hook in the background, because a delivery must
-// not wait for a hook. The caller holds conn.mu and has checked that the subscription is open, which guarantees that
-// teardown waits for the new goroutine.
+// not wait for a hook.
+//
+// The caller holds conn.mu and has checked that the subscription is open. That check guarantees that teardown waits for
+// the new goroutine.
 func (s *subscription) scheduleNotifyDropped() {
 	if s.conn.hooks.Dropped == nil {
 		return
@@ -313,11 +316,11 @@ func (s *subscription) notifyDropped() {
 	}
 	c.notifyHook("Dropped", func() {
 		c.mu.Lock()
-		dropped := s.unreportedDrops
+		droppedCount := s.unreportedDrops
 		s.unreportedDrops = 0
 		c.mu.Unlock()
-		if dropped > 0 {
-			c.hooks.Dropped(c, s.snapshot(), dropped)
+		if droppedCount > 0 {
+			c.hooks.Dropped(c, s.snapshot(), droppedCount)
 		}
 	})
 }

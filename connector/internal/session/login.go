@@ -59,7 +59,7 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	defer cancel()
 	identity, err := c.env.Logins.Authenticate(ctx, credentials)
 	if err == nil {
-		err = c.setVerifiedIdentity(identity)
+		err = c.setIdentityAndRecheckUser(identity)
 	}
 	if err != nil {
 		return c.rejectLogin(err)
@@ -67,19 +67,20 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	return nil
 }
 
-// setVerifiedIdentity calls setIdentity and then checks the identity against the users file. It repeats both steps if
-// the user's roles have changed, because the file may be reloaded at any time, even during a login.
-func (c *Conn) setVerifiedIdentity(identity auth.Identity) error {
+// setIdentityAndRecheckUser calls setIdentity and then looks the user up in the users file again. The file may be
+// reloaded at any time, even during a login. If the user's roles have changed, both steps are repeated with the new
+// roles.
+func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 	for {
 		if err := c.setIdentity(identity); err != nil {
 			return err
 		}
 		// RecheckUser handles any reload after this point.
-		updated, err := c.env.Logins.Recheck(identity)
-		if err != nil || slices.Equal(updated.Roles, identity.Roles) {
+		currentIdentity, err := c.env.Logins.Recheck(identity)
+		if err != nil || slices.Equal(currentIdentity.Roles, identity.Roles) {
 			return err
 		}
-		identity = updated
+		identity = currentIdentity
 	}
 }
 
@@ -99,8 +100,8 @@ func (c *Conn) setIdentity(identity auth.Identity) error {
 	return nil
 }
 
-// resetExpiryTimer schedules checkExpiry. The timer runs for at most expiryCheckInterval, because the expiry is a wall
-// clock time: the clock can be set, and timers stop while the machine sleeps. The caller holds c.mu.
+// resetExpiryTimer schedules checkExpiry. The timer runs for at most expiryCheckInterval. One long timer could miss the
+// expiry, because the wall clock can be changed and timers stop while the machine sleeps. The caller holds c.mu.
 func (c *Conn) resetExpiryTimer() {
 	if c.expiryTimer != nil {
 		c.expiryTimer.Stop()
@@ -118,10 +119,10 @@ func (c *Conn) rejectLogin(cause error) error {
 		return ErrStopping // The shutdown may have interrupted the check of valid credentials.
 	}
 	code := auth.CodeIdentity
-	var refused *auth.RefusedError
+	var refusedErr *auth.RefusedError
 	reason := cause.Error()
-	if errors.As(cause, &refused) {
-		code, reason = refused.Code, refused.Reason
+	if errors.As(cause, &refusedErr) {
+		code, reason = refusedErr.Code, refusedErr.Reason
 	}
 	c.env.Metrics.LoginRefused(code)
 	if c.env.Logs.AuthFailures.Allow(c.remoteIP(), code) {
@@ -151,15 +152,15 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
-	refreshed, err := c.env.Logins.Refresh(ctx, identity, string(f.Body))
+	newIdentity, err := c.env.Logins.Refresh(ctx, identity, string(f.Body))
 	if err != nil {
 		return c.rejectLogin(err)
 	}
-	if err := c.setIdentity(refreshed); err != nil {
+	if err := c.setIdentity(newIdentity); err != nil {
 		return c.rejectLogin(err)
 	}
 	c.RecheckPermissions() // The new token may have fewer roles.
-	c.audit.Info("session.renewed", "session", c.sessionID, "until", refreshed.Expires)
+	c.audit.Info("session.renewed", "session", c.sessionID, "until", newIdentity.Expires)
 	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
@@ -167,7 +168,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 // checkExpiry closes the connection if its credentials have expired, and otherwise restarts the expiry timer.
 func (c *Conn) checkExpiry() {
 	c.mu.Lock()
-	identity, sessionID := c.authIdentity, c.info.sessionID
+	identity, sessionID := c.authIdentity, c.loginInfo.sessionID
 	expired := !time.Now().Before(identity.Expires)
 	if !expired {
 		c.resetExpiryTimer()
@@ -222,7 +223,7 @@ func (c *Conn) RecheckUser() {
 	if identity.Source != auth.SourcePassword || c.closing.Load() {
 		return
 	}
-	if err := c.setVerifiedIdentity(identity); err != nil {
+	if err := c.setIdentityAndRecheckUser(identity); err != nil {
 		c.audit.Info("session.expired", "session", identity.Session(), "reason", "the users file does not have it any more")
 		c.revokeAccess(errAuthentication)
 		return

@@ -16,23 +16,23 @@ const (
 	// stallTimeout is how long a client may read no output, or make no progress on a frame or transaction, before it is
 	// closed under memory pressure.
 	stallTimeout = 3 * time.Second
-	// Topics have no backpressure. Under urgent memory pressure, a topic subscriber is therefore closed as soon as it
-	// is urgentBacklogBytes behind and has not read for urgentStallTimeout.
+	// These thresholds apply under urgent memory pressure, because a topic cannot slow down its publishers. A topic
+	// subscriber is closed if it has urgentBacklogBytes of unread output and has not read for urgentStallTimeout.
 	urgentBacklogBytes, urgentStallTimeout = 1 << 20, 100 * time.Millisecond
 )
 
 // stallTimer measures how long a polled counter has not changed.
 type stallTimer struct {
-	lastValue uint64
-	since     time.Time
+	lastValue      uint64
+	unchangedSince time.Time
 }
 
 // observe records the counter's value and returns how long it has been unchanged.
 func (s *stallTimer) observe(value uint64, now time.Time) time.Duration {
-	if value != s.lastValue || s.since.IsZero() {
-		s.lastValue, s.since = value, now
+	if value != s.lastValue || s.unchangedSince.IsZero() {
+		s.lastValue, s.unchangedSince = value, now
 	}
-	return now.Sub(s.since)
+	return now.Sub(s.unchangedSince)
 }
 
 // RecordPauseStart records the client's progress at the moment when publishers are paused because of memory_limit.
@@ -45,28 +45,29 @@ func (c *Conn) RecordPauseStart() {
 	c.StalledBytes(now)
 }
 
-// UnreadBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0. With
-// pressure.ShedAll, a client also counts as stopped if it has read fewer bytes since publishers were paused than its
-// outbox still holds.
+// UnreadBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
+//
+// With pressure.ShedAll, a slow client also counts as stopped. A client is slow if its outbox holds more bytes than it
+// has read since publishers were paused.
 func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pending := c.outbox.Pending()
-	if pending < minOutboxBytesToClose {
+	pendingBytes := c.outbox.Pending()
+	if pendingBytes < minOutboxBytesToClose {
 		return 0
 	}
-	stalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
+	isStalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
 	switch reason {
 	case pressure.ShedUrgent:
-		stalled = stalled || pending >= urgentBacklogBytes && c.pullSubCount.Load() == 0 &&
+		isStalled = isStalled || pendingBytes >= urgentBacklogBytes && c.pullSubCount.Load() == 0 &&
 			now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
 	case pressure.ShedAll:
-		stalled = stalled || c.outbox.BytesWritten-c.bytesWrittenAtPause < uint64(pending)
+		isStalled = isStalled || c.outbox.BytesWritten-c.bytesWrittenAtPause < uint64(pendingBytes)
 	}
-	if !stalled {
+	if !isStalled {
 		return 0
 	}
-	return pending
+	return pendingBytes
 }
 
 // StalledBytes returns the memory of the client's incomplete frame and open transactions if the client has stopped
@@ -74,7 +75,7 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 func (c *Conn) StalledBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readStallTimer.observe(c.memory.Progress.Load(), now) < stallTimeout || !c.memory.WaitingForClient.Load() {
+	if c.readStallTimer.observe(c.memory.ProgressCount.Load(), now) < stallTimeout || !c.memory.WaitingForClient.Load() {
 		return 0
 	}
 	return c.memory.Total()
@@ -99,7 +100,7 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	case !c.env.MemoryGuard.Paused():
 		return true
 	}
-	if _, transacted := f.Lookup("transaction"); transacted && c.txBytes > 0 {
+	if _, inTransaction := f.Lookup("transaction"); inTransaction && c.txBytes > 0 {
 		return true
 	}
 	c.memory.WaitingForClient.Store(c.txBytes > 0) // Open transactions must not hold their memory for the whole pause.
@@ -111,9 +112,9 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 func (c *Conn) CloseForMemory() {
 	c.env.Stats.ClosedForMemory.Add(1)
 	c.mu.Lock()
-	sessionID, pending := c.info.sessionID, c.outbox.Pending()
+	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.Pending()
 	c.mu.Unlock()
-	c.audit.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pending)
+	c.audit.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
 	c.Abort()
 }
 

@@ -28,7 +28,7 @@ func (c *Conn) AddToSample(sample *metrics.Sample) {
 		return
 	}
 	labels := metrics.ConnLabels{Transport: c.transport.String(), Version: NoVersion}
-	if !c.info.connectedAt.IsZero() {
+	if !c.loginInfo.connectedAt.IsZero() {
 		labels.Version = c.version.String()
 	}
 	sample.Connections[labels]++

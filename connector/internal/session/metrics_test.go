@@ -25,7 +25,7 @@ func BenchmarkCounting(b *testing.B) {
 		var t traffic.Counters
 		var frames traffic.SentFrames
 		for b.Loop() {
-			t.Delivered[router.Events].Add(1)
+			t.MessagesDelivered[router.Events].Add(1)
 			frames.Count(frame.Message, 1)
 		}
 	})

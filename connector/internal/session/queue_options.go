@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// parseQueueOptions parses the queue options of a SUBSCRIBE. Whether a queue is exclusive or prioritized is part of its
-// configuration, so a header may only ask for a feature that is enabled there.
+// parseQueueOptions parses the queue options of a SUBSCRIBE. Only the configuration can make a queue exclusive or
+// prioritized. A header that asks for either feature is an error unless the queue is configured that way.
 func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 	setting config.QueueSetting,
 ) (options bridge.QueueOptions, err error) {

@@ -16,7 +16,7 @@ func (c *Conn) reserveReceipt(receipt string, size int, afterReceipt func()) uin
 	defer c.mu.Unlock()
 	limits := &c.env.Limits
 	for c.receipts.Len() > 0 && !c.outbox.Closed &&
-		(c.receipts.Len() >= limits.PublishWindow || c.receipts.Bytes+size > int(limits.PendingBytes)) {
+		(c.receipts.Len() >= limits.PublishWindow || c.receipts.PendingBytes+size > int(limits.PendingBytes)) {
 		c.receipts.SpaceFreed.Wait()
 	}
 	return c.receipts.Push(receipts.Slot{Receipt: receipt, Size: size, AfterReceipt: afterReceipt})
@@ -46,13 +46,13 @@ func (c *Conn) completeReceipt(slot uint64, err error) {
 // queueDueReceipts pops the completed slots at the front of the receipt queue and appends their frames to the outbox.
 // The caller holds c.mu.
 func (c *Conn) queueDueReceipts() {
-	popped := false
+	freedSlot := false
 	for !c.closing.Load() {
 		s, ok := c.receipts.Pop()
 		if !ok {
 			break
 		}
-		popped = true
+		freedSlot = true
 		if s.Err != nil {
 			c.failLocked(s.Err, s.Receipt)
 			break
@@ -65,7 +65,7 @@ func (c *Conn) queueDueReceipts() {
 			s.AfterReceipt()
 		}
 	}
-	if popped {
+	if freedSlot {
 		c.receipts.SpaceFreed.Broadcast()
 	}
 }

@@ -21,8 +21,9 @@ type privateDest struct {
 
 func privateDestOf(route router.Route) privateDest { return privateDest{route.Pattern, route.Channel} }
 
-// subscribePrivate subscribes to a private destination. It does not involve NATS, so it takes effect at once. It
-// replaces an implicit subscription that an earlier reply-to header created.
+// subscribePrivate subscribes to /reply, /temp-queue or /temp-topic. These destinations need no NATS subscription, so
+// the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
+// replaces it.
 func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeReply); err != nil {
 		return err
@@ -32,16 +33,16 @@ func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 	} else if durable && s.route.Pattern == router.Reply {
 		return clienterr.Newf("header durable on SUBSCRIBE is not supported; a reply address ends with its connection")
 	}
-	if old := c.privateSubs[privateDestOf(s.route)]; old != nil {
-		if !old.implicit {
+	if existingSub := c.privateSubs[privateDestOf(s.route)]; existingSub != nil {
+		if !existingSub.isImplicit {
 			return clienterr.Newf("destination %s is subscribed already on this connection", clienterr.Sanitize(s.destination))
 		}
-		c.removeSubscription(old)
+		c.removeSubscription(existingSub)
 		c.mu.Lock()
-		old.replacedBy = s
+		existingSub.replacedBy = s
 		c.mu.Unlock()
-		if s.address = old.address; s.address != nil {
-			s.address.Redirect(s.view(), s)
+		if s.openedAddress = existingSub.openedAddress; s.openedAddress != nil {
+			s.openedAddress.Redirect(s.view(), s)
 		}
 	}
 	c.addPrivateSub(s)
@@ -103,7 +104,7 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 	c.lastSubIndex++
 	s := &subscription{
 		conn: c, index: c.lastSubIndex, route: route,
-		destination: destinationHeader(route, key, key), key: key, rawDestination: key, implicit: true,
+		destination: destinationHeader(route, key, key), key: key, rawDestination: key, isImplicit: true,
 	}
 	s.initFramePrefix()
 	c.registerSubscription(s)
@@ -120,10 +121,10 @@ func (c *Conn) addPrivateSub(s *subscription) {
 
 // replyAddress returns the reply address of a private subscription, and opens it on first use.
 func (s *subscription) replyAddress() backend.ReplyAddress {
-	if s.address == nil {
-		s.address = s.conn.env.Backend.OpenAddress(s.view(), s)
+	if s.openedAddress == nil {
+		s.openedAddress = s.conn.env.Backend.OpenAddress(s.view(), s)
 	}
-	return s.address
+	return s.openedAddress
 }
 
 // acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does

@@ -18,8 +18,8 @@ const maxTimeoutHeader = time.Duration(math.MaxInt64 / int64(time.Millisecond) *
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
-	sub     *subscription          // receives the reply
-	pending backend.PendingRequest // owned by the reader
+	sub            *subscription          // receives the reply
+	backendRequest backend.PendingRequest // owned by the reader
 }
 
 // requestOptions holds the parsed headers of a request.
@@ -40,8 +40,8 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, "+
 			"not %s", clienterr.Sanitize(replyTo))
 	}
-	route, cached := c.routeCache[string(replyTo)]
-	if !cached {
+	route, isCached := c.routeCache[string(replyTo)]
+	if !isCached {
 		if route, err = c.parseDestination(replyTo, router.Send); err != nil {
 			return opts, err
 		}
@@ -88,7 +88,7 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 		req.RejectOverloaded()
 		return nil
 	}
-	if r.pending, err = c.env.Backend.Request(req); err != nil {
+	if r.backendRequest, err = c.env.Backend.Request(req); err != nil {
 		c.mu.Lock()
 		delete(c.outgoingRequests, r)
 		c.mu.Unlock()
@@ -119,6 +119,6 @@ func (c *Conn) cancelRequests() {
 	c.outgoingRequests = nil
 	c.mu.Unlock()
 	for r := range requests {
-		r.pending.Cancel()
+		r.backendRequest.Cancel()
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// requestChannelPrefix starts the name in /reply/<name>, the destination to which a responder sends its reply. The rest
-// of the name consists of 64 random bits chosen per connection, the request's number, and its deadline in Unix
-// milliseconds. The name is valid only on the responder's connection.
+// requestChannelPrefix is the start of <name> in /reply/<name>, the destination to which a responder sends its reply.
+// Three parts follow the prefix: 64 random bits chosen per connection, the request's number, and the request's deadline
+// in Unix milliseconds. The name is valid only on the responder's connection.
 const requestChannelPrefix = "q"
 
 // incomingRequest is a request that the client has received and not replied to yet.
@@ -34,14 +34,14 @@ func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeResponder); err != nil {
 		return err
 	}
-	if c.requestPrefix == "" {
-		c.requestPrefix = requestChannelPrefix + randomHex()[:16] + "-"
+	if c.requestReplyToPrefix == "" {
+		c.requestReplyToPrefix = requestChannelPrefix + randomHex()[:16] + "-"
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
 	c.registerSubscription(s)
-	s.service = c.env.Backend.Serve(s.route, s.view(), s, func(err error) { c.completeReceipt(slot, err) })
+	s.responderService = c.env.Backend.Serve(s.route, s.view(), s, func(err error) { c.completeReceipt(slot, err) })
 	return nil
 }
 
@@ -84,7 +84,7 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.earlyFrames = req.Append(s.appendHead(s.earlyFrames, ""), address)
+		s.framesBeforeReceipt = req.Append(s.appendHead(s.framesBeforeReceipt, ""), address)
 		return ""
 	}
 	c.outbox.Commit(frame.Message, 1, req.Append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+req.Size()), ""), address))
@@ -110,7 +110,7 @@ func (c *Conn) makeRoomForRequest() bool {
 // requestAddress returns the reply-to header for an incoming request.
 func (c *Conn) requestAddress(number uint64, deadline time.Time) string {
 	b := append(make([]byte, 0, 64), "/reply/"...)
-	b = append(b, c.requestPrefix...)
+	b = append(b, c.requestReplyToPrefix...)
 	b = strconv.AppendUint(b, number, 10)
 	b = append(b, '-')
 	return string(strconv.AppendInt(b, deadline.UnixMilli(), 10))
@@ -121,8 +121,8 @@ func (c *Conn) requestAddress(number uint64, deadline time.Time) string {
 // is an error, unless the request has expired.
 func (c *Conn) findRequest(route router.Route) (number uint64, expired bool, err error) {
 	errUnknown := clienterr.Newf("no request with the reply-to %q came to this connection", printableDestination(route))
-	suffix, ok := strings.CutPrefix(route.Channel, c.requestPrefix)
-	if !ok || c.requestPrefix == "" {
+	suffix, ok := strings.CutPrefix(route.Channel, c.requestReplyToPrefix)
+	if !ok || c.requestReplyToPrefix == "" {
 		return 0, false, errUnknown
 	}
 	numberText, deadlineText, _ := strings.Cut(suffix, "-")
@@ -135,14 +135,14 @@ func (c *Conn) findRequest(route router.Route) (number uint64, expired bool, err
 		return 0, false, errUnknown
 	}
 	c.mu.Lock()
-	r, pending := c.incomingRequests[number]
+	r, isPending := c.incomingRequests[number]
 	wasIssued := number > 0 && number <= c.lastRequestNum
 	c.mu.Unlock()
 	now := time.Now()
 	switch {
 	case !wasIssued:
 		return 0, false, errUnknown
-	case pending && r.deadline.UnixMilli() == deadline:
+	case isPending && r.deadline.UnixMilli() == deadline:
 		return number, r.replySubject == "" || now.After(r.deadline), nil
 	case now.UnixMilli() > deadline:
 		return number, true, nil
@@ -157,10 +157,10 @@ func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) e
 		return err
 	}
 	c.mu.Lock()
-	r, pending := c.incomingRequests[number]
+	r, isPending := c.incomingRequests[number]
 	delete(c.incomingRequests, number)
 	c.mu.Unlock()
-	if expired || !pending {
+	if expired || !isPending {
 		c.env.Stats.LateReplies.Add(1)
 		if done != nil {
 			c.sender.Flush(done)
@@ -183,7 +183,7 @@ func (s *subscription) rejectPendingRequests() {
 		if r.replySubject != "" && now.Before(r.deadline) {
 			replySubjects = append(replySubjects, r.replySubject)
 		}
-		r.replySubject = "" // Keep the entry, because the client's reply may cross the UNSUBSCRIBE.
+		r.replySubject = "" // Keep the request in the map, because the client may still reply after its UNSUBSCRIBE.
 		c.incomingRequests[number] = r
 	}
 	c.mu.Unlock()

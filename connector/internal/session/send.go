@@ -28,7 +28,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	if bytes.IndexByte(destination, ',') >= 0 {
 		err = c.sendComposite(f, destination)
 	} else {
-		err = c.sendOne(f)
+		err = c.sendToOneDestination(f)
 	}
 	if errors.Is(err, ErrHandled) {
 		c.sendReceipt(c.receiptOf(f))
@@ -37,14 +37,15 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	return err
 }
 
-// sendOne handles a SEND with a single destination, which may be an exchange that forwards to several others.
-func (c *Conn) sendOne(f *frame.Frame) error {
+// sendToOneDestination handles a SEND with a single destination, which may be an exchange that forwards to several
+// others.
+func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	route, err := c.prepareSend(f)
 	if err != nil {
 		return err
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil {
-		return c.sendMulti(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}})
+		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}})
 	}
 	if err := c.prepareHeaders(f, &route); err != nil {
 		return err
@@ -105,7 +106,7 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 }
 
 // storedTopicSend builds the bridge.Send for a stored topic. It applies the send options, such as expiry, if their
-// headers are valid. Invalid values are ignored, because they are not an error on a topic that is not stored either.
+// headers are valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
 func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
 	if options, err := headers.SendOptions(f, c.userName); err == nil {
@@ -141,8 +142,8 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	if err != nil {
 		return router.Route{}, err
 	}
-	route, cached := c.routeCache[string(destination)]
-	if !cached {
+	route, isCached := c.routeCache[string(destination)]
+	if !isCached {
 		if route, err = c.parseDestination(destination, router.Send); err != nil {
 			return route, err
 		}
@@ -150,7 +151,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	if err := c.authorizeWrite(&route, destination); err != nil {
 		return route, err
 	}
-	if !cached && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
+	if !isCached && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
 		c.cacheRoute(destination, route)
 		c.env.warnIfUnprefixed(string(destination), route.Channel)
 	}
@@ -204,9 +205,9 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 		return route, errRPCSubscribe
 	}
 	if route.Pattern == router.User {
-		resolved, err := c.resolveUserRoute(route)
+		userRoute, err := c.resolveUserRoute(route)
 		if use == router.Send || err != nil {
-			return resolved, err
+			return userRoute, err
 		}
 	}
 	return route, nil

@@ -52,12 +52,12 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 			return err
 		}
 	}
-	return c.sendMulti(f, targets)
+	return c.sendToTargets(f, targets)
 }
 
-// sendMulti sends a message to several targets, after expanding the exchanges among them. The caller has checked the
-// write permission for the targets themselves.
-func (c *Conn) sendMulti(f *frame.Frame, targets []exchange.Target) error {
+// sendToTargets sends a message to several targets. A target that is an exchange is replaced by the destinations that
+// it forwards to. The caller has checked the write permission for the given targets.
+func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 	expansion := exchange.Expansion{
 		Exchanges: c.env.Exchanges,
 		Authorize: func(t *exchange.Target) error { return c.authorizeTarget(f, t) },
@@ -116,11 +116,11 @@ func withDestination(f *frame.Frame, destination string) *frame.Frame {
 // access, the error names the destination of the SEND frame and does not reveal the target.
 func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	if t.Route.Pattern == router.User {
-		resolved, err := c.resolveUserRoute(t.Route)
+		userRoute, err := c.resolveUserRoute(t.Route)
 		if err != nil {
 			return err
 		}
-		t.Route = resolved
+		t.Route = userRoute
 	}
 	if !c.isAllowed(authz.Write, &t.Route) {
 		destination, _ := f.Lookup("destination")
@@ -136,17 +136,17 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 // none does. The RECEIPT is sent when all destinations have the message.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 	receipt := c.receiptOf(f)
-	var stored []bridge.Send
+	var storedSends []bridge.Send
 	sends = slices.DeleteFunc(sends, func(s bridge.Send) bool {
 		isStored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
 		if isStored {
-			stored = append(stored, s)
+			storedSends = append(storedSends, s)
 		}
 		return isStored
 	})
 	slot := c.reserveReceipt(receipt, len(f.Body), nil)
 	operationCount := 1 // This function calls done once itself.
-	if len(stored) > 0 {
+	if len(storedSends) > 0 {
 		operationCount++
 	}
 	if receipt != "" {
@@ -154,7 +154,7 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 	}
 	complete := c.withSpanEnd(func(err error) { c.completeReceipt(slot, err) })
 	done := stream.AfterAll(operationCount, complete)
-	if err := c.storeAll(f, stored, done); err != nil {
+	if err := c.storeAll(f, storedSends, done); err != nil {
 		complete(err)
 		return errAlreadyFailed
 	}
@@ -207,18 +207,18 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 ) (targets []exchange.Target, err error) {
 	m, _ := c.messageOf(f)
 	m.Destination = source.Destination
-	var names []string
+	var destinations []string
 	if err := c.callHook("Exchanges", func() error {
-		names = c.env.RouteExchange(c, e.Name, m)
+		destinations = c.env.RouteExchange(c, e.Name, m)
 		return nil
 	}); err != nil {
 		return nil, err
 	}
-	if len(names) > exchange.MaxTargets {
-		return nil, fmt.Errorf("an exchange of the program named %d destinations, %d are possible", len(names),
+	if len(destinations) > exchange.MaxTargets {
+		return nil, fmt.Errorf("an exchange of the program named %d destinations, %d are possible", len(destinations),
 			exchange.MaxTargets)
 	}
-	for _, name := range names {
+	for _, name := range destinations {
 		route, err := c.env.Router.Parse(name, router.Send)
 		if err == nil && !exchange.CanFanOut(route.Pattern) {
 			err = errors.New("it takes a SEND of its own only")

@@ -31,7 +31,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if old := c.subs[key]; old != nil && (!old.implicit || old.destination != string(destination)) {
+	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
 	if err := headers.CheckSupported(f, headers.SubscribeAny); err != nil {
@@ -73,7 +73,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 func (c *Conn) subscribeByPattern(f *frame.Frame, s *subscription) error {
 	switch s.route.Pattern {
 	case router.Queues:
-		if topic, virtual := c.env.Router.VirtualTopic(s.route); virtual {
+		if topic, isVirtualTopic := c.env.Router.VirtualTopic(s.route); isVirtualTopic {
 			return c.subscribeVirtualTopic(f, s, topic)
 		}
 		return c.subscribeQueue(f, s)
@@ -132,8 +132,8 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 }
 
 // registerSubscription adds s to the connection and calls the Subscribed hook. Call it before the RECEIPT can be sent,
-// so that a client that has the RECEIPT finds s in the admin API. Only the reader goroutine changes c.subs, so that
-// goroutine may read the map without the lock.
+// so that the admin API already lists s when the client receives the RECEIPT. Only the reader goroutine changes c.subs,
+// so that goroutine may read the map without the lock.
 func (c *Conn) registerSubscription(s *subscription) {
 	c.mu.Lock()
 	c.subs[s.key] = s
@@ -157,9 +157,9 @@ func destinationHeader(route router.Route, destination, key string) string {
 
 // subscribeTopic subscribes to a topic. It passes replays and durable subscriptions on to subscribeStored.
 func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
-	if stored, err := c.wantsStoredMessages(f); err != nil {
+	if wantsStored, err := c.wantsStoredMessages(f); err != nil {
 		return err
-	} else if stored {
+	} else if wantsStored {
 		return c.subscribeStored(f, s)
 	}
 	if err := headers.CheckSupported(f, headers.SubscribeTopic); err != nil {
@@ -198,7 +198,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	c.subscribeParent(s, group, func() { operationDone(nil) })
 	c.registerSubscription(s)
 	operationDone(nil)
-	if !s.isOrdered() {
+	if !s.precedesLaterSends() {
 		<-confirmed // Later SENDs must not overtake the subscription.
 	}
 	return nil
@@ -224,9 +224,9 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeQueue); err != nil {
 		return err
 	}
-	if browser, err := headers.Bool(f, "browser"); err != nil {
+	if isBrowser, err := headers.Bool(f, "browser"); err != nil {
 		return err
-	} else if browser {
+	} else if isBrowser {
 		return c.subscribeBrowser(f, s)
 	}
 	if err := headers.CheckSupported(f, headers.SubscribeQueueConsumer); err != nil {
@@ -255,7 +255,7 @@ func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
 
 // subscribePull starts a subscription whose acks go to JetStream. Its source is a queue, a durable subscription or an
 // existing JetStream consumer, and may be shared by several clients.
-func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) error {
+func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpener) error {
 	var err error
 	if s.prefetch, err = c.parsePrefetch(f); err != nil {
 		return err
@@ -263,10 +263,10 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) e
 	if s.ackWait == 0 {
 		s.ackWait, s.maxDeliveries = c.env.Queues.AckTimeout, c.env.Queues.MaxDeliveries
 	}
-	if wait, ok, err := headers.Milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
+	if ackWait, ok, err := headers.Milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
 		return err
 	} else if ok {
-		s.ackWait = wait
+		s.ackWait = ackWait
 	}
 	s.acksToJetStream = true
 	s.pendingAcks = make(map[uint64]pendingAck)
@@ -274,7 +274,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) e
 	s.awaitsReceipt = true
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
-	pull, err := open(s.route, s.view(), s.prefetch, policy, s)
+	pull, err := openPull(s.route, s.view(), s.prefetch, policy, s)
 	if err != nil {
 		c.completeReceipt(slot, err)
 		return errAlreadyFailed

@@ -22,7 +22,8 @@ func (c *Conn) wantsStoredMessages(f *frame.Frame) (bool, error) {
 	return id != nil, err
 }
 
-// subscribeStored subscribes to a stored topic, with a durable subscription or an ephemeral, ordered one.
+// subscribeStored subscribes to a stored topic. The subscription is durable if the frame gives a durable name.
+// Otherwise it is ephemeral and ends with the connection.
 func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeStored); err != nil {
 		return err
@@ -85,8 +86,8 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	s.awaitsReceipt = true
 	slot := c.reserveReceipt(c.receiptOf(f), 0, s.startDelivery)
 	filters := []string(nil)
-	if parent := c.includeStoredParent(s); parent != "" {
-		filters = []string{s.route.Subject, parent}
+	if parentSubject := c.includeStoredParent(s); parentSubject != "" {
+		filters = []string{s.route.Subject, parentSubject}
 	}
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
@@ -153,8 +154,8 @@ func (c *Conn) checkReplayEnd(f *frame.Frame, route *router.Route) error {
 	if !headers.HasReplayEnd(f) {
 		return nil
 	}
-	browser, err := headers.Bool(f, "browser")
-	if err != nil || route.Pattern == router.Queues && browser {
+	isBrowser, err := headers.Bool(f, "browser")
+	if err != nil || route.Pattern == router.Queues && isBrowser {
 		return err
 	}
 	id, err := c.durableID(f)

@@ -46,50 +46,50 @@ func (m ackMode) String() string { return ackModeNames[m] }
 // subscription is the state of one SUBSCRIBE. It receives messages from the backend and appends them to the outbox.
 type subscription struct {
 	// Set by the reader during SUBSCRIBE, and immutable afterwards.
-	conn            *Conn
-	index           uint32 // unique within the connection; the second part of message ids
-	route           router.Route
-	destination     string // the destination header of its messages; see destinationHeader
-	mode            ackMode
-	noLocal         bool
-	selector        *selector.Selector // filters messages; only for topics
-	acksToJetStream bool               // true for queues, durable subscriptions and bound consumers
-	durable         bridge.DurableID   // zero unless the subscription is durable
-	prefetch        int                // the maximum number of unacked messages; 0 means no limit
-	ackWait         time.Duration
-	maxDeliveries   int    // the number of failures after which a message is dead-lettered
-	framePrefix     string // the start of a MESSAGE frame, up to the message number
-	ackPrefix       string // the ack header up to the message number; empty with ack:auto
-	topicSub        backend.TopicSubscription
-	parent          *parentSub      // set for a live topic that ends in a wildcard
-	parentRoute     *router.Route   // the parent channel of a trailing wildcard, if it is read too
-	service         backend.Service // set for /command and /query
-	key             string          // the key in Conn.subs
-	rawDestination  string          // the destination as the client wrote it
+	conn             *Conn
+	index            uint32 // unique within the connection; the second part of message ids
+	route            router.Route
+	destination      string // the destination header of its messages; see destinationHeader
+	mode             ackMode
+	noLocal          bool
+	selector         *selector.Selector // filters messages; only for topics
+	acksToJetStream  bool               // true for queues, durable subscriptions and bound consumers
+	durable          bridge.DurableID   // zero unless the subscription is durable
+	prefetch         int                // the maximum number of unacked messages; 0 means no limit
+	ackWait          time.Duration
+	maxDeliveries    int    // the number of failures after which a message is dead-lettered
+	framePrefix      string // the start of a MESSAGE frame, up to the message number
+	ackPrefix        string // the ack header up to the message number; empty with ack:auto
+	topicSub         backend.TopicSubscription
+	wildcardParent   *parentSub      // also receives topic a for a live subscription to a.>
+	parentRoute      *router.Route   // the route of a, if a subscription to a.> also reads a
+	responderService backend.Service // set for /command and /query
+	key              string          // the key in Conn.subs
+	rawDestination   string          // the destination as the client wrote it
 
 	// Owned by the reader.
-	implicit          bool                 // created by a reply-to header, not by SUBSCRIBE
+	isImplicit        bool                 // created by a reply-to header, not by SUBSCRIBE
 	hasSubscriberSlot bool                 // counted against limits.subscribers
-	address           backend.ReplyAddress // for private destinations; opened on first use
+	openedAddress     backend.ReplyAddress // for private destinations; opened on first use
 
 	// Guarded by conn.mu.
-	pull            backend.Pull
-	awaitsReceipt   bool   // the RECEIPT of the SUBSCRIBE has not been queued yet
-	earlyFrames     []byte // MESSAGE frames held back until that RECEIPT
-	earlyFrameCount uint32
-	unreportedDrops int    // dropped messages not yet reported to the Dropped hook
-	droppedCount    uint64 // messages dropped by the slow-consumer policy
-	closed          bool
-	replacedBy      *subscription         // the explicit subscription that replaced this implicit subscription
-	lastMsgNum      uint64                // the number of the newest message, which ends its message id
-	pendingAcks     map[uint64]pendingAck // deliveries that await the client's ack, by message number
-	ackFloor        uint64                // with ack:client, no message up to this number is pending
-	unackedCount    int                   // the number of deliveries that still need an ack to JetStream
-	lastAckAt       time.Time             // when the client last sent an ACK or NACK
-	timedOutMsgNums []uint64              // the numbers of messages whose ack timeout has expired
-	expectedMsgSize int                   // a slowly decaying maximum of recent message sizes, in bytes
-	refusedMsgSize  int                   // bytes of the largest message that exceeded the unacked limits, or 0
-	ackWindow       ackwindow.Window      // tracks unacked messages if acksToJetStream is false
+	pull                    backend.Pull
+	awaitsReceipt           bool   // the RECEIPT of the SUBSCRIBE has not been queued yet
+	framesBeforeReceipt     []byte // MESSAGE frames held back until that RECEIPT
+	frameCountBeforeReceipt uint32
+	unreportedDrops         int    // dropped messages not yet reported to the Dropped hook
+	droppedCount            uint64 // messages dropped by the slow-consumer policy
+	closed                  bool
+	replacedBy              *subscription         // the explicit subscription that replaced this implicit subscription
+	lastMsgNum              uint64                // the number of the newest message, which ends its message id
+	pendingAcks             map[uint64]pendingAck // deliveries that await the client's ack, by message number
+	ackFloor                uint64                // with ack:client, no message up to this number is pending
+	unackedCount            int                   // the number of deliveries that still need an ack to JetStream
+	lastAckAt               time.Time             // when the client last sent an ACK or NACK
+	timedOutMsgNums         []uint64              // the numbers of messages whose ack timeout has expired
+	expectedMsgSize         int                   // a slowly decaying maximum of recent message sizes, in bytes
+	refusedMsgSize          int                   // bytes of the largest message that exceeded the unacked limits, or 0
+	ackWindow               ackwindow.Window      // tracks unacked messages if acksToJetStream is false
 }
 
 // pendingAck is a delivery that the client has not acked yet.
@@ -140,9 +140,9 @@ func (s *subscription) maxHeadSize() int { return len(s.framePrefix) + len(s.ack
 // conn.mu.
 func (s *subscription) appendHead(dst []byte, origin string) []byte {
 	s.lastMsgNum++
-	s.conn.traffic.Delivered[s.route.Pattern].Add(1)
+	s.conn.traffic.MessagesDelivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
-		s.earlyFrameCount++
+		s.frameCountBeforeReceipt++
 	}
 	dst = append(dst, s.framePrefix...)
 	dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
@@ -172,7 +172,7 @@ func (s *subscription) DeliverTopic(headersAndBody []byte, shared bool, origin s
 	if s.noLocal && origin == c.id {
 		return true
 	}
-	queued, dropped, wakeWriter := s.acceptTopic(headersAndBody, shared, origin)
+	queued, dropped, wakeWriter := s.acceptTopicMessage(headersAndBody, shared, origin)
 	if wakeWriter {
 		c.wakeWriter()
 	}
@@ -182,9 +182,9 @@ func (s *subscription) DeliverTopic(headersAndBody []byte, shared bool, origin s
 	return queued || dropped
 }
 
-// acceptTopic queues a topic message or applies the slow-consumer policy. If wakeWriter is true, the caller must wake
-// the writer.
-func (s *subscription) acceptTopic(headersAndBody []byte, shared bool, origin string) (queued, dropped, wakeWriter bool) {
+// acceptTopicMessage queues a topic message or applies the slow-consumer policy. If wakeWriter is true, the caller must
+// wake the writer.
+func (s *subscription) acceptTopicMessage(headersAndBody []byte, shared bool, origin string) (queued, dropped, wakeWriter bool) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -205,17 +205,18 @@ func (s *subscription) acceptTopic(headersAndBody []byte, shared bool, origin st
 
 // exceedsPendingLimit reports whether size more bytes would exceed limits.pending_bytes. The caller holds conn.mu.
 func (s *subscription) exceedsPendingLimit(size int) bool {
-	return s.conn.outbox.Pending()+len(s.earlyFrames)+size > int(s.conn.env.Limits.PendingBytes)
+	return s.conn.outbox.Pending()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
 }
 
-// queueMessage appends a MESSAGE to the outbox, or to earlyFrames before the RECEIPT. The caller holds conn.mu.
+// queueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
+// framesBeforeReceipt instead. The caller holds conn.mu.
 func (s *subscription) queueMessage(headersAndBody []byte, shared bool, origin string) {
 	c := s.conn
 	if s.mode != ackAuto {
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.earlyFrames = append(s.appendHead(s.earlyFrames, origin), headersAndBody...)
+		s.framesBeforeReceipt = append(s.appendHead(s.framesBeforeReceipt, origin), headersAndBody...)
 		return
 	}
 	size := s.maxHeadSize()
@@ -255,7 +256,7 @@ func (c *Conn) failSlowConsumer() {
 // DeliverQueue implements stream.Receiver.
 func (s *subscription) DeliverQueue(headersAndBody []byte, d stream.Delivery) bool {
 	defer s.recoverPanic()
-	if !s.acceptQueue(headersAndBody, d) {
+	if !s.acceptQueueMessage(headersAndBody, d) {
 		return false
 	}
 	s.conn.wakeWriter()
@@ -263,12 +264,13 @@ func (s *subscription) DeliverQueue(headersAndBody []byte, d stream.Delivery) bo
 	return true
 }
 
-// acceptQueue appends a queue message to the outbox and records it as unacked. It returns false if it cannot.
-func (s *subscription) acceptQueue(headersAndBody []byte, d stream.Delivery) bool {
+// acceptQueueMessage appends a queue message to the outbox and records it as unacked. It returns false if the
+// subscription is closed or the message exceeds the limits on unacked messages.
+func (s *subscription) acceptQueueMessage(headersAndBody []byte, d stream.Delivery) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmit(d.Size) {
+	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) {
 		return false
 	}
 	c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), d.Origin), headersAndBody...))
@@ -293,20 +295,20 @@ func (s *subscription) IsClosed() bool {
 
 // CheckUnacked implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have
 // failed too often are dead-lettered, and the others are returned in expired. Messages that have not timed out are
-// returned in keep.
-func (s *subscription) CheckUnacked(now time.Time) (keep, expired []stream.Delivery) {
+// returned in stillUnacked.
+func (s *subscription) CheckUnacked(now time.Time) (stillUnacked, expired []stream.Delivery) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, a := range c.outbox.AutoAcks {
 		if a.Sub == s {
-			keep = append(keep, a.Delivery)
+			stillUnacked = append(stillUnacked, a.Delivery)
 		}
 	}
 	for n, p := range s.pendingAcks {
 		// If the client acked recently, this message may still be in its prefetch buffer.
 		if now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
-			keep = append(keep, p.delivery)
+			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}
 		d := s.removePending(n)
@@ -321,11 +323,11 @@ func (s *subscription) CheckUnacked(now time.Time) (keep, expired []stream.Deliv
 		c.pullBlocked = false
 		c.wakeOtherPulls(s)
 	}
-	if excess := len(s.timedOutMsgNums) - maxTimedOutMessages; excess > 0 {
+	if excessCount := len(s.timedOutMsgNums) - maxTimedOutMessages; excessCount > 0 {
 		slices.Sort(s.timedOutMsgNums)
-		s.timedOutMsgNums = append(s.timedOutMsgNums[:0], s.timedOutMsgNums[excess:]...)
+		s.timedOutMsgNums = append(s.timedOutMsgNums[:0], s.timedOutMsgNums[excessCount:]...)
 	}
-	return keep, expired
+	return stillUnacked, expired
 }
 
 // removePending removes message n from the unacked messages and returns its delivery. The caller holds conn.mu.
@@ -352,9 +354,9 @@ func (s *subscription) Lost(err error) {
 // startDelivery lets messages flow once the RECEIPT of the SUBSCRIBE is in the outbox. The caller holds conn.mu.
 func (s *subscription) startDelivery() {
 	s.awaitsReceipt = false
-	if len(s.earlyFrames) > 0 {
-		s.conn.outbox.Commit(frame.Message, s.earlyFrameCount, append(s.conn.outbox.Buffer(len(s.earlyFrames)), s.earlyFrames...))
-		s.earlyFrames = nil
+	if len(s.framesBeforeReceipt) > 0 {
+		s.conn.outbox.Commit(frame.Message, s.frameCountBeforeReceipt, append(s.conn.outbox.Buffer(len(s.framesBeforeReceipt)), s.framesBeforeReceipt...))
+		s.framesBeforeReceipt = nil
 	}
 	if s.pull != nil {
 		s.pull.Wake()
@@ -366,7 +368,7 @@ func (s *subscription) stopDelivery() {
 	c := s.conn
 	c.mu.Lock()
 	s.closed = true
-	s.earlyFrames = nil
+	s.framesBeforeReceipt = nil
 	delete(c.pullSubs, s)
 	s.stopWaitingForRoom()
 	c.mu.Unlock()
@@ -374,17 +376,17 @@ func (s *subscription) stopDelivery() {
 
 // closeBackend ends the subscription in NATS and requeues its unacked messages. It waits for NATS.
 func (s *subscription) closeBackend() {
-	if s.address != nil {
-		s.address.Close()
+	if s.openedAddress != nil {
+		s.openedAddress.Close()
 	}
 	if s.topicSub != nil {
 		s.topicSub.Close()
 	}
-	if s.parent != nil {
-		s.parent.topicSub.Close()
+	if s.wildcardParent != nil {
+		s.wildcardParent.topicSub.Close()
 	}
-	if s.service != nil {
-		s.service.Close()
+	if s.responderService != nil {
+		s.responderService.Close()
 		s.rejectPendingRequests()
 	}
 	if s.pull != nil { // No lock is needed, because pull is not written after SUBSCRIBE.
@@ -399,22 +401,22 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	requeue := make([]stream.Delivery, 0, len(s.pendingAcks))
+	toRequeue := make([]stream.Delivery, 0, len(s.pendingAcks))
 	if c.closedAbruptly {
 		s.countDisconnect()
 	}
 	for n := range s.pendingAcks {
-		requeue = append(requeue, s.removePending(n))
+		toRequeue = append(toRequeue, s.removePending(n))
 	}
 	// Include the subscription's discarded ack:auto deliveries, so that all messages are requeued in order.
 	c.unsentAutoAcks = slices.DeleteFunc(c.unsentAutoAcks, func(a autoAck) bool {
 		if a.Sub == s {
-			requeue = append(requeue, a.Delivery)
+			toRequeue = append(toRequeue, a.Delivery)
 		}
 		return a.Sub == s
 	})
 	c.wakeOtherPulls(s)
-	return requeue
+	return toRequeue
 }
 
 // countDisconnect counts an abrupt disconnect against the oldest unacked message, which may have crashed the client. It
@@ -423,9 +425,9 @@ func (s *subscription) countDisconnect() {
 	if len(s.pendingAcks) == 0 || redo.IsDLQ(s.route) {
 		return
 	}
-	oldest := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
-	if s.conn.env.disconnectCounts.add(s.keyOf(s.pendingAcks[oldest].delivery), 1) >= s.conn.env.Queues.MaxReturns {
-		s.deadLetter(s.removePending(oldest), redo.Returned, nil)
+	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
+	if s.conn.env.disconnectCounts.add(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), 1) >= s.conn.env.Queues.MaxReturns {
+		s.deadLetter(s.removePending(oldestMsgNum), redo.Returned, nil)
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 func (c *Conn) TakeStarved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	blocked := c.pullBlocked
+	wasPullBlocked := c.pullBlocked
 	c.pullBlocked = false
-	return blocked
+	return wasPullBlocked
 }
 
 // Unacked returns the number and the total size of the messages that the client has not acked.

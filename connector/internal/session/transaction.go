@@ -27,8 +27,8 @@ const maxCommitIDSize = 128
 
 // transaction buffers frames until COMMIT. Its name is valid only on its connection.
 type transaction struct {
-	steps []txStep
-	bytes int
+	steps     []txStep
+	sizeBytes int
 }
 
 // txStep is one frame of a transaction: a SEND, or else an ACK or NACK.
@@ -44,7 +44,7 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if _, open := c.transactions[string(name)]; open {
+	if _, isOpen := c.transactions[string(name)]; isOpen {
 		return clienterr.Newf("transaction %s is open already", clienterr.Sanitize(name))
 	}
 	if limit := c.env.Limits.Transactions; limit > 0 && len(c.transactions) >= limit {
@@ -75,8 +75,8 @@ func (c *Conn) removeTransaction(f *frame.Frame) (*transaction, error) {
 		return nil, err
 	}
 	delete(c.transactions, string(name))
-	c.txBytes -= t.bytes
-	c.memory.AddTransactionBytes(-t.bytes)
+	c.txBytes -= t.sizeBytes
+	c.memory.AddTransactionBytes(-t.sizeBytes)
 	return t, nil
 }
 
@@ -152,7 +152,7 @@ func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 	if limit := int(limits.TransactionBytes); limit > 0 && c.txBytes+size > limit {
 		return nil, clienterr.Newf("transactions are too large, limits.transaction_bytes is %d", limit)
 	}
-	t.bytes += size
+	t.sizeBytes += size
 	c.txBytes += size
 	if !c.memory.AddTransactionBytes(size) {
 		return nil, clienterr.ErrMemoryLimit
@@ -160,9 +160,11 @@ func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 	return t, nil
 }
 
-// handleCommit handles COMMIT. SENDs to a single stream are stored as one atomic batch, and a transaction with only
-// acks applies them in order. A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id is
-// committed through a redo record.
+// handleCommit handles COMMIT. SENDs to a single stream are stored as one atomic batch. A transaction with only acks
+// applies them in order.
+//
+// A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
+// lists all steps and is stored first, so the commit can be completed after a crash.
 func (c *Conn) handleCommit(f *frame.Frame) error {
 	id, err := c.commitID(f)
 	if err != nil {
@@ -179,7 +181,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		}
 		if committed {
 			c.ackRedelivered(t)
-			c.completeReceipt(c.reserveReceipt(c.receiptOf(f), t.bytes, nil), stream.ErrDuplicate)
+			c.completeReceipt(c.reserveReceipt(c.receiptOf(f), t.sizeBytes, nil), stream.ErrDuplicate)
 			return nil
 		}
 	}
@@ -188,7 +190,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	slot := c.reserveReceipt(c.receiptOf(f), t.bytes, nil)
+	slot := c.reserveReceipt(c.receiptOf(f), t.sizeBytes, nil)
 	complete := func(err error) { c.completeReceipt(slot, err) }
 	if len(p.unstoredSends) == 0 && !p.needsRedoRecord {
 		c.commitDirectly(p, complete)
@@ -199,9 +201,9 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if p.needsRedoRecord {
 		commitErr = c.commitWithRedo(p, id)
 	} else {
-		stored := make(chan error, 1)
-		c.commitDirectly(p, func(err error) { stored <- err })
-		commitErr = <-stored
+		storeResult := make(chan error, 1)
+		c.commitDirectly(p, func(err error) { storeResult <- err })
+		commitErr = <-storeResult
 	}
 	if commitErr != nil && (p.needsRedoRecord || !errors.Is(commitErr, stream.ErrDuplicate)) || len(p.unstoredSends) == 0 {
 		complete(commitErr)
@@ -257,7 +259,7 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 
 // commitPlan holds the validated steps of a transaction, grouped by how they are applied.
 type commitPlan struct {
-	needsRedoRecord   bool          // the commit needs a redo record
+	needsRedoRecord   bool          // the steps are first stored in a redo record, to make them atomic
 	storedSends       []bridge.Send // stored atomically; includes stored topics if needsRedoRecord is set
 	unstoredSends     []bridge.Send // published after storedSends, so that subscribers do not see them early
 	acks              []ackRequest
@@ -362,7 +364,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 
 // checkUnstoredSends rejects a COMMIT whose requests or replies can no longer be sent.
 func (c *Conn) checkUnstoredSends(sends []bridge.Send) error {
-	replied := make(map[string]bool)
+	repliedChannels := make(map[string]bool)
 	for _, s := range sends {
 		if err := c.checkUnstoredSend(s.Route, frameOf(s)); err != nil {
 			return err
@@ -370,10 +372,10 @@ func (c *Conn) checkUnstoredSends(sends []bridge.Send) error {
 		if s.Route.Pattern != router.Reply || rpc.IsAddress(s.Route.Channel) {
 			continue
 		}
-		if replied[s.Route.Channel] {
+		if repliedChannels[s.Route.Channel] {
 			return clienterr.Newf("the transaction answers the request of destination %q twice", printableDestination(s.Route))
 		}
-		replied[s.Route.Channel] = true
+		repliedChannels[s.Route.Channel] = true
 	}
 	return nil
 }
@@ -391,7 +393,7 @@ func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.
 	oldestDeliveredAt = time.Now()
 	for _, ack := range acks {
 		switch {
-		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOutMsgNums, ack.covers):
+		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOutMsgNums, ack.coversMessage):
 			c.env.Stats.LateAcks.Add(1)
 			return nil, oldestDeliveredAt, errCommitAfterRequeue
 		case !ack.sub.canAck(ack.msgNum):

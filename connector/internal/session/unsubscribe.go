@@ -24,7 +24,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 			return durableErr
 		} else if durable != nil {
 			if _, hasID := f.Lookup("id"); !hasID {
-				s = c.findAttached(f, *durable)
+				s = c.findDurableSubscriber(f, *durable)
 			}
 			return c.deleteDurable(f, s, *durable)
 		}
@@ -63,34 +63,34 @@ func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	var found *subscription
+	var matchingSub *subscription
 	for _, s := range c.subs {
 		if s.route != route {
 			continue
 		}
-		if found != nil {
+		if matchingSub != nil {
 			return nil, clienterr.Newf("several subscriptions to %s on this connection, UNSUBSCRIBE needs the header id of one",
 				clienterr.Sanitize(destination))
 		}
-		found = s
+		matchingSub = s
 	}
-	if found == nil {
+	if matchingSub == nil {
 		return nil, clienterr.Newf("no subscription to %s on this connection", clienterr.Sanitize(destination))
 	}
-	return found, nil
+	return matchingSub, nil
 }
 
 // closeSubscription removes s from the connection and stops its deliveries. The caller then calls closeBackend and
 // notifyUnsubscribed.
 func (c *Conn) closeSubscription(s *subscription) {
-	c.rememberClosed(s)
+	c.rememberClosedSub(s)
 	c.removeSubscription(s)
 	s.stopDelivery()
 }
 
-// rememberClosed records the last message number of a closing subscription, so that an ACK that crosses the UNSUBSCRIBE
-// is not an error.
-func (c *Conn) rememberClosed(s *subscription) {
+// rememberClosedSub records the last message number of a closing subscription. An ACK for one of its messages is then
+// not an error, even if it arrives after the UNSUBSCRIBE.
+func (c *Conn) rememberClosedSub(s *subscription) {
 	c.mu.Lock()
 	lastMsgNum := s.lastMsgNum
 	c.mu.Unlock()
@@ -127,9 +127,9 @@ func (c *Conn) unregisterSubscription(s *subscription) {
 // supportsDurables reports whether destinations of pattern p can have durable subscriptions.
 func supportsDurables(p router.Pattern) bool { return p == router.Events || p == router.Store }
 
-// findAttached returns this connection's subscription that is attached to the durable subscription id, or nil. If f has
-// a destination header, the subscription must match it.
-func (c *Conn) findAttached(f *frame.Frame, id bridge.DurableID) *subscription {
+// findDurableSubscriber returns this connection's subscription that is attached to the durable subscription id, or nil.
+// If f has a destination header, the subscription must match it.
+func (c *Conn) findDurableSubscriber(f *frame.Frame, id bridge.DurableID) *subscription {
 	destination, hasDestination := f.Lookup("destination")
 	for _, s := range c.subs {
 		if s.durable == id && (!hasDestination || s.rawDestination == string(destination)) {

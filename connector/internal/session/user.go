@@ -58,30 +58,30 @@ func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
 		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
 			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), true})
-		case s.parent != nil && s.parent.route.Subject == m.Topic:
-			recipients = append(recipients, recipient{s, s.parent.view.ForRoute(s.parent.route), true})
+		case s.wildcardParent != nil && s.wildcardParent.route.Subject == m.Topic:
+			recipients = append(recipients, recipient{s, s.wildcardParent.view.ForRoute(s.wildcardParent.route), true})
 		}
 	}
 	return recipients
 }
 
-// matchesUserChannel reports whether a subscription to /user matches channel. A trailing wildcard also matches its
-// parent channel, if the client may read that.
+// matchesUserChannel reports whether a subscription to /user matches channel. A subscription to a.> also matches the
+// channel a, if the client may read a.
 func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 	if router.Covers(route.Channel, channel) {
 		return true
 	}
-	parent, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
-	return endsInWildcard && router.Covers(parent, channel) &&
+	parentChannel, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
+	return endsInWildcard && router.Covers(parentChannel, channel) &&
 		c.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
 }
 
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
-func (c *Conn) DeliverToUser(m *user.Message) (accepted int) {
+func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
 	for _, r := range c.recipientsOf(m) {
 		if headersAndBody, shared := m.Tail(r.view, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
-			accepted++
+			acceptedCount++
 		}
 	}
-	return accepted
+	return acceptedCount
 }

@@ -19,9 +19,9 @@ type parentSub struct {
 	topicSub backend.TopicSubscription
 }
 
-// subscribeParent adds the parent channel to a topic subscription that ends in a wildcard, if the client may read it.
-// It calls done when NATS has confirmed or refused the subscription, or at once if there is nothing to subscribe to. A
-// refusal by NATS does not affect the rest of the subscription.
+// subscribeParent makes a topic subscription to a.> also receive the parent channel a, if the client may read a. It
+// calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. A refusal by NATS
+// does not affect the subscription to a.>.
 func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
@@ -35,7 +35,7 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 			p.view.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
 		}
 	}
-	s.parent, s.parentRoute = p, &p.route
+	s.wildcardParent, s.parentRoute = p, &p.route
 	p.topicSub = c.env.Backend.SubscribeTopic(route, group, p.view, s, func(err error) {
 		if err != nil {
 			c.log.Debug("the channel above a wildcard tail is not heard", "channel", route.Channel, "err", err)
@@ -44,9 +44,9 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	})
 }
 
-// includeStoredParent adds the parent channel to a stored-topic subscription that ends in a wildcard, and returns the
-// parent's subject. It returns an empty string if the parent is in another stream or the client may not read it. If the
-// client later loses that permission, the connection is closed.
+// includeStoredParent makes a stored-topic subscription to a.> also read the parent channel a, and returns the parent's
+// subject. It returns an empty string if the parent is in another stream or the client may not read it. If the client
+// later loses that permission, the connection is closed.
 func (c *Conn) includeStoredParent(s *subscription) string {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	sameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
@@ -57,8 +57,8 @@ func (c *Conn) includeStoredParent(s *subscription) string {
 	return route.Subject
 }
 
-// isOrdered reports whether a SEND that follows the SUBSCRIBE reaches the NATS server after it, even if the
-// subscription has not been confirmed yet.
-func (s *subscription) isOrdered() bool {
-	return s.topicSub.IsOrdered() && (s.parent == nil || s.parent.topicSub.IsOrdered())
+// precedesLaterSends reports whether the subscription is certain to reach the NATS server before the client's later
+// SENDs. If so, the reader need not wait for NATS to confirm the subscription.
+func (s *subscription) precedesLaterSends() bool {
+	return s.topicSub.IsOrdered() && (s.wildcardParent == nil || s.wildcardParent.topicSub.IsOrdered())
 }

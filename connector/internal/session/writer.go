@@ -31,10 +31,10 @@ func (c *Conn) writeLoop() {
 		c.mu.Lock()
 		burst = c.outbox.TakeBurst(burst[:0])
 		closed := c.outbox.Closed
-		heartbeat := c.heartbeatInterval
+		heartbeatInterval := c.heartbeatInterval
 		c.mu.Unlock()
 		if len(burst) == 0 {
-			if closed || !c.waitForOutput(heartbeat, &lastWrite) {
+			if closed || !c.waitForOutput(heartbeatInterval, &lastWrite) {
 				return
 			}
 			continue
@@ -82,9 +82,9 @@ func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Ti
 // write writes all of buffers. It fails if the socket accepts no data for limits.write_stall.
 func (c *Conn) write(buffers net.Buffers) error {
 	var grace listen.DeadlineGrace
-	var extension time.Duration
+	var deadlineExtension time.Duration
 	for {
-		deadline, err := c.stallGuard.Arm(c.netConn, extension)
+		deadline, err := c.stallGuard.Arm(c.netConn, deadlineExtension)
 		if err != nil {
 			return err
 		}
@@ -95,9 +95,9 @@ func (c *Conn) write(buffers net.Buffers) error {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case n > 0:
-			grace, extension = listen.DeadlineGrace{}, 0
+			grace, deadlineExtension = listen.DeadlineGrace{}, 0
 		default:
-			if extension = grace.Extension(deadline); extension == 0 {
+			if deadlineExtension = grace.Extension(deadline); deadlineExtension == 0 {
 				return err
 			}
 		}
@@ -119,7 +119,7 @@ func (c *Conn) handleWriteError(err error) {
 // abortStalled aborts the connection of a client that has stopped reading. Both the reader and the writer may call it.
 func (c *Conn) abortStalled() {
 	c.mu.Lock()
-	isFirstCause, sessionID := c.closeErr == nil, c.info.sessionID
+	isFirstCause, sessionID := c.closeErr == nil, c.loginInfo.sessionID
 	if isFirstCause {
 		c.closeErr = ErrAborted
 	}

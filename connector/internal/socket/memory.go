@@ -19,7 +19,7 @@ type Memory struct {
 
 	frameBytes         atomic.Int64
 	txBytes            atomic.Int64
-	Progress           atomic.Uint64 // increases whenever the client makes progress
+	ProgressCount      atomic.Uint64 // increases whenever the client makes progress
 	WaitingForClient   atomic.Bool   // the reader is waiting for input, or is paused with open transactions
 	bytesSinceProgress int           // owned by the reader goroutine
 }
@@ -36,7 +36,7 @@ func (m *Memory) Total() int { return m.incompleteFrameBytes() + m.TransactionBy
 func (m *Memory) recordRead(n int, frameComplete bool) {
 	if m.bytesSinceProgress += n; frameComplete || m.bytesSinceProgress >= minProgressBytes {
 		m.bytesSinceProgress = 0
-		m.Progress.Add(1)
+		m.ProgressCount.Add(1)
 	}
 }
 
@@ -49,9 +49,9 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 		m.frameBytes.Store(int64(size))
 		return nil
 	}
-	m.Progress.Add(1)
-	// If this connection has open transactions, it holds memory that other connections may be waiting for. Set
-	// WaitingForClient, so that the connection is closed if its own wait lasts too long.
+	m.ProgressCount.Add(1)
+	// The open transactions of this connection hold memory that other connections may be waiting for. WaitingForClient
+	// allows the server to close this connection if the wait below lasts too long.
 	m.WaitingForClient.Store(m.TransactionBytes() > 0)
 	err := m.Budget.Take(delta, cancel)
 	m.WaitingForClient.Store(false)

@@ -34,7 +34,7 @@ type Reader struct {
 	BufferSize    int           // the size of the decoder's buffer in bytes
 	waitingSince  time.Time     // when the current wait for input began; zero if there is none
 	FrameComplete bool          // a frame was completed since the last read
-	grace         listen.DeadlineGrace
+	deadlineGrace listen.DeadlineGrace
 
 	mu          sync.Mutex
 	interrupted bool // guarded by mu
@@ -70,7 +70,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	}
 	r.waitingSince = time.Time{}
 	if r.Deadline.IsZero() {
-		r.grace = listen.DeadlineGrace{}
+		r.deadlineGrace = listen.DeadlineGrace{}
 	}
 	r.bytesIn.Add(uint64(n))
 	r.memory.recordRead(n, r.FrameComplete)
@@ -82,7 +82,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 // shrink its buffer.
 func (r *Reader) readWithDeadline(p []byte) (int, error) {
 	for {
-		deadline, forShrink, err := r.setDeadline()
+		deadline, isShrinkDeadline, err := r.setDeadline()
 		if err != nil {
 			return 0, err
 		}
@@ -92,7 +92,7 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 		switch {
 		case n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || r.IsInterrupted():
 			return n, err
-		case forShrink:
+		case isShrinkDeadline:
 			return 0, frame.ErrIdle
 		case !r.extendDeadline(deadline):
 			return 0, err
@@ -102,19 +102,19 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 
 // extendDeadline adds a grace period to a deadline that has passed. It returns false if no grace is left.
 func (r *Reader) extendDeadline(deadline time.Time) bool {
-	extension := r.grace.Extension(deadline)
-	until := time.Now().Add(extension)
+	extension := r.deadlineGrace.Extension(deadline)
+	newDeadline := time.Now().Add(extension)
 	if r.Deadline.IsZero() {
-		r.waitingSince = until.Add(-r.IdleTimeout)
+		r.waitingSince = newDeadline.Add(-r.IdleTimeout)
 	} else {
-		r.Deadline = until
+		r.Deadline = newDeadline
 	}
 	return extension > 0
 }
 
-// setDeadline sets the deadline for the next read. If forShrink is true, that deadline only signals that the decoder
-// should shrink its buffer, and is not a timeout.
-func (r *Reader) setDeadline() (deadline time.Time, forShrink bool, err error) {
+// setDeadline sets the deadline for the next read. If isShrinkDeadline is true, that deadline is not a timeout. It only
+// signals that the decoder should shrink its buffer.
+func (r *Reader) setDeadline() (deadline time.Time, isShrinkDeadline bool, err error) {
 	now := time.Now()
 	isNewWait := r.waitingSince.IsZero()
 	if isNewWait {
@@ -126,14 +126,14 @@ func (r *Reader) setDeadline() (deadline time.Time, forShrink bool, err error) {
 	}
 	shrinkAt := now.Add(bufferShrinkDelay)
 	if isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkAt.Before(deadline)) {
-		forShrink, deadline = true, shrinkAt
+		isShrinkDeadline, deadline = true, shrinkAt
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.interrupted {
 		return deadline, false, os.ErrDeadlineExceeded
 	}
-	return deadline, forShrink, r.conn.SetReadDeadline(deadline)
+	return deadline, isShrinkDeadline, r.conn.SetReadDeadline(deadline)
 }
 
 // Interrupt makes the current read and all later reads fail.

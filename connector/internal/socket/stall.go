@@ -24,9 +24,9 @@ func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
 	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc), timeout: timeout}
 }
 
-// Arm sets and returns the deadline for the next write. A non-zero override replaces the usual timeout. Arm returns
-// net.ErrClosed after Stop.
-func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Time, err error) {
+// Arm sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual timeout. Arm
+// returns net.ErrClosed after Stop.
+func (g *StallGuard) Arm(nc net.Conn, timeoutOverride time.Duration) (deadline time.Time, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.stopped {
@@ -35,7 +35,7 @@ func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Tim
 	if g.timeout == 0 || g.transportHasTimeout {
 		return deadline, nil
 	}
-	deadline = time.Now().Add(cmp.Or(override, g.timeout))
+	deadline = time.Now().Add(cmp.Or(timeoutOverride, g.timeout))
 	return deadline, nc.SetWriteDeadline(deadline)
 }
 

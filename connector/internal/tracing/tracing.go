@@ -20,9 +20,9 @@ import (
 // traceHeaders holds the values of the message headers that a span needs.
 type traceHeaders struct{ traceParent, traceState, destination []byte }
 
-// collect stores the value of a header if the span needs it. The first header of each name wins. The names of W3C Trace
-// Context match in any case, because client libraries differ.
-func (h *traceHeaders) collect(name, value []byte) {
+// collectHeader stores the value of a header if the span needs it. The first header of each name wins. The names
+// traceparent and tracestate are matched case-insensitively, because client libraries spell them differently.
+func (h *traceHeaders) collectHeader(name, value []byte) {
 	switch {
 	case h.destination == nil && string(name) == "destination":
 		h.destination = value
@@ -75,7 +75,7 @@ func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Vers
 		if !ok {
 			break // The body follows.
 		}
-		h.collect(name, value)
+		h.collectHeader(name, value)
 	}
 	if h.traceParent != nil && version != frame.V10 {
 		h.traceState, h.destination = []byte(unescaper.Replace(string(h.traceState))), []byte(unescaper.Replace(string(h.destination)))
@@ -89,7 +89,7 @@ func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Vers
 func StartSend(tracer trace.Tracer, connectionID string, f *frame.Frame) trace.Span {
 	var h traceHeaders
 	for _, header := range f.Headers {
-		h.collect(header.Name, header.Value)
+		h.collectHeader(header.Name, header.Value)
 	}
 	return startSpan(tracer, connectionID, "send", trace.SpanKindConsumer, h)
 }

@@ -37,19 +37,19 @@ func (s *SentFrames) Add(other SentFrames) {
 // Counters counts the traffic of one connection. Any goroutine may read it. Each counter has one writer at a time and
 // is not shared between connections, so counting causes no contention.
 type Counters struct {
-	Received  [frame.Connected]atomic.Uint64   // by command
-	Sent      [numServerCommands]atomic.Uint64 // by command; index 0 is CONNECTED
-	Delivered [NumPatterns]atomic.Uint64       // by pattern
-	BytesIn   atomic.Uint64
-	BytesOut  atomic.Uint64
+	FramesReceived    [frame.Connected]atomic.Uint64   // by command
+	FramesSent        [numServerCommands]atomic.Uint64 // by command; index 0 is CONNECTED
+	MessagesDelivered [NumPatterns]atomic.Uint64       // by pattern
+	BytesIn           atomic.Uint64
+	BytesOut          atomic.Uint64
 }
 
 // CountReceived counts a frame from the client. A server command counts as unknown.
 func (t *Counters) CountReceived(c frame.Command) {
-	if int(c) >= len(t.Received) {
+	if int(c) >= len(t.FramesReceived) {
 		c = frame.Unknown
 	}
-	t.Received[c].Add(1)
+	t.FramesReceived[c].Add(1)
 }
 
 // CountWritten counts the bytes and frames that have been written to the socket.
@@ -57,30 +57,30 @@ func (t *Counters) CountWritten(size int, frames SentFrames) {
 	t.BytesOut.Add(uint64(size))
 	for i, n := range frames {
 		if n > 0 {
-			t.Sent[i].Add(uint64(n))
+			t.FramesSent[i].Add(uint64(n))
 		}
 	}
 }
 
 // Sums is the total traffic of several connections. It is not safe for concurrent use.
 type Sums struct {
-	received  [numCommands]uint64
-	sent      [numCommands]uint64
-	delivered [NumPatterns]uint64
-	bytesIn   [NumTransports]uint64
-	bytesOut  [NumTransports]uint64
+	framesReceived    [numCommands]uint64
+	framesSent        [numCommands]uint64
+	messagesDelivered [NumPatterns]uint64
+	bytesIn           [NumTransports]uint64
+	bytesOut          [NumTransports]uint64
 }
 
 // Add adds the counters of one connection.
 func (s *Sums) Add(counters *Counters, transport Transport) {
-	for i := range counters.Received {
-		s.received[i] += counters.Received[i].Load()
+	for i := range counters.FramesReceived {
+		s.framesReceived[i] += counters.FramesReceived[i].Load()
 	}
-	for i := range counters.Sent {
-		s.sent[int(frame.Connected)+i] += counters.Sent[i].Load()
+	for i := range counters.FramesSent {
+		s.framesSent[int(frame.Connected)+i] += counters.FramesSent[i].Load()
 	}
-	for i := range counters.Delivered {
-		s.delivered[i] += counters.Delivered[i].Load()
+	for i := range counters.MessagesDelivered {
+		s.messagesDelivered[i] += counters.MessagesDelivered[i].Load()
 	}
 	s.bytesIn[transport] += counters.BytesIn.Load()
 	s.bytesOut[transport] += counters.BytesOut.Load()
@@ -135,17 +135,17 @@ func TransportOf(nc net.Conn) Transport {
 
 // CopyTo stores the sums in m, keyed by the names of the commands, patterns and transports.
 func (s *Sums) CopyTo(m *metrics.Sample) {
-	m.Received, m.Sent = make(map[string]uint64), make(map[string]uint64)
+	m.FramesReceived, m.FramesSent = make(map[string]uint64), make(map[string]uint64)
 	for c := range frame.Command(numCommands) {
 		if c < frame.Connected {
-			m.Received[c.String()] = s.received[c]
+			m.FramesReceived[c.String()] = s.framesReceived[c]
 		} else {
-			m.Sent[c.String()] = s.sent[c]
+			m.FramesSent[c.String()] = s.framesSent[c]
 		}
 	}
 	m.Deliveries = make(map[string]uint64)
 	for p := 1; p < NumPatterns; p++ {
-		m.Deliveries[router.Pattern(p).String()] = s.delivered[p]
+		m.Deliveries[router.Pattern(p).String()] = s.messagesDelivered[p]
 	}
 	m.BytesReceived, m.BytesSent = make(map[string]uint64), make(map[string]uint64)
 	for transport := range NumTransports {

@@ -59,8 +59,8 @@ func (v *validator) checkTopic(path, pattern string) (router.Route, bool) {
 // addRouterErrors records each of the joined errors from router.New. Their messages start with the path of the setting.
 func (v *validator) addRouterErrors(err error) {
 	errs := []error{err}
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		errs = joined.Unwrap()
+	if joinedErr, ok := err.(interface{ Unwrap() []error }); ok {
+		errs = joinedErr.Unwrap()
 	}
 	for _, routerErr := range errs {
 		path, reason, found := strings.Cut(routerErr.Error(), ": ")
@@ -165,16 +165,16 @@ func (v *validator) checkQueuePattern(path, pattern string) {
 }
 
 // invalidQueueReason returns the reason why channel is not a valid queue name, or "" if it is valid. The caller has
-// replaced any wildcards in channel. The reason quotes original, the text from the configuration.
-func (v *validator) invalidQueueReason(original, channel string) string {
+// replaced any wildcards in channel. The reason quotes configuredName, the text from the configuration.
+func (v *validator) invalidQueueReason(configuredName, channel string) string {
 	if channel == "" {
 		return "is empty"
 	}
 	if strings.Trim(channel, " ") != channel {
-		return strconv.Quote(original) + " begins or ends with a blank"
+		return strconv.Quote(configuredName) + " begins or ends with a blank"
 	}
 	if strings.Contains(channel, "/") {
-		return strconv.Quote(original) + " has a slash"
+		return strconv.Quote(configuredName) + " has a slash"
 	}
 	if _, err := v.router.Parse("/queue/"+channel, router.Send); err != nil {
 		return err.Error()

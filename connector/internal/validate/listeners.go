@@ -75,8 +75,8 @@ func (v *validator) parseEndpoint(path, address string) (endpoint, bool) {
 // isHostName reports whether s contains only characters of a DNS name. It accepts the empty string, which means all
 // addresses.
 func isHostName(s string) bool {
-	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
-	return strings.Trim(s, allowed) == ""
+	const hostNameChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
+	return strings.Trim(s, hostNameChars) == ""
 }
 
 // checkListeners checks the listeners section. It also checks the client port of the embedded NATS server, which must
@@ -85,7 +85,7 @@ func (v *validator) checkListeners(c Input) {
 	l := c.Listeners
 	listeners := []struct {
 		name, address string
-		proxies       []string
+		proxyNetworks []string
 	}{
 		{"tcp", l.TCP.Address, l.TCP.ProxyProtocol},
 		{"tls", l.TLS.Address, l.TLS.ProxyProtocol},
@@ -95,7 +95,7 @@ func (v *validator) checkListeners(c Input) {
 	}
 	var endpoints []endpoint
 	for _, listener := range listeners {
-		checkList(v, "listeners."+listener.name+".proxy_protocol", listener.proxies, stringKey, func(entryPath, network string) {
+		checkList(v, "listeners."+listener.name+".proxy_protocol", listener.proxyNetworks, stringKey, func(entryPath, network string) {
 			if _, err := netip.ParsePrefix(network); err != nil {
 				v.addQuotedError(entryPath, network, "is no network", "write 10.0.0.0/8, or 192.0.2.7/32 for a single address")
 			}
@@ -118,9 +118,9 @@ func (v *validator) checkListeners(c Input) {
 		endpoints = append(endpoints, e)
 	}
 	for i, e := range endpoints {
-		for _, earlier := range endpoints[:i] {
-			if e.conflictsWith(earlier) {
-				v.addError(e.path, strconv.Itoa(e.port), "is also the port of "+earlier.path, "give each its own")
+		for _, earlierEndpoint := range endpoints[:i] {
+			if e.conflictsWith(earlierEndpoint) {
+				v.addError(e.path, strconv.Itoa(e.port), "is also the port of "+earlierEndpoint.path, "give each its own")
 				break
 			}
 		}

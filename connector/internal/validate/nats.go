@@ -32,11 +32,11 @@ func (v *validator) checkNATS(c Input) {
 }
 
 // checkNATSURLs checks a comma-separated list of NATS URLs. It reports whether any of them contains credentials.
-func (v *validator) checkNATSURLs(list string) (hasCredentials bool) {
-	if list == "" {
+func (v *validator) checkNATSURLs(urlList string) (hasCredentials bool) {
+	if urlList == "" {
 		return false
 	}
-	webSocketCount, urls := 0, strings.Split(list, ",")
+	webSocketCount, urls := 0, strings.Split(urlList, ",")
 	for _, rawURL := range urls {
 		rawURL = strings.TrimSpace(rawURL)
 		if !strings.Contains(rawURL, "://") {
@@ -117,13 +117,13 @@ func (v *validator) checkEmbeddedNATS(n config.NATS) {
 		v.checkRequired("nats.embedded.store_dir", e.StoreDir, "name a directory")
 	}
 	v.checkOneOf("nats.embedded.durability", e.Durability, config.DurabilityFsync, config.DurabilityOS, config.DurabilityMemory)
-	userName := func(entry string) string {
-		name, _, _ := strings.Cut(entry, ":")
+	userName := func(nameAndPassword string) string {
+		name, _, _ := strings.Cut(nameAndPassword, ":")
 		return name
 	}
-	checkList(v, "nats.embedded.users", e.Users, userName, func(path, entry string) {
-		name, password, _ := strings.Cut(entry, ":")
-		// The error omits the entry, because an entry without a colon may be a bare password.
+	checkList(v, "nats.embedded.users", e.Users, userName, func(path, nameAndPassword string) {
+		name, password, _ := strings.Cut(nameAndPassword, ":")
+		// The error omits the value, because a value without a colon may be a bare password.
 		if name == "" || password == "" || strings.ContainsAny(name, " \t\r\n") {
 			v.addError(path, "", "is no name:password", "")
 		}

@@ -105,12 +105,12 @@ func truncateValue(value string) string {
 	return strings.ToValidUTF8(value[:maxLen], "") + "..."
 }
 
-// checkOneOf records an error unless value is in allowed. It reports whether the value is valid.
-func (v *validator) checkOneOf(path, value string, allowed ...string) bool {
-	if slices.Contains(allowed, value) {
+// checkOneOf records an error unless value is in allowedValues. It reports whether the value is valid.
+func (v *validator) checkOneOf(path, value string, allowedValues ...string) bool {
+	if slices.Contains(allowedValues, value) {
 		return true
 	}
-	v.addQuotedError(path, value, "is not one of "+strings.Join(allowed, ", "), "")
+	v.addQuotedError(path, value, "is not one of "+strings.Join(allowedValues, ", "), "")
 	return false
 }
 
@@ -145,10 +145,10 @@ func checkRange[T numericSetting](v *validator, path string, value, minValue, ma
 	return checkMin(v, path, value, minValue, hint)
 }
 
-// checkNotBelow records an error if value is less than other, the value of the setting at otherPath.
-func checkNotBelow[T numericSetting](v *validator, path string, value T, otherPath string, other T, hint string) {
-	if value < other {
-		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is less than %s (%v)", otherPath, other), hint)
+// checkNotBelow records an error if value is less than otherValue, the value of the setting at otherPath.
+func checkNotBelow[T numericSetting](v *validator, path string, value T, otherPath string, otherValue T, hint string) {
+	if value < otherValue {
+		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is less than %s (%v)", otherPath, otherValue), hint)
 	}
 }
 

@@ -45,14 +45,14 @@ type Authorizer struct {
 	onChange func(Status)
 	log      *slog.Logger
 
-	active atomic.Pointer[snapshot]
+	activeSnapshot atomic.Pointer[snapshot]
 
 	// Guarded by mu.
 	mu     sync.Mutex
 	status Status
 }
 
-// snapshot is an immutable view of the active policy. Each successful load creates a new snapshot.
+// snapshot is one immutable version of the policy. Each successful load creates a new snapshot.
 type snapshot struct {
 	epoch  uint64
 	policy *compiledPolicy // Nil until the first policy is loaded, which denies all requests.
@@ -91,7 +91,7 @@ func New(c Config) (*Authorizer, error) {
 		return nil, fmt.Errorf("reading the model: %w", err)
 	}
 	a := &Authorizer{engine: eng, model: def, onChange: c.Changed, log: c.Logger}
-	a.active.Store(&snapshot{log: c.Logger})
+	a.activeSnapshot.Store(&snapshot{log: c.Logger})
 	return a, nil
 }
 
@@ -137,7 +137,7 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 	a.status.Origin, a.status.LoadedAt = origin, time.Now()
 	a.status.Rules, a.status.RoleBindings = len(p.rules), p.bindingCount
 	a.status.Err, a.status.FailedAt = nil, time.Time{}
-	a.active.Store(&snapshot{epoch: a.status.Epoch, policy: p, log: a.log})
+	a.activeSnapshot.Store(&snapshot{epoch: a.status.Epoch, policy: p, log: a.log})
 	return nil
 }
 
@@ -175,8 +175,8 @@ func (a *Authorizer) Session(identity string, roles []string) (*Session, error) 
 	for i, role := range s.roles {
 		s.roles[i] = rolePrefix + role
 	}
-	s.view = s.newView(a.active.Load())
-	if s.view.subjects.denyAll {
+	s.permissions = s.newPermissions(a.activeSnapshot.Load())
+	if s.permissions.subjects.denyAll {
 		return nil, fmt.Errorf("%w: it is no single token of a channel, and a rule with %s could deny it something", ErrIdentity, identityPlaceholder)
 	}
 	return s, nil

@@ -23,8 +23,8 @@ type engine struct {
 }
 
 // evaluator is a Casbin enforcer together with the rules and subjects of the current request. It does not use Casbin's
-// role manager, for three reasons: that manager does not know the roles from a session's login, it stops at ten levels
-// of inheritance, and it caches every name without limit.
+// role manager. That manager does not know the roles from a session's login and stops at ten levels of inheritance. It
+// also caches every name without limit.
 type evaluator struct {
 	enforcer *casbin.Enforcer
 	rules    *model.Assertion
@@ -105,7 +105,7 @@ func parseModel(text string) (*modelDefinition, error) {
 				def.matcher = assertion.Value
 			case "logger":
 			default:
-				def.unsupported = append(def.unsupported, section+" "+name)
+				def.unsupportedDefinitions = append(def.unsupportedDefinitions, section+" "+name)
 			}
 		}
 	}
@@ -115,7 +115,7 @@ func parseModel(text string) (*modelDefinition, error) {
 // selfTest evaluates sample requests against matching and non-matching rules of both effects, so that errors in the
 // model surface at startup.
 func (e *engine) selfTest() error {
-	sampleSubjects := &subjectSet{identity: "a", names: []string{"a"}, set: map[string]struct{}{"a": {}}}
+	sampleSubjects := &subjectSet{identity: "a", names: []string{"a"}, nameSet: map[string]struct{}{"a": {}}}
 	allowRule, denyRule := Rule{0, "a", "events", "a", "write", effectAllow}, Rule{0, "a", "events", "a", "write", effectDeny}
 	unrelatedRule := Rule{0, "role:b", "queues", "b.>", "read", effectAllow}
 	for _, channel := range []string{"a", "b.c"} {

@@ -18,8 +18,8 @@ const (
 // identityPlaceholder is the token in a rule's channel that stands for the session's identity.
 const identityPlaceholder = "{sub}"
 
-// denyMarker is prepended to the channel of a deny rule before the rule is passed to Casbin. chanMatch receives only
-// the rule's channel and needs the marker to know its effect. No valid channel starts with this byte.
+// denyMarker is a prefix that tells chanMatch that a channel belongs to a deny rule. Casbin passes only the rule's
+// channel to chanMatch, not its effect. No valid channel starts with this byte.
 const denyMarker = "\x00"
 
 // chanMatch reports whether the channel of a rule matches the requested channel, which may contain wildcards. An allow
@@ -32,12 +32,13 @@ func chanMatch(channel, ruleChannel, identity string) bool {
 	return matchChannel(ruleChannel, channel, identity, false)
 }
 
-// matchChannel reports whether pattern matches every channel that channel matches. If overlapSuffices is true, it is
-// enough that one concrete channel matches pattern and channel alike. It does not allocate.
+// matchChannel reports whether pattern matches all the concrete channels that the channel argument, which may contain
+// wildcards, stands for. If overlapSuffices is true, matching a single such channel is enough. matchChannel does not
+// allocate.
 func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool {
 	for {
-		patternToken, patternRest, patternMore := strings.Cut(pattern, ".")
-		channelToken, channelRest, channelMore := strings.Cut(channel, ".")
+		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
+		channelToken, channelRest, channelHasMore := strings.Cut(channel, ".")
 		switch {
 		case patternToken == ">":
 			return true
@@ -54,8 +55,8 @@ func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool 
 		case channelToken != "*" || !overlapSuffices:
 			return false
 		}
-		if !patternMore || !channelMore {
-			return patternMore == channelMore
+		if !patternHasMore || !channelHasMore {
+			return patternHasMore == channelHasMore
 		}
 		pattern, channel = patternRest, channelRest
 	}
@@ -75,10 +76,10 @@ func isChannel(s string) bool {
 	if s == "" || len(s) > maxChannelLength || checkCharacters(s) != nil {
 		return false
 	}
-	for n, more := 1, true; more; n++ {
+	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
 		var token string
-		token, s, more = strings.Cut(s, ".")
-		if token == "" || n > maxTokens || hasOuterSpace(token) || strings.IndexByte(token, '/') >= 0 || checkWildcard(token, more) != nil {
+		token, s, hasMoreTokens = strings.Cut(s, ".")
+		if token == "" || n > maxTokens || hasOuterSpace(token) || strings.IndexByte(token, '/') >= 0 || checkWildcard(token, hasMoreTokens) != nil {
 			return false
 		}
 	}

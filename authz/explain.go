@@ -26,7 +26,7 @@ type OtherRule struct {
 // Explain evaluates a request as [Session.Allowed] does and describes how the decision was reached. It neither reads
 // nor fills the decision cache.
 func (s *Session) Explain(a Action, resource, channel string) Explanation {
-	v := s.currentView()
+	v := s.currentPermissions()
 	result := Explanation{Epoch: v.snapshot.epoch, Subjects: slices.Clone(v.subjects.names)}
 	p := v.snapshot.policy
 	if p == nil {

@@ -19,7 +19,7 @@ import (
 const (
 	// debounceDelay is how long the file must be unchanged before it is read, because writers take several steps.
 	debounceDelay = 100 * time.Millisecond
-	// maxDebounceDelay is the time after the first event beyond which further events no longer postpone the read.
+	// maxDebounceDelay limits how long a burst of file system events can postpone reading the file.
 	maxDebounceDelay = 500 * time.Millisecond
 	// defaultPollInterval is how often the file is polled, for file systems that do not report changes.
 	defaultPollInterval = 2 * time.Second
@@ -56,10 +56,10 @@ func (f *File) Reload() error { return f.load(true) }
 // poll reloads the file if its identity, size or modification time has changed since the last read.
 func (f *File) poll() {
 	f.mu.Lock()
-	previous := f.lastInfo
+	previousInfo := f.lastInfo
 	f.mu.Unlock()
-	current, err := os.Stat(f.path)
-	if err != nil || previous == nil || !os.SameFile(previous, current) || previous.Size() != current.Size() || !previous.ModTime().Equal(current.ModTime()) {
+	currentInfo, err := os.Stat(f.path)
+	if err != nil || previousInfo == nil || !os.SameFile(previousInfo, currentInfo) || previousInfo.Size() != currentInfo.Size() || !previousInfo.ModTime().Equal(currentInfo.ModTime()) {
 		_ = f.load(false)
 	}
 }
@@ -109,8 +109,8 @@ func readFile(path string) ([]byte, error) {
 	return nil, fmt.Errorf("cannot be read: %w", err)
 }
 
-// Run watches the file and loads it whenever it changes, until ctx is done. It also detects when the file is replaced,
-// as by an editor, or when a symbolic link in its path is replaced, as by Kubernetes. A program that writes the file in
+// Run watches the file and loads it whenever it changes, until ctx is done. Run also detects that an editor has
+// replaced the file, or that Kubernetes has replaced a symbolic link in its path. A program that writes the file in
 // place should pause for less than 100 ms between writes. Contents that Reload has already loaded are not loaded again.
 //
 // Run returns an error only if it cannot create a watcher. Reload still works in that case.
@@ -173,13 +173,13 @@ type dirWatcher struct {
 // watching all other directories.
 func (w *dirWatcher) watchPath(path string) {
 	const maxSymlinks = 40 // The same limit as in Linux.
-	var wanted []string
+	var wantedDirs []string
 	for range maxSymlinks {
 		directory := filepath.Dir(path)
-		wanted = append(wanted, directory)
+		wantedDirs = append(wantedDirs, directory)
 		// A directory in the path may be a symbolic link too.
-		if resolved, err := filepath.EvalSymlinks(directory); err == nil && resolved != directory {
-			wanted = append(wanted, resolved, filepath.Dir(directory))
+		if resolvedPath, err := filepath.EvalSymlinks(directory); err == nil && resolvedPath != directory {
+			wantedDirs = append(wantedDirs, resolvedPath, filepath.Dir(directory))
 		}
 		target, err := os.Readlink(path)
 		if err != nil {
@@ -191,12 +191,12 @@ func (w *dirWatcher) watchPath(path string) {
 		path = target
 	}
 	for _, old := range w.directories {
-		if !slices.Contains(wanted, old) {
+		if !slices.Contains(wantedDirs, old) {
 			_ = w.watcher.Remove(old)
 		}
 	}
 	w.directories = w.directories[:0]
-	for _, directory := range wanted {
+	for _, directory := range wantedDirs {
 		if w.watcher.Add(directory) == nil { // Always add it, because the directory may have been recreated.
 			w.directories = append(w.directories, directory)
 		}

@@ -49,14 +49,14 @@ type modelDefinition struct {
 	roleDefinitions           []string // The values of the g definitions.
 	effect                    string
 	matcher                   string
-	unsupported               []string // The names of any definitions other than r, p, g, e and m.
+	unsupportedDefinitions    []string // The names of any definitions other than r, p, g, e and m.
 }
 
 // validate returns an error if the model would break the guarantees of this package.
 func (d *modelDefinition) validate() error {
 	switch {
-	case len(d.unsupported) > 0:
-		return fmt.Errorf("%s: only one definition each is supported (r, p, g, e, m)", strings.Join(d.unsupported, ", "))
+	case len(d.unsupportedDefinitions) > 0:
+		return fmt.Errorf("%s: only one definition each is supported (r, p, g, e, m)", strings.Join(d.unsupportedDefinitions, ", "))
 	case !slices.Equal(d.requestFields, requestFields):
 		return errors.New("request_definition: must be r = sub, res, chan, act")
 	case !slices.Equal(d.ruleFields, ruleFields):

@@ -124,7 +124,7 @@ func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 		return
 	}
 	r := Rule{lineNumber, f.values[1], f.values[2], f.values[3], f.values[4], f.values[5]}
-	errorsBefore := len(p.errors) + p.omittedErrorCount
+	errorCountBefore := len(p.errors) + p.omittedErrorCount
 	if r.Subject != matchAny {
 		p.validateName(lineNumber, "subject", r.Subject)
 	}
@@ -138,7 +138,7 @@ func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 	if r.Effect != effectAllow && r.Effect != effectDeny {
 		p.addError(lineNumber, "effect %s is not one of allow, deny", quoteValue(r.Effect))
 	}
-	if len(p.errors)+p.omittedErrorCount == errorsBefore {
+	if len(p.errors)+p.omittedErrorCount == errorCountBefore {
 		p.rules = append(p.rules, r)
 	}
 }

@@ -4,12 +4,12 @@ import "strings"
 
 // checkRoleCycles records an error for each role that inherits from itself, directly or indirectly.
 func (p *parsedPolicy) checkRoleCycles() {
-	finder := cycleFinder{bindingsByMember: make(map[string][]roleBinding), state: make(map[string]uint8)}
+	finder := cycleFinder{bindingsByMember: make(map[string][]roleBinding), visitStates: make(map[string]uint8)}
 	for _, binding := range p.bindings {
 		finder.bindingsByMember[binding.member] = append(finder.bindingsByMember[binding.member], binding)
 	}
 	for _, binding := range p.bindings {
-		if finder.state[binding.member] == 0 {
+		if finder.visitStates[binding.member] == 0 {
 			finder.visit(p, binding.member)
 		}
 	}
@@ -18,7 +18,7 @@ func (p *parsedPolicy) checkRoleCycles() {
 // cycleFinder finds cycles in the role bindings with a depth-first search.
 type cycleFinder struct {
 	bindingsByMember map[string][]roleBinding
-	state            map[string]uint8 // 0 for an unvisited name, otherwise stateOnPath or stateDone.
+	visitStates      map[string]uint8 // 0 for an unvisited name, otherwise stateOnPath or stateDone.
 	path             []string
 }
 
@@ -28,10 +28,10 @@ const (
 )
 
 func (f *cycleFinder) visit(policy *parsedPolicy, name string) {
-	f.state[name] = stateOnPath
+	f.visitStates[name] = stateOnPath
 	f.path = append(f.path, name)
 	for _, binding := range f.bindingsByMember[name] {
-		switch f.state[binding.role] {
+		switch f.visitStates[binding.role] {
 		case 0:
 			f.visit(policy, binding.role)
 		case stateOnPath:
@@ -39,19 +39,19 @@ func (f *cycleFinder) visit(policy *parsedPolicy, name string) {
 		}
 	}
 	f.path = f.path[:len(f.path)-1]
-	f.state[name] = stateDone
+	f.visitStates[name] = stateDone
 }
 
 // formatCycle formats the cycle that starts and ends at name, which must be on the current path.
 func (f *cycleFinder) formatCycle(name string) string {
-	const maxNames = 5
-	begin := len(f.path) - 1
-	for f.path[begin] != name {
-		begin--
+	const maxNamesShown = 5
+	cycleStart := len(f.path) - 1
+	for f.path[cycleStart] != name {
+		cycleStart--
 	}
-	cycle := f.path[begin:]
-	if len(cycle) > maxNames {
-		cycle = append(append([]string{}, cycle[:maxNames]...), "...")
+	cycle := f.path[cycleStart:]
+	if len(cycle) > maxNamesShown {
+		cycle = append(append([]string{}, cycle[:maxNamesShown]...), "...")
 	}
 	return strings.Join(append(append([]string{}, cycle...), name), " > ")
 }

@@ -13,15 +13,15 @@ type Session struct {
 	roles      []string // The roles from the login, with rolePrefix added.
 
 	// Guarded by mu.
-	mu   sync.Mutex
-	view *sessionView
+	mu          sync.Mutex
+	permissions *sessionPermissions
 }
 
-// sessionView holds the subjects and cached decisions of a session for one policy snapshot.
-type sessionView struct {
-	snapshot *snapshot
-	subjects *subjectSet
-	cache    map[cacheKey]bool // Guarded by Session.mu.
+// sessionPermissions holds a session's identity, roles and cached decisions under one version of the policy.
+type sessionPermissions struct {
+	snapshot        *snapshot
+	subjects        *subjectSet
+	cachedDecisions map[cacheKey]bool // Guarded by Session.mu.
 }
 
 // cacheKey identifies a request in the decision cache. The channel is a separate field and is not concatenated with the
@@ -68,11 +68,11 @@ func (s *Session) Allowed(a Action, resource, channel string) bool {
 	}
 	key := cacheKey{channel, resourceAction}
 	s.mu.Lock()
-	v := s.view
-	allowed, cached := v.cache[key]
-	cached = cached && v.snapshot == s.authorizer.active.Load()
+	v := s.permissions
+	allowed, isCached := v.cachedDecisions[key]
+	isCached = isCached && v.snapshot == s.authorizer.activeSnapshot.Load()
 	s.mu.Unlock()
-	if cached {
+	if isCached {
 		return allowed
 	}
 	return s.decide(key, a, resource)
@@ -82,38 +82,39 @@ func (s *Session) Allowed(a Action, resource, channel string) bool {
 // the evaluation.
 func (s *Session) decide(key cacheKey, a Action, resource string) bool {
 	for {
-		v := s.currentView()
+		v := s.currentPermissions()
 		allowed := v.snapshot.decide(request{v.subjects, resource, key.channel, a})
-		if v.snapshot != s.authorizer.active.Load() {
+		if v.snapshot != s.authorizer.activeSnapshot.Load() {
 			continue
 		}
 		s.mu.Lock()
-		if len(v.cache) >= maxCachedDecisions {
-			clear(v.cache)
+		if len(v.cachedDecisions) >= maxCachedDecisions {
+			clear(v.cachedDecisions)
 		}
-		v.cache[key] = allowed
+		v.cachedDecisions[key] = allowed
 		s.mu.Unlock()
 		return allowed
 	}
 }
 
-// currentView returns the session's view of the active policy, and creates it if the policy has changed.
-func (s *Session) currentView() *sessionView {
-	snap := s.authorizer.active.Load()
+// currentPermissions returns the session's permissions under the active policy. It rebuilds them if the policy has
+// changed.
+func (s *Session) currentPermissions() *sessionPermissions {
+	snap := s.authorizer.activeSnapshot.Load()
 	s.mu.Lock()
-	v := s.view
+	v := s.permissions
 	s.mu.Unlock()
 	if v.snapshot == snap {
 		return v
 	}
-	v = s.newView(snap)
+	v = s.newPermissions(snap)
 	s.mu.Lock()
-	s.view = v
+	s.permissions = v
 	s.mu.Unlock()
 	return v
 }
 
-// newView resolves the session's subjects for snap and returns a view with an empty cache.
-func (s *Session) newView(snap *snapshot) *sessionView {
-	return &sessionView{snapshot: snap, subjects: snap.resolveSubjects(s.identity, s.roles), cache: make(map[cacheKey]bool)}
+// newPermissions resolves the session's roles under the policy in snap. The result has an empty decision cache.
+func (s *Session) newPermissions(snap *snapshot) *sessionPermissions {
+	return &sessionPermissions{snapshot: snap, subjects: snap.resolveSubjects(s.identity, s.roles), cachedDecisions: make(map[cacheKey]bool)}
 }

@@ -40,13 +40,13 @@ func checkIdentity(identity string) error {
 type subjectSet struct {
 	identity string
 	names    []string // The identity, then the roles from the login, then the inherited roles.
-	set      map[string]struct{}
+	nameSet  map[string]struct{}
 	denyAll  bool // A deny rule with {sub} applies, but the identity is not a valid channel token.
 }
 
 // resolveSubjects returns the identity, its roles and all roles that they inherit under the policy.
 func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subjectSet {
-	s := &subjectSet{identity: identity, set: make(map[string]struct{}, len(roles)+1)}
+	s := &subjectSet{identity: identity, nameSet: make(map[string]struct{}, len(roles)+1)}
 	if identity != "" {
 		s.add(identity)
 	}
@@ -65,14 +65,14 @@ func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subje
 }
 
 func (s *subjectSet) add(name string) {
-	if _, exists := s.set[name]; !exists {
-		s.set[name] = struct{}{}
+	if _, exists := s.nameSet[name]; !exists {
+		s.nameSet[name] = struct{}{}
 		s.names = append(s.names, name)
 	}
 }
 
 // has reports whether name is the session's identity or one of its roles.
 func (s *subjectSet) has(name string) bool {
-	_, ok := s.set[name]
+	_, ok := s.nameSet[name]
 	return ok
 }

@@ -43,23 +43,23 @@ func (b *parsedBinding) matches(p Pattern, channel string) bool {
 
 // applyBinding applies the most specific matching binding to route and reports whether there was one.
 func (r *Router) applyBinding(route *Route) bool {
-	var best *parsedBinding
+	var bestMatch *parsedBinding
 	for i := range r.bindings {
 		b := &r.bindings[i]
-		if b.matches(route.Pattern, route.Channel) && (best == nil || !b.isPrefix || len(b.channel) > len(best.channel)) {
-			best = b
+		if b.matches(route.Pattern, route.Channel) && (bestMatch == nil || !b.isPrefix || len(b.channel) > len(bestMatch.channel)) {
+			bestMatch = b
 			if !b.isPrefix {
 				break
 			}
 		}
 	}
-	if best == nil {
+	if bestMatch == nil {
 		return false
 	}
-	route.Binding = best.Binding
-	route.Subject = best.Subject
-	if best.isPrefix {
-		route.Subject += escapeSpaces(route.Channel[len(best.channel):])
+	route.Binding = bestMatch.Binding
+	route.Subject = bestMatch.Subject
+	if bestMatch.isPrefix {
+		route.Subject += escapeSpaces(route.Channel[len(bestMatch.channel):])
 	}
 	return true
 }
@@ -75,11 +75,11 @@ func (r *Router) findParsedBinding(b *Binding) *parsedBinding {
 }
 
 // setBindings parses, validates and stores the bindings. Each error starts with the path of the invalid setting.
-func (r *Router) setBindings(configured []Binding) error {
+func (r *Router) setBindings(configuredBindings []Binding) error {
 	var errs []error
-	bindings := make([]parsedBinding, 0, len(configured))
-	for i := range configured {
-		b, err := r.parseBinding(configured[i])
+	bindings := make([]parsedBinding, 0, len(configuredBindings))
+	for i := range configuredBindings {
+		b, err := r.parseBinding(configuredBindings[i])
 		if err == nil && isDuplicateBinding(bindings, b) {
 			err = fmt.Errorf("%q is bound already", b.Destination)
 		}

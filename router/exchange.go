@@ -49,11 +49,11 @@ func (r *Router) exchangeRoute(channel, filter string, wildcard bool) Route {
 // If NATS can express the pattern, splitKeyPattern returns key and an empty filter.
 func splitKeyPattern(key string) (natsKey, filter string) {
 	pattern := strings.ReplaceAll(key, "/", ".")
-	head, tail, found := strings.Cut("."+pattern, ".#.")
-	if !found || strings.Trim(tail, ".#") == "" {
+	beforeHash, afterHash, found := strings.Cut("."+pattern, ".#.")
+	if !found || strings.Trim(afterHash, ".#") == "" {
 		return key, ""
 	}
-	return strings.TrimPrefix(head+".#", "."), pattern
+	return strings.TrimPrefix(beforeHash+".#", "."), pattern
 }
 
 // MatchesKey reports whether an AMQP key pattern matches a routing key. "*" matches one token and "#" matches zero or

@@ -14,11 +14,11 @@ import (
 func TestMatchesKey(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	randomKey := func(tokens ...string) string {
-		picked := make([]string, 1+r.IntN(5))
-		for i := range picked {
-			picked[i] = tokens[r.IntN(len(tokens))]
+		pickedTokens := make([]string, 1+r.IntN(5))
+		for i := range pickedTokens {
+			pickedTokens[i] = tokens[r.IntN(len(tokens))]
 		}
-		return strings.Join(picked, ".")
+		return strings.Join(pickedTokens, ".")
 	}
 	matchCount := 0
 	rounds := tier.Pick(5_000, 20_000, 20_000)

@@ -72,11 +72,11 @@ func checkUnsupported(path string) error {
 	if strings.IndexByte(path, '?') >= 0 {
 		return errOptions
 	}
-	first, rest, hasSlash := strings.Cut(path, "/")
+	firstSegment, rest, hasSlash := strings.Cut(path, "/")
 	if !hasSlash {
 		return nil
 	}
-	switch first {
+	switch firstSegment {
 	case "amq":
 		if strings.HasPrefix(rest, "queue/") {
 			return errAMQQueue
@@ -153,16 +153,16 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 
 // normalizeChannel validates the tokens of path and returns prefix followed by the tokens joined with dots. Wildcards
 // are converted to NATS syntax, and wildcard reports whether there were any.
-func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixed string, wildcard bool, err error) {
+func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, wildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
 	b := append(stackBuf[:0], prefix...) // The channel is a suffix of the subject, so they share one allocation.
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
-	for n, more := 1, true; more; n++ {
+	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
 		if n > maxTokens {
 			return "", false, errTooManyTokens
 		}
 		var token string
-		token, path, more = cutToken(path)
+		token, path, hasMoreTokens = cutToken(path)
 		if token == "" {
 			return "", false, errEmptyToken
 		}
@@ -170,7 +170,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 			return "", false, errSpaceAtTokenEdge
 		}
 		if natsToken := natsWildcard(token); natsToken != "" {
-			if err := checkWildcard(pattern, use, natsToken, more); err != nil {
+			if err := checkWildcard(pattern, use, natsToken, hasMoreTokens); err != nil {
 				return "", false, err
 			}
 			token, wildcard = natsToken, true
@@ -178,7 +178,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 			return "", false, errWildcardInToken
 		}
 		b = append(b, token...)
-		if more {
+		if hasMoreTokens {
 			b = append(b, '.')
 		}
 	}
@@ -189,8 +189,8 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildcard bool) error {
 	prefix := r.subjectPrefixes[pattern]
 	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: wildcard}
-	if escaped := escapeSpaces(route.Channel); escaped != route.Channel {
-		route.Subject = prefix + escaped
+	if escapedChannel := escapeSpaces(route.Channel); escapedChannel != route.Channel {
+		route.Subject = prefix + escapedChannel
 	}
 	switch pattern {
 	case Reply, TempQueue, TempTopic, User:

@@ -169,7 +169,7 @@ func TestExhaustive(t *testing.T) {
 			}
 			keyBySubject[route.Subject] = routeKey
 		}
-		var walk func(tail string, remaining int)
+		var walk func(pathSuffix string, remaining int)
 		walk = func(tail string, remaining int) {
 			for _, prefix := range prefixes {
 				check(prefix + tail)

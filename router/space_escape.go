@@ -34,16 +34,16 @@ func unescapeSpaces(subject string) string {
 	}
 	var b strings.Builder
 	for len(subject) > 0 {
-		c, consumed := subject[0], 1
+		c, consumedBytes := subject[0], 1
 		switch escapedSpaceLen(subject) {
 		case 0:
 		case len("%20"):
-			c, consumed = ' ', len("%20")
+			c, consumedBytes = ' ', len("%20")
 		default:
-			consumed = len("%25")
+			consumedBytes = len("%25")
 		}
 		b.WriteByte(c)
-		subject = subject[consumed:]
+		subject = subject[consumedBytes:]
 	}
 	return b.String()
 }

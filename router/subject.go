@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// IsReserved reports whether subject belongs to NATS, to natstomp or to a pattern other than Events. That is the case
-// if it starts with "$" or "_", or if its first token is that of another pattern's subject prefix ("stomp" by default).
-// A subscription with Route.LeadingWildcard must drop such messages before any other processing. IsReserved does not
-// allocate.
+// IsReserved reports whether subject belongs to NATS, to natstomp or to a pattern other than Events. Subjects that
+// start with "$" or "_" are reserved. So are subjects that share their first token with another pattern's subject
+// prefix ("stomp" by default). A subscription with Route.LeadingWildcard must drop messages on reserved subjects before
+// any other processing. IsReserved does not allocate.
 func (r *Router) IsReserved(subject string) bool {
-	if topic := r.subjectPrefixes[Events]; topic != "" && strings.HasPrefix(subject, topic) {
+	if topicPrefix := r.subjectPrefixes[Events]; topicPrefix != "" && strings.HasPrefix(subject, topicPrefix) {
 		return false
 	}
 	return subject != "" && (subject[0] == '$' || subject[0] == '_') || slices.Contains(r.reservedTokens, firstToken(subject))

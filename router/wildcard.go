@@ -53,19 +53,19 @@ func Overlap(a, b string) bool {
 // Merge returns non-overlapping patterns that together match everything that the given patterns match. If some patterns
 // overlap only partly, the result matches additional subjects.
 func Merge(patterns []string) []string {
-	merged := make([]string, 0, len(patterns))
+	mergedPatterns := make([]string, 0, len(patterns))
 	for _, next := range patterns {
-		for i := 0; i < len(merged); {
-			if Overlap(merged[i], next) {
-				next = narrowestCoveringPattern(merged[i], next)
-				merged, i = slices.Delete(merged, i, i+1), 0 // Start over, since next has become wider.
+		for i := 0; i < len(mergedPatterns); {
+			if Overlap(mergedPatterns[i], next) {
+				next = narrowestCoveringPattern(mergedPatterns[i], next)
+				mergedPatterns, i = slices.Delete(mergedPatterns, i, i+1), 0 // Start over, since next has become wider.
 			} else {
 				i++
 			}
 		}
-		merged = append(merged, next)
+		mergedPatterns = append(mergedPatterns, next)
 	}
-	return merged
+	return mergedPatterns
 }
 
 // narrowestCoveringPattern returns the narrowest pattern that covers the overlapping patterns a and b.

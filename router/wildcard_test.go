@@ -26,15 +26,15 @@ func referenceMatches(pattern string, channels []string) []bool {
 // allChannels returns every channel of 1 to maxTokens tokens that can be built from words.
 func allChannels(words []string, maxTokens int) []string {
 	channels := slices.Clone(words)
-	for i, shorter := 1, words; i < maxTokens; i++ {
-		var longer []string
-		for _, c := range shorter {
+	for i, shorterChannels := 1, words; i < maxTokens; i++ {
+		var longerChannels []string
+		for _, c := range shorterChannels {
 			for _, w := range words {
-				longer = append(longer, c+"."+w)
+				longerChannels = append(longerChannels, c+"."+w)
 			}
 		}
-		channels = append(channels, longer...)
-		shorter = longer
+		channels = append(channels, longerChannels...)
+		shorterChannels = longerChannels
 	}
 	return channels
 }

@@ -45,18 +45,18 @@ type Broker struct {
 	// JS is the JetStream API on Control.
 	JS jetstream.JetStream
 
-	cfg            Config
-	log            *slog.Logger
-	srv            *server.Server
-	lock           *dirLock
-	storeDir       string
-	disk           *diskMonitor  // nil unless messages are stored in files
-	storeInRAM     bool          // the store directory is on a RAM file system such as tmpfs
-	syncer         *fsync.Syncer // nil if natstomp does not sync the store itself
-	uncleanStreams []string      // streams that may end in an incomplete batch after an unclean stop
-	watermarksMu   sync.Mutex
-	watermarks     DeliveryWatermarks // guarded by watermarksMu after Start
-	loginOption    nats.Option        // nil if the embedded server requires no login
+	cfg             Config
+	log             *slog.Logger
+	srv             *server.Server
+	lock            *dirLock
+	storeDir        string
+	disk            *diskMonitor  // nil unless messages are stored in files
+	storeInRAM      bool          // the store directory is on a RAM file system such as tmpfs
+	syncer          *fsync.Syncer // nil if natstomp does not sync the store itself
+	streamsToRepair []string      // streams that may end in an incomplete batch after an unclean stop
+	watermarksMu    sync.Mutex
+	watermarks      DeliveryWatermarks // guarded by watermarksMu after Start
+	loginOption     nats.Option        // nil if the embedded server requires no login
 
 	// These fields are only set for an external NATS server.
 	external  *externalNATS
@@ -256,14 +256,15 @@ func (b *Broker) ClientAddress() string {
 // StoreDir returns the absolute path of the store directory, or "" for an external NATS server.
 func (b *Broker) StoreDir() string { return b.storeDir }
 
-// Stop closes the connections, stops the embedded server and saves the watermarks. The field watermarks.Clean records
-// whether this is a clean stop. The caller must have stopped using the connections.
+// Stop closes the connections, stops the embedded server and saves the watermarks (the highest delivered sequence of
+// each stream). The field watermarks.Clean records whether this is a clean stop. The caller must have stopped using the
+// connections.
 //
 // Stop returns when the server is down, or after timeout. The server can take a long time to save its state if it has
 // many durable subscriptions or a busy disk. After a timeout the server and the lock on its store remain until the
 // process exits, and the stop is recorded as unclean.
 func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
-	stopped, syncErr := b.shutdown(timeout)
+	serverStopped, syncErr := b.shutdown(timeout)
 	if b.External() {
 		return nil
 	}
@@ -271,7 +272,7 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 		b.log.Error("not all of the store may be on disk", "err", syncErr)
 		watermarks.Clean = false
 	}
-	if !stopped {
+	if !serverStopped {
 		b.log.Warn("embedded NATS takes long to stop and is left behind; at the next start more messages count as redelivered")
 		watermarks.Clean = false
 		return writeWatermarks(b.storeDir, watermarks)
@@ -282,18 +283,18 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 
 // shutdown closes the connections and stops the embedded server. It reports whether the server stopped within the
 // timeout. An error means that the store may not be completely on disk.
-func (b *Broker) shutdown(timeout time.Duration) (stopped bool, syncErr error) {
+func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr error) {
 	for _, c := range b.conns() {
 		c.Close()
 	}
 	if b.srv == nil {
 		return true, nil
 	}
-	stopped = b.stopServer(timeout)
+	serverStopped = b.stopServer(timeout)
 	if b.syncer != nil {
 		syncErr = b.syncer.Stop()
 	}
-	return stopped, syncErr
+	return serverStopped, syncErr
 }
 
 // stopServer shuts the embedded server down and reports whether it stopped within the timeout.

@@ -46,10 +46,10 @@ type Conn struct {
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.
 	IsResponse func(*nats.Msg) bool
-	// holdResponse delays a response until it is safe to deliver, and then calls release, with the error of the disk
-	// sync if any. If it is nil, responses are delivered immediately.
-	holdResponse  func(m *nats.Msg, release func(error))
-	heldResponses atomic.Int64 // number of responses delayed by holdResponse
+	// holdResponse delays a response until the acknowledged message is on disk. It then calls release with the result
+	// of the disk sync. If holdResponse is nil, responses are delivered immediately.
+	holdResponse      func(m *nats.Msg, release func(error))
+	heldResponseCount atomic.Int64 // number of responses delayed by holdResponse
 
 	flusher   flusher
 	requests  requestTable
@@ -79,8 +79,8 @@ func (c *Conn) start(nc *nats.Conn) error {
 	c.Conn = nc
 	// The prefix is not _INBOX, because subscribers of a stored topic would then see this subject as the message's
 	// reply-to.
-	c.requests.prefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
-	sub, err := nc.Subscribe(c.requests.prefix+"*", c.handleResponse)
+	c.requests.inboxPrefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
+	sub, err := nc.Subscribe(c.requests.inboxPrefix+"*", c.handleResponse)
 	if err != nil {
 		return err
 	}
@@ -114,9 +114,9 @@ func (c *Conn) Close() {
 // always 0.
 func (c *Conn) Generation() uint64 { return c.guard.currentGeneration() }
 
-// TryBeginPublish reports whether the connection is unbroken since Generation returned the given value. If so, the
-// caller may publish and must then call EndPublish. Until that call, a connection that breaks is not reestablished. If
-// TryBeginPublish returns false, the caller must not call EndPublish.
+// TryBeginPublish reports whether the network connection is still the same as when Generation returned the given value.
+// After a true result, the caller may publish and must then call EndPublish. A broken connection is not reestablished
+// before that call. After a false result, the caller must not call EndPublish.
 func (c *Conn) TryBeginPublish(generation uint64) bool { return c.guard.tryBeginPublish(generation) }
 
 // EndPublish marks the end of a publish for which TryBeginPublish returned true.

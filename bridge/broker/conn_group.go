@@ -35,15 +35,15 @@ const (
 	maxMoveAttempts = 8
 )
 
-// connGroup keeps all connections of a node on the same server, because the ordering between a SUBSCRIBE and a SEND is
-// only guaranteed within one server. Each connection reconnects on its own and never gives up, but all of them try the
+// connGroup keeps all connections of a node on the same server. The ordering between a SUBSCRIBE and a SEND is only
+// guaranteed within one server. Each connection reconnects on its own and never gives up, but all connections try the
 // same target server.
 type connGroup struct {
 	log     *slog.Logger
 	members [numRoles]*groupMember
 
 	mu           sync.Mutex
-	target       string     // guarded by mu; host:port of the server that all connections should use
+	targetHost   string     // guarded by mu; host:port of the server that all connections should use
 	moveAttempts int        // guarded by mu; forced reconnects since all connections were on one server
 	onConnect    func(Role) // guarded by mu
 }
@@ -73,13 +73,13 @@ func newConnGroup(log *slog.Logger, conns [numRoles]*Conn) *connGroup {
 // options returns the options that make a connection part of the group. urls are the servers for its first attempts.
 func (g *connGroup) options(r Role, urls []string) []nats.Option {
 	g.mu.Lock()
-	target := g.target
+	targetHost := g.targetHost
 	g.mu.Unlock()
 	return []nats.Option{
 		func(o *nats.Options) error {
 			o.Url, o.Servers = "", urls
-			if target != "" {
-				o.Servers, o.NoRandomize = moveHostToFront(urls, target), true
+			if targetHost != "" {
+				o.Servers, o.NoRandomize = moveHostToFront(urls, targetHost), true
 			}
 			return nil
 		},
@@ -124,12 +124,12 @@ func (g *connGroup) pickServer(r Role, servers []nats.Server) (*nats.Server, tim
 	indexOf := func(host string) int {
 		return slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Host == host })
 	}
-	if m.lastHost == g.target && (!g.isAnyConnected() || m.reconnectAttempts > maxSameServerRetries) {
-		g.target = servers[(indexOf(g.target)+1)%len(servers)].URL.Host
+	if m.lastHost == g.targetHost && (!g.isAnyConnected() || m.reconnectAttempts > maxSameServerRetries) {
+		g.targetHost = servers[(indexOf(g.targetHost)+1)%len(servers)].URL.Host
 	}
-	i := max(indexOf(g.target), 0)
-	g.target = servers[i].URL.Host
-	m.lastHost = g.target
+	i := max(indexOf(g.targetHost), 0)
+	g.targetHost = servers[i].URL.Host
+	m.lastHost = g.targetHost
 	return &servers[i], reconnectDelay(m.reconnectAttempts, len(servers))
 }
 
@@ -168,13 +168,13 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 		return // The connection broke in the meantime.
 	}
 	m.nc, m.connected, m.serverID, m.lastHost, m.reconnectAttempts, m.lastErr = nc, true, serverID, host, 0, nil
-	if !slices.ContainsFunc(g.members[:], func(o *groupMember) bool { return o != m && o.connected && o.lastHost == g.target }) {
-		g.target = host
+	if !slices.ContainsFunc(g.members[:], func(o *groupMember) bool { return o != m && o.connected && o.lastHost == g.targetHost }) {
+		g.targetHost = host
 	}
-	toMove := g.connsToMove()
+	connsToReconnect := g.connsToMove()
 	onConnect := g.onConnect
 	g.mu.Unlock()
-	for _, nc := range toMove {
+	for _, nc := range connsToReconnect {
 		// Fails only on a closed connection.
 		_ = nc.ForceReconnect()
 	}
@@ -188,47 +188,47 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 func (g *connGroup) connsToMove() []*nats.Conn {
 	var targetID string
 	for _, m := range g.members {
-		if m.connected && m.lastHost == g.target {
+		if m.connected && m.lastHost == g.targetHost {
 			targetID = m.serverID
 			break
 		}
 	}
-	var toMove []*nats.Conn
+	var connsToReconnect []*nats.Conn
 	anyDisconnected := false
 	for _, m := range g.members {
 		if m.connected && m.serverID != targetID {
-			toMove = append(toMove, m.nc)
+			connsToReconnect = append(connsToReconnect, m.nc)
 			// Mark the connection now, so that it is not forced to reconnect twice.
 			m.connected = false
 		}
 		anyDisconnected = anyDisconnected || !m.connected
 	}
 	switch {
-	case len(toMove) == 0 && !anyDisconnected:
+	case len(connsToReconnect) == 0 && !anyDisconnected:
 		g.moveAttempts = 0
-	case len(toMove) > 0:
+	case len(connsToReconnect) > 0:
 		if g.moveAttempts++; g.moveAttempts > maxMoveAttempts {
 			if g.moveAttempts == maxMoveAttempts+1 {
 				g.log.Warn("the connections to NATS are on different servers behind one address: a SUBSCRIBE to a wildcard may miss what is sent right after it",
-					"address", g.target)
+					"address", g.targetHost)
 			}
 			for _, m := range g.members {
-				m.connected = m.connected || slices.Contains(toMove, m.nc)
+				m.connected = m.connected || slices.Contains(connsToReconnect, m.nc)
 			}
 			return nil
 		}
 	}
-	return toMove
+	return connsToReconnect
 }
 
 // recordFailure stores the error of a failed connection attempt, and logs it if it differs from the previous error.
 func (g *connGroup) recordFailure(r Role, err error) {
 	g.mu.Lock()
 	m := g.members[r]
-	isNew := m.lastErr == nil || m.lastErr.Error() != err.Error()
+	isNewError := m.lastErr == nil || m.lastErr.Error() != err.Error()
 	m.lastErr = err
 	g.mu.Unlock()
-	if isNew {
+	if isNewError {
 		g.log.Warn("nats cannot be reached", "role", r.String(), "err", err)
 	}
 }

@@ -33,14 +33,14 @@ func (l *logBuffer) String() string {
 }
 
 // startThreeServers starts three independent JetStream servers, and returns them with their comma-separated addresses.
-func startThreeServers(t *testing.T) (servers []*server.Server, list string) {
+func startThreeServers(t *testing.T) (servers []*server.Server, addressList string) {
 	t.Helper()
 	for range 3 {
 		srv, address := startNATS(t, `lame_duck_grace_period: "10ms"`)
 		servers = append(servers, srv)
-		list += "," + address
+		addressList += "," + address
 	}
-	return servers, list[1:]
+	return servers, addressList[1:]
 }
 
 // checkSameServer returns nil if all connections of b are up and on the same server.

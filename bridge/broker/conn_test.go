@@ -37,11 +37,11 @@ func TestCompletedRequestsFreeMemory(t *testing.T) {
 		}
 	}
 	sendRequest()
-	before := heapSize()
+	heapBefore := heapSize()
 	for range requests {
 		sendRequest()
 	}
-	if after := heapSize(); after > before+maxGrowth {
-		t.Errorf("the heap grew by %d bytes after %d responses, want at most %d", after-before, requests, maxGrowth)
+	if heapAfter := heapSize(); heapAfter > heapBefore+maxGrowth {
+		t.Errorf("the heap grew by %d bytes after %d responses, want at most %d", heapAfter-heapBefore, requests, maxGrowth)
 	}
 }

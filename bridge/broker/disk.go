@@ -63,8 +63,8 @@ func (d *diskMonitor) reserve(size int64) error {
 	return d.refreshAndReserve(size)
 }
 
-// check returns nil if the largest message that was rejected earlier would now fit.
-func (d *diskMonitor) check() error {
+// checkFreeSpace returns nil if the largest message that was rejected earlier would now fit on the disk.
+func (d *diskMonitor) checkFreeSpace() error {
 	err := d.refreshAndReserve(d.maxRejectedSize.Load())
 	if err == nil {
 		d.maxRejectedSize.Store(0)

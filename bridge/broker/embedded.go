@@ -25,8 +25,9 @@ import (
 // startTimeout limits how long the embedded server may take to recover its store.
 const startTimeout = 30 * time.Second
 
-// unlimitedStorage is the limit on JetStream's storage reservations. Every queue reserves its maximum size, which is
-// only an upper bound, so reservations may exceed the disk. A full disk makes publishes fail instead.
+// unlimitedStorage is the limit on JetStream's storage reservations, chosen so that it is never reached. Every queue
+// reserves its maximum size but rarely uses it, so the reservations may exceed the size of the disk. A full disk makes
+// publishes fail instead.
 const unlimitedStorage = int64(1) << 62
 
 // maxServerPendingBytes is how much the server buffers for one connection before it closes that connection.
@@ -132,24 +133,24 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 	return opts, addUsers(opts, cfg.Users)
 }
 
-func setListen(opts *server.Options, listen string) error {
-	if listen == "off" || listen == "" {
+func setListen(opts *server.Options, listenAddress string) error {
+	if listenAddress == "off" || listenAddress == "" {
 		opts.DontListen = true
 		return nil
 	}
-	host, portText, err := net.SplitHostPort(listen)
+	host, portText, err := net.SplitHostPort(listenAddress)
 	if err != nil {
-		return fmt.Errorf("nats.embedded.listen %q: %w", listen, err)
+		return fmt.Errorf("nats.embedded.listen %q: %w", listenAddress, err)
 	}
 	port, err := strconv.Atoi(portText)
 	if err != nil {
-		return fmt.Errorf("nats.embedded.listen %q: %w", listen, err)
+		return fmt.Errorf("nats.embedded.listen %q: %w", listenAddress, err)
 	}
 	// The server only logs an error if the port is in use, so check the port first.
-	l, err := net.Listen("tcp", listen)
+	l, err := net.Listen("tcp", listenAddress)
 	if err != nil {
 		return fmt.Errorf("nats.embedded.listen: %w; if a NATS server runs there, use it with --nats-url nats://%s, "+
-			"or close this port with --nats-embedded-listen off", err, listen)
+			"or close this port with --nats-embedded-listen off", err, listenAddress)
 	}
 	if err := l.Close(); err != nil {
 		return err

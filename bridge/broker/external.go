@@ -63,12 +63,12 @@ type externalNATS struct {
 
 // urls returns the servers to try. The setting nats.url takes precedence over the URL of the context.
 func (e *externalNATS) urls() []string {
-	list := e.cfg.URL
-	if list == "" {
-		list = e.settings.URL
+	urlList := e.cfg.URL
+	if urlList == "" {
+		urlList = e.settings.URL
 	}
 	var urls []string
-	for u := range strings.SplitSeq(list, ",") {
+	for u := range strings.SplitSeq(urlList, ",") {
 		if u = strings.TrimSpace(u); u != "" {
 			urls = append(urls, u)
 		}
@@ -92,11 +92,11 @@ func (e *externalNATS) address() string {
 }
 
 func (e *externalNATS) connect(opts []nats.Option) (*nats.Conn, error) {
-	configured, err := e.options()
+	configuredOpts, err := e.options()
 	if err != nil {
 		return nil, err
 	}
-	opts = append(configured, opts...)
+	opts = append(configuredOpts, opts...)
 	if e.cfg.Context == "" {
 		return nats.Connect(strings.Join(e.urls(), ","), opts...)
 	}
@@ -159,8 +159,8 @@ func requireTLS12(o *nats.Options) error {
 	return nil
 }
 
-// jetStream returns the JetStream API. It uses the domain from the configuration, or else the API prefix or domain from
-// the NATS CLI context.
+// jetStream returns the JetStream API for nc. A domain in natstomp's configuration takes precedence. Without that
+// setting, the API prefix of the NATS CLI context applies, and then the domain of that context.
 func (e *externalNATS) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
 	switch {
 	case e.cfg.Domain != "":

@@ -92,15 +92,15 @@ func checkBrokerWorks(t *testing.T, b *broker.Broker) {
 
 func TestLogins(t *testing.T) {
 	t.Parallel()
-	pair, err := nkeys.CreateUser()
+	keyPair, err := nkeys.CreateUser()
 	if err != nil {
 		t.Fatal(err)
 	}
-	seed, err := pair.Seed()
+	seed, err := keyPair.Seed()
 	if err != nil {
 		t.Fatal(err)
 	}
-	public, err := pair.PublicKey()
+	publicKey, err := keyPair.PublicKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestLogins(t *testing.T) {
 		"user":        {"authorization { user: u, password: p }", func(c *broker.Config, address string) { c.URL, c.User, c.Password = address, "u", "p" }},
 		"in the url":  {"authorization { user: u, password: p }", func(c *broker.Config, address string) { c.URL = "nats://u:p@" + address }},
 		"token":       {"authorization { token: secret }", func(c *broker.Config, address string) { c.URL, c.Token = address, "secret" }},
-		"nkey":        {"authorization { users: [{nkey: " + public + "}] }", func(c *broker.Config, address string) { c.URL, c.NKey = address, writeFile(t, "seed", seed) }},
+		"nkey":        {"authorization { users: [{nkey: " + publicKey + "}] }", func(c *broker.Config, address string) { c.URL, c.NKey = address, writeFile(t, "seed", seed) }},
 		"a list":      {"", func(c *broker.Config, address string) { c.URL = "nats://127.0.0.1:1, " + address }},
 		"explicit r1": {"", func(c *broker.Config, address string) { c.URL, c.Replicas = address, "1" }},
 	} {
@@ -295,7 +295,7 @@ func TestReplicasThatCannotBePlaced(t *testing.T) {
 // file paths.
 func writeCertificates(t *testing.T) (ca, cert, key string) {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	privateKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -306,11 +306,11 @@ func writeCertificates(t *testing.T) (ca, cert, key string) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &private.PublicKey, private)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, &privateKey.PublicKey, privateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(privateKey)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ const (
 	flushRetryDelay = 50 * time.Millisecond
 )
 
-// flusher holds the callers that wait until the server has received all data sent so far. Only one round trip runs at a
-// time, and a caller that arrives during a round trip waits for the next round trip.
+// flusher queues the callers that wait until the server has received all data sent so far. Only one round trip to the
+// server runs at a time. A caller that arrives during a round trip waits for the next round trip.
 //
 // If the connection breaks, callers wait for the reconnect. A completed flush therefore does not prove that earlier
 // data arrived. Callers that need that proof use ConfirmAsync.
@@ -108,31 +108,31 @@ func (c *Conn) flushOnce() {
 	if n == 0 {
 		return
 	}
-	pauses, err := PauseDetector{time.Now()}, ErrTimeout
+	pauseDetector, err := PauseDetector{time.Now()}, ErrTimeout
 	if !c.IsReconnecting() {
 		err = c.Conn.FlushTimeout(flushAttemptTimeout)
 	}
-	retry := err != nil && !c.IsClosed()
-	if retry && c.isAborted() {
-		retry, err = false, ErrStopped
+	shouldRetry := err != nil && !c.IsClosed()
+	if shouldRetry && c.isAborted() {
+		shouldRetry, err = false, ErrStopped
 	}
 	now := time.Now()
-	paused := pauses.DetectPause(now, flushAttemptTimeout)
+	wasPaused := pauseDetector.DetectPause(now, flushAttemptTimeout)
 	f.mu.Lock()
-	if retry {
+	if shouldRetry {
 		n, err = 0, ErrTimeout
-		for !paused && n < len(f.waiters) && now.After(f.waiters[n].deadline) { // The waiters are ordered by deadline.
+		for !wasPaused && n < len(f.waiters) && now.After(f.waiters[n].deadline) { // The waiters are ordered by deadline.
 			n++
 		}
 	}
-	completed := slices.Clone(f.waiters[:n])
+	completedWaiters := slices.Clone(f.waiters[:n])
 	f.waiters = slices.Delete(f.waiters, 0, n)
 	f.mu.Unlock()
 	c.waitForDenials()
-	for _, waiter := range completed {
+	for _, waiter := range completedWaiters {
 		waiter.done(err)
 	}
-	if retry {
+	if shouldRetry {
 		select {
 		case <-time.After(flushRetryDelay):
 		case <-c.aborted:

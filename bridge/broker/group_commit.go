@@ -24,14 +24,14 @@ const compactionInterval = time.Minute
 // jetStreamDir returns the directory in which the embedded server stores its streams.
 func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jetstream") }
 
-// inspectStore examines the store directory before the server starts. After an unclean stop it drops the page cache,
-// because a sync may have failed and left data in the cache that is not on disk.
+// inspectStore examines the store directory before the server starts. After an unclean stop, a failed sync may have
+// left data in the page cache that is not on disk. inspectStore then drops that cache.
 func (b *Broker) inspectStore() error {
 	if !b.watermarks.Clean {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
-		b.uncleanStreams = fsync.StreamsWithData(jetStreamDir(b.storeDir))
+		b.streamsToRepair = fsync.StreamsWithData(jetStreamDir(b.storeDir))
 	}
 	var err error
 	b.storeInRAM, err = fsync.InMemory(b.storeDir)
@@ -68,8 +68,8 @@ func (b *Broker) lookupStream(name string) (fsync.StreamKind, error) {
 // errUnknownPubAck fails a publish whose response does not name the stream to sync.
 var errUnknownPubAck = errors.New("the PubAck names no stream, so the message cannot be synced")
 
-// holdPubAck calls release when the message that m acknowledges is on disk. An error response is held too, because it
-// may report that a message is already stored.
+// holdPubAck delays the PubAck m until the acknowledged message is on disk, and then calls release. An error response
+// is delayed too, because it may report that the message is already stored.
 func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
 	if len(m.Data) == 0 { // A status such as "no responders" acknowledges no message.
 		release(nil)
@@ -89,8 +89,8 @@ var pubAckPrefix = []byte(`{"stream":"`)
 // pubAckStream returns the stream name in a PubAck, or an empty slice if there is none. It ignores all other fields,
 // and does not allocate for an ordinary PubAck.
 func pubAckStream(data []byte) []byte {
-	if tail, ok := bytes.CutPrefix(data, pubAckPrefix); ok {
-		if name, _, ok := bytes.Cut(tail, []byte{'"'}); ok && bytes.IndexByte(name, '\\') < 0 {
+	if afterPrefix, ok := bytes.CutPrefix(data, pubAckPrefix); ok {
+		if name, _, ok := bytes.Cut(afterPrefix, []byte{'"'}); ok && bytes.IndexByte(name, '\\') < 0 {
 			return name
 		}
 	}

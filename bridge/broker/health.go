@@ -33,14 +33,14 @@ const (
 // A failed check of an external server is retried for up to timeout, as a SEND would be. A busy server or a leader
 // election is therefore not reported as an error.
 func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report func(error)) {
-	interval, check := diskCheckInterval, b.newEmbeddedStoreCheck()
+	interval, checkStore := diskCheckInterval, b.newEmbeddedStoreCheck()
 	if b.External() {
-		interval, check = healthCheckInterval, func() error { return b.checkExternalStore(ctx, timeout) }
+		interval, checkStore = healthCheckInterval, func() error { return b.checkExternalStore(ctx, timeout) }
 	}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		err := check()
+		err := checkStore()
 		if ctx.Err() != nil {
 			return
 		}
@@ -56,9 +56,9 @@ func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report f
 	}
 }
 
-// newEmbeddedStoreCheck returns a function that checks the disk and, less often, all streams. A stream error is only
-// reported if it occurs in two consecutive checks, because a stream that is being created or deleted appears to be
-// lost.
+// newEmbeddedStoreCheck returns a function that checks the disk and, less often, all streams. The function reports a
+// stream error only if two consecutive checks find it. A single check can mistake a stream that is being created or
+// deleted for a lost stream.
 func (b *Broker) newEmbeddedStoreCheck() func() error {
 	var previousErrors, persistentErrors []string
 	var checkedAt time.Time
@@ -67,7 +67,7 @@ func (b *Broker) newEmbeddedStoreCheck() func() error {
 			return err
 		}
 		if b.disk != nil {
-			if err := b.disk.check(); err != nil {
+			if err := b.disk.checkFreeSpace(); err != nil {
 				return err
 			}
 		}
@@ -110,7 +110,7 @@ func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) 
 		if err := b.Ready(); err != nil {
 			return struct{}{}, backoff.Permanent(err)
 		}
-		lastErr = b.storeProbe(ctx)
+		lastErr = b.publishHealthProbe(ctx)
 		return struct{}{}, lastErr
 	}, backoff.WithBackOff(backoff.NewConstantBackOff(probeRetryDelay)), backoff.WithMaxElapsedTime(0))
 	if err == nil || errors.Is(err, ErrNotReady) {
@@ -119,19 +119,19 @@ func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) 
 	return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStore, lastErr.Error())
 }
 
-// storeProbe stores the probe message. If that fails, it recreates the stream and tries again. Recreating helps in two
-// cases: the stream's only replica was on a server that is gone, or the stream keeps rejecting messages because its
-// disk was once full.
-func (b *Broker) storeProbe(ctx context.Context) error {
+// publishHealthProbe publishes a test message to the health stream. If the publish fails, it recreates the stream and
+// tries again. Recreating helps if the stream's only replica was on a lost server. It also helps if the stream keeps
+// rejecting messages because its disk was once full.
+func (b *Broker) publishHealthProbe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	store := func() error {
+	publishProbe := func() error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout/3)
 		defer cancel()
 		_, err := b.JS.Publish(ctx, healthSubject, nil, jetstream.WithExpectStream(healthStream))
 		return err
 	}
-	if store() == nil {
+	if publishProbe() == nil {
 		return nil
 	}
 	if err := b.JS.DeleteStream(ctx, healthStream); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -148,5 +148,5 @@ func (b *Broker) storeProbe(ctx context.Context) error {
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return err
 	}
-	return store()
+	return publishProbe()
 }

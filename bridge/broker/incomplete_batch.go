@@ -23,10 +23,10 @@ const (
 // has received a confirmation for such a batch. The server normally completes an interrupted batch from a staged copy.
 // That copy is never synced, so it survives a killed process but not a power cut.
 //
-// This is also safe with an unverified server version. Such a server syncs every write, so a confirmed batch is always
-// complete. If its file layout differs, uncleanStreams is empty and no message is removed.
+// The removal is also safe with an unverified server version. Such a server syncs every write, so a confirmed batch is
+// always complete. If its file layout differs, streamsToRepair is empty and no message is removed.
 func (b *Broker) dropIncompleteBatches(ctx context.Context) {
-	for _, name := range b.uncleanStreams {
+	for _, name := range b.streamsToRepair {
 		s, err := b.JS.Stream(ctx, name)
 		if err == nil && s.CachedInfo().Config.AllowAtomicPublish && s.CachedInfo().State.Msgs > 0 {
 			err = b.dropIncompleteBatch(ctx, s)
@@ -39,18 +39,18 @@ func (b *Broker) dropIncompleteBatches(ctx context.Context) {
 
 func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) error {
 	info := s.CachedInfo()
-	last, err := s.GetMsg(ctx, info.State.LastSeq)
+	lastMsg, err := s.GetMsg(ctx, info.State.LastSeq)
 	if err != nil {
 		return err
 	}
-	count, _ := strconv.ParseUint(last.Header.Get(BatchSequenceHeader), 10, 64) // 0 if not part of a batch
-	id := last.Header.Get(BatchIDHeader)
-	if id == "" || count == 0 || count > last.Sequence || last.Header.Get(BatchCommitHeader) != "" {
+	storedBatchSize, _ := strconv.ParseUint(lastMsg.Header.Get(BatchSequenceHeader), 10, 64) // 0 if not part of a batch
+	id := lastMsg.Header.Get(BatchIDHeader)
+	if id == "" || storedBatchSize == 0 || storedBatchSize > lastMsg.Sequence || lastMsg.Header.Get(BatchCommitHeader) != "" {
 		return nil
 	}
-	b.log.Warn("a transaction was on disk in part only, which is removed", "stream", info.Config.Name, "messages", count)
+	b.log.Warn("a transaction was on disk in part only, which is removed", "stream", info.Config.Name, "messages", storedBatchSize)
 	// Delete the last message last, so that the next start still recognizes the batch if this start is interrupted.
-	for sequence := last.Sequence - count + 1; sequence <= last.Sequence; sequence++ {
+	for sequence := lastMsg.Sequence - storedBatchSize + 1; sequence <= lastMsg.Sequence; sequence++ {
 		m, err := s.GetMsg(ctx, sequence)
 		switch {
 		case err != nil || m.Header.Get(BatchIDHeader) != id:

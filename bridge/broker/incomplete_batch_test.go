@@ -20,17 +20,17 @@ import (
 func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name         string
-		truncateAt   string // body of the first message that is lost
-		withMsgIDs   bool
-		consumed     bool // the lost messages were in a later block that was consumed and removed
-		wantMessages uint64
+		name                 string
+		firstLostBody        string // body of the first message that is lost
+		withMsgIDs           bool
+		lostBlockWasConsumed bool // the lost messages were in a later block that was consumed and removed
+		wantMessages         uint64
 	}{
 		{name: "complete batch remains", wantMessages: 6},
-		{name: "batch without its last message is removed", truncateAt: "second-3", wantMessages: 3},
-		{name: "previous batch remains", truncateAt: "second-1", wantMessages: 3},
-		{name: "messages with deduplication ids remain", truncateAt: "second-3", withMsgIDs: true, wantMessages: 5},
-		{name: "possibly confirmed batch remains", truncateAt: "second-3", consumed: true, wantMessages: 5},
+		{name: "batch without its last message is removed", firstLostBody: "second-3", wantMessages: 3},
+		{name: "previous batch remains", firstLostBody: "second-1", wantMessages: 3},
+		{name: "messages with deduplication ids remain", firstLostBody: "second-3", withMsgIDs: true, wantMessages: 5},
+		{name: "possibly confirmed batch remains", firstLostBody: "second-3", lostBlockWasConsumed: true, wantMessages: 5},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := testConfig(t)
@@ -43,10 +43,10 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 			}
 			dir := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs")
 			block, err := os.ReadFile(filepath.Join(dir, "1.blk"))
-			if tt.truncateAt != "" {
-				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(block, []byte(tt.truncateAt)))))
+			if tt.firstLostBody != "" {
+				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(block, []byte(tt.firstLostBody)))))
 			}
-			if tt.consumed {
+			if tt.lostBlockWasConsumed {
 				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "3.blk"), nil, 0o600))
 			}
 			if err := errors.Join(err, os.RemoveAll(filepath.Join(dir, "index.db"))); err != nil {

@@ -111,8 +111,8 @@ func isPlacementError(err error) bool {
 // isServerTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minVersion. It returns false if the
 // version cannot be parsed.
 func isServerTooOld(version string) bool {
-	var have, want [3]int
-	n, _ := fmt.Sscanf(version, "%d.%d.%d", &have[0], &have[1], &have[2])
-	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &want[0], &want[1], &want[2]) // The constant is well-formed.
-	return n > 1 && slices.Compare(have[:], want[:]) < 0
+	var actualParts, minimumParts [3]int
+	n, _ := fmt.Sscanf(version, "%d.%d.%d", &actualParts[0], &actualParts[1], &actualParts[2])
+	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &minimumParts[0], &minimumParts[1], &minimumParts[2]) // The constant is well-formed.
+	return n > 1 && slices.Compare(actualParts[:], minimumParts[:]) < 0
 }

@@ -87,8 +87,8 @@ func TestUnknownLayoutGetsNoReceipt(t *testing.T) {
 func TestMemoryStreamNeedsNoFiles(t *testing.T) {
 	t.Parallel()
 	b := startWithStream(t, fsyncConfig(t))
-	memory := jetstream.StreamConfig{Name: "M", Subjects: []string{"m"}, Storage: jetstream.MemoryStorage}
-	if _, err := b.JS.CreateStream(t.Context(), memory); err != nil {
+	memoryStreamConfig := jetstream.StreamConfig{Name: "M", Subjects: []string{"m"}, Storage: jetstream.MemoryStorage}
+	if _, err := b.JS.CreateStream(t.Context(), memoryStreamConfig); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
@@ -157,9 +157,9 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 	}
 }
 
-// TestPubAckFormats checks that a PubAck is held until its stream is synced, whatever other fields it has, and that a
-// PubAck without a stream name causes an error. At the end the test makes every sync of stream S fail, so a PubAck that
-// still succeeds must have skipped the sync.
+// TestPubAckFormats checks that a PubAck is delayed until its stream is synced, regardless of its other fields. It also
+// checks that a PubAck without a stream name causes an error. At the end the test makes every sync of stream S fail, so
+// a PubAck that still succeeds must have skipped the sync.
 func TestPubAckFormats(t *testing.T) {
 	t.Parallel()
 	cfg := fsyncConfig(t)

@@ -18,16 +18,16 @@ func newOperatorSetup(t *testing.T) (config string, creds []byte) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		public, err := p.PublicKey()
+		publicKey, err := p.PublicKey()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return p, public
+		return p, publicKey
 	}
 	op, opKey := withPublicKey(nkeys.CreateOperator())
 	acc, accKey := withPublicKey(nkeys.CreateAccount())
-	system, systemKey := withPublicKey(nkeys.CreateAccount())
-	_ = system
+	systemAccount, systemKey := withPublicKey(nkeys.CreateAccount())
+	_ = systemAccount
 	user, userKey := withPublicKey(nkeys.CreateUser())
 	limits := map[string]any{
 		"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1,
@@ -57,11 +57,11 @@ func signJWT(t *testing.T, issuer nkeys.KeyPair, issuerKey, subject string, clai
 		}
 		return base64.RawURLEncoding.EncodeToString(data)
 	}
-	unsigned := encodePart(map[string]string{"typ": "JWT", "alg": "ed25519-nkey"}) + "." +
+	unsignedToken := encodePart(map[string]string{"typ": "JWT", "alg": "ed25519-nkey"}) + "." +
 		encodePart(map[string]any{"jti": subject, "iat": 1_700_000_000, "iss": issuerKey, "sub": subject, "name": "test", "nats": claims})
-	signature, err := issuer.Sign([]byte(unsigned))
+	signature, err := issuer.Sign([]byte(unsignedToken))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return unsigned + "." + base64.RawURLEncoding.EncodeToString(signature)
+	return unsignedToken + "." + base64.RawURLEncoding.EncodeToString(signature)
 }

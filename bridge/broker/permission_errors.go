@@ -23,7 +23,7 @@ const (
 // publish or subscription appears to succeed.
 type denialTracker struct {
 	mu                 sync.Mutex
-	subjects           map[string]denialTimes // guarded by mu; the keys come from denialKey
+	deniedSubjects     map[string]denialTimes // guarded by mu; the keys come from denialKey
 	lastErr            error                  // guarded by mu; the most recently recorded error
 	awaitedErr         error                  // guarded by mu; the error that waitForDenials is waiting for
 	awaitedErrRecorded chan struct{}          // guarded by mu; closed when awaitedErr is recorded
@@ -47,15 +47,15 @@ func (d *denialTracker) record(err error) (shouldLog bool) {
 	if m == nil {
 		return true
 	}
-	if d.subjects == nil || len(d.subjects) > maxDeniedSubjects {
-		d.subjects = make(map[string]denialTimes)
+	if d.deniedSubjects == nil || len(d.deniedSubjects) > maxDeniedSubjects {
+		d.deniedSubjects = make(map[string]denialTimes)
 	}
 	key, now := denialKey(m[1][0]|0x20 == 'p', m[2]), time.Now()
-	loggedAt := d.subjects[key].loggedAt
+	loggedAt := d.deniedSubjects[key].loggedAt
 	if shouldLog = now.Sub(loggedAt) >= denialLogInterval; shouldLog {
 		loggedAt = now
 	}
-	d.subjects[key] = denialTimes{now, loggedAt}
+	d.deniedSubjects[key] = denialTimes{now, loggedAt}
 	return shouldLog
 }
 
@@ -79,11 +79,11 @@ func (c *Conn) waitForDenials() {
 		d.mu.Unlock()
 		return
 	}
-	recorded := make(chan struct{})
-	d.awaitedErr, d.awaitedErrRecorded = lastErr, recorded
+	errRecorded := make(chan struct{})
+	d.awaitedErr, d.awaitedErrRecorded = lastErr, errRecorded
 	d.mu.Unlock()
 	select {
-	case <-recorded:
+	case <-errRecorded:
 	case <-time.After(denialRecordTimeout):
 	case <-c.closed:
 	}
@@ -93,7 +93,7 @@ func (c *Conn) waitForDenials() {
 // server has registered the subscription, or with the error that prevented that. Messages may arrive earlier.
 // SubscribeConfirmed does not block, and onReady must not block either.
 func (c *Conn) SubscribeConfirmed(subject, group string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
-	since := time.Now()
+	subscribedAt := time.Now()
 	sub, err := c.QueueSubscribe(subject, group, handler)
 	if err != nil {
 		onReady(err)
@@ -102,23 +102,23 @@ func (c *Conn) SubscribeConfirmed(subject, group string, handler nats.MsgHandler
 	_ = sub.SetPendingLimits(-1, MaxPendingBytes) // Fails only on a closed subscription.
 	c.FlushAsync(func(err error) {
 		if err == nil {
-			err = c.CheckDenied(false, subject, since)
+			err = c.CheckDenied(false, subject, subscribedAt)
 		}
 		onReady(err)
 	})
 	return sub
 }
 
-// CheckDenied returns ErrDenied if an external NATS server has denied a publish (or, if isPublish is false, a
-// subscription) to subject on this connection since the given time. Call it after a flush has shown that the server has
-// processed the operation.
-func (c *Conn) CheckDenied(isPublish bool, subject string, since time.Time) error {
+// CheckDenied returns ErrDenied if an external NATS server has denied an operation on subject at or after notBefore.
+// The operation is a publish if isPublish is true, and a subscription otherwise. Call CheckDenied after a flush has
+// shown that the server has processed the operation on this connection.
+func (c *Conn) CheckDenied(isPublish bool, subject string, notBefore time.Time) error {
 	if c.denials == nil {
 		return nil
 	}
 	c.denials.mu.Lock()
 	defer c.denials.mu.Unlock()
-	if times, known := c.denials.subjects[denialKey(isPublish, subject)]; !known || times.deniedAt.Before(since) {
+	if times, wasDenied := c.denials.deniedSubjects[denialKey(isPublish, subject)]; !wasDenied || times.deniedAt.Before(notBefore) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s", ErrDenied, subject)

@@ -19,7 +19,7 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 200 {
-		since, denied := time.Now(), "secret."+strconv.Itoa(i)
+		startedAt, denied := time.Now(), "secret."+strconv.Itoa(i)
 		for _, subject := range []string{"open." + strconv.Itoa(i), denied} {
 			if err := b.Data.Publish(subject, nil); err != nil {
 				t.Fatal(err)
@@ -27,8 +27,8 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 		}
 		results := make(chan error, 2)
 		b.Data.FlushAsync(func(err error) {
-			results <- errors.Join(err, b.Data.CheckDenied(true, "open."+strconv.Itoa(i), since))
-			results <- b.Data.CheckDenied(true, denied, since)
+			results <- errors.Join(err, b.Data.CheckDenied(true, "open."+strconv.Itoa(i), startedAt))
+			results <- b.Data.CheckDenied(true, denied, startedAt)
 		})
 		if err := <-results; err != nil {
 			t.Fatalf("a permitted subject: %v", err)

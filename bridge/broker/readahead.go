@@ -99,9 +99,9 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// SetWriteDeadline only ever extends the write deadline, and does so at most once a second, because a pipe creates a
-// timer for each deadline. That is sufficient for nats.go, which sets a deadline one minute ahead before each write and
-// clears it afterwards.
+// SetWriteDeadline moves the write deadline forward, never back. It updates the deadline at most once a second, because
+// a pipe creates a timer for each update. That is sufficient for nats.go, which sets a deadline one minute ahead before
+// each write.
 func (c *readAheadConn) SetWriteDeadline(t time.Time) error {
 	if !t.After(c.writeDeadline) {
 		return nil

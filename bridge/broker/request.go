@@ -23,8 +23,9 @@ const (
 // request to the same stream reuses the slot's reply subject. This is safe because a stream responds only once, and
 // messages that do not name the stream are ignored.
 type requestTable struct {
-	prefix string
-	// whether reply subjects may be reused; requires that no other server or account has a stream of the same name
+	inboxPrefix string
+	// reuseSubjects allows a reply subject to be used for several requests. That is only safe if no other server or
+	// account has a stream of the same name.
 	reuseSubjects bool
 
 	mu                sync.Mutex
@@ -35,10 +36,10 @@ type requestTable struct {
 }
 
 type requestSlot struct {
-	reply      string // in a free slot, empty if the subject cannot be reused
-	stream     string // the only stream that may respond; if empty, any response counts
-	ageInTicks int    // number of timeout checks since the request was sent
-	done       func(*nats.Msg, error)
+	replySubject string // in a free slot, empty if the subject cannot be reused
+	stream       string // the only stream that may respond; if empty, any response counts
+	ageInTicks   int    // number of timeout checks since the request was sent
+	done         func(*nats.Msg, error)
 }
 
 // RequestAsync publishes m without modifying it, and calls done exactly once with the response or an error. done must
@@ -64,7 +65,7 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 	if r.stopped {
 		r.mu.Unlock()
 		done(nil, ErrStopped)
-		return r.prefix + "-" // This subject matches no slot.
+		return r.inboxPrefix + "-" // This subject matches no slot.
 	}
 	defer r.mu.Unlock()
 	if len(r.freeSlots) == 0 {
@@ -72,13 +73,13 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 	}
 	slot := r.freeSlots[len(r.freeSlots)-1]
 	r.freeSlots = r.freeSlots[:len(r.freeSlots)-1]
-	if reply = r.slots[slot].reply; reply == "" || r.slots[slot].stream != stream {
+	if reply = r.slots[slot].replySubject; reply == "" || r.slots[slot].stream != stream {
 		r.lastSubjectNumber++
 		var buf [64]byte
-		token := strconv.AppendInt(append(buf[:0], r.prefix...), int64(slot), 36)
+		token := strconv.AppendInt(append(buf[:0], r.inboxPrefix...), int64(slot), 36)
 		reply = string(strconv.AppendUint(append(token, '-'), r.lastSubjectNumber, 36))
 	}
-	r.slots[slot] = requestSlot{reply: reply, stream: stream, done: done}
+	r.slots[slot] = requestSlot{replySubject: reply, stream: stream, done: done}
 	return reply
 }
 
@@ -90,9 +91,9 @@ func (c *Conn) handleResponse(m *nats.Msg) {
 		c.requests.complete(m.Subject, m, nil)
 		return
 	}
-	c.heldResponses.Add(1)
+	c.heldResponseCount.Add(1)
 	c.holdResponse(m, func(err error) {
-		c.heldResponses.Add(-1)
+		c.heldResponseCount.Add(-1)
 		c.requests.complete(m.Subject, m, toStoreError(err))
 	})
 }
@@ -102,15 +103,15 @@ func (c *Conn) handleResponse(m *nats.Msg) {
 func (c *Conn) expectsResponses() bool {
 	c.requests.mu.Lock()
 	defer c.requests.mu.Unlock()
-	return int64(len(c.requests.slots)-len(c.requests.freeSlots)) > c.heldResponses.Load()
+	return int64(len(c.requests.slots)-len(c.requests.freeSlots)) > c.heldResponseCount.Load()
 }
 
 // complete finishes a request with a response or an error, unless the request is already finished.
 func (r *requestTable) complete(reply string, response *nats.Msg, err error) {
-	index, _, _ := strings.Cut(reply[len(r.prefix):], "-")
-	slot, _ := strconv.ParseUint(index, 36, 64) // A malformed index is harmless: the whole subject is compared below.
+	slotText, _, _ := strings.Cut(reply[len(r.inboxPrefix):], "-")
+	slot, _ := strconv.ParseUint(slotText, 36, 64) // A malformed index is harmless: the whole subject is compared below.
 	r.mu.Lock()
-	if slot >= uint64(len(r.slots)) || r.slots[slot].done == nil || r.slots[slot].reply != reply || !isFromStream(response, r.slots[slot].stream) {
+	if slot >= uint64(len(r.slots)) || r.slots[slot].done == nil || r.slots[slot].replySubject != reply || !isFromStream(response, r.slots[slot].stream) {
 		r.mu.Unlock()
 		return
 	}
@@ -135,7 +136,7 @@ func isFromStream(response *nats.Msg, stream string) bool {
 func (r *requestTable) freeSlot(slot int, gotPubAck bool) (done func(*nats.Msg, error)) {
 	request := &r.slots[slot]
 	if !gotPubAck || !r.reuseSubjects || request.stream == "" {
-		request.reply = ""
+		request.replySubject = ""
 	}
 	done, request.done = request.done, nil
 	r.freeSlots = append(r.freeSlots, slot)
@@ -168,12 +169,12 @@ func (c *Conn) failRequests() {
 // expireRequests adds one tick to the age of every pending request. Requests that are then older than maxTicks are
 // completed with err.
 func (r *requestTable) expireRequests(maxTicks int, err error) {
-	var expired []func(*nats.Msg, error)
+	var expiredCallbacks []func(*nats.Msg, error)
 	r.mu.Lock()
 	for slot := range r.slots {
 		if request := &r.slots[slot]; request.done != nil {
 			if request.ageInTicks++; request.ageInTicks > maxTicks {
-				expired = append(expired, r.freeSlot(slot, false))
+				expiredCallbacks = append(expiredCallbacks, r.freeSlot(slot, false))
 			}
 		}
 	}
@@ -181,7 +182,7 @@ func (r *requestTable) expireRequests(maxTicks int, err error) {
 		r.slots, r.freeSlots = nil, nil
 	}
 	r.mu.Unlock()
-	for _, done := range expired {
+	for _, done := range expiredCallbacks {
 		done(nil, err)
 	}
 }

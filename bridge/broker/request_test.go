@@ -43,7 +43,7 @@ func startWithStream(t *testing.T, cfg broker.Config) *broker.Broker {
 }
 
 // subscribe subscribes to subject and returns a function that waits for the next message.
-func subscribe(t *testing.T, b *broker.Broker, subject string) (next func() *nats.Msg) {
+func subscribe(t *testing.T, b *broker.Broker, subject string) (nextMessage func() *nats.Msg) {
 	t.Helper()
 	sub, err := b.Control.SubscribeSync(subject)
 	if err = errors.Join(err, b.Control.Flush()); err != nil {
@@ -69,20 +69,20 @@ func respond(t *testing.T, m *nats.Msg, text string) {
 func TestReplySubjectIsReusedForSameStream(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		configFile      string
-		first, second   string // the streams that the two requests name
-		wantSameSubject bool
+		configFile                string
+		firstStream, secondStream string // the streams that the two requests name
+		wantSameSubject           bool
 	}{
-		"the same stream":                   {first: "S", second: "S", wantSameSubject: true},
+		"the same stream":                   {firstStream: "S", secondStream: "S", wantSameSubject: true},
 		"neither request names a stream":    {},
-		"the first request names no stream": {second: "S"},
-		"there may be leaf nodes":           {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
+		"the first request names no stream": {secondStream: "S"},
+		"there may be leaf nodes":           {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), firstStream: "S", secondStream: "S"},
 	} {
 		cfg := testConfig(t)
 		cfg.Embedded.ConfigFile = tt.configFile
 		b := startWithStream(t, cfg)
-		first := <-sendRequest(b, tt.first, "s")
-		second := <-sendRequest(b, tt.second, "s")
+		first := <-sendRequest(b, tt.firstStream, "s")
+		second := <-sendRequest(b, tt.secondStream, "s")
 		if first.err != nil || second.data == first.data || (second.reply == first.reply) != tt.wantSameSubject {
 			t.Errorf("%s: got %+v, then %+v; want two PubAcks, on one subject: %v", name, first, second, tt.wantSameSubject)
 		}

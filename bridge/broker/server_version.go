@@ -25,15 +25,16 @@ func isVerifiedVersion(version string) bool {
 // accordingly. It returns true if natstomp must run its own fsync.Syncer.
 func configureSync(opts *server.Options, durability string, o Options) (useSyncer bool) {
 	version := cmp.Or(o.serverVersion, server.VERSION)
-	verified := isVerifiedVersion(version)
-	if !verified {
+	isVerified := isVerifiedVersion(version)
+	if !isVerified {
 		o.Logger.Warn("the embedded nats-server is not the verified version; it syncs every write itself, which is slower",
 			"version", version, "verified", verifiedServerVersion)
 	}
 	switch {
-	case !verified:
-		// Durability "os" needs SyncAlways too. Without it the server syncs neither the metadata of streams and
-		// consumers nor a rewritten block before renaming it, so a power cut could lose far more than the last second.
+	case !isVerified:
+		// Durability "os" needs SyncAlways too. Without SyncAlways, the server does not sync the metadata of streams
+		// and consumers. It also renames a rewritten block without syncing it first. A power cut could then lose far
+		// more than the last second.
 		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
 	case !fsync.Supported:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second

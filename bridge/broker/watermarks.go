@@ -25,8 +25,8 @@ type DeliveryWatermarks struct {
 	Delivered map[string]uint64 `json:"delivered"`
 }
 
-// LoadWatermarks returns the watermarks that the previous stop saved. It also marks the store as not cleanly stopped
-// until Stop is called. For an external NATS server the result is empty.
+// LoadWatermarks returns the highest delivered sequence of each stream, as saved by the previous stop. It also marks
+// the store as not cleanly stopped until Stop is called. For an external NATS server the result is empty.
 func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
 	if b.External() {
 		return DeliveryWatermarks{}, nil
@@ -35,7 +35,8 @@ func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
 	return m, writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: m.Delivered})
 }
 
-// DeleteWatermark removes a stream from the watermarks, so that the next start does not report the stream as lost.
+// DeleteWatermark removes the saved highest delivered sequence of a stream. Otherwise the next start would report the
+// deleted stream as lost.
 func (b *Broker) DeleteWatermark(stream string) error {
 	if b.External() {
 		return nil
@@ -45,10 +46,10 @@ func (b *Broker) DeleteWatermark(stream string) error {
 	if _, ok := b.watermarks.Delivered[stream]; !ok {
 		return nil
 	}
-	delivered := maps.Clone(b.watermarks.Delivered) // LoadWatermarks has returned the old map to its caller.
-	delete(delivered, stream)
-	b.watermarks.Delivered = delivered
-	return writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: delivered})
+	maxDeliveredSeqs := maps.Clone(b.watermarks.Delivered) // LoadWatermarks has returned the old map to its caller.
+	delete(maxDeliveredSeqs, stream)
+	b.watermarks.Delivered = maxDeliveredSeqs
+	return writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: maxDeliveredSeqs})
 }
 
 func readWatermarks(dir string) (DeliveryWatermarks, error) {
@@ -67,7 +68,8 @@ func readWatermarks(dir string) (DeliveryWatermarks, error) {
 	return m, nil
 }
 
-// writeWatermarks atomically replaces the watermarks file and syncs it.
+// writeWatermarks atomically replaces the file that holds the highest delivered sequence of each stream, and syncs that
+// file.
 func writeWatermarks(dir string, m DeliveryWatermarks) error {
 	data, err := json.Marshal(m)
 	if err != nil {

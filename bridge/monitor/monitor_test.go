@@ -50,7 +50,7 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 
 func streamName(channel string) string { return "Q_" + strings.ReplaceAll(channel, ".", "_") }
 
-// createQueue creates a queue's stream as natstomp does, including the subject for natstomp's internal marker messages.
+// createQueue creates a queue's stream as natstomp does, including the subject for natstomp's own bookkeeping messages.
 func createQueue(t *testing.T, js jetstream.JetStream, channel string) {
 	t.Helper()
 	name := streamName(channel)
@@ -71,8 +71,8 @@ func publish(t *testing.T, js jetstream.JetStream, subject string, count int) {
 	}
 }
 
-// TestQueues checks that natstomp's internal marker messages are not counted as queue messages, and that only the
-// streams of queues are listed.
+// TestQueues checks that natstomp's own bookkeeping messages are not counted as queue messages. It also checks that
+// only the streams of queues are listed.
 func TestQueues(t *testing.T) {
 	t.Parallel()
 	m, _, js := startMonitor(t)
@@ -137,7 +137,7 @@ func TestRates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The measurement window is at least 250 ms, and at most the time since the first call.
+	// The rates are measured over at least 250 ms, and at most over the time since the first call.
 	minRate, ratio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].OutRate/list[0].InRate
 	if list[0].InRate < minRate || list[0].InRate > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
 		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])

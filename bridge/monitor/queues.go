@@ -92,11 +92,11 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 	baseline := m.baselineSnapshot(time.Now())
 	if baseline == nil {
-		list, err := m.List(ctx)
+		queues, err := m.List(ctx)
 		if err != nil {
 			return nil, err
 		}
-		baseline = m.takeSnapshot(list)
+		baseline = m.takeSnapshot(queues)
 	}
 	if delay := minRateWindow - time.Since(baseline.takenAt); delay > 0 {
 		select {
@@ -105,21 +105,21 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 			return nil, ctx.Err()
 		}
 	}
-	list, err := m.List(ctx)
+	queues, err := m.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	current := m.takeSnapshot(list)
+	current := m.takeSnapshot(queues)
 	seconds := current.takenAt.Sub(baseline.takenAt).Seconds()
-	for i := range list {
-		q := &list[i]
+	for i := range queues {
+		q := &queues[i]
 		previous := baseline.queues[q.Stream+" "+q.Consumer]
 		if !previous.Created.Equal(q.Created) || previous.Stored > q.Stored || previous.Removed > q.Removed {
 			previous = Queue{} // The queue was created or recreated after the baseline.
 		}
 		q.InRate, q.OutRate = float64(q.Stored-previous.Stored)/seconds, float64(q.Removed-previous.Removed)/seconds
 	}
-	return list, nil
+	return queues, nil
 }
 
 // baselineSnapshot returns the oldest snapshot that is recent enough for computing rates, or nil.
@@ -136,9 +136,9 @@ func (m *Monitor) baselineSnapshot(now time.Time) *snapshot {
 
 // takeSnapshot returns a timestamped snapshot of the given queues. It also saves the snapshot as a baseline for rates
 // if the newest saved snapshot is older than snapshotInterval.
-func (m *Monitor) takeSnapshot(list []Queue) *snapshot {
-	s := &snapshot{time.Now(), make(map[string]Queue, len(list))}
-	for _, q := range list {
+func (m *Monitor) takeSnapshot(queues []Queue) *snapshot {
+	s := &snapshot{time.Now(), make(map[string]Queue, len(queues))}
+	for _, q := range queues {
 		s.queues[q.Stream+" "+q.Consumer] = q
 	}
 	m.mu.Lock()
@@ -151,30 +151,30 @@ func (m *Monitor) takeSnapshot(list []Queue) *snapshot {
 
 // List returns all queues, sorted by channel, without their rates.
 func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
-	var list []Queue
+	var queues []Queue
 	streams, err := m.listStreams(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the queues: %w", err)
 	}
 	for _, info := range streams {
 		if q, ok := m.queueFromStream(info); ok {
-			list = append(list, q)
+			queues = append(queues, q)
 		}
 	}
-	if err := m.excludeMarkers(ctx, list); err != nil {
+	if err := m.excludeInternalMessages(ctx, queues); err != nil {
 		return nil, err
 	}
 	for _, route := range m.cfg.Bound {
 		q, err := m.boundQueue(ctx, route)
 		switch {
 		case err == nil:
-			list = append(list, q)
+			queues = append(queues, q)
 		case !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, jetstream.ErrConsumerNotFound):
 			return nil, fmt.Errorf("the queue that %s is bound to: %w", route.Binding.Destination, err)
 		}
 	}
-	slices.SortFunc(list, func(a, b Queue) int { return cmp.Compare(a.Channel, b.Channel) })
-	return list, nil
+	slices.SortFunc(queues, func(a, b Queue) int { return cmp.Compare(a.Channel, b.Channel) })
+	return queues, nil
 }
 
 // queueFromStream returns the queue that a stream stores. It returns false if the stream is not a queue.
@@ -198,17 +198,18 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 	return Queue{}, false
 }
 
-// excludeMarkers corrects the message counts of queues whose streams may also hold natstomp's internal marker messages.
-// Each marker has its own subject, so a stream with several messages and only one subject holds no markers.
-func (m *Monitor) excludeMarkers(ctx context.Context, list []Queue) error {
-	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(maxConcurrentCalls)
-	for i := range list {
-		if q := &list[i]; q.Messages == 1 || q.subjectCount > 1 {
-			calls.Go(func() error { return m.countQueueMessages(ctx, q) })
+// excludeInternalMessages corrects the message counts of the queues. A queue's stream may also hold natstomp's own
+// bookkeeping messages, which must not be counted. Each of those has its own subject, so a stream with several messages
+// and only one subject needs no correction.
+func (m *Monitor) excludeInternalMessages(ctx context.Context, queues []Queue) error {
+	apiCalls, ctx := errgroup.WithContext(ctx)
+	apiCalls.SetLimit(maxConcurrentCalls)
+	for i := range queues {
+		if q := &queues[i]; q.Messages == 1 || q.subjectCount > 1 {
+			apiCalls.Go(func() error { return m.countQueueMessages(ctx, q) })
 		}
 	}
-	return calls.Wait()
+	return apiCalls.Wait()
 }
 
 func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
@@ -254,12 +255,12 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 // bound queue. If it does not exist, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
 	name := m.cfg.Stream(route.Channel)
-	purged, err := m.cfg.Broker.Purge(ctx, name, route.Subject)
+	purgedCount, err := m.cfg.Broker.Purge(ctx, name, route.Subject)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = ErrNoQueue
 	}
 	if err != nil {
 		return 0, fmt.Errorf("purging stream %s: %w", name, err)
 	}
-	return purged, nil
+	return purgedCount, nil
 }

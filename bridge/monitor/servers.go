@@ -12,18 +12,18 @@ const replicaTimeout = 5 * time.Second
 
 // AbsentServers returns the sorted names of the cluster's servers that hold queue replicas and have not been in contact
 // with any queue's leader recently.
-func AbsentServers(list []Queue) []string {
-	active := make(map[string]bool)
-	for i := range list {
-		c := list[i].cluster
+func AbsentServers(queues []Queue) []string {
+	activeByServer := make(map[string]bool)
+	for i := range queues {
+		c := queues[i].cluster
 		if c == nil || c.Leader == "" {
 			continue // Only a leader knows the state of the replicas.
 		}
-		active[c.Leader] = true
+		activeByServer[c.Leader] = true
 		for _, r := range c.Replicas {
-			active[r.Name] = active[r.Name] || !r.Offline && r.Active > 0 && r.Active < replicaTimeout
+			activeByServer[r.Name] = activeByServer[r.Name] || !r.Offline && r.Active > 0 && r.Active < replicaTimeout
 		}
 	}
-	maps.DeleteFunc(active, func(_ string, isActive bool) bool { return isActive })
-	return slices.Sorted(maps.Keys(active))
+	maps.DeleteFunc(activeByServer, func(_ string, isActive bool) bool { return isActive })
+	return slices.Sorted(maps.Keys(activeByServer))
 }

@@ -30,17 +30,17 @@ type streamPage struct {
 // listStreams returns the streams that may be queues. It does not use the stream listing of nats.go, so that its error
 // can name the unresponsive streams when ctx is done.
 func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamInfo, err error) {
-	var missing []string
+	var unresponsiveStreams []string
 	for {
 		var page streamPage
 		err := m.cfg.Broker.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(streams)}, &page)
 		switch {
-		case err != nil && len(missing) > 0:
-			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(missing[:min(len(missing), maxStreamsInError)], ", "), err)
+		case err != nil && len(unresponsiveStreams) > 0:
+			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(unresponsiveStreams[:min(len(unresponsiveStreams), maxStreamsInError)], ", "), err)
 		case err != nil:
 			return nil, err
 		}
-		if missing = page.Missing; len(missing) > 0 {
+		if unresponsiveStreams = page.Missing; len(unresponsiveStreams) > 0 {
 			time.Sleep(listRetryDelay)
 			continue
 		}

@@ -55,7 +55,7 @@ const (
 // It must not retain the request, and must not block, because requests are handled one at a time.
 type Handler func(request []byte) []byte
 
-// Group is one node's view of all natstomp nodes that share its NATS server. Its methods are safe for concurrent use.
+// Group tracks all natstomp nodes that share this node's NATS server. Its methods are safe for concurrent use.
 type Group struct {
 	conn     *broker.Conn
 	log      *slog.Logger
@@ -153,8 +153,8 @@ func (g *Group) publishName(subject string) {
 	}
 }
 
-// handleHeartbeat records that a node is alive. A new node does not know this node yet, so it gets a heartbeat in
-// return.
+// handleHeartbeat records that the sending node is alive. If the sender is new, this node sends its own heartbeat at
+// once, so that the sender learns of it.
 func (g *Group) handleHeartbeat(m *nats.Msg) {
 	name := m.Header.Get(nodeHeader)
 	g.mu.Lock()
@@ -184,16 +184,16 @@ func (g *Group) handleRequest(m *nats.Msg) {
 	if data == nil {
 		return
 	}
-	size := maxPartSize
+	partSize := maxPartSize
 	if maxPayload := int(g.conn.MaxPayload()); maxPayload > 0 {
-		size = min(size, maxPayload/2)
+		partSize = min(partSize, maxPayload/2)
 	}
-	for more := true; more; {
+	for hasMoreParts := true; hasMoreParts; {
 		part := &nats.Msg{Subject: m.Reply, Header: nats.Header{nodeHeader: {g.name}}}
-		if more = len(data) > size; more {
+		if hasMoreParts = len(data) > partSize; hasMoreParts {
 			part.Header.Set(morePartsHeader, "1")
 		}
-		part.Data, data = data[:min(size, len(data))], data[min(size, len(data)):]
+		part.Data, data = data[:min(partSize, len(data))], data[min(partSize, len(data)):]
 		if err := g.conn.PublishMsg(part); err != nil {
 			g.log.Debug("another node got no answer", "err", err)
 			return
@@ -201,53 +201,53 @@ func (g *Group) handleRequest(m *nats.Msg) {
 	}
 }
 
-// RequestAll sends a request to all nodes, including this node. It waits until every known node has responded or is
-// gone, but for at most 2 seconds or until ctx is done.
+// RequestAll sends a request to all nodes, including this node. It waits until every known node has responded or has
+// disconnected. The wait ends after 2 seconds at the latest, or when ctx is done.
 //
-// unresponsive lists the nodes that did not respond, for example because they are paused or unreachable. responses and
-// unresponsive are sorted by node name. An error means that the request could not be sent or that ctx was canceled.
-func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (responses []Response, unresponsive []string, err error) {
+// unresponsiveNodes lists the nodes that did not respond, for example because they are paused or unreachable. Both
+// lists are sorted by node name. An error means that the request could not be sent or that ctx was canceled.
+func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (responses []Response, unresponsiveNodes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, g.responseTimeout)
 	defer cancel()
 	inbox := g.conn.NewInbox()
-	received := make(chan *nats.Msg, maxBufferedParts)
-	sub, err := g.conn.ChanSubscribe(inbox+".>", received)
+	inboxMessages := make(chan *nats.Msg, maxBufferedParts)
+	sub, err := g.conn.ChanSubscribe(inbox+".>", inboxMessages)
 	if err != nil {
 		return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // Fails only if the connection is closed.
 	g.mu.Lock()
-	waiting := maps.Clone(g.missedHeartbeats)
+	awaitedNodes := maps.Clone(g.missedHeartbeats)
 	g.mu.Unlock()
 	if err := g.conn.PublishRequest(requestPrefix+name, inbox+".answer", request); err != nil {
 		return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 	}
-	for name := range waiting {
+	for name := range awaitedNodes {
 		if err := g.conn.PublishRequest(probePrefix+name, inbox+probeReplyInfix+name, nil); err != nil {
 			return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 		}
 	}
-	parts := make(map[string][]byte)
-	for len(waiting) > 0 {
+	dataByNode := make(map[string][]byte)
+	for len(awaitedNodes) > 0 {
 		var m *nats.Msg
 		select {
-		case m = <-received:
+		case m = <-inboxMessages:
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return sortByNode(responses), slices.Sorted(maps.Keys(waiting)), nil
+				return sortByNode(responses), slices.Sorted(maps.Keys(awaitedNodes)), nil
 			}
 			return nil, nil, fmt.Errorf("asking all nodes: %w", ctx.Err())
 		}
 		if name, isGone := strings.CutPrefix(m.Subject, inbox+probeReplyInfix); isGone {
-			delete(waiting, name) // The only reply to a probe is the server's "no responders".
+			delete(awaitedNodes, name) // The only reply to a probe is the server's "no responders".
 			g.removeNode(name)
 			continue
 		}
 		node := m.Header.Get(nodeHeader)
-		parts[node] = append(parts[node], m.Data...)
+		dataByNode[node] = append(dataByNode[node], m.Data...)
 		if m.Header.Get(morePartsHeader) == "" {
-			responses = append(responses, Response{node, parts[node]})
-			delete(waiting, node)
+			responses = append(responses, Response{node, dataByNode[node]})
+			delete(awaitedNodes, node)
 		}
 	}
 	return sortByNode(responses), nil, nil

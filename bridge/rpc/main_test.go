@@ -124,13 +124,13 @@ type recordingReceiver struct{ messages chan string }
 
 func newRecordingReceiver() *recordingReceiver { return &recordingReceiver{make(chan string, 10_000)} }
 
-func (r *recordingReceiver) DeliverTopic(tail []byte, _ bool, _ string) bool {
-	r.messages <- string(tail)
+func (r *recordingReceiver) DeliverTopic(frameTail []byte, _ bool, _ string) bool {
+	r.messages <- string(frameTail)
 	return true
 }
 
-// next waits for the next message and returns it.
-func (r *recordingReceiver) next(t *testing.T) string {
+// nextMessage waits for the next message and returns it.
+func (r *recordingReceiver) nextMessage(t *testing.T) string {
 	t.Helper()
 	select {
 	case tail := <-r.messages:

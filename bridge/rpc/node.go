@@ -69,8 +69,8 @@ func (n *Node) Stop() {
 }
 
 // LateReplies returns the number of replies that arrived when their request was no longer pending.
-func (n *Node) LateReplies() uint64 { return n.requests.lateReplies.Load() }
+func (n *Node) LateReplies() uint64 { return n.requests.lateReplyCount.Load() }
 
 // Undeliverable returns the number of messages that were dropped because their reply address on this node was closed,
 // expired or invalid.
-func (n *Node) Undeliverable() uint64 { return n.addresses.undeliverable.Load() }
+func (n *Node) Undeliverable() uint64 { return n.addresses.undeliverableCount.Load() }

@@ -23,8 +23,9 @@ import (
 const (
 	// pubAckCheckWorkers is the number of goroutines that check whether a reply is really a PubAck.
 	pubAckCheckWorkers = 16
-	// maxQueuedPubAckChecks is how many possible PubAcks may wait to be checked. Further ones are treated as PubAcks
-	// without a check, because the queue only overflows under heavy traffic to a subject that a stream stores.
+	// maxQueuedPubAckChecks limits how many replies that look like PubAcks may wait to be checked. Further such replies
+	// are dropped as PubAcks without a check. The queue only overflows under heavy traffic to a subject that a stream
+	// stores.
 	maxQueuedPubAckChecks = 1_024
 	// pubAckCheckTimeout limits the JetStream requests that determine whether one reply is a PubAck.
 	pubAckCheckTimeout = 2 * time.Second

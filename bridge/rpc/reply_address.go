@@ -51,10 +51,10 @@ var ErrAddress = errors.New("no reply address")
 
 // Receiver receives the messages sent to a reply address.
 type Receiver interface {
-	// DeliverTopic delivers tail, the part of a MESSAGE frame that starts with the destination header. It must not
-	// block or modify tail, and may retain tail only if shared is true. origin is always empty. If it returns false,
-	// the message is dropped.
-	DeliverTopic(tail []byte, shared bool, origin string) (accepted bool)
+	// DeliverTopic delivers frameTail, the part of a MESSAGE frame that starts with the destination header. It must not
+	// block or modify frameTail, and may retain frameTail only if shared is true. origin is always empty. If
+	// DeliverTopic returns false, the message is dropped.
+	DeliverTopic(frameTail []byte, shared bool, origin string) (accepted bool)
 }
 
 // Address is an open reply address. Its messages go to one Receiver.
@@ -64,16 +64,16 @@ type Address struct {
 }
 
 // OpenAddress creates a reply address, which can receive messages immediately.
-func (n *Node) OpenAddress(view message.View, r Receiver) *Address {
+func (n *Node) OpenAddress(frameFormat message.View, r Receiver) *Address {
 	a := &Address{table: n.addresses, name: string(tempDestinationKind) + randomToken()}
-	a.Redirect(view, r)
+	a.Redirect(frameFormat, r)
 	return a
 }
 
 // Redirect sends further messages for the address to another receiver.
-func (a *Address) Redirect(view message.View, r Receiver) {
+func (a *Address) Redirect(frameFormat message.View, r Receiver) {
 	a.table.mu.Lock()
-	a.table.targets[a.name] = addressTarget{view, r}
+	a.table.targets[a.name] = addressTarget{frameFormat, r}
 	a.table.mu.Unlock()
 }
 
@@ -125,7 +125,7 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 	subject := addressSubjectPrefix + channel
 	if name, isLocal := strings.CutPrefix(channel, n.addresses.nodeID+"."); isLocal && name[0] == sealedSubjectKind {
 		var err error
-		if subject, err = n.addresses.unseal(name); err != nil || subject == "" {
+		if subject, err = n.addresses.decryptSubject(name); err != nil || subject == "" {
 			return nats.Msg{}, err
 		}
 	}
@@ -164,27 +164,27 @@ func addressFromSubject(reply string) (channel string, ok bool) {
 
 // splitSubjectAndName takes the tokens that follow the node id in a reply subject. It returns the subject of the
 // request, which may be empty, and the name of the address.
-func splitSubjectAndName(tail string) (requestSubject, name string) {
-	i := strings.LastIndexByte(tail, '.')
-	return tail[:max(i, 0)], tail[i+1:]
+func splitSubjectAndName(tokensAfterNodeID string) (requestSubject, name string) {
+	i := strings.LastIndexByte(tokensAfterNodeID, '.')
+	return tokensAfterNodeID[:max(i, 0)], tokensAfterNodeID[i+1:]
 }
 
 // addressTable holds the reply addresses that this node has issued.
 type addressTable struct {
-	n             *Node
-	nodeID        string
-	sub           *nats.Subscription
-	aead          cipher.AEAD
-	undeliverable atomic.Uint64
-	scratch       []byte // reused buffer, owned by the subscription's goroutine
+	n                  *Node
+	nodeID             string
+	sub                *nats.Subscription
+	aead               cipher.AEAD
+	undeliverableCount atomic.Uint64
+	frameBuf           []byte // reused buffer, owned by the subscription's goroutine
 
 	mu      sync.Mutex
 	targets map[string]addressTarget // guarded by mu; the open addresses by name
 }
 
 type addressTarget struct {
-	view     message.View
-	receiver Receiver
+	frameFormat message.View
+	receiver    Receiver
 }
 
 func newAddressTable(n *Node) *addressTable {
@@ -232,7 +232,7 @@ func (a *addressTable) receive(m *nats.Msg) {
 		}})
 		return
 	}
-	a.scratch = a.deliver(m, name, a.scratch)
+	a.frameBuf = a.deliver(m, name, a.frameBuf)
 }
 
 // deliver passes a message to the receiver of the named address. It encodes the frame in buf, and returns the buffer
@@ -242,22 +242,22 @@ func (a *addressTable) deliver(m *nats.Msg, name string, buf []byte) []byte {
 	target, isOpen := a.targets[name]
 	a.mu.Unlock()
 	if !isOpen {
-		a.undeliverable.Add(1)
+		a.undeliverableCount.Add(1)
 		return buf
 	}
 	a.n.ExposeReply(m)
 	if len(m.Data) >= message.MinSharedBodySize {
-		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.view.Version, target.view.Destination, m, nil), true, "")
+		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.frameFormat.Version, target.frameFormat.Destination, m, nil), true, "")
 		return buf
 	}
-	buf = message.AppendTail(buf[:0], target.view.Version, target.view.Destination, m, nil)
+	buf = message.AppendTail(buf[:0], target.frameFormat.Version, target.frameFormat.Destination, m, nil)
 	target.receiver.DeliverTopic(buf, false, "")
 	return buf
 }
 
 // forward publishes a reply that was sent through another node to the native requester's reply subject.
 func (a *addressTable) forward(m *nats.Msg, name string) {
-	subject, err := a.unseal(name)
+	subject, err := a.decryptSubject(name)
 	if err == nil && subject != "" {
 		reply := nats.Msg{Subject: subject, Reply: m.Reply, Header: m.Header, Data: m.Data}
 		if channel, ok := addressFromSubject(m.Reply); ok {
@@ -266,20 +266,20 @@ func (a *addressTable) forward(m *nats.Msg, name string) {
 		err = a.n.conn.PublishMsg(&reply)
 	}
 	if err != nil {
-		a.undeliverable.Add(1)
+		a.undeliverableCount.Add(1)
 		a.n.cfg.Logger.Debug("answer to a native request was not forwarded", "err", err)
 	}
 }
 
-// seal encrypts a NATS subject and the given time into the name of an address.
-func (a *addressTable) seal(subject string, now time.Time) string {
+// encryptSubject encrypts a NATS subject and the given time. The result serves as the name of a reply address.
+func (a *addressTable) encryptSubject(subject string, now time.Time) string {
 	plaintext := binary.BigEndian.AppendUint64(make([]byte, 0, timestampSize+len(subject)), uint64(now.UnixMilli()))
 	return string(sealedSubjectKind) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
 }
 
-// unseal decrypts the name of an address and returns its subject. It returns ErrAddress if the name is forged. If the
-// name has expired, it counts the message as undeliverable and returns "".
-func (a *addressTable) unseal(name string) (string, error) {
+// decryptSubject returns the NATS subject that is encrypted in the name of a reply address. It returns ErrAddress if
+// the name is forged. If the name has expired, it counts the message as undeliverable and returns "".
+func (a *addressTable) decryptSubject(name string) (string, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(name[1:])
 	if err != nil {
 		return "", ErrAddress
@@ -290,7 +290,7 @@ func (a *addressTable) unseal(name string) (string, error) {
 	}
 	createdAt := time.UnixMilli(int64(binary.BigEndian.Uint64(plaintext)))
 	if time.Since(createdAt) > sealedAddressTTL {
-		a.undeliverable.Add(1)
+		a.undeliverableCount.Add(1)
 		return "", nil
 	}
 	return string(plaintext[timestampSize:]), nil
@@ -316,7 +316,7 @@ func (n *Node) ExposeReply(m *nats.Msg) {
 	}
 	channel, isAddress := addressFromSubject(m.Reply)
 	if !isAddress {
-		channel = n.addresses.nodeID + "." + n.addresses.seal(m.Reply, time.Now())
+		channel = n.addresses.nodeID + "." + n.addresses.encryptSubject(m.Reply, time.Now())
 	}
 	if address := addressPrefix + channel; len(address) <= maxAddressLength {
 		message.SetHeader(m, "reply-to", address)

@@ -32,7 +32,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 	} {
 		send(fmt.Sprint(i))
 		want := fmt.Sprintf("destination:/temp-queue/a\ncontent-length:1\n\n%d\x00\n", i)
-		if got := receiver.next(t); got != want {
+		if got := receiver.nextMessage(t); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -82,15 +82,15 @@ func TestForgedSeals(t *testing.T) {
 	nodeLength := strings.IndexByte(channel, '.')
 	forwarded := uint64(0)
 	for i := nodeLength + 2; i < len(channel)-1; i++ { // Some bits of the last character are only padding.
-		changed := []byte(channel)
-		changed[i] = 'A'
+		forgedAddress := []byte(channel)
+		forgedAddress[i] = 'A'
 		if channel[i] == 'A' {
-			changed[i] = 'B'
+			forgedAddress[i] = 'B'
 		}
-		if _, err := node.NewAddressMessage(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
+		if _, err := node.NewAddressMessage(string(forgedAddress), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
-		otherNode.sendToAddress(string(changed), "") // This node cannot detect the forgery, and forwards it.
+		otherNode.sendToAddress(string(forgedAddress), "") // This node cannot detect the forgery, and forwards it.
 		forwarded++
 	}
 	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwarded })

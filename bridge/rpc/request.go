@@ -58,13 +58,13 @@ type Response struct {
 
 // Pending is a request that is waiting for its reply.
 type Pending struct {
-	table    *requestTable
-	format   responseFormat
-	subject  string // the subject that the request was sent to
-	done     func(Response)
-	reply    string // the reply subject
-	token    string // the last token of the reply subject
-	deadline time.Time
+	table          *requestTable
+	responseFormat responseFormat
+	subject        string // the subject that the request was sent to
+	done           func(Response)
+	replySubject   string // the reply subject
+	token          string // the last token of the reply subject
+	deadline       time.Time
 
 	timer         *time.Timer // guarded by requestTable.mu; calls expire
 	ackedByStream string      // guarded by requestTable.mu; the stream whose PubAck for the request has arrived
@@ -79,7 +79,7 @@ func (n *Node) Request(req Request) (*Pending, error) {
 	// The reply-to and timeout headers are meant for natstomp and are not forwarded.
 	m := nats.Msg{Subject: req.Route.Subject, Header: message.ToNATSHeader(req.Headers, "reply-to", "timeout"), Data: req.Body}
 	p := n.requests.add(req.format(), req.Route.Subject, req.Timeout, req.Done)
-	m.Reply = p.reply
+	m.Reply = p.replySubject
 	err := n.conn.PublishMsg(&m)
 	if err == nil || n.requests.remove(p.token) == nil {
 		return p, nil
@@ -87,7 +87,7 @@ func (n *Node) Request(req Request) (*Pending, error) {
 	if errors.Is(err, broker.ErrTooLarge) {
 		return nil, err
 	}
-	req.Done(p.format.errorResponse(NoResponder))
+	req.Done(p.responseFormat.errorResponse(NoResponder))
 	return p, nil
 }
 
@@ -98,29 +98,29 @@ func (req Request) RejectOverloaded() {
 }
 
 func (req *Request) format() responseFormat {
-	return responseFormat{view: req.View, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
+	return responseFormat{frameFormat: req.View, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
 }
 
 // requestTable matches the replies in one shared inbox to pending requests. Each request has an unguessable token that
 // is used once, so only a receiver of the request can reply to it.
 type requestTable struct {
-	n           *Node
-	prefix      string
-	sub         *nats.Subscription
-	lateReplies atomic.Uint64
-	scratch     []byte // reused buffer, owned by the subscription's goroutine
+	n              *Node
+	inboxPrefix    string
+	sub            *nats.Subscription
+	lateReplyCount atomic.Uint64
+	frameBuf       []byte // reused buffer, owned by the subscription's goroutine
 
-	mu      sync.Mutex
-	pending map[string]*Pending // guarded by mu; by token
+	mu             sync.Mutex
+	pendingByToken map[string]*Pending // guarded by mu; by token
 }
 
 func newRequestTable(n *Node) *requestTable {
-	return &requestTable{n: n, pending: make(map[string]*Pending)}
+	return &requestTable{n: n, pendingByToken: make(map[string]*Pending)}
 }
 
 func (r *requestTable) start() error {
-	r.prefix = r.n.conn.NewInbox() + "."
-	sub, err := r.n.conn.Subscribe(r.prefix+"*", r.receive)
+	r.inboxPrefix = r.n.conn.NewInbox() + "."
+	sub, err := r.n.conn.Subscribe(r.inboxPrefix+"*", r.receive)
 	if err != nil {
 		return err
 	}
@@ -137,11 +137,11 @@ func (r *requestTable) stop() {
 // add registers a request to subject and starts its timer.
 func (r *requestTable) add(f responseFormat, subject string, timeout time.Duration, done func(Response)) *Pending {
 	var buf [96]byte
-	reply := string(strconv.AppendInt(append(appendRandomToken(append(buf[:0], r.prefix...)), timeoutSeparator...), timeout.Milliseconds(), 10))
-	p := &Pending{table: r, format: f, subject: subject, done: done, reply: reply, token: reply[len(r.prefix):], deadline: time.Now().Add(timeout)}
+	reply := string(strconv.AppendInt(append(appendRandomToken(append(buf[:0], r.inboxPrefix...)), timeoutSeparator...), timeout.Milliseconds(), 10))
+	p := &Pending{table: r, responseFormat: f, subject: subject, done: done, replySubject: reply, token: reply[len(r.inboxPrefix):], deadline: time.Now().Add(timeout)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pending[p.token] = p
+	r.pendingByToken[p.token] = p
 	p.timer = time.AfterFunc(timeout, p.expire)
 	return p
 }
@@ -151,9 +151,9 @@ func (r *requestTable) add(f responseFormat, subject string, timeout time.Durati
 func (r *requestTable) remove(token string) *Pending {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p := r.pending[token]
+	p := r.pendingByToken[token]
 	if p != nil {
-		delete(r.pending, token)
+		delete(r.pendingByToken, token)
 		p.timer.Stop()
 	}
 	return p
@@ -164,14 +164,14 @@ func (p *Pending) expire() {
 	if broker.WasPaused(p.deadline) {
 		p.table.mu.Lock()
 		defer p.table.mu.Unlock()
-		if p.table.pending[p.token] != nil {
+		if p.table.pendingByToken[p.token] != nil {
 			p.deadline = time.Now().Add(pauseGracePeriod)
 			p.timer.Reset(pauseGracePeriod)
 		}
 		return
 	}
 	if p.table.remove(p.token) != nil {
-		p.done(p.format.errorResponse(TimedOut))
+		p.done(p.responseFormat.errorResponse(TimedOut))
 	}
 }
 
@@ -181,24 +181,24 @@ func (r *requestTable) receive(m *nats.Msg) {
 		r.handlePossiblePubAck(ack, m)
 		return
 	}
-	r.scratch = r.deliverReply(m, r.scratch)
+	r.frameBuf = r.deliverReply(m, r.frameBuf)
 }
 
 // deliverReply completes the request that m replies to. It encodes the response in buf, and returns the buffer for
 // reuse.
 func (r *requestTable) deliverReply(m *nats.Msg, buf []byte) []byte {
-	p := r.remove(m.Subject[len(r.prefix):])
+	p := r.remove(m.Subject[len(r.inboxPrefix):])
 	if p == nil {
-		r.lateReplies.Add(1)
+		r.lateReplyCount.Add(1)
 		return buf
 	}
 	if len(m.Data) >= message.MinSharedBodySize {
-		response := p.format.replyResponse(make([]byte, 0, len(m.Data)+1024), m)
+		response := p.responseFormat.replyResponse(make([]byte, 0, len(m.Data)+1024), m)
 		response.Shared = true
 		p.done(response)
 		return buf
 	}
-	response := p.format.replyResponse(buf[:0], m)
+	response := p.responseFormat.replyResponse(buf[:0], m)
 	p.done(response)
 	return response.Tail
 }
@@ -206,9 +206,9 @@ func (r *requestTable) deliverReply(m *nats.Msg, buf []byte) []byte {
 // handlePossiblePubAck handles a message that is either a reply or the PubAck of a stream that stores the request. A
 // PubAck is dropped, and the request keeps waiting for its reply.
 func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
-	token := m.Subject[len(r.prefix):]
+	token := m.Subject[len(r.inboxPrefix):]
 	r.mu.Lock()
-	p := r.pending[token]
+	p := r.pendingByToken[token]
 	alreadyAcked := p != nil && p.ackedByStream == ack.qualifiedStream() // A stream sends only one PubAck per message.
 	r.mu.Unlock()
 	switch {
@@ -231,7 +231,7 @@ func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
 func (r *requestTable) isPending(token string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.pending[token] != nil
+	return r.pendingByToken[token] != nil
 }
 
 // parseTimeout returns the requester's timeout from a reply subject that a natstomp node created. For any other
@@ -285,17 +285,17 @@ const (
 
 // responseFormat holds the properties of a request that are needed to encode its response.
 type responseFormat struct {
-	view          message.View
+	frameFormat   message.View
 	correlationID *string
 	isCommand     bool
 }
 
 // errorResponse returns the response to a request that got no reply.
 func (f *responseFormat) errorResponse(o Outcome) Response {
-	return Response{Tail: f.appendTail(nil, &nats.Msg{}, o), Outcome: o}
+	return Response{Tail: f.appendHeadersAndBody(nil, &nats.Msg{}, o), Outcome: o}
 }
 
-// replyResponse returns the response for the reply m. The response's Tail is appended to dst.
+// replyResponse returns the response for the reply m. The encoded headers and body are appended to dst.
 func (f *responseFormat) replyResponse(dst []byte, m *nats.Msg) Response {
 	o := Replied
 	switch {
@@ -304,12 +304,12 @@ func (f *responseFormat) replyResponse(dst []byte, m *nats.Msg) Response {
 	case len(m.Header[serviceCodeHeader]) > 0 || len(m.Header[serviceTextHeader]) > 0:
 		o = ServiceError
 	}
-	return Response{Tail: f.appendTail(dst, m, o), Outcome: o}
+	return Response{Tail: f.appendHeadersAndBody(dst, m, o), Outcome: o}
 }
 
-func (f *responseFormat) appendTail(dst []byte, m *nats.Msg, o Outcome) []byte {
-	v := f.view.Version
-	dst = frame.AppendHeader(dst, v, "destination", f.view.Destination)
+func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome) []byte {
+	v := f.frameFormat.Version
+	dst = frame.AppendHeader(dst, v, "destination", f.frameFormat.Destination)
 	if f.correlationID != nil {
 		message.SetHeader(m, "correlation-id", *f.correlationID)
 	}

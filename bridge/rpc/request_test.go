@@ -45,9 +45,9 @@ func (a *responseRecorder) request(node *testNode, number int, destination strin
 			response.Tail = append([]byte(nil), response.Tail...)
 			a.mu.Lock()
 			a.responses[number] = append(a.responses[number], response)
-			isFirst := len(a.responses[number]) == 1
+			isFirstResponse := len(a.responses[number]) == 1
 			a.mu.Unlock()
-			if isFirst {
+			if isFirstResponse {
 				a.pending.Done()
 			}
 		},
@@ -109,9 +109,9 @@ func (node *testNode) respond(subject string, handler func(m *nats.Msg)) {
 	}
 }
 
-// TestRepliesRaceTheDeadline checks that each request gets exactly one response when replies, some of them duplicated,
-// arrive around the deadline. A third of the requests have a long timeout and a third get no reply, so both outcomes
-// occur on any machine.
+// TestRepliesRaceTheDeadline checks that each request gets exactly one response when replies arrive around the
+// deadline. Some replies are duplicated. A third of the requests have a long timeout and a third get no reply, so
+// replies and timeouts occur on any machine.
 func TestRepliesRaceTheDeadline(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)

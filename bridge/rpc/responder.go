@@ -38,17 +38,17 @@ type Responder interface {
 type Incoming struct {
 	// Reply is the subject for the reply. It is empty if the sender expects no reply.
 	Reply string
-	// Deadline is when the requester stops waiting, but no later than the setting rpc.timeout allows. That setting also
-	// applies if the requester's timeout is unknown. Deadline is zero if Reply is empty.
+	// Deadline is when the requester stops waiting. The setting rpc.timeout limits the deadline, and is also the
+	// default if the requester's timeout is unknown. Deadline is zero if Reply is empty.
 	Deadline time.Time
 
-	view message.View
-	msg  *nats.Msg
+	frameFormat message.View
+	msg         *nats.Msg
 }
 
 // Size returns the approximate number of bytes that Append appends.
 func (req *Incoming) Size() int {
-	size := len(req.msg.Data) + serverHeadersSize + len(req.view.Destination)
+	size := len(req.msg.Data) + serverHeadersSize + len(req.frameFormat.Destination)
 	for name, values := range req.msg.Header {
 		if len(values) > 0 {
 			size += len(name) + len(values[0]) + len(":\n")
@@ -77,23 +77,23 @@ func (req *Incoming) Append(dst []byte, address string) []byte {
 
 // AppendHeaders appends the destination header and the request's own headers.
 func (req *Incoming) AppendHeaders(dst []byte) []byte {
-	dst = frame.AppendHeader(dst, req.view.Version, "destination", req.view.Destination)
-	return message.AppendHeaders(dst, req.view.Version, req.msg.Header)
+	dst = frame.AppendHeader(dst, req.frameFormat.Version, "destination", req.frameFormat.Destination)
+	return message.AppendHeaders(dst, req.frameFormat.Version, req.msg.Header)
 }
 
 // Service is one responder's subscription in the queue group of its subject.
 type Service struct {
-	n         *Node
-	view      message.View
-	responder Responder
-	sub       *nats.Subscription
+	n           *Node
+	frameFormat message.View
+	responder   Responder
+	sub         *nats.Subscription
 }
 
 // Serve adds r to the responders of the route's subject. It calls onReady once: when the server has registered the
 // subscription, or with the error that prevented that. Requests may arrive earlier. Serve does not block, and onReady
 // must not block either.
-func (n *Node) Serve(route router.Route, view message.View, r Responder, onReady func(error)) *Service {
-	s := &Service{n: n, view: view, responder: r}
+func (n *Node) Serve(route router.Route, frameFormat message.View, r Responder, onReady func(error)) *Service {
+	s := &Service{n: n, frameFormat: frameFormat, responder: r}
 	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderGroup, s.dispatch, onReady)
 	return s
 }
@@ -108,7 +108,7 @@ func (s *Service) Close() {
 
 // dispatch passes a request to the responder. It runs on the subscription's goroutine, one request at a time.
 func (s *Service) dispatch(m *nats.Msg) {
-	req := Incoming{view: s.view, msg: m}
+	req := Incoming{frameFormat: s.frameFormat, msg: m}
 	if s.n.canReplyTo(m.Reply) {
 		timeout, ok := parseTimeout(m.Reply)
 		if !ok || timeout > s.n.cfg.Timeout {
@@ -124,9 +124,9 @@ func (s *Service) dispatch(m *nats.Msg) {
 }
 
 // Reject replies to a request with the error headers of a NATS micro service, which native requesters understand too.
-func (n *Node) Reject(reply, text string) error {
-	return n.conn.PublishMsg(&nats.Msg{Subject: reply, Header: nats.Header{
+func (n *Node) Reject(replySubject, reason string) error {
+	return n.conn.PublishMsg(&nats.Msg{Subject: replySubject, Header: nats.Header{
 		serviceCodeHeader: {serviceUnavailable},
-		serviceTextHeader: {text},
+		serviceTextHeader: {reason},
 	}})
 }

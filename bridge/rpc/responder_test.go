@@ -86,18 +86,18 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 		{time.Hour, 30 * time.Second}, // Limited by the timeout of the responder's node.
 	} {
 		recorder := newResponseRecorder(t)
-		before := time.Now()
+		startedAt := time.Now()
 		recorder.request(node, i, "/query/far", tt.timeout)
 		recorder.checkResponses(node, 1)
-		after := time.Now()
+		finishedAt := time.Now()
 		_, text, _ := strings.Cut(r.lastRequest(t), "x-deadline:")
 		ms, err := strconv.ParseInt(text[:strings.IndexByte(text, '\n')], 10, 64)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := time.UnixMilli(ms)
-		if got.Before(before.Add(tt.want-time.Millisecond)) || got.After(after.Add(tt.want)) {
-			t.Errorf("timeout %v: x-deadline is %v from now, want %v", tt.timeout, got.Sub(before), tt.want)
+		if got.Before(startedAt.Add(tt.want-time.Millisecond)) || got.After(finishedAt.Add(tt.want)) {
+			t.Errorf("timeout %v: x-deadline is %v from now, want %v", tt.timeout, got.Sub(startedAt), tt.want)
 		}
 		if text := string(recorder.responses[i][0].Tail); !strings.HasSuffix(text, "\n\nanswer\x00\n") {
 			t.Errorf("got the response %q", text)
@@ -110,21 +110,21 @@ func TestRespondersShareAcrossNodes(t *testing.T) {
 	node := newTestNode(t)
 	otherNode := node.addNode()
 	recorder := newResponseRecorder(t)
-	local, s1 := node.serve("/query/shared")
+	localResponder, s1 := node.serve("/query/shared")
 	defer s1.Close()
-	remote, s2 := otherNode.serve("/query/shared")
+	remoteResponder, s2 := otherNode.serve("/query/shared")
 	defer s2.Close()
 	const requests = 200
 	for i := range requests {
 		recorder.request(node, i, "/query/shared", time.Minute)
 	}
 	recorder.checkResponses(node, requests)
-	local.mu.Lock()
-	defer local.mu.Unlock()
-	remote.mu.Lock()
-	defer remote.mu.Unlock()
-	if local.acceptedCount+remote.acceptedCount != requests || local.acceptedCount == 0 || remote.acceptedCount == 0 {
-		t.Errorf("got %d and %d requests, want %d in all and some on each node", local.acceptedCount, remote.acceptedCount, requests)
+	localResponder.mu.Lock()
+	defer localResponder.mu.Unlock()
+	remoteResponder.mu.Lock()
+	defer remoteResponder.mu.Unlock()
+	if localResponder.acceptedCount+remoteResponder.acceptedCount != requests || localResponder.acceptedCount == 0 || remoteResponder.acceptedCount == 0 {
+		t.Errorf("got %d and %d requests, want %d in all and some on each node", localResponder.acceptedCount, remoteResponder.acceptedCount, requests)
 	}
 }
 

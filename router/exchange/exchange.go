@@ -142,14 +142,14 @@ func (x *Expansion) Add(t Target) error {
 	if e == nil {
 		return nil
 	}
-	forwardTo, err := x.forwardTargets(e, t, key)
+	nextTargets, err := x.forwardTargets(e, t, key)
 	if err != nil {
 		return err
 	}
 	if x.depth++; x.depth > maxForwardDepth {
 		return fmt.Errorf("the exchange %s passes a message on without end", name)
 	}
-	for _, t := range forwardTo {
+	for _, t := range nextTargets {
 		if err := x.Authorize(&t); err != nil {
 			return err
 		}
@@ -178,18 +178,19 @@ func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target,
 	if len(targets) == 0 {
 		return nil, ErrUnbound
 	}
-	chosen := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
+	chosenIndex := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
 	if e.Choose == "round-robin" {
 		firstMatch := slices.IndexFunc(e.keys, func(bindingKey string) bool { return e.matchesBinding(bindingKey, key) })
-		chosen = int((e.roundRobinCounters[firstMatch].Add(1) - 1) % uint32(len(targets)))
+		chosenIndex = int((e.roundRobinCounters[firstMatch].Add(1) - 1) % uint32(len(targets)))
 	}
-	return targets[chosen : chosen+1], nil
+	return targets[chosenIndex : chosenIndex+1], nil
 }
 
 // checkCycles returns an error if the bindings could forward a message back to a destination that it has already passed
 // through.
 func (s Set) checkCycles() error {
-	isFinished := make(map[router.Route]bool) // An entry is false while the destinations reachable from it are being visited.
+	// A route maps to false while the destinations reachable from it are being visited.
+	isFinished := make(map[router.Route]bool)
 	var visit func(t Target) error
 	visit = func(t Target) error {
 		name, key, _ := router.ExchangeOf(t.Route)

@@ -29,12 +29,12 @@ func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 	p := &likePattern{stepsByClass: make([]stateSet, 1)}
 	for text != "" {
 		c, size := utf8.DecodeRuneInString(text)
-		next, _ := utf8.DecodeRuneInString(text[size:])
-		escaped := escape != 0 && c == escape && (next == '%' || next == '_' || next == escape) && len(text) > size
+		nextChar, _ := utf8.DecodeRuneInString(text[size:])
+		isEscaped := escape != 0 && c == escape && (nextChar == '%' || nextChar == '_' || nextChar == escape) && len(text) > size
 		switch {
-		case escaped:
+		case isEscaped:
 			text = text[size:]
-			size = utf8.RuneLen(next)
+			size = utf8.RuneLen(nextChar)
 		case c == '%':
 			p.anyStringStates.add(p.stepCount)
 			text = text[1:]
@@ -43,7 +43,7 @@ func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 		if p.stepCount+size > maxPatternLength {
 			return nil, false
 		}
-		if c == '_' && !escaped {
+		if c == '_' && !isEscaped {
 			p.stepCount++
 			p.anyCharSteps.add(p.stepCount)
 		} else {

@@ -14,9 +14,9 @@ import (
 //
 // The zero value is ready to use. It is not safe for concurrent use.
 type aio struct {
-	context      uintptr  // the kernel's AIO context; 0 until the first submit
-	paths        []string // the files of the last submit
-	pendingSyncs uintptr  // number of submitted syncs that have not finished
+	context          uintptr  // the kernel's AIO context; 0 until the first submit
+	paths            []string // the files of the last submit
+	pendingSyncCount uintptr  // number of submitted syncs that have not finished
 }
 
 // iocb is struct iocb of linux/aio_abi.h.
@@ -61,9 +61,9 @@ func (a *aio) submit(paths []string) {
 		_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		requests = append(requests, &iocb{data: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
 	}
-	submitted, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
+	submittedCount, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
 	if errno == 0 {
-		a.paths, a.pendingSyncs = paths, submitted
+		a.paths, a.pendingSyncCount = paths, submittedCount
 	}
 	for _, request := range requests {
 		_ = unix.Close(int(request.fd)) // The kernel holds its own reference until the sync is done.
@@ -74,10 +74,10 @@ func (a *aio) submit(paths []string) {
 // written data may be lost.
 //
 //nolint:gosec // Package unix has no functions for these calls.
-func (a *aio) await() (synced []int, err error) {
+func (a *aio) await() (syncedIndexes []int, err error) {
 	var events [maxParallelSyncs]ioEvent
-	for a.pendingSyncs > 0 {
-		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.pendingSyncs, a.pendingSyncs, uintptr(unsafe.Pointer(&events)), 0, 0)
+	for a.pendingSyncCount > 0 {
+		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.pendingSyncCount, a.pendingSyncCount, uintptr(unsafe.Pointer(&events)), 0, 0)
 		if errno == unix.EINTR {
 			continue
 		}
@@ -89,12 +89,12 @@ func (a *aio) await() (synced []int, err error) {
 			if e.result < 0 {
 				err = &fs.PathError{Op: "fdatasync", Path: a.paths[e.data], Err: unix.Errno(-e.result)}
 			} else {
-				synced = append(synced, int(e.data))
+				syncedIndexes = append(syncedIndexes, int(e.data))
 			}
 		}
-		a.pendingSyncs -= n
+		a.pendingSyncCount -= n
 	}
-	return synced, err
+	return syncedIndexes, err
 }
 
 // close releases the kernel's AIO context.

@@ -44,7 +44,7 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 func TestRoundOverManyStreams(t *testing.T) {
 	t.Parallel()
 	js, store := startServer(t)
-	s := &Syncer{dir: store, expectsMorePubAcks: expectNoMorePubAcks, lookup: newStreamLookup(js), streams: map[string]*stream{}, waiters: map[string][]func(error){}}
+	s := &Syncer{dir: store, expectsMorePubAcks: expectNoMorePubAcks, lookupStream: newStreamLookup(js), streams: map[string]*stream{}, waiters: map[string][]func(error){}}
 	defer s.aio.close()
 	names := make([]string, 5)
 	for i := range names {

@@ -17,10 +17,10 @@ type trackedDir struct {
 	path       string
 	shouldSync func(name string) bool // selects the files that must be synced
 
-	listedInfo     os.FileInfo            // the directory's metadata at the last listing; nil before the first listing
-	listingValid   bool                   // true if all listed files were synced and listedInfo is reliable for detecting later changes
-	names          []string               // the selected files, with the newest block last
-	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name
+	infoAtLastListing os.FileInfo            // the directory's metadata at the last listing; nil before the first listing
+	listingValid      bool                   // true if all listed files were synced and any later change will alter the directory's metadata
+	fileNames         []string               // the selected files, with the newest block last
+	infoAtLastSync    map[string]os.FileInfo // the metadata of each file at its last sync, by file name
 }
 
 // syncError is the error of a failed sync. It means that written data may be lost.
@@ -41,13 +41,13 @@ func isModTimeReliable(info os.FileInfo, now time.Time) bool {
 	return age > 3*time.Second || age > 20*time.Millisecond && info.ModTime().Nanosecond() != 0
 }
 
-// isListingCurrent reports whether the directory certainly still holds the files in d.names.
+// isListingCurrent reports whether the directory certainly still holds the files in d.fileNames.
 func (d *trackedDir) isListingCurrent() bool {
 	if !d.listingValid {
 		return false
 	}
 	info, err := os.Stat(d.path)
-	return err == nil && isUnchanged(d.listedInfo, info)
+	return err == nil && isUnchanged(d.infoAtLastListing, info)
 }
 
 // filePath returns the path of a file in the directory.
@@ -58,7 +58,7 @@ func (d *trackedDir) filePath(name string) string { return d.path + string(filep
 func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	now := time.Now()
 	info, err := os.Stat(d.path)
-	if err != nil || d.listingValid && isUnchanged(d.listedInfo, info) {
+	if err != nil || d.listingValid && isUnchanged(d.infoAtLastListing, info) {
 		return false, err
 	}
 	var names []string
@@ -69,15 +69,15 @@ func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	d.names = slices.DeleteFunc(names, func(name string) bool { return !d.shouldSync(name) })
-	slices.SortFunc(d.names, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
-	synced := make(map[string]os.FileInfo, len(names))
-	for _, name := range d.names {
+	d.fileNames = slices.DeleteFunc(names, func(name string) bool { return !d.shouldSync(name) })
+	slices.SortFunc(d.fileNames, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
+	retainedInfo := make(map[string]os.FileInfo, len(names))
+	for _, name := range d.fileNames {
 		if info := d.infoAtLastSync[name]; info != nil {
-			synced[name] = info
+			retainedInfo[name] = info
 		}
 	}
-	d.listedInfo, d.listingValid, d.infoAtLastSync = info, isModTimeReliable(info, now), synced
+	d.infoAtLastListing, d.listingValid, d.infoAtLastSync = info, isModTimeReliable(info, now), retainedInfo
 	return true, nil
 }
 
@@ -92,7 +92,7 @@ func (d *trackedDir) sync() (relisted bool, err error) {
 	if relisted, err = d.refreshListing(); err != nil {
 		return false, err
 	}
-	names := d.names
+	names := d.fileNames
 	if !relisted && len(names) > 0 {
 		names = names[len(names)-1:] // Only the newest block can have grown.
 	}

@@ -47,7 +47,7 @@ func (s *Syncer) syncAwaitedStream(st *stream) error {
 		if time.Now().Before(st.inMemoryUntil) {
 			return nil
 		}
-		switch kind, err := s.lookup(st.name()); {
+		switch kind, err := s.lookupStream(st.name()); {
 		case err != nil:
 			return fmt.Errorf("%s: %w; looking up the stream: %s", st.dir, ErrFilesNotFound, err.Error())
 		case kind == MemoryStream:

@@ -32,8 +32,8 @@ type rewriteGuard struct {
 	inotify *os.File // the inotify(7) instance; nil if none was available
 	wg      sync.WaitGroup
 
-	mu   sync.Mutex
-	dirs map[int]string // guarded by mu; the watched directories by watch descriptor; nil after close
+	mu          sync.Mutex
+	watchedDirs map[int]string // guarded by mu; the watched directories by watch descriptor; nil after close
 }
 
 // newRewriteGuard starts a rewriteGuard. The caller must close it.
@@ -42,7 +42,7 @@ func newRewriteGuard() *rewriteGuard {
 	if err != nil {
 		return &rewriteGuard{}
 	}
-	r := &rewriteGuard{fd: fd, inotify: os.NewFile(uintptr(fd), "inotify"), dirs: make(map[int]string)}
+	r := &rewriteGuard{fd: fd, inotify: os.NewFile(uintptr(fd), "inotify"), watchedDirs: make(map[int]string)}
 	r.wg.Go(r.run)
 	return r
 }
@@ -51,17 +51,17 @@ func newRewriteGuard() *rewriteGuard {
 // it whenever the directory is new or its list of blocks may have changed.
 func (r *rewriteGuard) protect(blocks *trackedDir) error {
 	r.mu.Lock()
-	if r.dirs != nil {
+	if r.watchedDirs != nil {
 		// Without a watch, the next sync clears the attribute of a new block.
-		if watch, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil {
-			r.dirs[watch] = blocks.path
+		if watchDescriptor, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil {
+			r.watchedDirs[watchDescriptor] = blocks.path
 		}
 	}
 	r.mu.Unlock()
-	if err := enableSyncWrites(blocks.path); err != nil || len(blocks.names) == 0 {
+	if err := enableSyncWrites(blocks.path); err != nil || len(blocks.fileNames) == 0 {
 		return err
 	}
-	return setSyncAttribute(blocks.filePath(blocks.names[len(blocks.names)-1]), false)
+	return setSyncAttribute(blocks.filePath(blocks.fileNames[len(blocks.fileNames)-1]), false)
 }
 
 // run clears the sync attribute on each new block until close is called.
@@ -79,12 +79,12 @@ func (r *rewriteGuard) run() {
 			name := unix.ByteSliceToString(event[unix.SizeofInotifyEvent:end])
 			event = event[end:]
 			r.mu.Lock()
-			path, known := r.dirs[watch]
+			path, isWatched := r.watchedDirs[watch]
 			if mask&unix.IN_IGNORED != 0 { // The directory was removed.
-				delete(r.dirs, watch)
+				delete(r.watchedDirs, watch)
 			}
 			r.mu.Unlock()
-			if known && strings.HasSuffix(name, ".blk") {
+			if isWatched && strings.HasSuffix(name, ".blk") {
 				_ = setSyncAttribute(filepath.Join(path, name), false) // The next sync retries and reports any error.
 			}
 		}
@@ -94,7 +94,7 @@ func (r *rewriteGuard) run() {
 // close stops watching for new blocks. protect can still be called afterwards.
 func (r *rewriteGuard) close() {
 	r.mu.Lock()
-	r.dirs = nil
+	r.watchedDirs = nil
 	r.mu.Unlock()
 	if r.inotify != nil {
 		_ = r.inotify.Close() // The file was only read.
@@ -106,13 +106,13 @@ func (r *rewriteGuard) close() {
 // is not supported or not permitted.
 func setSyncAttribute(path string, enable bool) error {
 	err := withFile(path, func(f *os.File) error {
-		have, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		want := have &^ syncAttribute
+		oldFlags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+		newFlags := oldFlags &^ syncAttribute
 		if enable {
-			want |= syncAttribute
+			newFlags |= syncAttribute
 		}
-		if err == nil && want != have {
-			err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(want))
+		if err == nil && newFlags != oldFlags {
+			err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(newFlags))
 		}
 		if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) {
 			return nil

@@ -32,7 +32,7 @@ func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
 	defer s.Stop()
 	c := createQueue(t, js, "Q")
 	publish(t, js, "Q", 1000, 10_000)
-	if err := s.wait("Q"); err != nil {
+	if err := s.waitForSync("Q"); err != nil {
 		t.Fatal(err)
 	}
 	msgs := filepath.Join(dir, globalStreamsDir+"Q", "msgs")
@@ -75,7 +75,7 @@ func TestConsumerStateHasSyncAttribute(t *testing.T) {
 	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), false)
 	defer s.Stop()
 	c := createQueue(t, js, "Q")
-	if err := s.wait("Q"); err != nil {
+	if err := s.waitForSync("Q"); err != nil {
 		t.Fatal(err)
 	}
 	publish(t, js, "Q", 10, 100)

@@ -21,7 +21,7 @@ type stream struct {
 	inMemoryUntil time.Time
 
 	mu           sync.Mutex
-	meta         trackedDir             // guarded by mu; the stream's configuration files
+	configFiles  trackedDir             // guarded by mu; the stream's configuration files
 	blocks       trackedDir             // guarded by mu; the message blocks
 	consumersDir trackedDir             // guarded by mu; has a subdirectory for each consumer
 	consumers    map[string]*trackedDir // guarded by mu; each consumer's configuration and state, by name
@@ -31,7 +31,7 @@ type stream struct {
 func newStream(path string, guard *rewriteGuard) *stream {
 	return &stream{
 		dir:          path,
-		meta:         trackedDir{path: path, shouldSync: isMetaFile},
+		configFiles:  trackedDir{path: path, shouldSync: isMetaFile},
 		blocks:       trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
 		consumersDir: trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
 		consumers:    make(map[string]*trackedDir),
@@ -58,19 +58,19 @@ func isBlockFile(name string) bool {
 // hasSameFiles reports whether no file was created, replaced or removed since the last complete sync. The caller must
 // hold st.mu.
 func (st *stream) hasSameFiles() bool {
-	return st.meta.isListingCurrent() && st.blocks.isListingCurrent() && st.consumersDir.isListingCurrent()
+	return st.configFiles.isListingCurrent() && st.blocks.isListingCurrent() && st.consumersDir.isListingCurrent()
 }
 
 // statGrownBlock returns the current state of the newest known block if it has changed since its last sync, and nil
 // otherwise. The caller must hold st.mu.
 func (st *stream) statGrownBlock() os.FileInfo {
-	names := st.blocks.names
+	names := st.blocks.fileNames
 	if len(names) == 0 {
 		return nil
 	}
-	newest := names[len(names)-1]
-	info, err := os.Stat(st.blocks.filePath(newest))
-	if err != nil || isUnchanged(st.blocks.infoAtLastSync[newest], info) {
+	newestBlock := names[len(names)-1]
+	info, err := os.Stat(st.blocks.filePath(newestBlock))
+	if err != nil || isUnchanged(st.blocks.infoAtLastSync[newestBlock], info) {
 		return nil
 	}
 	return info
@@ -81,13 +81,13 @@ func (st *stream) statGrownBlock() os.FileInfo {
 func (st *stream) sync(withConsumers bool) error {
 	err := st.syncChanges(withConsumers)
 	if err != nil { // The next sync must check all files, including those that this sync did not reach.
-		st.meta.listingValid, st.blocks.listingValid, st.consumersDir.listingValid = false, false, false
+		st.configFiles.listingValid, st.blocks.listingValid, st.consumersDir.listingValid = false, false, false
 	}
 	return err
 }
 
 func (st *stream) syncChanges(withConsumers bool) error {
-	relisted, err := st.meta.sync()
+	relisted, err := st.configFiles.sync()
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (st *stream) syncChanges(withConsumers bool) error {
 // a block, because JetStream creates the next block before it removes the last.
 func (st *stream) syncBlocks() error {
 	relisted, err := st.blocks.sync()
-	if names := st.blocks.names; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
+	if names := st.blocks.fileNames; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
 		return fs.ErrNotExist
 	}
 	if err != nil || !relisted || st.rewriteGuard == nil {
@@ -129,10 +129,10 @@ func (st *stream) syncConsumers(withState bool) error {
 	if err != nil || !relisted && !withState {
 		return err
 	}
-	known := st.consumers
-	st.consumers = make(map[string]*trackedDir, len(st.consumersDir.names))
-	for _, name := range st.consumersDir.names {
-		d, err := known[name], error(nil)
+	previousConsumers := st.consumers
+	st.consumers = make(map[string]*trackedDir, len(st.consumersDir.fileNames))
+	for _, name := range st.consumersDir.fileNames {
+		d, err := previousConsumers[name], error(nil)
 		if d == nil || d.isRecreatedConsumer() {
 			d, err = st.syncNewConsumer(name)
 		} else if withState {
@@ -167,20 +167,20 @@ func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
 	return d, SyncDir(d.path)
 }
 
-// StreamsWithData returns the names of the streams in natstomp's account whose newest block is not empty. store is the
-// "jetstream" directory of a server that is not running.
+// StreamsWithData returns the names of the streams in natstomp's account whose newest block is not empty. storeDir is
+// the "jetstream" directory of a server that is not running.
 //
 // After a power cut, these streams end with the last message that reached the disk. Other streams may appear to end
 // earlier: JetStream removes a consumed block, and the record of that removal in the next block may have been lost.
-func StreamsWithData(store string) (names []string) {
+func StreamsWithData(storeDir string) (names []string) {
 	// The directory may not exist yet. The server reports other errors.
-	streams, _ := os.ReadDir(filepath.Join(store, globalStreamsDir))
+	streams, _ := os.ReadDir(filepath.Join(storeDir, globalStreamsDir))
 	for _, st := range streams {
-		blocks := trackedDir{path: filepath.Join(store, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}
-		if _, err := blocks.refreshListing(); err != nil || len(blocks.names) == 0 || strings.HasPrefix(st.Name(), ".") {
+		blocks := trackedDir{path: filepath.Join(storeDir, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}
+		if _, err := blocks.refreshListing(); err != nil || len(blocks.fileNames) == 0 || strings.HasPrefix(st.Name(), ".") {
 			continue
 		}
-		if info, err := os.Stat(filepath.Join(blocks.path, blocks.names[len(blocks.names)-1])); err == nil && info.Size() > 0 {
+		if info, err := os.Stat(filepath.Join(blocks.path, blocks.fileNames[len(blocks.fileNames)-1])); err == nil && info.Size() > 0 {
 			names = append(names, st.Name())
 		}
 	}

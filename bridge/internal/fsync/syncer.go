@@ -25,7 +25,7 @@ const (
 	maxParallelSyncs = 64
 	// maxBackgroundSyncs is how many streams the background sync handles at a time.
 	maxBackgroundSyncs = 4
-	// The next round of syncs is delayed while more PubAcks are expected, because a PubAck that just misses a round has
+	// The next round of syncs is delayed while more PubAcks are expected. A PubAck that just misses a round would have
 	// to wait for two syncs. The delay is the duration of the previous round divided by commitDelayDivisor, but at
 	// least minCommitDelay.
 	minCommitDelay     = 100 * time.Microsecond
@@ -58,7 +58,7 @@ type Syncer struct {
 	dir                string
 	rewriteGuard       *rewriteGuard // nil if the file system writes a file's data before renaming it; see rewrite_linux.go
 	expectsMorePubAcks func() bool
-	lookup             LookupFunc
+	lookupStream       LookupFunc
 	firstErr           atomic.Pointer[error]
 	aio                aio // owned by runRounds
 
@@ -72,10 +72,10 @@ type Syncer struct {
 	stopped bool                     // guarded by mu; no new waiters are accepted
 }
 
-// New starts a Syncer for dir, the existing "jetstream" directory of a server. expectsMore reports whether more PubAcks
-// are about to arrive, in which case a round is delayed briefly. lookup is called for a stream whose files are missing.
-// The caller must call Stop after the server has stopped.
-func New(dir string, expectsMore func() bool, lookup LookupFunc) (*Syncer, error) {
+// New starts a Syncer for dir, the existing "jetstream" directory of a server. expectsMorePubAcks reports whether more
+// PubAcks are about to arrive, in which case the next sync is delayed briefly. lookup is called for a stream whose
+// files are missing. The caller must call Stop after the server has stopped.
+func New(dir string, expectsMorePubAcks func() bool, lookup LookupFunc) (*Syncer, error) {
 	orderedRenames, err := hasOrderedRenames(dir)
 	if err != nil {
 		return nil, err
@@ -87,12 +87,12 @@ func New(dir string, expectsMore func() bool, lookup LookupFunc) (*Syncer, error
 	if err = errors.Join(err, SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	return startSyncer(dir, expectsMore, lookup, orderedRenames), nil
+	return startSyncer(dir, expectsMorePubAcks, lookup, orderedRenames), nil
 }
 
-func startSyncer(dir string, expectsMore func() bool, lookup LookupFunc, orderedRenames bool) *Syncer {
+func startSyncer(dir string, expectsMorePubAcks func() bool, lookup LookupFunc, orderedRenames bool) *Syncer {
 	s := &Syncer{
-		dir: dir, expectsMorePubAcks: expectsMore, lookup: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*stream), waiters: make(map[string][]func(error)),
 	}
 	if !orderedRenames {
@@ -118,11 +118,11 @@ func (s *Syncer) Fail(err error) {
 	s.firstErr.CompareAndSwap(nil, &err)
 }
 
-// Wait calls done when all messages that JetStream acknowledged for the named stream before this call are on disk,
-// along with the configuration of the stream and its consumers. An error means that they may not be. A call during a
-// round is served by the next round. done must not block.
+// Wait calls done when the named stream is on disk. That includes all messages that JetStream acknowledged before this
+// call, and the configuration of the stream and its consumers. An error means that some of this data may not be on
+// disk. A call during a round of syncs is served by the next round. done must not block.
 //
-// For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing it gets
+// For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing, done gets
 // ErrFilesNotFound.
 func (s *Syncer) Wait(name string, done func(error)) {
 	s.mu.Lock()
@@ -131,10 +131,10 @@ func (s *Syncer) Wait(name string, done func(error)) {
 		done(ErrStopped)
 		return
 	}
-	isFirst := len(s.waiters) == 0
+	isFirstWaiter := len(s.waiters) == 0
 	s.waiters[name] = append(s.waiters[name], done)
 	s.mu.Unlock()
-	if isFirst || !s.expectsMorePubAcks() {
+	if isFirstWaiter || !s.expectsMorePubAcks() {
 		select {
 		case s.wake <- struct{}{}:
 		default:
@@ -199,7 +199,7 @@ func (s *Syncer) runRound() int {
 	clear(s.waiters)
 	s.mu.Unlock()
 	streams := slices.Collect(maps.Keys(waiters))
-	notify := func(st *stream, err error) {
+	notifyWaiters := func(st *stream, err error) {
 		for _, done := range waiters[st] {
 			done(err)
 		}
@@ -208,68 +208,68 @@ func (s *Syncer) runRound() int {
 	if len(streams) > 1 {
 		for batch := range slices.Chunk(streams, maxParallelSyncs) {
 			for _, st := range s.syncNewestBlocks(batch) {
-				notify(st, s.Err())
+				notifyWaiters(st, s.Err())
 			}
 		}
 	}
 	remaining := slices.Collect(maps.Keys(waiters))
 	for i, err := range syncAll(remaining, maxParallelSyncs, s.syncAwaitedStream) {
-		notify(remaining[i], err)
+		notifyWaiters(remaining[i], err)
 	}
 	return len(streams)
 }
 
 // syncNewestBlocks syncs the newest blocks of several streams in one batch. It returns the streams that are now
 // completely synced, because none of their other files have changed.
-func (s *Syncer) syncNewestBlocks(streams []*stream) (synced []*stream) {
+func (s *Syncer) syncNewestBlocks(streams []*stream) (syncedStreams []*stream) {
 	var (
-		grown  []*stream
-		blocks []os.FileInfo
-		paths  []string
+		grownStreams []*stream
+		blocks       []os.FileInfo
+		paths        []string
 	)
 	for _, st := range streams {
 		st.mu.Lock() // No other goroutine locks more than one stream, so this cannot deadlock.
 		defer st.mu.Unlock()
 		if block := st.statGrownBlock(); block != nil {
-			grown, blocks, paths = append(grown, st), append(blocks, block), append(paths, st.blocks.filePath(block.Name()))
+			grownStreams, blocks, paths = append(grownStreams, st), append(blocks, block), append(paths, st.blocks.filePath(block.Name()))
 		}
 	}
 	s.aio.submit(paths)
-	onlyBlockChanged := make([]bool, len(grown))
-	for i, st := range grown { // Check the directories while the disk is busy.
+	onlyBlockChanged := make([]bool, len(grownStreams))
+	for i, st := range grownStreams { // Check the directories while the disk is busy.
 		onlyBlockChanged[i] = st.hasSameFiles()
 	}
-	written, err := s.aio.await()
+	syncedIndexes, err := s.aio.await()
 	if err != nil {
 		s.Fail(err)
 	}
-	for _, i := range written {
-		st := grown[i]
+	for _, i := range syncedIndexes {
+		st := grownStreams[i]
 		st.blocks.infoAtLastSync[blocks[i].Name()] = blocks[i]
 		if onlyBlockChanged[i] {
-			synced = append(synced, st)
+			syncedStreams = append(syncedStreams, st)
 		}
 	}
-	return synced
+	return syncedStreams
 }
 
 // syncAll calls syncStream for each stream, with at most maxParallel calls at a time, and returns the result of each
 // call.
 func syncAll(streams []*stream, maxParallel int, syncStream func(*stream) error) []error {
 	var (
-		wg   sync.WaitGroup
-		errs = make([]error, len(streams))
-		next atomic.Int64
+		wg        sync.WaitGroup
+		errs      = make([]error, len(streams))
+		nextIndex atomic.Int64
 	)
-	work := func() {
-		for i := next.Add(1) - 1; i < int64(len(streams)); i = next.Add(1) - 1 {
+	runWorker := func() {
+		for i := nextIndex.Add(1) - 1; i < int64(len(streams)); i = nextIndex.Add(1) - 1 {
 			errs[i] = syncStream(streams[i])
 		}
 	}
 	for range min(maxParallel, len(streams)) - 1 {
-		wg.Go(work)
+		wg.Go(runWorker)
 	}
-	work()
+	runWorker()
 	wg.Wait()
 	return errs
 }
@@ -289,7 +289,7 @@ func (s *Syncer) sync(st *stream, withConsumers bool) error {
 		}
 		err = &syncError{err} // The whole store has disappeared.
 	}
-	if failed := (*syncError)(nil); errors.As(err, &failed) {
+	if syncErr := (*syncError)(nil); errors.As(err, &syncErr) {
 		s.Fail(err)
 		return s.Err()
 	}
@@ -332,7 +332,7 @@ func (s *Syncer) listStreams() (result []*stream, err error) {
 	if err != nil {
 		return nil, err
 	}
-	existing := make(map[string]bool)
+	existingPaths := make(map[string]bool)
 	for _, account := range accounts {
 		streams, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -340,14 +340,14 @@ func (s *Syncer) listStreams() (result []*stream, err error) {
 		}
 		for _, st := range streams {
 			if !strings.HasPrefix(st.Name(), ".") { // A leading dot marks a stream that is being deleted.
-				existing[account.Name()+"/streams/"+st.Name()] = true
+				existingPaths[account.Name()+"/streams/"+st.Name()] = true
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.streams, func(path string, _ *stream) bool { return !existing[path] })
-	for path := range existing {
+	maps.DeleteFunc(s.streams, func(path string, _ *stream) bool { return !existingPaths[path] })
+	for path := range existingPaths {
 		result = append(result, s.trackStream(path))
 	}
 	return result, nil

@@ -62,8 +62,8 @@ func newStreamLookup(js jetstream.JetStream) LookupFunc {
 	}
 }
 
-// wait is the blocking form of Wait.
-func (s *Syncer) wait(name string) error {
+// waitForSync is the blocking form of Syncer.Wait.
+func (s *Syncer) waitForSync(name string) error {
 	result := make(chan error, 1)
 	s.Wait(name, func(err error) { result <- err })
 	return <-result
@@ -77,7 +77,7 @@ func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 	s.mu.Unlock()
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for _, d := range []*trackedDir{&st.meta, &st.blocks} {
+	for _, d := range []*trackedDir{&st.configFiles, &st.blocks} {
 		entries, err := os.ReadDir(d.path)
 		if err != nil {
 			t.Fatal(err)
@@ -122,7 +122,7 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 			c := createQueue(t, js, "Q")
 			check := func(step string) {
 				t.Helper()
-				if err := s.wait("Q"); err != nil {
+				if err := s.waitForSync("Q"); err != nil {
 					t.Fatalf("%s: %v", step, err)
 				}
 				if files := s.unsyncedFiles(t, "Q"); len(files) > 0 {
@@ -151,7 +151,7 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 			if err := js.DeleteStream(t.Context(), "Q"); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.wait("Q"); err != nil {
+			if err := s.waitForSync("Q"); err != nil {
 				t.Errorf("a deleted stream: %v", err)
 			}
 			createQueue(t, js, "Q")
@@ -198,7 +198,7 @@ func TestConcurrentWaiters(t *testing.T) {
 				if _, err := js.Publish(t.Context(), name, []byte("x")); err != nil {
 					t.Error(err)
 				}
-				if err := s.wait(name); err != nil {
+				if err := s.waitForSync(name); err != nil {
 					t.Error(err)
 				}
 			})
@@ -208,7 +208,7 @@ func TestConcurrentWaiters(t *testing.T) {
 	if err := s.Stop(); err != nil {
 		t.Error(err)
 	}
-	if err := s.wait("Q0"); !errors.Is(err, ErrStopped) {
+	if err := s.waitForSync("Q0"); !errors.Is(err, ErrStopped) {
 		t.Errorf("after Stop: got %v, want %v", err, ErrStopped)
 	}
 }
@@ -224,7 +224,7 @@ func TestFailedSyncIsPermanent(t *testing.T) {
 	}
 	for _, name := range []string{"Q", "OTHER"} {
 		createQueue(t, js, name)
-		if err := s.wait(name); err != nil {
+		if err := s.waitForSync(name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -232,14 +232,14 @@ func TestFailedSyncIsPermanent(t *testing.T) {
 	if err := os.Symlink(os.DevNull, unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.wait("Q"); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "0.blk") {
+	if err := s.waitForSync("Q"); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "0.blk") {
 		t.Errorf("got %v, want %v with the file", err, ErrFailed)
 	}
 	if err := os.Remove(unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"Q", "OTHER"} {
-		if err := s.wait(name); !errors.Is(err, ErrFailed) {
+		if err := s.waitForSync(name); !errors.Is(err, ErrFailed) {
 			t.Errorf("%s after a failed sync: got %v, want %v", name, err, ErrFailed)
 		}
 	}
@@ -259,13 +259,13 @@ func TestMissingStoreDirectoryFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Stop()
-	if err := s.wait("IN_MEMORY"); err != nil {
+	if err := s.waitForSync("IN_MEMORY"); err != nil {
 		t.Errorf("a stream without files: %v", err)
 	}
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.wait("Q"); !errors.Is(err, ErrFailed) {
+	if err := s.waitForSync("Q"); !errors.Is(err, ErrFailed) {
 		t.Errorf("without the store directory: got %v, want %v", err, ErrFailed)
 	}
 }
@@ -277,12 +277,12 @@ func TestMissingFiles(t *testing.T) {
 		name      string
 		kind      StreamKind
 		lookupErr error
-		purging   bool // the block appears during the lookup
+		isPurging bool // the block appears during the lookup
 		want      error
 	}{
 		{name: "file stream", kind: FileStream, want: ErrFilesNotFound},
 		{name: "failed lookup", kind: NoStream, lookupErr: nats.ErrTimeout, want: ErrFilesNotFound},
-		{name: "purge in progress", kind: FileStream, purging: true},
+		{name: "purge in progress", kind: FileStream, isPurging: true},
 		{name: "memory stream", kind: MemoryStream},
 		{name: "deleted stream", kind: NoStream},
 	} {
@@ -293,12 +293,12 @@ func TestMissingFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := startSyncer(store, expectNoMorePubAcks, func(string) (StreamKind, error) {
-				if tt.purging {
+				if tt.isPurging {
 					return tt.kind, os.WriteFile(filepath.Join(msgs, "2.blk"), nil, 0o600)
 				}
 				return tt.kind, tt.lookupErr
 			}, true)
-			if err := s.wait("Q"); !errors.Is(err, tt.want) {
+			if err := s.waitForSync("Q"); !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}
 			if err := s.Stop(); err != nil {

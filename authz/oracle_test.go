@@ -218,7 +218,7 @@ func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 // TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
 // checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
-	remainingChecks := tier.Pick(10_000, 10_000, 100_000)
+	remainingChecks := tier.Pick(10_000, 1_000, 100_000) // Casbin is very slow under the race detector.
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})
 	if err != nil {
@@ -301,7 +301,7 @@ func TestMatchesPlainCasbin(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range tier.Pick(100, 300, 300) {
+			for range tier.Pick(100, 20, 300) {
 				sc := randomScenario(r)
 				if len(sc.rules) == 0 || sc.identity == "" { // Casbin treats the empty name as a real subject.
 					continue

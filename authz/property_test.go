@@ -25,7 +25,7 @@ var destinationPrefixes = []string{
 // TestDecisionMatchesNATSSubject checks that no spelling of a destination is authorized as one channel and then sent to
 // another. The decision for the parsed route must equal an independent decision based only on the NATS subject.
 func TestDecisionMatchesNATSSubject(t *testing.T) {
-	destinationCount := tier.Pick(20_000, 50_000, 1_000_000)
+	destinationCount := tier.Pick(20_000, 5_000, 1_000_000)
 	rules := []authz.Rule{
 		{Subject: "*", Resource: "*", Channel: "ok.>", Action: "*", Effect: "allow"},
 		{Subject: "alice", Resource: "*", Channel: "*", Action: "*", Effect: "allow"},

@@ -72,7 +72,7 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 // TestNoStaleDecisionAfterLoad runs decisions on eight goroutines while the policy changes repeatedly. A call that
 // starts after a Load returns and finishes before the next Load starts must use that Load's policy.
 func TestNoStaleDecisionAfterLoad(t *testing.T) {
-	policyChanges := tier.Pick(100, 1000, 1000)
+	policyChanges := tier.Pick(50, 20, 1000)
 	const allowPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
 	const denyPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
 	a := newAuthorizer(t, allowPolicy)

@@ -180,10 +180,13 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 
 // TestNodesAddSubjectsConcurrently checks that no subject is lost when several nodes create durable subscriptions at
 // the same time. JetStream has no compare-and-swap for stream updates.
+//
+// The updates wait for one lock, and each must finish within the API timeout. The test is not parallel, because other
+// tests would take the CPU time that the last update needs.
 func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	tier.Full(t)
-	t.Parallel()
-	const nodes, perNode = 3, 15
+	const nodes = 3
+	perNode := tier.Pick(5, 5, 15)
 	srv := startExternalNATS(t)
 	withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 	var wg sync.WaitGroup

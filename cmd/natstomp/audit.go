@@ -66,10 +66,10 @@ func (a *auditFile) reopen() error {
 	if err != nil {
 		return fmt.Errorf("log.audit: %q cannot be written: %s", a.path, cli.FileErrorReason(err))
 	}
-	previous := a.file
+	previousFile := a.file
 	a.file = f
-	if previous != nil {
-		return previous.Close()
+	if previousFile != nil {
+		return previousFile.Close()
 	}
 	return nil
 }

@@ -111,10 +111,10 @@ func TestCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
-		name            string
-		user            string
-		env, args       []string
-		login, passcode string
+		name                    string
+		urlUserInfo             string
+		env, args               []string
+		wantLogin, wantPasscode string
 	}{
 		{"none", "", nil, nil, "", ""},
 		{"URL", "ann:p%40ss@", nil, nil, "ann", "p@ss"},
@@ -127,13 +127,13 @@ func TestCredentials(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			url, frames := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
-			environ := append([]string{cli.URLVariable + "=" + strings.Replace(url, "tcp://", "tcp://"+tt.user, 1), client.KubeMQURLVariable + "=tcp://127.0.0.1:1"}, tt.env...)
+			environ := append([]string{cli.URLVariable + "=" + strings.Replace(url, "tcp://", "tcp://"+tt.urlUserInfo, 1), client.KubeMQURLVariable + "=tcp://127.0.0.1:1"}, tt.env...)
 			c := startCommand(nil, environ, append([]string{"pub", "/topic/x"}, tt.args...)...)
 			if code := c.wait(t); code != 0 {
 				t.Fatalf("code %d, %q", code, c.stderr.String())
 			}
 			f := <-frames
-			if f.Get("login") != tt.login || f.Get("passcode") != tt.passcode || f.Get("host") != "127.0.0.1" {
+			if f.Get("login") != tt.wantLogin || f.Get("passcode") != tt.wantPasscode || f.Get("host") != "127.0.0.1" {
 				t.Errorf("got %v", f.Headers)
 			}
 		})

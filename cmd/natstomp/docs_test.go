@@ -55,11 +55,11 @@ func TestDocumentedCommands(t *testing.T) {
 // freePortReplacer returns a replacer that maps the addresses in the documentation to free loopback ports.
 func freePortReplacer(t *testing.T) *strings.Replacer {
 	t.Helper()
-	pairs := []string{"0.0.0.0:", "127.0.0.1:"}
+	replacements := []string{"0.0.0.0:", "127.0.0.1:"}
 	for _, port := range []string{"61614", "61615", "15673", "8161"} {
-		pairs = append(pairs, port, fmt.Sprint(rig.FreePorts(t, 1)[0]))
+		replacements = append(replacements, port, fmt.Sprint(rig.FreePorts(t, 1)[0]))
 	}
-	return strings.NewReplacer(pairs...)
+	return strings.NewReplacer(replacements...)
 }
 
 // TestDocumentedUsers checks that the users in the documented example of a users file can log in.
@@ -99,8 +99,8 @@ func readCodeBlocks(t *testing.T, page string) (commands string, files map[strin
 	files = make(map[string]string)
 	parts := strings.Split("\n"+string(text), "\n```")
 	for i := 1; i < len(parts); i += 2 { // The parts with an odd index are inside code fences.
-		info, text, _ := strings.Cut(parts[i], "\n")
-		language, name, _ := strings.Cut(info, " ")
+		fenceInfo, text, _ := strings.Cut(parts[i], "\n")
+		language, name, _ := strings.Cut(fenceInfo, " ")
 		switch {
 		case language == "sh":
 			commands += text + "\n"

@@ -19,9 +19,11 @@ func gcPercent(liveBytes uint64) int {
 	return min(max(int(100*minHeapGoal/max(liveBytes, 1<<20))-100, minGCPercent), maxGCPercent)
 }
 
-// tuneGC adjusts GOGC to the size of the live heap, now and after each collection. A server that only forwards messages
-// has about 2 MiB of live data. With the default GOGC it would collect every few thousand messages and lose a tenth of
-// its throughput. memory_limit and GOMEMLIMIT still take precedence.
+// tuneGC adjusts GOGC to the size of the live heap, now and after each collection. memory_limit and GOMEMLIMIT still
+// take precedence.
+//
+// A server that only forwards messages has about 2 MiB of live data. With the default GOGC, that server would collect
+// every few thousand messages and lose a tenth of its throughput.
 func tuneGC(currentPercent int) {
 	liveSamples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(liveSamples)
@@ -29,7 +31,7 @@ func tuneGC(currentPercent int) {
 	if newPercent != currentPercent { // SetGCPercent stops the world, so avoid needless calls.
 		debug.SetGCPercent(newPercent)
 	}
-	// AddCleanup runs tuneGC again after the next collection. The dummy object contains a pointer, so that the runtime
-	// does not batch it with other tiny allocations, which could keep it alive.
+	// AddCleanup runs tuneGC again when the next collection frees the dummy object. The object contains a pointer,
+	// because the runtime batches tiny pointer-free allocations. A batched object could survive the collection.
 	runtime.AddCleanup(new(*byte), tuneGC, newPercent)
 }

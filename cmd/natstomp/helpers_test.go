@@ -50,8 +50,8 @@ func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
 	go func() { _ = s.Serve(tcpListener) }() // Serve returns on Shutdown.
 	go func() { _ = s.Serve(tls.NewListener(tlsListener, wss.TLS.Clone())) }()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: wss.Certificate().Raw})
-	if err := os.WriteFile(ca, block, 0o600); err != nil {
+	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: wss.Certificate().Raw})
+	if err := os.WriteFile(ca, caPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -66,20 +66,20 @@ var (
 
 // TestPolicyDocs checks the commands, outputs, policies and test files shown in the documentation of policies.
 func TestPolicyDocs(t *testing.T) {
-	var pages []byte
+	var docsText []byte
 	for _, page := range []string{"../../docs/policies.md", "../../policies/README.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		pages = append(pages, text...)
+		docsText = append(docsText, text...)
 	}
 	chdirToPolicyCopy(t)
 	const brokenPolicy = "p, anna, events, a, read, allow\np, anna, events, a, subscribe, allow\np, anna, events, a, read\np, anna, events, orders.e*, read, allow\n"
 	if err := os.WriteFile("broken.csv", []byte(brokenPolicy), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	blocks := codeBlockPattern.FindAllStringSubmatch(string(pages), -1)
+	blocks := codeBlockPattern.FindAllStringSubmatch(string(docsText), -1)
 	if len(blocks) < 8 {
 		t.Fatalf("got %d blocks, want those of both pages", len(blocks))
 	}
@@ -115,16 +115,16 @@ func TestREADMEPolicy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, policy, found := strings.Cut(string(text), "\n```\np, role:shop")
+	_, policy, foundStart := strings.Cut(string(text), "\n```\np, role:shop")
 	policy, _, foundEnd := strings.Cut(policy, "```\n")
-	if !found || !foundEnd {
+	if !foundStart || !foundEnd {
 		t.Fatal("README shows no policy")
 	}
 	t.Chdir(t.TempDir())
-	table := "policy: policy.csv\ntests:\n" +
+	policyTestYAML := "policy: policy.csv\ntests:\n" +
 		"  - {identity: ann, allow: [write /queue/orders/eu, read /topic/news/sports, read /queue/inbox/ann], deny: [read /queue/orders/eu]}\n" +
 		"  - {identity: bob, allow: [read /topic/news/sports, read /queue/inbox/bob], deny: [write /queue/orders/eu, read /queue/inbox/ann]}\n"
-	for name, text := range map[string]string{"policy.csv": "p, role:shop" + policy, "table.yaml": table} {
+	for name, text := range map[string]string{"policy.csv": "p, role:shop" + policy, "table.yaml": policyTestYAML} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

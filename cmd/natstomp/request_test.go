@@ -47,24 +47,24 @@ func TestRequest(t *testing.T) {
 				t.Errorf("got %q, want %q", stdout, tt.wantStdout)
 			}
 			var got []string
-			var send frame.Frame
+			var sendFrame frame.Frame
 			for len(frames) > 0 {
 				f := <-frames
 				got = append(got, f.Command.String()+" "+f.Get("destination"))
 				if f.Command == frame.Send {
-					send = f
+					sendFrame = f
 				}
 			}
-			replyTo := send.Get("reply-to")
+			replyTo := sendFrame.Get("reply-to")
 			want := []string{"CONNECT ", "SUBSCRIBE " + replyTo, "SEND " + tt.destination}
 			if tt.wantReplyToPrefix != "/reply/" {
 				want = []string{"CONNECT ", "SEND " + tt.destination}
 			}
-			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(replyTo, tt.wantReplyToPrefix) || len(replyTo) < len(tt.wantReplyToPrefix)+20 || string(send.Body) != "tea" {
+			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(replyTo, tt.wantReplyToPrefix) || len(replyTo) < len(tt.wantReplyToPrefix)+20 || string(sendFrame.Body) != "tea" {
 				t.Errorf("got %q to %q, want %q", got, replyTo, want)
 			}
-			if tt.name == "user headers" && (send.Get("correlation-id") != "mine" || send.Get("timeout") != "22500") {
-				t.Errorf("got %v", send.Headers)
+			if tt.name == "user headers" && (sendFrame.Get("correlation-id") != "mine" || sendFrame.Get("timeout") != "22500") {
+				t.Errorf("got %v", sendFrame.Headers)
 			}
 		})
 	}
@@ -111,7 +111,7 @@ func TestRequestWithRealServer(t *testing.T) {
 		t.Errorf("the error took %v, want it immediately", elapsed)
 	}
 
-	listener, err := s.Subscribe(t.Context(), "/queue/work", nil, func(ctx context.Context, m connector.Message) error {
+	subscription, err := s.Subscribe(t.Context(), "/queue/work", nil, func(ctx context.Context, m connector.Message) error {
 		return s.Publish(ctx, m.Headers["reply-to"], nil, append([]byte("done: "), m.Body...))
 	})
 	if err != nil {
@@ -120,7 +120,7 @@ func TestRequestWithRealServer(t *testing.T) {
 	if got := runAndCheck(t, 0, "", "request", "--url", urls.tcp, "/queue/work", "sweep"); got != "done: sweep\n" {
 		t.Errorf("got %q", got)
 	}
-	if err := listener.Close(); err != nil {
+	if err := subscription.Close(); err != nil {
 		t.Error(err)
 	}
 }

@@ -46,11 +46,11 @@ func newServeCommand(p cli.Process) *cobra.Command {
 		signals := make(chan os.Signal, 2)
 		signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 		defer signal.Stop(signals)
-		hangups := make(chan os.Signal, 1)
-		signal.Notify(hangups, syscall.SIGHUP)
-		defer signal.Stop(hangups)
+		reloadSignals := make(chan os.Signal, 1)
+		signal.Notify(reloadSignals, syscall.SIGHUP)
+		defer signal.Stop(reloadSignals)
 		signal.Ignore(syscall.SIGPIPE) // Keep running if the reader of stdout or stderr exits.
-		return serve(p, config, signals, hangups)
+		return serve(p, config, signals, reloadSignals)
 	}
 	return c
 }
@@ -66,7 +66,7 @@ type server interface {
 var _ server = (*connector.Server)(nil)
 
 // serve sets up logging and tracing, creates the server, and runs it until a signal arrives.
-func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Signal) (err error) {
+func serve(p cli.Process, config settings.Loaded, signals, reloadSignals <-chan os.Signal) (err error) {
 	build := currentBuildInfo()
 	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" {
 		// A failed write must not prevent the start.
@@ -104,7 +104,7 @@ func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Sig
 			log.Error("the service manager does not know that natstomp is ready", "err", err)
 		}
 	}
-	return runServer(auditedServer{s, audit}, log, onReady, signals, hangups)
+	return runServer(auditedServer{s, audit}, log, onReady, signals, reloadSignals)
 }
 
 // auditedServer is a server that also reopens the audit log on each reload.
@@ -116,9 +116,9 @@ type auditedServer struct {
 // Reload implements server.
 func (a auditedServer) Reload() error { return errors.Join(a.auditFile.reopen(), a.Server.Reload()) }
 
-// runServer starts the server and calls onReady. It then reloads the server on each SIGHUP received from hangups, and
-// stops the server on the first SIGINT or SIGTERM received from signals.
-func runServer(s server, log *slog.Logger, onReady func(), signals, hangups <-chan os.Signal) error {
+// runServer starts the server and calls onReady. Each SIGHUP on reloadSignals then reloads the server. The first SIGINT
+// or SIGTERM on signals stops the server.
+func runServer(s server, log *slog.Logger, onReady func(), signals, reloadSignals <-chan os.Signal) error {
 	switch err := startServer(s, log, signals); {
 	case errors.Is(err, errStoppedBeforeReady):
 		return nil
@@ -131,7 +131,7 @@ func runServer(s server, log *slog.Logger, onReady func(), signals, hangups <-ch
 		case sig := <-signals:
 			log.Info("stopping", "signal", sig.String())
 			return stopServer(s, signals)
-		case <-hangups:
+		case <-reloadSignals:
 			reloadServer(s, log)
 		}
 	}
@@ -153,17 +153,17 @@ var errStoppedBeforeReady = errors.New("stopped before ready")
 func startServer(s server, log *slog.Logger, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	started := make(chan error, 1)
-	go func() { started <- s.Start(ctx) }()
+	startResult := make(chan error, 1)
+	go func() { startResult <- s.Start(ctx) }()
 	select {
-	case err := <-started:
+	case err := <-startResult:
 		return err
 	case sig := <-signals:
 		log.Info("stopping", "signal", sig.String())
 		cancel()
 	}
 	select {
-	case err := <-started:
+	case err := <-startResult:
 		if err == nil {
 			err = stopServer(s, signals)
 		}
@@ -176,15 +176,15 @@ func startServer(s server, log *slog.Logger, signals <-chan os.Signal) error {
 	}
 }
 
-// stopServer shuts the server down gracefully within stopTimeout. If a signal arrives, it returns at once and leaves
-// the shutdown running, because the process is about to exit.
+// stopServer shuts the server down gracefully within stopTimeout. If a signal arrives first, stopServer returns
+// errForcedStop at once. The shutdown then keeps running until the process exits.
 func stopServer(s server, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	stopped := make(chan error, 1)
-	go func() { stopped <- s.Shutdown(ctx) }()
+	shutdownResult := make(chan error, 1)
+	go func() { shutdownResult <- s.Shutdown(ctx) }()
 	select {
-	case err := <-stopped:
+	case err := <-shutdownResult:
 		return err
 	case <-signals:
 		return errForcedStop

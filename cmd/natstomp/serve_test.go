@@ -52,7 +52,7 @@ func blockUntilCanceled(ctx context.Context) error {
 
 func TestRunServer(t *testing.T) {
 	errFailed := errors.New("failed")
-	term, interrupt := syscall.SIGTERM, syscall.SIGINT
+	sigterm, sigint := syscall.SIGTERM, syscall.SIGINT
 	for _, test := range []struct {
 		name               string
 		server             fakeServer
@@ -62,24 +62,24 @@ func TestRunServer(t *testing.T) {
 		wantReady          bool
 		wantShutdowns      int
 	}{
-		{name: "SIGTERM", signalsWhenReady: []os.Signal{term}, wantReady: true, wantShutdowns: 1},
-		{name: "SIGINT", signalsWhenReady: []os.Signal{interrupt}, wantReady: true, wantShutdowns: 1},
+		{name: "SIGTERM", signalsWhenReady: []os.Signal{sigterm}, wantReady: true, wantShutdowns: 1},
+		{name: "SIGINT", signalsWhenReady: []os.Signal{sigint}, wantReady: true, wantShutdowns: 1},
 		{name: "a failed start", server: fakeServer{start: func(context.Context) error { return errFailed }}, want: errFailed},
 		{
 			name: "a failed stop", server: fakeServer{shutdown: func(context.Context) error { return errFailed }},
-			signalsWhenReady: []os.Signal{term}, want: errFailed, wantReady: true, wantShutdowns: 1,
+			signalsWhenReady: []os.Signal{sigterm}, want: errFailed, wantReady: true, wantShutdowns: 1,
 		},
-		{name: "signal cancels the start", server: fakeServer{start: blockUntilCanceled}, signalsBeforeStart: []os.Signal{term}},
+		{name: "signal cancels the start", server: fakeServer{start: blockUntilCanceled}, signalsBeforeStart: []os.Signal{sigterm}},
 		{
-			name: "signal during a start that still succeeds", signalsBeforeStart: []os.Signal{term}, wantShutdowns: 1,
+			name: "signal during a start that still succeeds", signalsBeforeStart: []os.Signal{sigterm}, wantShutdowns: 1,
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return nil }},
 		},
 		{
-			name: "signal during a start that fails", signalsBeforeStart: []os.Signal{term}, want: errFailed,
+			name: "signal during a start that fails", signalsBeforeStart: []os.Signal{sigterm}, want: errFailed,
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return errFailed }},
 		},
 		{
-			name: "two signals during the start", signalsBeforeStart: []os.Signal{term, term}, want: errForcedStop,
+			name: "two signals during the start", signalsBeforeStart: []os.Signal{sigterm, sigterm}, want: errForcedStop,
 			server: fakeServer{start: func(context.Context) error { select {} }},
 		},
 	} {
@@ -104,12 +104,12 @@ func TestRunServer(t *testing.T) {
 }
 
 func TestHangupReloads(t *testing.T) {
-	signals, hangups := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	signals, reloadSignals := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	s := &fakeServer{reloadCalls: make(chan struct{})}
 	done := make(chan error)
-	go func() { done <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, hangups) }()
+	go func() { done <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, reloadSignals) }()
 	for range 2 {
-		hangups <- syscall.SIGHUP
+		reloadSignals <- syscall.SIGHUP
 		<-s.reloadCalls
 	}
 	signals <- syscall.SIGTERM

@@ -32,10 +32,10 @@ func startTracing(t *connector.Tracing, version string, log *slog.Logger) (stop 
 	if endpoint.Path == "" || endpoint.Path == "/" {
 		endpoint.Path = "/v1/traces"
 	}
-	warn := func(err error) { log.Warn("tracing failed", "err", err) }
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(warn))
+	logTracingError := func(err error) { log.Warn("tracing failed", "err", err) }
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(logTracingError))
 	ctx := context.Background()
-	service, err := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(),
+	serviceResource, err := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(),
 		resource.WithAttributes(attribute.String("service.name", "natstomp"), attribute.String("service.version", version)), resource.WithFromEnv())
 	if err != nil {
 		return nil, fmt.Errorf("describing this process for traces: %w", err)
@@ -44,13 +44,13 @@ func startTracing(t *connector.Tracing, version string, log *slog.Logger) (stop 
 	if err != nil {
 		return nil, fmt.Errorf("tracing.endpoint: %w", err)
 	}
-	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(service))
+	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(serviceResource))
 	t.Provider = provider
 	return func() {
 		ctx, cancel := context.WithTimeout(ctx, traceFlushTimeout)
 		defer cancel()
 		if err := provider.Shutdown(ctx); err != nil {
-			warn(err)
+			logTracingError(err)
 		}
 	}, nil
 }

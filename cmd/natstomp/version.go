@@ -41,16 +41,16 @@ func newBuildInfo(linkerVersion string, info *debug.BuildInfo) buildInfo {
 	if b.version = strings.TrimPrefix(b.version, "v"); b.version == "" {
 		b.version = "dev"
 	}
-	modified := ""
+	modifiedSuffix := ""
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.revision":
 			b.commit = s.Value
 		case s.Key == "vcs.modified" && s.Value == "true":
-			modified = " (modified)"
+			modifiedSuffix = " (modified)"
 		}
 	}
-	b.commit += modified
+	b.commit += modifiedSuffix
 	for _, d := range info.Deps {
 		switch d.Path {
 		case "github.com/nats-io/nats-server/v2":

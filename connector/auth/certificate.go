@@ -6,9 +6,10 @@ import (
 	"encoding/asn1"
 )
 
-// identityFromCertificate returns the identity in a verified client certificate. The name is its first URI, or else its
-// first email address, or else its first DNS name, or else the whole distinguished name in RFC 2253 form. The common
-// name alone is never used, because any CA may issue the same common name to a different subject.
+// identityFromCertificate returns the identity in a verified client certificate. The name is the first of these that
+// the certificate has: a URI, an email address, a DNS name, the distinguished name (RFC 2253 form).
+//
+// The common name alone is never used, because any CA may issue the same common name to a different subject.
 func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 	var subject pkix.RDNSequence // cert.Subject would reorder the attributes.
 	if rest, err := asn1.Unmarshal(cert.RawSubject, &subject); err != nil || len(rest) > 0 {

@@ -15,8 +15,8 @@ type claims map[string]any
 // time returns the named claim, such as "exp", as a time. checkTimeClaims must have validated the claim.
 func (c claims) time(name string) time.Time {
 	seconds, _ := c[name].(float64)
-	whole, fraction := math.Modf(seconds)
-	return time.Unix(int64(whole), int64(fraction*1e9))
+	wholeSeconds, fraction := math.Modf(seconds)
+	return time.Unix(int64(wholeSeconds), int64(fraction*1e9))
 }
 
 // clientName returns the value of the first claim in claimNames that is present. If that claim is invalid, the token is
@@ -46,8 +46,8 @@ func (c claims) clientName(claimNames []string) (string, error) {
 // the same keys as access tokens, but they are long-lived and meant only for the issuer.
 func (c claims) isRefreshToken() bool {
 	for _, name := range []string{"typ", "token_use"} { // Keycloak uses typ, Cognito uses token_use.
-		kind, _ := c[name].(string)
-		switch strings.ToLower(kind) {
+		tokenType, _ := c[name].(string)
+		switch strings.ToLower(tokenType) {
 		case "refresh", "offline", "logout":
 			return true
 		}
@@ -95,13 +95,13 @@ func (c claims) lookup(claim string) (any, bool) {
 	if value, ok := c[claim]; ok {
 		return value, true
 	}
-	name, rest, ok := strings.Cut(claim, ".")
+	name, remainingPath, ok := strings.Cut(claim, ".")
 	if !ok {
 		return nil, false
 	}
-	inner, ok := c[name].(map[string]any)
+	nestedClaims, ok := c[name].(map[string]any)
 	if !ok {
 		return nil, false
 	}
-	return claims(inner).lookup(rest)
+	return claims(nestedClaims).lookup(remainingPath)
 }

@@ -23,7 +23,7 @@ func NewLoginThrottleWithClock(now func() time.Time) *LoginThrottle { return new
 func (t *LoginThrottle) AddressCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.refilledAt)
+	return len(t.bucketFullAt)
 }
 
 // CachedLogins returns the number of cached logins and their concatenated digests.
@@ -72,8 +72,8 @@ func (s FairSemaphore) QueueCounts() (queueCount, orderLen int) {
 }
 
 // Acquire waits for a slot.
-func (s FairSemaphore) Acquire(ctx context.Context, from netip.Addr) error {
-	return s.acquire(ctx, from)
+func (s FairSemaphore) Acquire(ctx context.Context, clientAddr netip.Addr) error {
+	return s.acquire(ctx, clientAddr)
 }
 
 // Release frees a slot.

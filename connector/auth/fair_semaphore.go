@@ -24,7 +24,7 @@ func newFairSemaphore(slots int) *fairSemaphore {
 // acquire waits for a slot. If it returns nil, the caller must call release.
 func (s *fairSemaphore) acquire(ctx context.Context, clientAddr netip.Addr) error {
 	clientAddr = sourceNetwork(clientAddr)
-	granted := make(chan bool, 1)
+	slotGranted := make(chan bool, 1)
 	s.mu.Lock()
 	if s.freeSlots > 0 {
 		s.freeSlots--
@@ -34,22 +34,22 @@ func (s *fairSemaphore) acquire(ctx context.Context, clientAddr netip.Addr) erro
 	if len(s.waitersByAddr[clientAddr]) == 0 {
 		s.addrOrder = append(s.addrOrder, clientAddr)
 	}
-	s.waitersByAddr[clientAddr] = append(s.waitersByAddr[clientAddr], granted)
+	s.waitersByAddr[clientAddr] = append(s.waitersByAddr[clientAddr], slotGranted)
 	s.mu.Unlock()
 	select {
-	case <-granted:
+	case <-slotGranted:
 		return nil
 	case <-ctx.Done():
-		s.cancelWait(clientAddr, granted)
+		s.cancelWait(clientAddr, slotGranted)
 		return ctx.Err()
 	}
 }
 
 // cancelWait removes a waiter from its queue. If the waiter was granted a slot in the meantime, it releases that slot.
-func (s *fairSemaphore) cancelWait(clientAddr netip.Addr, granted chan bool) {
+func (s *fairSemaphore) cancelWait(clientAddr netip.Addr, slotGranted chan bool) {
 	s.mu.Lock()
 	queue := s.waitersByAddr[clientAddr]
-	i := slices.Index(queue, (chan<- bool)(granted))
+	i := slices.Index(queue, (chan<- bool)(slotGranted))
 	if i >= 0 {
 		s.setQueue(clientAddr, slices.Delete(queue, i, i+1))
 	}
@@ -77,9 +77,9 @@ func (s *fairSemaphore) release() {
 		s.freeSlots++
 		return
 	}
-	from := s.addrOrder[0]
-	queue := s.waitersByAddr[from]
+	nextAddr := s.addrOrder[0]
+	queue := s.waitersByAddr[nextAddr]
 	queue[0] <- true // Never blocks: the channel is buffered and gets only one value.
-	s.addrOrder = append(s.addrOrder[1:], from)
-	s.setQueue(from, queue[1:])
+	s.addrOrder = append(s.addrOrder[1:], nextAddr)
+	s.setQueue(nextAddr, queue[1:])
 }

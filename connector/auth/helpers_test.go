@@ -84,9 +84,9 @@ func mustNewService(t *testing.T, cfg auth.Config, c *fakeClock) *auth.Service {
 }
 
 // requireAccepted fails the test unless the token is accepted, and returns its identity.
-func requireAccepted(t *testing.T, s *auth.Service, text string) auth.Identity {
+func requireAccepted(t *testing.T, s *auth.Service, token string) auth.Identity {
 	t.Helper()
-	i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text})
+	i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: token})
 	if err != nil {
 		t.Fatalf("got %v (%s), want an identity", err, refusalReason(err))
 	}

@@ -52,7 +52,7 @@ type Identity struct {
 	// Source says how Name was established.
 	Source Source
 
-	hashFingerprint [8]byte // fingerprint of the user's bcrypt hash; lets Recheck detect a password change
+	passwordHashFingerprint [8]byte // fingerprint of the user's bcrypt hash; lets Recheck detect a password change
 }
 
 // RefusedText is the message sent to every refused client, regardless of the reason.

@@ -71,7 +71,7 @@ func selfSignedPEM(t *testing.T, key any) []byte {
 func TestCertificateIdentity(t *testing.T) {
 	t.Parallel()
 	key := newECKey(elliptic.P256())
-	spiffe := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/billing"}
+	spiffeURI := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/billing"}
 	subject := pkix.Name{CommonName: "alice", Organization: []string{"Example, Inc."}, Country: []string{"DE"}}
 	s, err := auth.New(usersConfig(t, "alice:"+bcryptHash(t, "wonderland")))
 	if err != nil {
@@ -82,7 +82,7 @@ func TestCertificateIdentity(t *testing.T) {
 		template x509.Certificate
 		want     string
 	}{
-		{"URI", x509.Certificate{Subject: subject, URIs: []*url.URL{spiffe}, EmailAddresses: []string{"a@example.org"}, DNSNames: []string{"a.example.org"}}, "spiffe://example.org/billing"},
+		{"URI", x509.Certificate{Subject: subject, URIs: []*url.URL{spiffeURI}, EmailAddresses: []string{"a@example.org"}, DNSNames: []string{"a.example.org"}}, "spiffe://example.org/billing"},
 		{"mail", x509.Certificate{Subject: subject, EmailAddresses: []string{"a@example.org"}, DNSNames: []string{"a.example.org"}}, "a@example.org"},
 		{"DNS", x509.Certificate{Subject: subject, DNSNames: []string{"a.example.org", "b.example.org"}}, "a.example.org"},
 		{"DN", x509.Certificate{Subject: subject}, `CN=alice,O=Example\, Inc.,C=DE`},
@@ -110,7 +110,7 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 	cert := newCertificate(t, x509.Certificate{DNSNames: []string{"host"}}, newECKey(elliptic.P256()))
 	usersService := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	jwtService := mustNewService(t, jwtConfig(t), c)
-	noAuth := mustNewService(t, auth.Config{Mode: auth.ModeNone}, c)
+	noAuthService := mustNewService(t, auth.Config{Mode: auth.ModeNone}, c)
 	validToken := signToken(t, c.Now(), signers()["HS256"], nil, nil)
 	for _, tt := range []struct {
 		name string
@@ -126,16 +126,16 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 		{"jwt, wrong bearer", jwtService, auth.Credentials{Token: validToken + "x", Certificate: cert}, ""},
 		{"jwt, passcode before bearer", jwtService, auth.Credentials{Passcode: "x", Token: validToken}, ""},
 		{"jwt, none", jwtService, auth.Credentials{Login: "alice", Certificate: cert}, "host"},
-		{"none, certificate", noAuth, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c", Certificate: cert}, "host"},
-		{"none, client-id", noAuth, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c"}, "c"},
-		{"none, login", noAuth, auth.Credentials{Login: "role:a\n", Passcode: "x"}, "role:a\n"},
+		{"none, certificate", noAuthService, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c", Certificate: cert}, "host"},
+		{"none, client-id", noAuthService, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c"}, "c"},
+		{"none, login", noAuthService, auth.Credentials{Login: "role:a\n", Passcode: "x"}, "role:a\n"},
 	} {
 		i, err := tt.s.Authenticate(t.Context(), tt.c)
 		if i.Name != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, i.Name, err, tt.want)
 		}
 	}
-	if i, err := noAuth.Authenticate(t.Context(), auth.Credentials{}); err != nil || i.Name != "" || i.Source != auth.SourceNone {
+	if i, err := noAuthService.Authenticate(t.Context(), auth.Credentials{}); err != nil || i.Name != "" || i.Source != auth.SourceNone {
 		t.Errorf("no credentials: got %+v, %v", i, err)
 	}
 }
@@ -144,14 +144,14 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 // always returns printable text.
 func TestCheckNameRandomInput(t *testing.T) {
 	t.Parallel()
-	pieces := []string{"a", "Z", "9", "_", "-", ".", "*", ">", "/", "$", " ", "role:", "ROLE:", "ü", "\u2028", "\ufeff", "😀", "\n", "\r", "\x00", "\x7f", "\u0085", "\xff", "\ufffd", strings.Repeat("x", 250)}
-	printable := regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
+	nameFragments := []string{"a", "Z", "9", "_", "-", ".", "*", ">", "/", "$", " ", "role:", "ROLE:", "ü", "\u2028", "\ufeff", "😀", "\n", "\r", "\x00", "\x7f", "\u0085", "\xff", "\ufffd", strings.Repeat("x", 250)}
+	printablePattern := regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 	r := mathrand.New(mathrand.NewPCG(1, 2))
 	acceptedCount := 0
 	for range tier.Pick(20_000, 20_000, 100_000) {
 		var b strings.Builder
 		for range r.IntN(6) {
-			b.WriteString(pieces[r.IntN(len(pieces))])
+			b.WriteString(nameFragments[r.IntN(len(nameFragments))])
 		}
 		name := b.String()
 		valid := name != "" && len(name) <= 256 && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl) &&
@@ -163,7 +163,7 @@ func TestCheckNameRandomInput(t *testing.T) {
 			acceptedCount++
 		}
 		session := auth.Identity{Name: name}.Session()
-		if !printable.MatchString(session) {
+		if !printablePattern.MatchString(session) {
 			t.Fatalf("%q: got the session %q", name, session)
 		}
 		if name != "" && len(name) <= 256 && utf8.ValidString(name) && utf8.RuneCountInString(session) != utf8.RuneCountInString(name) {
@@ -198,13 +198,13 @@ func TestTokenPreservesName(t *testing.T) {
 
 func TestSessionWithoutName(t *testing.T) {
 	t.Parallel()
-	seen := make(map[string]bool)
+	seenSessionNames := make(map[string]bool)
 	for range 1_000 {
 		s := auth.Identity{}.Session()
-		if !regexp.MustCompile(`^stomp-[0-9a-f]{32}$`).MatchString(s) || seen[s] {
+		if !regexp.MustCompile(`^stomp-[0-9a-f]{32}$`).MatchString(s) || seenSessionNames[s] {
 			t.Fatalf("got %q", s)
 		}
-		seen[s] = true
+		seenSessionNames[s] = true
 	}
 }
 

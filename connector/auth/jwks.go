@@ -26,32 +26,32 @@ func parseJWKS(text []byte, allowSecrets bool) ([]jwtKey, error) {
 		return nil, fmt.Errorf("has %d keys, more than %d", len(set.Keys), maxKeys)
 	}
 	var keys []jwtKey
-	var skipped []string
+	var skipReasons []string
 	for i, text := range set.Keys {
 		k, err := parseJWK(text, allowSecrets)
 		if err != nil {
-			skipped = append(skipped, fmt.Sprintf("key %d %v", i+1, err))
+			skipReasons = append(skipReasons, fmt.Sprintf("key %d %v", i+1, err))
 			continue
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, errors.New(strings.Join(append([]string{"has no key that can be used"}, skipped...), "; "))
+		return nil, errors.New(strings.Join(append([]string{"has no key that can be used"}, skipReasons...), "; "))
 	}
 	return keys, nil
 }
 
 // parseJWK parses one key. A key without "alg" gets the default algorithm of its type.
 func parseJWK(text []byte, allowSecrets bool) (jwtKey, error) {
-	parsed, err := keyfunc.NewJWKJSON(text)
+	parsedSet, err := keyfunc.NewJWKJSON(text)
 	if err != nil {
 		return jwtKey{}, errors.New("cannot be read") // The library's error may contain the key.
 	}
-	stored, err := parsed.Storage().KeyReadAll(context.Background())
-	if err != nil || len(stored) != 1 {
+	storedKeys, err := parsedSet.Storage().KeyReadAll(context.Background())
+	if err != nil || len(storedKeys) != 1 {
 		return jwtKey{}, errors.New("cannot be read") // The library's error may contain the key.
 	}
-	jwk := stored[0].Marshal()
+	jwk := storedKeys[0].Marshal()
 	var ops []string
 	for _, o := range jwk.KEYOPS {
 		ops = append(ops, o.String())
@@ -62,9 +62,9 @@ func parseJWK(text []byte, allowSecrets bool) (jwtKey, error) {
 	case len(ops) > 0 && !slices.Contains(ops, "verify"):
 		return jwtKey{}, errors.New("is not to verify with")
 	}
-	value := stored[0].Key()
-	if private, ok := value.(interface{ Public() crypto.PublicKey }); ok {
-		value = private.Public()
+	value := storedKeys[0].Key()
+	if privateKey, ok := value.(interface{ Public() crypto.PublicKey }); ok {
+		value = privateKey.Public()
 	}
 	if _, isSecret := value.([]byte); isSecret && !allowSecrets {
 		return jwtKey{}, errors.New("is a secret, which has no place at a URL")

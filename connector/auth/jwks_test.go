@@ -149,9 +149,9 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 	runService(t, s)
 	var wg sync.WaitGroup
 	for _, kid := range []any{nil, "a"} {
-		text := signToken(t, c.Now(), key, jsonFields{"kid": kid}, nil)
+		token := signToken(t, c.Now(), key, jsonFields{"kid": kid}, nil)
 		wg.Go(func() {
-			if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: text}); err != nil {
+			if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: token}); err != nil {
 				t.Errorf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 			}
 		})
@@ -183,9 +183,9 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	for minute := int64(0); minute < 3; minute++ {
 		var wg sync.WaitGroup
 		for n := range tier.Pick(100, 200, 1000) {
-			text := signToken(t, c.Now(), key, jsonFields{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
+			token := signToken(t, c.Now(), key, jsonFields{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
 			wg.Go(func() {
-				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: text}); err == nil {
+				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: token}); err == nil {
 					t.Error("a token with an unknown kid was accepted")
 				}
 			})
@@ -214,12 +214,12 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 		s := mustNewService(t, i.config(t), c)
 		runService(t, s)
 		poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
-		head := jsonFields{"kid": kid}
-		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, head, nil)}); err != nil {
+		tokenHeader := jsonFields{"kid": kid}
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, tokenHeader, nil)}); err != nil {
 			t.Fatalf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 		}
 		i.serveKeySet(jwks(t, jwk("key", "", newSigner.Key)))
-		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, head, nil)}); err != nil {
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, tokenHeader, nil)}); err != nil {
 			t.Errorf("kid %v, new key: got %v (%s)", kid, err, refusalReason(err))
 		}
 		c.advance(time.Minute)
@@ -231,13 +231,13 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
-				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), wrongSigner, head, nil)}); err == nil {
+				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), wrongSigner, tokenHeader, nil)}); err == nil {
 					t.Error("a wrong signature was accepted")
 				}
 			})
 		}
 		poll.True(t, "fetch", func() bool { return i.requestCount.Load() == 3 })
-		requireAccepted(t, s, signToken(t, c.Now(), newSigner, head, nil)) // The issuer's response is still blocked.
+		requireAccepted(t, s, signToken(t, c.Now(), newSigner, tokenHeader, nil)) // The issuer's response is still blocked.
 		close(unblock)
 		wg.Wait()
 		if got := i.requestCount.Load(); got != 3 {
@@ -345,9 +345,9 @@ func TestKeyConfigErrors(t *testing.T) {
 	c := newFakeClock()
 	rsaSigner, ecSigner := signers()["RS256"], signers()["ES256"]
 	for _, tt := range []struct {
-		name   string
-		change func(*auth.JWT)
-		want   string
+		name         string
+		modifyConfig func(*auth.JWT)
+		want         string
 	}{
 		{"no key", func(*auth.JWT) {}, "no key"},
 		{"short secret", func(j *auth.JWT) { j.HMACSecret = func() string { return "canary" } }, "hmac_secret has 6 octets, fewer than the 32 of HS256"},
@@ -372,7 +372,7 @@ func TestKeyConfigErrors(t *testing.T) {
 		}, "missing.pem"},
 	} {
 		cfg := auth.Config{Mode: auth.ModeJWT}
-		tt.change(&cfg.JWT)
+		tt.modifyConfig(&cfg.JWT)
 		_, err := auth.NewWithClock(cfg, c.Now)
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: got %v, want %q", tt.name, err, tt.want)
@@ -388,8 +388,8 @@ func TestCertificateAsKey(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	key := signers()["ES256"]
-	file := append(publicPEM(t, signers()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
-	s := mustNewService(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", file)}, ClientIDClaims: []string{"sub"}}}, c)
+	pemData := append(publicPEM(t, signers()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
+	s := mustNewService(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", pemData)}, ClientIDClaims: []string{"sub"}}}, c)
 	for _, alg := range []string{"ES256", "RS256"} {
 		requireAccepted(t, s, signToken(t, c.Now(), signers()[alg], jsonFields{"kid": "any"}, nil))
 	}
@@ -423,7 +423,7 @@ func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	runService(t, s)
 	<-fetchStarted
 	i.serveKeySet(jwks(t, jwk("fresh", "", newSigner.Key)))
-	text := signToken(t, c.Now(), newSigner, jsonFields{"kid": "fresh"}, nil)
+	token := signToken(t, c.Now(), newSigner, jsonFields{"kid": "fresh"}, nil)
 	isVerifying.Store(true)
-	requireAccepted(t, s, text)
+	requireAccepted(t, s, token)
 }

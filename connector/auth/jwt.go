@@ -23,18 +23,18 @@ const maxTokenSize = 16 << 10
 // tokenVerifier verifies JSON Web Tokens.
 type tokenVerifier struct {
 	// These fields do not change after construction.
-	cfg    JWT
-	files  []*watchedFile // the PEM files with public keys
-	keySet *keyring       // nil if no key set is configured
-	parser *jwt.Parser
-	now    func() time.Time
+	cfg            JWT
+	publicKeyFiles []*watchedFile // the PEM files with public keys
+	keySet         *keyring       // nil if no key set is configured
+	parser         *jwt.Parser
+	now            func() time.Time
 
 	staticKeys staticKeys
 }
 
 func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVerifier, error) {
 	options := []jwt.ParserOption{
-		jwt.WithValidMethods(slices.Sorted(maps.Keys(algorithms))),
+		jwt.WithValidMethods(slices.Sorted(maps.Keys(minSecretLenByAlgorithm))),
 		jwt.WithTimeFunc(now),
 		jwt.WithLeeway(cfg.Leeway),
 		jwt.WithExpirationRequired(),
@@ -48,13 +48,13 @@ func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVe
 	v := &tokenVerifier{cfg: cfg, parser: jwt.NewParser(options...), now: now}
 	for _, file := range cfg.PublicKeyFiles {
 		_, path := CutAlgorithm(file)
-		v.files = append(v.files, &watchedFile{path: path})
+		v.publicKeyFiles = append(v.publicKeyFiles, &watchedFile{path: path})
 	}
 	err := v.reloadFiles()
 	if cfg.JWKS != "" {
-		var ringErr error
-		v.keySet, ringErr = openKeyring(cfg.JWKS, newJWKSFetcher(cfg.RootCAs), now, log)
-		err = errors.Join(err, ringErr)
+		var keySetErr error
+		v.keySet, keySetErr = openKeyring(cfg.JWKS, newJWKSFetcher(cfg.RootCAs), now, log)
+		err = errors.Join(err, keySetErr)
 	}
 	if err == nil && v.keySet == nil && len(v.staticKeys.all()) == 0 {
 		err = errors.New("there is no key to check tokens with")
@@ -63,8 +63,8 @@ func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVe
 }
 
 // authenticate verifies a token and returns the identity in it.
-func (v *tokenVerifier) authenticate(ctx context.Context, text string) (Identity, error) {
-	claims, err := v.verify(ctx, text)
+func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Identity, error) {
+	claims, err := v.verify(ctx, rawToken)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -84,17 +84,17 @@ func (v *tokenVerifier) authenticate(ctx context.Context, text string) (Identity
 }
 
 // verify checks a token's signature, times, issuer and audience, and returns its claims.
-func (v *tokenVerifier) verify(ctx context.Context, text string) (claims, error) {
-	header, err := checkTokenFormat(text)
+func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, error) {
+	header, err := checkTokenFormat(rawToken)
 	if err != nil {
 		return nil, err
 	}
 	if v.keySet == nil {
-		return v.verifyWithKeys(text, v.keys(), header)
+		return v.verifyWithKeys(rawToken, v.keys(), header)
 	}
 	for fetchCount := 0; ; fetchCount++ {
 		loadDone := v.keySet.nextLoadDone() // Get the channel before reading the keys, so that no load is missed.
-		claims, err := v.verifyWithKeys(text, v.keys(), header)
+		claims, err := v.verifyWithKeys(rawToken, v.keys(), header)
 		// Wait for up to two fetches: the first may have started before the issuer published the token's key.
 		if !isKeyError(err) || fetchCount == 2 || !v.keySet.refetch(ctx, loadDone) {
 			return claims, err
@@ -117,10 +117,10 @@ func isKeyError(err error) bool {
 	return errors.As(err, &r) && (r.Code == CodeKey || r.Code == CodeSignature)
 }
 
-// verifyWithKeys verifies a token against the candidate keys. A key is a candidate if it has the token's algorithm, and
-// if the two key IDs are equal or one of them is missing. A token cannot choose where keys come from: the jku, jwk, x5u
-// and x5c headers are ignored.
-func (v *tokenVerifier) verifyWithKeys(text string, keys []jwtKey, h tokenHeader) (claims, error) {
+// verifyWithKeys verifies a token against each key that has the token's algorithm. A key is skipped if both the key and
+// the token have a key ID and the IDs differ. The jku, jwk, x5u and x5c headers are ignored, so a token cannot choose
+// where keys come from.
+func (v *tokenVerifier) verifyWithKeys(rawToken string, keys []jwtKey, h tokenHeader) (claims, error) {
 	var candidates jwt.VerificationKeySet
 	for _, k := range keys {
 		if k.algorithm == h.algorithm && (h.keyID == nil || k.id == "" || k.id == *h.keyID) {
@@ -130,7 +130,7 @@ func (v *tokenVerifier) verifyWithKeys(text string, keys []jwtKey, h tokenHeader
 	if len(candidates.Keys) == 0 {
 		return nil, newRefusedError(CodeKey, "token: no key for it")
 	}
-	token, err := v.parser.ParseWithClaims(text, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidates, nil })
+	token, err := v.parser.ParseWithClaims(rawToken, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidates, nil })
 	if err != nil {
 		return nil, translateJWTError(err)
 	}
@@ -171,17 +171,17 @@ type tokenHeader struct {
 // checkTokenFormat returns the header of a token, without checking the signature. It refuses some tokens that the JWT
 // library would accept: oversized tokens, tokens with duplicate JSON names (which different parsers read differently),
 // and tokens whose header requires more than a signature check.
-func checkTokenFormat(text string) (tokenHeader, error) {
+func checkTokenFormat(rawToken string) (tokenHeader, error) {
 	switch {
-	case text == "":
+	case rawToken == "":
 		return tokenHeader{}, newRefusedError(CodeNoToken, "no token")
-	case len(text) > maxTokenSize:
+	case len(rawToken) > maxTokenSize:
 		return tokenHeader{}, newRefusedError(CodeMalformed, "token: longer than 16 KiB")
-	case strings.Count(text, ".") != 2 || strings.ContainsFunc(text, isInvalidTokenChar):
+	case strings.Count(rawToken, ".") != 2 || strings.ContainsFunc(rawToken, isInvalidTokenChar):
 		return tokenHeader{}, newRefusedError(CodeMalformed, "token: is no signed JSON Web Token")
 	}
-	parts := strings.Split(text, ".")
-	head, err := decodeObject(parts[0])
+	parts := strings.Split(rawToken, ".")
+	headerFields, err := decodeObject(parts[0])
 	if err != nil {
 		return tokenHeader{}, err
 	}
@@ -192,7 +192,7 @@ func checkTokenFormat(text string) (tokenHeader, error) {
 	if err := checkTimeClaims(payload); err != nil {
 		return tokenHeader{}, err
 	}
-	return checkHeader(head)
+	return checkHeader(headerFields)
 }
 
 // isInvalidTokenChar reports whether r cannot occur in a token. Base64 decoders skip line breaks, so without this check
@@ -201,14 +201,14 @@ func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
 // decodeObject decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
 func decodeObject(part string) (map[string]json.RawMessage, error) {
-	malformed := newRefusedError(CodeMalformed, "token: malformed")
+	malformedErr := newRefusedError(CodeMalformed, "token: malformed")
 	text, err := base64.RawURLEncoding.Strict().DecodeString(part)
 	if err != nil || !utf8.Valid(text) {
-		return nil, malformed
+		return nil, malformedErr
 	}
 	dec := json.NewDecoder(bytes.NewReader(text))
-	if first, err := dec.Token(); err != nil || first != json.Delim('{') {
-		return nil, malformed
+	if firstToken, err := dec.Token(); err != nil || firstToken != json.Delim('{') {
+		return nil, malformedErr
 	}
 	members := make(map[string]json.RawMessage)
 	for dec.More() {
@@ -216,37 +216,37 @@ func decodeObject(part string) (map[string]json.RawMessage, error) {
 		key, ok := name.(string)
 		var value json.RawMessage
 		if err != nil || !ok || dec.Decode(&value) != nil {
-			return nil, malformed
+			return nil, malformedErr
 		}
-		if _, duplicate := members[key]; duplicate {
+		if _, isDuplicate := members[key]; isDuplicate {
 			return nil, newRefusedError(CodeMalformed, "token: a name is given twice")
 		}
 		members[key] = value
 	}
 	if _, err := dec.Token(); err != nil {
-		return nil, malformed
+		return nil, malformedErr
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, malformed
+		return nil, malformedErr
 	}
 	return members, nil
 }
 
 // checkHeader refuses any token that is not a plain signed JWT, regardless of its signature.
-func checkHeader(head map[string]json.RawMessage) (tokenHeader, error) {
+func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
 	for _, name := range []string{"crit", "b64", "enc", "zip"} {
-		if _, ok := head[name]; ok {
+		if _, ok := headerFields[name]; ok {
 			return tokenHeader{}, newRefusedError(CodeMalformed, "token: its header has "+name)
 		}
 	}
 	var h tokenHeader
 	var typ, cty string
 	for name, dst := range map[string]any{"alg": &h.algorithm, "kid": &h.keyID, "typ": &typ, "cty": &cty} {
-		if value, ok := head[name]; ok && json.Unmarshal(value, dst) != nil {
+		if value, ok := headerFields[name]; ok && json.Unmarshal(value, dst) != nil {
 			return tokenHeader{}, newRefusedError(CodeMalformed, "token: "+name+" of its header is no text")
 		}
 	}
-	if _, known := algorithms[h.algorithm]; !known {
+	if _, isSupported := minSecretLenByAlgorithm[h.algorithm]; !isSupported {
 		return tokenHeader{}, newRefusedError(CodeMalformed, "token: its algorithm is not accepted")
 	}
 	// Refuse tokens that declare another type, such as logout tokens (RFC 8725, 3.11).

@@ -85,8 +85,8 @@ func TestTokenCanBeReused(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	text := signToken(t, c.Now(), signers()["ES256"], nil, jsonFields{"jti": "1"})
-	if a, b := requireAccepted(t, s, text), requireAccepted(t, s, text); a.Name != b.Name {
+	token := signToken(t, c.Now(), signers()["ES256"], nil, jsonFields{"jti": "1"})
+	if a, b := requireAccepted(t, s, token), requireAccepted(t, s, token); a.Name != b.Name {
 		t.Errorf("got %q and %q", a.Name, b.Name)
 	}
 }
@@ -96,10 +96,10 @@ func TestTokenExpiresDuringConnect(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	exp := c.Now().Add(time.Second)
-	text := signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"exp": exp.Unix()})
+	token := signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"exp": exp.Unix()})
 	want := exp.Add(30 * time.Second)
 	c.advance(31*time.Second - time.Nanosecond)
-	i := requireAccepted(t, s, text) // This is the last nanosecond in which the token is valid.
+	i := requireAccepted(t, s, token) // This is the last nanosecond in which the token is valid.
 	if !i.Expires.Equal(want) {
 		t.Errorf("got expiry %v, want %v", i.Expires, want)
 	}
@@ -107,7 +107,7 @@ func TestTokenExpiresDuringConnect(t *testing.T) {
 	if remaining := i.Expires.Sub(c.Now()); remaining > 0 {
 		t.Errorf("got %v left, want none", remaining)
 	}
-	if code := requireRefused(t, s, auth.Credentials{Passcode: text}); code != auth.CodeExpired {
+	if code := requireRefused(t, s, auth.Credentials{Passcode: token}); code != auth.CodeExpired {
 		t.Errorf("got code %s", code)
 	}
 }
@@ -194,11 +194,11 @@ func TestRefresh(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	current := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"roles": "old"}))
+	currentIdentity := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"roles": "old"}))
 	c.advance(30 * time.Minute)
-	next, err := s.Refresh(t.Context(), current, signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"roles": "new"}))
-	if err != nil || !next.Expires.After(current.Expires) || strings.Join(next.Roles, " ") != "new" {
-		t.Errorf("got %+v, %v", next, err)
+	refreshedIdentity, err := s.Refresh(t.Context(), currentIdentity, signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"roles": "new"}))
+	if err != nil || !refreshedIdentity.Expires.After(currentIdentity.Expires) || strings.Join(refreshedIdentity.Roles, " ") != "new" {
+		t.Errorf("got %+v, %v", refreshedIdentity, err)
 	}
 	for name, text := range map[string]string{
 		"of another identity": signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": "bob"}),
@@ -206,15 +206,15 @@ func TestRefresh(t *testing.T) {
 		"expired":             signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"exp": c.Now().Add(-time.Minute).Unix()}),
 		"none":                "",
 	} {
-		if _, err := s.Refresh(t.Context(), current, text); err == nil || err.Error() != auth.RefusedText {
+		if _, err := s.Refresh(t.Context(), currentIdentity, text); err == nil || err.Error() != auth.RefusedText {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	noAuth, err := auth.New(auth.Config{Mode: auth.ModeNone})
+	noAuthService, err := auth.New(auth.Config{Mode: auth.ModeNone})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := noAuth.Refresh(t.Context(), auth.Identity{Name: "alice"}, signToken(t, c.Now(), signers()["HS256"], nil, nil)); err == nil {
+	if _, err := noAuthService.Refresh(t.Context(), auth.Identity{Name: "alice"}, signToken(t, c.Now(), signers()["HS256"], nil, nil)); err == nil {
 		t.Error("without tokens: got no refusal")
 	}
 }

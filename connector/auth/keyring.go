@@ -154,9 +154,9 @@ func (k *keyring) nextLoadDone() <-chan struct{} {
 	return k.loadDone
 }
 
-// refetch fetches the keys again after a token failed verification, because the issuer may have published a new key,
-// even under an old key ID. It waits until the fetch finishes or ctx is done, and reports whether the caller should
-// verify the token again.
+// refetch fetches the keys again after a token failed verification. The issuer may have published a new key, even under
+// an old key ID. refetch waits until the fetch finishes or ctx is done. It reports whether the caller should verify the
+// token again.
 //
 // Failed tokens trigger at most one fetch per minute in total. The caller must get loadDone from nextLoadDone before
 // reading the keys.

@@ -17,9 +17,9 @@ const (
 	maxKeys                = 100        // maximum number of keys in one PEM file or key set
 )
 
-// algorithms lists the supported signature algorithms. The value is the minimum length of an HMAC secret in bytes (RFC
-// 7518, 3.2), and 0 for asymmetric algorithms.
-var algorithms = map[string]int{
+// minSecretLenByAlgorithm has a key for each supported signature algorithm. The value is the minimum length of an HMAC
+// secret in bytes (RFC 7518, 3.2), and 0 for asymmetric algorithms.
+var minSecretLenByAlgorithm = map[string]int{
 	"HS256": 32, "HS384": 48, "HS512": 64,
 	"RS256": 0, "RS384": 0, "RS512": 0,
 	"PS256": 0, "PS384": 0, "PS512": 0,
@@ -38,26 +38,26 @@ type jwtKey struct {
 // CutAlgorithm splits the optional algorithm prefix from a key file path or a secret, as in "PS256:rest". If text does
 // not start with a known algorithm and a colon, algorithm is empty and rest is text.
 func CutAlgorithm(text string) (algorithm, rest string) {
-	before, after, ok := strings.Cut(text, ":")
-	if _, known := algorithms[before]; ok && known {
-		return before, after
+	prefix, remainder, ok := strings.Cut(text, ":")
+	if _, isAlgorithm := minSecretLenByAlgorithm[prefix]; ok && isAlgorithm {
+		return prefix, remainder
 	}
 	return "", text
 }
 
 // newKey pairs a public key or a secret with an algorithm. An empty algorithm selects the default for the key type.
 func newKey(algorithm string, value any) (jwtKey, error) {
-	supported, err := algorithmsFor(value)
+	supportedAlgorithms, err := algorithmsFor(value)
 	switch {
 	case err != nil:
 		return jwtKey{}, err
 	case algorithm == "":
-		algorithm = supported[0]
-	case !slices.Contains(supported, algorithm):
-		return jwtKey{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(supported, ", "))
+		algorithm = supportedAlgorithms[0]
+	case !slices.Contains(supportedAlgorithms, algorithm):
+		return jwtKey{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(supportedAlgorithms, ", "))
 	}
-	if secret, ok := value.([]byte); ok && len(secret) < algorithms[algorithm] {
-		return jwtKey{}, fmt.Errorf("has %d octets, fewer than the %d of %s", len(secret), algorithms[algorithm], algorithm)
+	if secret, ok := value.([]byte); ok && len(secret) < minSecretLenByAlgorithm[algorithm] {
+		return jwtKey{}, fmt.Errorf("has %d octets, fewer than the %d of %s", len(secret), minSecretLenByAlgorithm[algorithm], algorithm)
 	}
 	return jwtKey{algorithm: algorithm, value: value}, nil
 }

@@ -31,7 +31,7 @@ func NewOperators(entries []string) (*Operators, error) {
 	}
 	u := &userStore{now: time.Now, bcryptSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // Never fails.
-	return &Operators{u}, u.replace(byName)
+	return &Operators{u}, u.replaceUsers(byName)
 }
 
 // CheckOperators returns the error that NewOperators would return for entries. The error never contains a hash.
@@ -59,17 +59,17 @@ func parseOperators(entries []string) (map[string]user, error) {
 
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
 // "name:secret". Unless the token is cached, the check takes about 100 ms for each operator that is tried.
-func (o *Operators) Authenticate(ctx context.Context, token string, from netip.Addr) (name, role string, err error) {
+func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr netip.Addr) (name, role string, err error) {
 	o.users.mu.Lock()
-	names := slices.Sorted(maps.Keys(o.users.byName))
+	names := slices.Sorted(maps.Keys(o.users.usersByName))
 	o.users.mu.Unlock()
 	givenName, secret, hasName := strings.Cut(token, ":")
-	if _, known := slices.BinarySearch(names, givenName); hasName && known {
+	if _, isKnownName := slices.BinarySearch(names, givenName); hasName && isKnownName {
 		names, token = []string{givenName}, secret
 	}
 	err = newRefusedError(CodePasscode, "there is no such token")
 	for _, name := range names {
-		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, Remote: from})
+		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, Remote: clientAddr})
 		if authErr == nil {
 			return i.Name, i.Roles[0], nil
 		}

@@ -70,7 +70,7 @@ type JWT struct {
 type Service struct {
 	mode          Mode
 	users         *userStore     // nil except in ModeUsers
-	tokens        *tokenVerifier // nil except in ModeJWT
+	tokenVerifier *tokenVerifier // nil except in ModeJWT
 	log           *slog.Logger
 	onUsersReload func()
 	pollInterval  time.Duration // how often Run checks the files for changes
@@ -94,7 +94,7 @@ func newService(cfg Config, now func() time.Time) (*Service, error) {
 	case ModeUsers:
 		s.users, err = openUserStore(cfg.UsersFile, now)
 	case ModeJWT:
-		s.tokens, err = newTokenVerifier(cfg.JWT, now, s.log)
+		s.tokenVerifier, err = newTokenVerifier(cfg.JWT, now, s.log)
 	default:
 		err = fmt.Errorf("there is no mode %q", cfg.Mode)
 	}
@@ -133,7 +133,7 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	case s.mode == ModeUsers:
 		return s.users.authenticate(ctx, c)
 	case s.mode == ModeJWT:
-		return s.tokens.authenticate(ctx, token)
+		return s.tokenVerifier.authenticate(ctx, token)
 	}
 	name := c.ClientID
 	if name == "" {
@@ -145,17 +145,17 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 // Refresh verifies a token that is meant to extend the session of current. The token must name the same identity.
 // Otherwise, and in modes without tokens, Refresh returns a *RefusedError and the session should stay unchanged.
 func (s *Service) Refresh(ctx context.Context, current Identity, token string) (Identity, error) {
-	if s.tokens == nil {
+	if s.tokenVerifier == nil {
 		return Identity{}, newRefusedError(CodeNoToken, "tokens are not used")
 	}
-	next, err := s.tokens.authenticate(ctx, token)
+	refreshedIdentity, err := s.tokenVerifier.authenticate(ctx, token)
 	switch {
 	case err != nil:
 		return Identity{}, err
-	case next.Name != current.Name:
+	case refreshedIdentity.Name != current.Name:
 		return Identity{}, newRefusedError(CodeIdentity, "token: of another identity")
 	}
-	return next, nil
+	return refreshedIdentity, nil
 }
 
 // Recheck checks an identity against the reloaded users file and returns it with its current roles. It returns a
@@ -168,12 +168,12 @@ func (s *Service) Recheck(i Identity) (Identity, error) {
 	return s.users.recheck(i)
 }
 
-// Run reloads changed files and refreshes the key set from its URL until ctx is done. Without Run no keys are fetched,
-// and Authenticate blocks on a token with an unknown key until its context is done.
+// Run reloads changed files and refreshes the key set from its URL until ctx is done. Only Run fetches keys. If Run is
+// not running, Authenticate blocks on a token with an unknown key until the context of that call is done.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	if s.tokens != nil && s.tokens.keySet != nil {
-		wg.Go(func() { s.tokens.keySet.run(ctx) })
+	if s.tokenVerifier != nil && s.tokenVerifier.keySet != nil {
+		wg.Go(func() { s.tokenVerifier.keySet.run(ctx) })
 	}
 	ticker := time.NewTicker(s.pollInterval)
 	defer ticker.Stop()
@@ -195,12 +195,12 @@ func (s *Service) pollFilesChanged() bool {
 	switch {
 	case s.users != nil:
 		return s.users.file.pollChanged()
-	case s.tokens == nil:
+	case s.tokenVerifier == nil:
 		return false
 	}
-	changed := s.tokens.pollFilesChanged()
-	if ring := s.tokens.keySet; ring != nil && ring.url == nil {
-		changed = ring.file.pollChanged() || changed
+	changed := s.tokenVerifier.pollFilesChanged()
+	if keySet := s.tokenVerifier.keySet; keySet != nil && keySet.url == nil {
+		changed = keySet.file.pollChanged() || changed
 	}
 	return changed
 }
@@ -212,14 +212,14 @@ func (s *Service) Reload() error {
 	switch {
 	case s.users != nil:
 		err = s.users.reload()
-	case s.tokens != nil:
-		err = s.tokens.reloadFiles()
-		switch ring := s.tokens.keySet; {
-		case ring == nil:
-		case ring.url == nil:
-			err = errors.Join(err, ring.load(context.Background()))
+	case s.tokenVerifier != nil:
+		err = s.tokenVerifier.reloadFiles()
+		switch keySet := s.tokenVerifier.keySet; {
+		case keySet == nil:
+		case keySet.url == nil:
+			err = errors.Join(err, keySet.load(context.Background()))
 		default:
-			ring.requestFetch()
+			keySet.requestFetch()
 		}
 	}
 	s.mu.Lock()
@@ -244,8 +244,8 @@ func (s *Service) LoadError() error {
 	s.mu.Lock()
 	err := s.reloadErr
 	s.mu.Unlock()
-	if s.tokens != nil && s.tokens.keySet != nil {
-		if fetchErr := s.tokens.keySet.lastError(); fetchErr != nil && s.tokens.keySet.url != nil {
+	if s.tokenVerifier != nil && s.tokenVerifier.keySet != nil {
+		if fetchErr := s.tokenVerifier.keySet.lastError(); fetchErr != nil && s.tokenVerifier.keySet.url != nil {
 			err = errors.Join(err, fetchErr)
 		}
 	}
@@ -255,10 +255,10 @@ func (s *Service) LoadError() error {
 // Ready returns nil if the Service can authenticate clients. It returns an error if the key set at a URL has never been
 // fetched or has become too old.
 func (s *Service) Ready() error {
-	if s.tokens == nil || s.tokens.keySet == nil || len(s.tokens.keySet.usableKeys()) > 0 {
+	if s.tokenVerifier == nil || s.tokenVerifier.keySet == nil || len(s.tokenVerifier.keySet.usableKeys()) > 0 {
 		return nil
 	}
-	fetchErr := s.tokens.keySet.lastError()
+	fetchErr := s.tokenVerifier.keySet.lastError()
 	if fetchErr == nil {
 		fetchErr = errors.New("not fetched yet")
 	}

@@ -31,12 +31,13 @@ func (k SigningKey) String() string {
 // GoString returns the same text as String, so that %#v does not reveal the secret.
 func (k SigningKey) GoString() string { return k.String() }
 
-// NewSigningKey parses text as a PEM private key. If text is not PEM, it is used as an HMAC secret. If algorithm is
-// empty, it is taken from the secret's prefix (as in the hmac_secret setting), or else from the key type: HS256, RS256,
-// ES256, ES384, ES512 or EdDSA.
+// NewSigningKey parses text as a PEM private key. If text is not PEM, it is used as an HMAC secret.
+//
+// An empty algorithm selects a default. A secret may name its algorithm in a prefix, as in the hmac_secret setting.
+// Otherwise the key type selects HS256, RS256, ES256, ES384, ES512 or EdDSA.
 func NewSigningKey(algorithm string, text []byte) (SigningKey, error) {
 	if algorithm != "" {
-		if _, known := algorithms[algorithm]; !known {
+		if _, isSupported := minSecretLenByAlgorithm[algorithm]; !isSupported {
 			return SigningKey{}, fmt.Errorf("there is no algorithm %q", algorithm)
 		}
 	}
@@ -52,15 +53,15 @@ func NewSigningKey(algorithm string, text []byte) (SigningKey, error) {
 		}
 		return SigningKey{&k}, nil
 	}
-	private, err := parsePrivateKey(block)
+	privateKey, err := parsePrivateKey(block)
 	if err != nil {
 		return SigningKey{}, err
 	}
-	k, err := newKey(algorithm, private.Public())
+	k, err := newKey(algorithm, privateKey.Public())
 	if err != nil {
 		return SigningKey{}, fmt.Errorf("the key %w", err)
 	}
-	k.value = private
+	k.value = privateKey
 	return SigningKey{&k}, nil
 }
 

@@ -17,30 +17,30 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for alg, keyPair := range signers() {
-		text := []byte(hmacSecret)
-		if _, symmetric := keyPair.Key.([]byte); !symmetric {
-			text = privatePEM(t, keyPair.Key)
+		keyText := []byte(hmacSecret)
+		if _, isHMAC := keyPair.Key.([]byte); !isHMAC {
+			keyText = privatePEM(t, keyPair.Key)
 		}
-		key, err := auth.NewSigningKey(alg, text)
+		key, err := auth.NewSigningKey(alg, keyText)
 		if err != nil {
 			t.Fatalf("%s: %v", alg, err)
 		}
-		if printed := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(printed, hmacSecret[:8]) || strings.Count(printed, alg) != 4 {
-			t.Errorf("%s: printing the key reveals it: %s", alg, printed)
+		if formattedKey := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(formattedKey, hmacSecret[:8]) || strings.Count(formattedKey, alg) != 4 {
+			t.Errorf("%s: printing the key reveals it: %s", alg, formattedKey)
 		}
 		spec := auth.TokenSpec{
 			Name: "häns", Roles: []string{"a", "b c"}, RolesClaim: "roles", Issuer: "https://issuer.example", Audience: "natstomp",
 			Issued: c.Now(), Expires: c.Now().Add(time.Hour), KeyID: alg,
 		}
-		signed, err := key.Sign(spec)
+		signedToken, err := key.Sign(spec)
 		if err != nil {
 			t.Fatalf("%s: %v", alg, err)
 		}
-		i := requireAccepted(t, s, signed)
+		i := requireAccepted(t, s, signedToken)
 		if i.Name != "häns" || strings.Join(i.Roles, "|") != "a|b c" || !i.Expires.Equal(spec.Expires.Add(30*time.Second)) {
 			t.Errorf("%s: got %+v", alg, i)
 		}
-		header, claims, err := auth.Inspect(signed)
+		header, claims, err := auth.Inspect(signedToken)
 		if err != nil || !json.Valid(header) || !strings.Contains(string(claims), "häns") || !strings.Contains(string(header), alg) {
 			t.Errorf("%s: got %s, %s, %v", alg, header, claims, err)
 		}
@@ -54,7 +54,7 @@ func TestSigningRejectsInvalidInput(t *testing.T) {
 	if err != nil || key.String() != "HS512" {
 		t.Fatalf("got %v, %v", key, err)
 	}
-	valid := auth.TokenSpec{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
+	validSpec := auth.TokenSpec{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
 	for name, change := range map[string]func(*auth.TokenSpec){
 		"no name":         func(d *auth.TokenSpec) { d.Name = "" },
 		"role":            func(d *auth.TokenSpec) { d.Name = "role:a" },
@@ -65,7 +65,7 @@ func TestSigningRejectsInvalidInput(t *testing.T) {
 			d.Roles, d.RolesClaim = strings.Split(strings.Repeat(strings.Repeat("r", 250)+",", 60)+"r", ","), "roles"
 		},
 	} {
-		d := valid
+		d := validSpec
 		change(&d)
 		if text, err := key.Sign(d); err == nil {
 			t.Errorf("%s: got %s", name, text)

@@ -31,7 +31,7 @@ func (v *tokenVerifier) reloadFiles() error {
 			keys = append(keys, k)
 		}
 	}
-	for i, file := range v.files {
+	for i, file := range v.publicKeyFiles {
 		text, err := file.read()
 		var fileKeys []jwtKey
 		if err == nil {
@@ -58,7 +58,7 @@ func (v *tokenVerifier) reloadFiles() error {
 // because each poll updates the recorded state of a file.
 func (v *tokenVerifier) pollFilesChanged() bool {
 	changed := false
-	for _, file := range v.files {
+	for _, file := range v.publicKeyFiles {
 		changed = file.pollChanged() || changed
 	}
 	return changed

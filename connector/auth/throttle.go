@@ -11,7 +11,7 @@ const (
 	undelayedFailuresPerSecond = 5
 	// maxDelay is the longest delay of the response to a failed login.
 	maxDelay = time.Second
-	// maxTrackedAddresses bounds the memory of a LoginThrottle. Further addresses share one entry.
+	// maxTrackedAddresses bounds the memory of a LoginThrottle. Further addresses share one token bucket.
 	maxTrackedAddresses = 10_000
 )
 
@@ -20,16 +20,16 @@ const (
 type LoginThrottle struct {
 	now func() time.Time
 
-	mu          sync.Mutex
-	refilledAt  map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
-	lastCleanup time.Time                // guarded by mu; when removeIdle last ran
+	mu           sync.Mutex
+	bucketFullAt map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
+	lastCleanup  time.Time                // guarded by mu; when removeIdle last ran
 }
 
 // NewLoginThrottle returns an empty LoginThrottle.
 func NewLoginThrottle() *LoginThrottle { return newLoginThrottle(time.Now) }
 
 func newLoginThrottle(now func() time.Time) *LoginThrottle {
-	return &LoginThrottle{now: now, refilledAt: make(map[netip.Addr]time.Time)}
+	return &LoginThrottle{now: now, bucketFullAt: make(map[netip.Addr]time.Time)}
 }
 
 // RecordFailure records a failed login from an address and returns how long to delay the response. The delay is 0 for
@@ -40,34 +40,34 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
-	refilledAt, known := t.refilledAt[key]
-	if !known && len(t.refilledAt) >= maxTrackedAddresses {
+	bucketFullAt, isTracked := t.bucketFullAt[key]
+	if !isTracked && len(t.bucketFullAt) >= maxTrackedAddresses {
 		if now.Sub(t.lastCleanup) >= time.Second {
 			t.removeIdle(now)
 		}
-		if len(t.refilledAt) >= maxTrackedAddresses {
+		if len(t.bucketFullAt) >= maxTrackedAddresses {
 			key = netip.Addr{} // While the table is full, new addresses share one entry.
-			refilledAt = t.refilledAt[key]
+			bucketFullAt = t.bucketFullAt[key]
 		}
 	}
-	if refilledAt.Before(now) {
-		refilledAt = now
+	if bucketFullAt.Before(now) {
+		bucketFullAt = now
 	}
-	// Limit how far refilledAt can be in the future, so that an address recovers within two seconds.
-	refilledAt = refilledAt.Add(costPerFailure)
-	if limit := now.Add(time.Second + maxDelay); refilledAt.After(limit) {
-		refilledAt = limit
+	// Limit how far bucketFullAt can be in the future, so that an address recovers within two seconds.
+	bucketFullAt = bucketFullAt.Add(costPerFailure)
+	if latestFullAt := now.Add(time.Second + maxDelay); bucketFullAt.After(latestFullAt) {
+		bucketFullAt = latestFullAt
 	}
-	t.refilledAt[key] = refilledAt
-	return max(0, refilledAt.Sub(now)-time.Second)
+	t.bucketFullAt[key] = bucketFullAt
+	return max(0, bucketFullAt.Sub(now)-time.Second)
 }
 
 // removeIdle removes the addresses whose token bucket is full again. The caller holds t.mu.
 func (t *LoginThrottle) removeIdle(now time.Time) {
 	t.lastCleanup = now
-	for key, refilledAt := range t.refilledAt {
-		if !refilledAt.After(now) {
-			delete(t.refilledAt, key)
+	for key, bucketFullAt := range t.bucketFullAt {
+		if !bucketFullAt.After(now) {
+			delete(t.bucketFullAt, key)
 		}
 	}
 }

@@ -26,10 +26,10 @@ type userStore struct {
 
 	compareHash func(hash, passcode []byte) error
 
-	mu         sync.Mutex
-	byName     map[string]user        // guarded by mu
-	loginCache map[string]cachedLogin // guarded by mu; by user name, only for users in byName
-	dummyHash  []byte                 // guarded by mu; unknown names are checked against this hash
+	mu          sync.Mutex
+	usersByName map[string]user        // guarded by mu
+	loginCache  map[string]cachedLogin // guarded by mu; by user name, only for users in usersByName
+	dummyHash   []byte                 // guarded by mu; unknown names are checked against this hash
 }
 
 // cachedLogin records a passcode that was verified recently.
@@ -59,14 +59,14 @@ func (u *userStore) reload() error {
 	if err != nil {
 		return err
 	}
-	return u.replace(byName)
+	return u.replaceUsers(byName)
 }
 
-// replace installs a new set of users. It keeps the cached logins of users whose hash is unchanged.
-func (u *userStore) replace(byName map[string]user) error {
+// replaceUsers installs a new set of users. It keeps the cached logins of users whose hash is unchanged.
+func (u *userStore) replaceUsers(byName map[string]user) error {
 	cost := bcrypt.MinCost
-	for _, entry := range byName {
-		if c, err := bcrypt.Cost(entry.hash); err == nil { // The hash was validated when it was parsed.
+	for _, account := range byName {
+		if c, err := bcrypt.Cost(account.hash); err == nil { // The hash was validated when it was parsed.
 			cost = max(cost, c)
 		}
 	}
@@ -80,11 +80,11 @@ func (u *userStore) replace(byName map[string]user) error {
 	defer u.mu.Unlock()
 	cache := make(map[string]cachedLogin)
 	for name, v := range u.loginCache {
-		if entry, ok := byName[name]; ok && bytes.Equal(entry.hash, u.byName[name].hash) {
+		if account, ok := byName[name]; ok && bytes.Equal(account.hash, u.usersByName[name].hash) {
 			cache[name] = v
 		}
 	}
-	u.byName, u.loginCache, u.dummyHash = byName, cache, dummyHash
+	u.usersByName, u.loginCache, u.dummyHash = byName, cache, dummyHash
 	return nil
 }
 
@@ -92,9 +92,9 @@ func (u *userStore) replace(byName map[string]user) error {
 func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	digest := u.digest(c)
 	u.mu.Lock()
-	entry, known := u.byName[c.Login]
-	hash := entry.hash
-	if !known {
+	account, userExists := u.usersByName[c.Login]
+	hash := account.hash
+	if !userExists {
 		hash = u.dummyHash
 	}
 	u.mu.Unlock()
@@ -103,10 +103,10 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 			return Identity{}, err
 		}
 	}
-	if !known {
+	if !userExists {
 		return Identity{}, newRefusedError(CodePasscode, "unknown user")
 	}
-	return entry.identity(c.Login), nil
+	return account.identity(c.Login), nil
 }
 
 // checkPasscode runs the expensive bcrypt comparison, after waiting for a free slot in bcryptSlots. It skips the
@@ -140,7 +140,7 @@ func (u *userStore) isCached(name string, digest [sha256.Size]byte) bool {
 func (u *userStore) cacheLogin(name string, hash []byte, digest [sha256.Size]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if entry, known := u.byName[name]; known && bytes.Equal(entry.hash, hash) {
+	if account, userExists := u.usersByName[name]; userExists && bytes.Equal(account.hash, hash) {
 		u.loginCache[name] = cachedLogin{digest, u.now().Add(loginCacheTTL)}
 	}
 }
@@ -156,11 +156,11 @@ func (u *userStore) digest(c Credentials) [sha256.Size]byte {
 // recheck returns the identity with its current roles, provided that the user still exists with the same hash.
 func (u *userStore) recheck(i Identity) (Identity, error) {
 	u.mu.Lock()
-	entry, known := u.byName[i.Name]
+	account, userExists := u.usersByName[i.Name]
 	u.mu.Unlock()
-	next := entry.identity(i.Name)
-	if !known || next.hashFingerprint != i.hashFingerprint {
+	updatedIdentity := account.identity(i.Name)
+	if !userExists || updatedIdentity.passwordHashFingerprint != i.passwordHashFingerprint {
 		return Identity{}, newRefusedError(CodePasscode, "user removed, or passcode changed")
 	}
-	return next, nil
+	return updatedIdentity, nil
 }

@@ -87,14 +87,14 @@ func TestLoginCache(t *testing.T) {
 	if n != 1 || bytes.Contains(digests, []byte("wonder")) {
 		t.Errorf("got %d cached logins: %x", n, digests)
 	}
-	if _, other := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c).CachedLogins(); bytes.Equal(other, digests) {
+	if _, otherDigests := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c).CachedLogins(); bytes.Equal(otherDigests, digests) {
 		t.Error("two services have the same digests")
 	}
-	checks := s.CountBcryptComparisons()
+	bcryptCount := s.CountBcryptComparisons()
 	login := func(want int64) {
 		t.Helper()
-		if _, err := s.Authenticate(t.Context(), alice); err != nil || checks.Load() != want {
-			t.Errorf("got %v after %d checks, want %d", err, checks.Load(), want)
+		if _, err := s.Authenticate(t.Context(), alice); err != nil || bcryptCount.Load() != want {
+			t.Errorf("got %v after %d checks, want %d", err, bcryptCount.Load(), want)
 		}
 	}
 	login(0)
@@ -110,10 +110,10 @@ func TestLoginCache(t *testing.T) {
 func TestConcurrentLoginsShareOneCheck(t *testing.T) {
 	t.Parallel()
 	s := mustNewService(t, usersConfig(t, "fleet:"+bcryptHash(t, "secret")), newFakeClock())
-	checks := s.CountBcryptComparisons()
-	const clients = 200
+	bcryptCount := s.CountBcryptComparisons()
+	const clientCount = 200
 	var wg sync.WaitGroup
-	for range clients {
+	for range clientCount {
 		wg.Go(func() {
 			if _, err := s.Authenticate(t.Context(), auth.Credentials{Login: "fleet", Passcode: "secret"}); err != nil {
 				t.Error(err)
@@ -121,8 +121,8 @@ func TestConcurrentLoginsShareOneCheck(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if maxChecks := int64(runtime.GOMAXPROCS(0)); checks.Load() > maxChecks {
-		t.Errorf("got %d checks for %d equal logins, want at most the %d that can run concurrently", checks.Load(), clients, maxChecks)
+	if maxChecks := int64(runtime.GOMAXPROCS(0)); bcryptCount.Load() > maxChecks {
+		t.Errorf("got %d checks for %d equal logins, want at most the %d that can run concurrently", bcryptCount.Load(), clientCount, maxChecks)
 	}
 }
 
@@ -131,8 +131,8 @@ func TestUsersReload(t *testing.T) {
 	c := newFakeClock()
 	firstHash, secondHash := bcryptHash(t, "first"), bcryptHash(t, "second")
 	cfg := usersConfig(t, "alice:"+firstHash+":a", "bob:"+firstHash)
-	var reloads atomic.Int64
-	cfg.OnUsersReload = func() { reloads.Add(1) }
+	var reloadCount atomic.Int64
+	cfg.OnUsersReload = func() { reloadCount.Add(1) }
 	s := mustNewService(t, cfg, c)
 	runService(t, s)
 	login := func(name, passcode string) (auth.Identity, error) {
@@ -151,11 +151,11 @@ func TestUsersReload(t *testing.T) {
 	if got := s.LoadError().Error(); !strings.Contains(got, "line 2: is not name:bcrypt hash:role,role") || strings.Contains(got, firstHash) {
 		t.Errorf("got the load error %q", got)
 	}
-	if _, err := login("bob", "first"); err != nil || reloads.Load() != 0 {
-		t.Errorf("after a broken file: %v, %d changes", err, reloads.Load())
+	if _, err := login("bob", "first"); err != nil || reloadCount.Load() != 0 {
+		t.Errorf("after a broken file: %v, %d changes", err, reloadCount.Load())
 	}
 	replaceFile(t, cfg.UsersFile, []byte("alice:"+firstHash+":b\nbob:"+secondHash+"\n"))
-	poll.True(t, "change", func() bool { return reloads.Load() == 1 })
+	poll.True(t, "change", func() bool { return reloadCount.Load() == 1 })
 	if err := s.LoadError(); err != nil {
 		t.Error(err)
 	}
@@ -169,7 +169,7 @@ func TestUsersReload(t *testing.T) {
 		t.Error("Recheck accepted bob after the passcode was changed")
 	}
 	replaceFile(t, cfg.UsersFile, []byte("bob:"+secondHash+"\n"))
-	poll.True(t, "change", func() bool { return reloads.Load() == 2 })
+	poll.True(t, "change", func() bool { return reloadCount.Load() == 2 })
 	if _, err := s.Recheck(alice); err == nil {
 		t.Error("Recheck accepted alice after the user was removed")
 	}
@@ -221,27 +221,27 @@ func TestUsersFileErrors(t *testing.T) {
 func TestFairSemaphoreRoundRobin(t *testing.T) {
 	t.Parallel()
 	sem := auth.NewFairSemaphore(1)
-	attacker, client := auth.Loopback, auth.Loopback.Next()
-	if err := sem.Acquire(t.Context(), attacker); err != nil {
+	attackerAddr, clientAddr := auth.Loopback, auth.Loopback.Next()
+	if err := sem.Acquire(t.Context(), attackerAddr); err != nil {
 		t.Fatal(err)
 	}
-	var order []string
+	var acquireOrder []string
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	enqueue := func(name string, n int) {
-		from := attacker
+		sourceAddr := attackerAddr
 		if name == "client" {
-			from = client
+			sourceAddr = clientAddr
 		}
 		for range n {
 			waitersBefore := sem.WaiterCount()
 			wg.Go(func() {
-				if err := sem.Acquire(context.Background(), from); err != nil {
+				if err := sem.Acquire(context.Background(), sourceAddr); err != nil {
 					t.Error(err)
 					return
 				}
 				mu.Lock()
-				order = append(order, name)
+				acquireOrder = append(acquireOrder, name)
 				mu.Unlock()
 				sem.Release()
 			})
@@ -252,11 +252,11 @@ func TestFairSemaphoreRoundRobin(t *testing.T) {
 	enqueue("client", 2)
 	sem.Release()
 	wg.Wait()
-	if firstFive := strings.Join(order[:5], " "); strings.Count(firstFive, "client") != 2 {
-		t.Errorf("got the order %s ...", firstFive)
+	if firstFiveAcquirers := strings.Join(acquireOrder[:5], " "); strings.Count(firstFiveAcquirers, "client") != 2 {
+		t.Errorf("got the order %s ...", firstFiveAcquirers)
 	}
-	if queues, turns := sem.QueueCounts(); queues != 0 || turns != 0 {
-		t.Errorf("got %d queues and %d turns left", queues, turns)
+	if queueCount, roundRobinLen := sem.QueueCounts(); queueCount != 0 || roundRobinLen != 0 {
+		t.Errorf("got %d queues and %d turns left", queueCount, roundRobinLen)
 	}
 }
 
@@ -278,8 +278,8 @@ func TestFairSemaphoreCancel(t *testing.T) {
 	}
 	sem.Release()
 	wg.Wait()
-	if queues, turns := sem.QueueCounts(); queues != 0 || turns != 0 {
-		t.Errorf("got %d queues and %d turns left", queues, turns)
+	if queueCount, roundRobinLen := sem.QueueCounts(); queueCount != 0 || roundRobinLen != 0 {
+		t.Errorf("got %d queues and %d turns left", queueCount, roundRobinLen)
 	}
 	if err := sem.Acquire(t.Context(), auth.Loopback); err != nil {
 		t.Errorf("the slot was lost: %v", err)
@@ -304,9 +304,9 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 			refusedCount.Add(1)
 		})
 	}
-	refusedBefore := refusedCount.Load()
+	refusedCountBeforeLogin := refusedCount.Load()
 	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", Remote: auth.Loopback.Next()})
-	if refusedWhileWaiting := refusedCount.Load() - refusedBefore; err != nil || refusedWhileWaiting > int64(attempts/2) {
+	if refusedWhileWaiting := refusedCount.Load() - refusedCountBeforeLogin; err != nil || refusedWhileWaiting > int64(attempts/2) {
 		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusedWhileWaiting)
 	}
 	wg.Wait()

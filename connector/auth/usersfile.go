@@ -22,7 +22,7 @@ type user struct {
 
 func (u user) identity(name string) Identity {
 	sum := sha256.Sum256(u.hash)
-	return Identity{Name: name, Roles: u.roles, Source: SourcePassword, hashFingerprint: [8]byte(sum[:8])}
+	return Identity{Name: name, Roles: u.roles, Source: SourcePassword, passwordHashFingerprint: [8]byte(sum[:8])}
 }
 
 // parseUsers parses a users file. Each line has the form "name:bcrypt hash:role,role", where the roles are optional.
@@ -38,8 +38,8 @@ func parseUsers(file string, text []byte) (map[string]user, error) {
 			continue
 		}
 		name, u, err := parseUser(string(line))
-		if first, duplicate := lineByName[name]; err == nil && duplicate {
-			err = fmt.Errorf("names a user of line %d again", first)
+		if firstLine, isDuplicate := lineByName[name]; err == nil && isDuplicate {
+			err = fmt.Errorf("names a user of line %d again", firstLine)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: line %d: %w", file, i+1, err))

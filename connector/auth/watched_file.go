@@ -50,8 +50,8 @@ func (w *watchedFile) read() ([]byte, error) {
 	return text, nil
 }
 
-// pollChanged reports whether the file differs from the version that was last read. It reports each change once, and
-// only after the file was the same in two consecutive polls, so that a half-written file is not loaded.
+// pollChanged reports whether the file differs from the version that was last read. Each change is reported once. The
+// file must first be the same in two consecutive polls, so that a half-written file is not loaded.
 func (w *watchedFile) pollChanged() bool {
 	info, err := os.Stat(w.path)
 	if err != nil {
@@ -59,9 +59,9 @@ func (w *watchedFile) pollChanged() bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	stable := isSameFileVersion(info, w.polledInfo)
+	isUnchangedSinceLastPoll := isSameFileVersion(info, w.polledInfo)
 	w.polledInfo = info
-	if !stable || isSameFileVersion(info, w.loadedInfo) {
+	if !isUnchangedSinceLastPoll || isSameFileVersion(info, w.loadedInfo) {
 		return false
 	}
 	w.loadedInfo = info // Do not report this version again, even if loading it fails.

@@ -19,13 +19,13 @@ func (g *DeadlineGrace) Extension(deadline time.Time) time.Duration {
 	if deadline.IsZero() {
 		return 0
 	}
-	overdue := time.Since(deadline)
-	if overdue < minGrace {
+	timePastDeadline := time.Since(deadline)
+	if timePastDeadline < minGrace {
 		if g.wasExtended {
 			return 0
 		}
-		overdue = minGrace
+		timePastDeadline = minGrace
 	}
 	g.wasExtended = true
-	return overdue
+	return timePastDeadline
 }

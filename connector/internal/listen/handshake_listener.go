@@ -29,9 +29,9 @@ type handshakeListener struct {
 	closeOnce  sync.Once
 	closeErr   error // result of Close; set before done is closed
 
-	mu        sync.Mutex
-	isClosing bool       // guarded by mu
-	pending   *list.List // guarded by mu; the net.Conn of each handshake in progress, oldest first
+	mu               sync.Mutex
+	isClosing        bool       // guarded by mu
+	handshakingConns *list.List // guarded by mu; the net.Conn of each handshake in progress, oldest first
 }
 
 // handshakeFunc performs a handshake on nc and returns the connection that Accept should return. It must return when
@@ -42,7 +42,7 @@ type handshakeFunc func(ctx context.Context, nc net.Conn) (net.Conn, error)
 // inner. Handshakes are limited in number and duration.
 func newHandshakeListener(inner net.Listener, handshake handshakeFunc) *handshakeListener {
 	l := &handshakeListener{
-		Listener: inner, handshake: handshake, pending: list.New(),
+		Listener: inner, handshake: handshake, handshakingConns: list.New(),
 		readyConns: make(chan net.Conn), acceptErrs: make(chan error), done: make(chan struct{}),
 	}
 	l.wg.Go(l.acceptLoop)
@@ -68,7 +68,7 @@ func (l *handshakeListener) Close() error {
 		close(l.done)
 		l.mu.Lock()
 		l.isClosing = true
-		for e := l.pending.Front(); e != nil; e = e.Next() {
+		for e := l.handshakingConns.Front(); e != nil; e = e.Next() {
 			_ = e.Value.(net.Conn).Close()
 		}
 		l.mu.Unlock()
@@ -90,38 +90,38 @@ func (l *handshakeListener) acceptLoop() {
 			}
 			continue
 		}
-		if e := l.addPending(nc); e != nil {
+		if e := l.trackHandshake(nc); e != nil {
 			l.wg.Go(func() { l.runHandshake(nc, e) })
 		}
 	}
 }
 
-// addPending registers a new handshake and aborts the oldest one if there are too many. If the listener is closing, it
-// closes nc and returns nil.
-func (l *handshakeListener) addPending(nc net.Conn) *list.Element {
+// trackHandshake registers a new handshake and aborts the oldest handshake if there are too many. If the listener is
+// closing, trackHandshake closes nc and returns nil.
+func (l *handshakeListener) trackHandshake(nc net.Conn) *list.Element {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isClosing {
 		_ = nc.Close()
 		return nil
 	}
-	if l.pending.Len() >= maxHandshakes {
-		oldest := l.pending.Front()
-		_ = oldest.Value.(net.Conn).Close() // This makes its handshake fail.
-		l.pending.Remove(oldest)
+	if l.handshakingConns.Len() >= maxHandshakes {
+		oldestHandshake := l.handshakingConns.Front()
+		_ = oldestHandshake.Value.(net.Conn).Close() // This makes its handshake fail.
+		l.handshakingConns.Remove(oldestHandshake)
 	}
-	return l.pending.PushBack(nc)
+	return l.handshakingConns.PushBack(nc)
 }
 
-func (l *handshakeListener) removePending(e *list.Element) {
+func (l *handshakeListener) untrackHandshake(e *list.Element) {
 	l.mu.Lock()
-	l.pending.Remove(e) // A no-op if addPending has already evicted it.
+	l.handshakingConns.Remove(e) // A no-op if trackHandshake has already evicted the connection.
 	l.mu.Unlock()
 }
 
 // runHandshake performs one handshake and passes the connection to Accept.
 func (l *handshakeListener) runHandshake(nc net.Conn, e *list.Element) {
-	defer l.removePending(e)
+	defer l.untrackHandshake(e)
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	conn, err := l.handshake(ctx, nc)

@@ -28,8 +28,8 @@ func OriginAllowed(r *http.Request, origins []string) bool {
 	if err != nil || u.Host == "" {
 		return false // For example "null".
 	}
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if local != nil && isLoopback(hostOf(local.String())) {
+	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	if localAddr != nil && isLoopback(hostOf(localAddr.String())) {
 		return isLoopback(u.Hostname())
 	}
 	return strings.EqualFold(u.Host, r.Host)

@@ -21,21 +21,21 @@ import (
 // address from that header. If the header is missing or invalid, the connection is closed and the reason is logged to
 // connLogger(nc). Connections from other addresses are passed through unread. Headers are read concurrently, so a slow
 // proxy does not delay other connections.
-func Proxied(l net.Listener, trusted []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
+func Proxied(l net.Listener, trustedNetworks []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
 	return newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
 		tcp, ok := nc.(*net.TCPConn)
-		from, err := netip.ParseAddrPort(nc.RemoteAddr().String())
-		if !ok || err != nil || !slices.ContainsFunc(trusted, func(n netip.Prefix) bool { return n.Contains(from.Addr().Unmap()) }) {
+		peerAddr, err := netip.ParseAddrPort(nc.RemoteAddr().String())
+		if !ok || err != nil || !slices.ContainsFunc(trustedNetworks, func(n netip.Prefix) bool { return n.Contains(peerAddr.Addr().Unmap()) }) {
 			return nc, nil
 		}
-		client, err := readProxyHeader(ctx, tcp)
+		clientConn, err := readProxyHeader(ctx, tcp)
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
-			connLogger(nc).Debug("connection of a proxy given up", "remote", from.String()) // Probably a health check.
+			connLogger(nc).Debug("connection of a proxy given up", "remote", peerAddr.String()) // Probably a health check.
 		case err != nil:
-			connLogger(nc).Info("connection of a proxy refused", "remote", from.String(), "err", err)
+			connLogger(nc).Info("connection of a proxy refused", "remote", peerAddr.String(), "err", err)
 		}
-		return client, err
+		return clientConn, err
 	})
 }
 
@@ -55,15 +55,15 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 		return nil, err
 	}
 	c := &proxiedConn{TCPConn: tcp, clientAddr: tcp.RemoteAddr()}
-	if c.buffered, err = r.Peek(r.Buffered()); err != nil {
+	if c.bytesAfterHeader, err = r.Peek(r.Buffered()); err != nil {
 		return nil, err
 	}
 	if !header.Command.IsLocal() { // LOCAL means that the proxy connected for itself, not for a client.
-		client, ok := header.SourceAddr.(*net.TCPAddr)
+		clientAddr, ok := header.SourceAddr.(*net.TCPAddr)
 		if !ok {
 			return nil, errors.New("the PROXY header has no TCP address")
 		}
-		c.clientAddr = client
+		c.clientAddr = clientAddr
 	}
 	return c, tcp.SetReadDeadline(time.Time{})
 }
@@ -72,8 +72,8 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 type proxiedConn struct {
 	*net.TCPConn
 
-	clientAddr net.Addr
-	buffered   []byte // bytes that followed the header; only the reading goroutine uses them
+	clientAddr       net.Addr
+	bytesAfterHeader []byte // bytes that followed the header; only the reading goroutine uses them
 }
 
 // RemoteAddr implements net.Conn.
@@ -81,25 +81,25 @@ func (c *proxiedConn) RemoteAddr() net.Addr { return c.clientAddr }
 
 // Read implements net.Conn.
 func (c *proxiedConn) Read(p []byte) (int, error) {
-	if len(c.buffered) == 0 {
+	if len(c.bytesAfterHeader) == 0 {
 		return c.TCPConn.Read(p)
 	}
-	n := copy(p, c.buffered)
-	if c.buffered = c.buffered[n:]; len(c.buffered) == 0 {
-		c.buffered = nil // Release the buffer.
+	n := copy(p, c.bytesAfterHeader)
+	if c.bytesAfterHeader = c.bytesAfterHeader[n:]; len(c.bytesAfterHeader) == 0 {
+		c.bytesAfterHeader = nil // Release the buffer.
 	}
 	return n, nil
 }
 
 // WriteTo implements io.WriterTo.
 func (c *proxiedConn) WriteTo(w io.Writer) (int64, error) {
-	n, err := w.Write(c.buffered)
-	c.buffered = c.buffered[n:]
+	n, err := w.Write(c.bytesAfterHeader)
+	c.bytesAfterHeader = c.bytesAfterHeader[n:]
 	if err != nil {
 		return int64(n), err
 	}
-	copied, err := c.TCPConn.WriteTo(w)
-	return int64(n) + copied, err
+	copiedBytes, err := c.TCPConn.WriteTo(w)
+	return int64(n) + copiedBytes, err
 }
 
 // NetConn returns the underlying connection. Use it only for socket options.

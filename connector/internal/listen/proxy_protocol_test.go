@@ -78,13 +78,13 @@ func TestProxied(t *testing.T) {
 			if err := client.(*net.TCPConn).CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
-			first := make([]byte, 2)
-			if _, err := io.ReadFull(nc, first); err != nil {
+			firstBytes := make([]byte, 2)
+			if _, err := io.ReadFull(nc, firstBytes); err != nil {
 				t.Fatal(err)
 			}
-			var rest strings.Builder
-			if _, err := io.Copy(&rest, nc); err != nil || string(first)+rest.String() != payload+" there" {
-				t.Errorf("%s: got %q and %q, %v", tt.name, first, &rest, err)
+			var remainingBytes strings.Builder
+			if _, err := io.Copy(&remainingBytes, nc); err != nil || string(firstBytes)+remainingBytes.String() != payload+" there" {
+				t.Errorf("%s: got %q and %q, %v", tt.name, firstBytes, &remainingBytes, err)
 			}
 			_ = nc.Close()
 		}
@@ -114,8 +114,8 @@ func TestProxiedRefusesInvalidHeader(t *testing.T) {
 func TestProxiedIgnoresUntrustedHeader(t *testing.T) {
 	t.Parallel()
 	l, _ := listenProxied(t, "10.0.0.0/8")
-	const sent = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
-	client := dialAndSend(t, l, sent)
+	const proxyHeader = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
+	client := dialAndSend(t, l, proxyHeader)
 	nc, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -124,8 +124,8 @@ func TestProxiedIgnoresUntrustedHeader(t *testing.T) {
 	if got, want := nc.RemoteAddr().String(), client.LocalAddr().String(); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	got := make([]byte, len(sent))
-	if _, err := io.ReadFull(nc, got); err != nil || string(got) != sent {
+	got := make([]byte, len(proxyHeader))
+	if _, err := io.ReadFull(nc, got); err != nil || string(got) != proxyHeader {
 		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -26,8 +26,8 @@ type SockJSConfig struct {
 	// in bytes, or 0 for no limit.
 	Origins  []string
 	MaxFrame int
-	// StallTimeout is how long a client on an HTTP transport may go without reading, or without an open request for
-	// receiving frames, before its session is aborted. It is required.
+	// StallTimeout is how long a client on an HTTP transport may leave its frames unread before its session is aborted.
+	// The same limit applies while the client has no request open for receiving frames. It is required.
 	StallTimeout time.Duration
 	// IsAccepting reports whether new sessions may start. It is required.
 	IsAccepting func() bool
@@ -157,8 +157,8 @@ func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 	case http.MethodOptions:
 		h.Set("Access-Control-Allow-Methods", "OPTIONS, "+method)
 		h.Set("Access-Control-Max-Age", "31536000")
-		if requested := r.Header.Get("Access-Control-Request-Headers"); requested != "" {
-			h.Set("Access-Control-Allow-Headers", requested)
+		if requestedHeaders := r.Header.Get("Access-Control-Request-Headers"); requestedHeaders != "" {
+			h.Set("Access-Control-Allow-Headers", requestedHeaders)
 		}
 		w.WriteHeader(http.StatusNoContent)
 	default:
@@ -198,7 +198,7 @@ func (s *SockJS) serveReceive(w http.ResponseWriter, r *http.Request, id string,
 func (s *SockJS) findOrCreateSession(id string, firstRequest *http.Request) (c *httpSession, created bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pruneClosed()
+	s.pruneClosedSessions()
 	if c = s.sessions[id]; c != nil || firstRequest == nil {
 		return c, false
 	}
@@ -206,14 +206,14 @@ func (s *SockJS) findOrCreateSession(id string, firstRequest *http.Request) (c *
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.closedSessions = append(s.closedSessions, closedSession{id, time.Now()})
-		s.pruneClosed()
+		s.pruneClosedSessions()
 	})
 	s.sessions[id] = c
 	return c, true
 }
 
-// pruneClosed removes the closed sessions that are too old or exceed maxClosedSessions. The caller holds s.mu.
-func (s *SockJS) pruneClosed() {
+// pruneClosedSessions removes the closed sessions that are too old or exceed maxClosedSessions. The caller holds s.mu.
+func (s *SockJS) pruneClosedSessions() {
 	for len(s.closedSessions) > maxClosedSessions || len(s.closedSessions) > 0 && time.Since(s.closedSessions[0].closedAt) > closedSessionTTL {
 		delete(s.sessions, s.closedSessions[0].id)
 		s.closedSessions = s.closedSessions[1:]
@@ -229,8 +229,8 @@ func IsSockJS(nc net.Conn) bool {
 	return ok
 }
 
-// TakeRequest returns the request that carried the first bytes from the client of a SockJS session on an HTTP
-// transport. It returns nil on later calls and for other connections.
+// TakeRequest returns the first request in which the client of a SockJS session sent data over an HTTP transport. It
+// returns nil on later calls and for other kinds of connection.
 //
 // Authenticate with the cookies of the returned request, not those of the request that created the session. Any web
 // page can make a browser send the creating request, without an Origin header and with a session ID that the page

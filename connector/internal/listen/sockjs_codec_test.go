@@ -22,25 +22,25 @@ func FuzzPayloadDecoder(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, payload string) {
 		var v any
-		valid := json.Unmarshal([]byte(payload), &v) == nil
-		list, ok := v.([]any)
+		wantValid := json.Unmarshal([]byte(payload), &v) == nil
+		messages, ok := v.([]any)
 		if !ok {
-			list = []any{v}
+			messages = []any{v}
 		}
 		want := ""
-		for _, message := range list {
+		for _, message := range messages {
 			text, ok := message.(string)
 			if strings.HasSuffix(want, "\ufffd") && strings.HasPrefix(text, "\ufffd") {
 				return // encoding/json does not join a surrogate pair that spans two messages.
 			}
-			valid, want = valid && ok, want+text
+			wantValid, want = wantValid && ok, want+text
 		}
 		var got bytes.Buffer
 		d := payloadDecoder{out: &got}
-		if err := d.decode(iotest.OneByteReader(strings.NewReader(payload))); (err == nil) != valid {
-			t.Fatalf("got %v, want valid %t", err, valid)
+		if err := d.decode(iotest.OneByteReader(strings.NewReader(payload))); (err == nil) != wantValid {
+			t.Fatalf("got %v, want valid %t", err, wantValid)
 		}
-		if err := d.decode(strings.NewReader(`"."`)); err != nil || valid && got.String() != want+"." {
+		if err := d.decode(strings.NewReader(`"."`)); err != nil || wantValid && got.String() != want+"." {
 			t.Errorf("got %q, %v, want %q", &got, err, want+".")
 		}
 	})
@@ -74,17 +74,17 @@ func FuzzEncodeMessages(f *testing.F) {
 			text := base64.StdEncoding.EncodeToString(body)
 			want = fmt.Sprintf(format, "content-transfer-encoding:base64\n", len(text), text)
 		}
-		var all []byte
+		var encodedFrame []byte
 		err := encodeMessages([]byte(frame+"\n"+frame), func(chunk []byte, _ bool) error {
 			if len(chunk) > chunkSize+16 || bytes.ContainsAny(chunk, "%\r\n\u2028\uffff") {
 				t.Errorf("got a chunk of %d bytes, %.80q", len(chunk), chunk)
 			}
-			all = append(all, chunk...)
+			encodedFrame = append(encodedFrame, chunk...)
 			return nil
 		})
 		var got []string
-		if err != nil || all[0] != 'a' || json.Unmarshal(all[1:], &got) != nil || !slices.Equal(got, []string{want, "\n", want}) {
-			t.Errorf("got %q, %v, want twice %q", all, err, want)
+		if err != nil || encodedFrame[0] != 'a' || json.Unmarshal(encodedFrame[1:], &got) != nil || !slices.Equal(got, []string{want, "\n", want}) {
+			t.Errorf("got %q, %v, want twice %q", encodedFrame, err, want)
 		}
 	})
 }

@@ -47,13 +47,13 @@ func (d *payloadDecoder) decode(payload io.Reader) error {
 		payloadBuffers.Put(buf)
 	}()
 	d.wroteOutput = false
-	first, err := nextNonSpace(buf)
+	firstByte, err := nextNonSpace(buf)
 	switch {
 	case errors.Is(err, io.EOF):
 		return errNoPayload
-	case first == '"':
+	case firstByte == '"':
 		err = d.decodeString(buf)
-	case first == '[':
+	case firstByte == '[':
 		err = d.decodeArray(buf)
 	default:
 		err = errBrokenJSON
@@ -78,12 +78,12 @@ func nextNonSpace(buf *bufio.ReadWriter) (byte, error) {
 
 // decodeArray decodes an array of strings after its opening bracket.
 func (d *payloadDecoder) decodeArray(buf *bufio.ReadWriter) error {
-	for first := true; ; first = false {
+	for isFirstElement := true; ; isFirstElement = false {
 		c, _ := nextNonSpace(buf) // On error c is 0, which is rejected below.
 		if c == ']' {
 			return nil
 		}
-		if !first {
+		if !isFirstElement {
 			if c != ',' {
 				return errBrokenJSON
 			}
@@ -133,13 +133,13 @@ func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
 	return rune(n), err
 }
 
-// writeRune writes r and joins surrogate pairs. An unpaired surrogate becomes U+FFFD, which is also how a browser
-// counts it for content-length.
+// writeRune writes r and joins surrogate pairs. An unpaired surrogate becomes U+FFFD. A browser makes the same
+// replacement when it computes content-length, so the lengths agree.
 func (d *payloadDecoder) writeRune(buf *bufio.ReadWriter, r rune) error {
-	if high := d.highSurrogate; high != 0 {
+	if highSurrogate := d.highSurrogate; highSurrogate != 0 {
 		d.highSurrogate = 0
-		pair := utf16.DecodeRune(high, r)
-		if _, err := buf.WriteRune(pair); err != nil || pair != utf8.RuneError {
+		combinedRune := utf16.DecodeRune(highSurrogate, r)
+		if _, err := buf.WriteRune(combinedRune); err != nil || combinedRune != utf8.RuneError {
 			return err
 		}
 	}

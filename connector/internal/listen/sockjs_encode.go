@@ -26,14 +26,14 @@ const (
 )
 
 // closeFrame returns the SockJS frame that closes a session.
-func closeFrame(code int, text string) string {
-	quoted, _ := json.Marshal(text) // Never fails for a string.
-	return fmt.Sprintf("c[%d,%s]", code, quoted)
+func closeFrame(code int, reason string) string {
+	quotedReason, _ := json.Marshal(reason) // Never fails for a string.
+	return fmt.Sprintf("c[%d,%s]", code, quotedReason)
 }
 
 // encodeMessages encodes complete STOMP frames as one SockJS frame with one message per STOMP frame. It passes the
 // result to emit in chunks, which emit may retain.
-func encodeMessages(frames []byte, emit func(chunk []byte, last bool) error) error {
+func encodeMessages(frames []byte, emit func(chunk []byte, isLast bool) error) error {
 	b := append(make([]byte, 0, min(len(frames), chunkSize)+64), `a["`...)
 	for {
 		n := firstFrameLen(frames)

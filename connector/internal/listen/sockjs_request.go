@@ -79,7 +79,7 @@ func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, trans
 // attachReceiver registers a request as the one whose response carries the session's frames, and reports whether it is
 // the session's first receiving request. If the session has ended or another request is attached, attachReceiver
 // returns a SockJS close frame to send instead.
-func (c *httpSession) attachReceiver(control *http.ResponseController) (isFirst bool, refusalFrame string) {
+func (c *httpSession) attachReceiver(controller *http.ResponseController) (isFirst bool, refusalFrame string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deadline := time.Now().Add(c.stallTimeout)
@@ -90,10 +90,10 @@ func (c *httpSession) attachReceiver(control *http.ResponseController) (isFirst 
 		refusalFrame = closeFrame(2010, "Another connection still open")
 	default:
 		isFirst, deadline = !c.hadReceiver, time.Time{} // The host application's WriteTimeout must not cut off a stream.
-		c.receiver, c.hadReceiver = control, true
+		c.receiver, c.hadReceiver = controller, true
 		c.setWaitingForClientLocked(true)
 	}
-	_ = control.SetWriteDeadline(deadline) // Not every server supports deadlines.
+	_ = controller.SetWriteDeadline(deadline) // Not every server supports deadlines.
 	return isFirst, refusalFrame
 }
 
@@ -127,7 +127,7 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 				return false
 			}
 			if p.isLast {
-				c.flushed <- struct{}{}
+				c.frameFlushed <- struct{}{}
 			}
 		case <-heartbeats:
 			if !c.writeChunk(fw, wholeFrame(heartbeatFrame)) {
@@ -152,22 +152,22 @@ func (c *httpSession) writeChunk(fw *frameWriter, p frameChunk) bool {
 	return !c.hasEnded() && fw.write(p) == nil
 }
 
-// serveSend passes the messages in a request to the session and responds once the session has read them. Messages for
-// an ended session are silently dropped, as on a socket. An error response would keep the client from reading the
-// session's last frames.
+// serveSend passes the messages in a request to the session and responds once the session has read them. If the session
+// has ended, serveSend drops the messages and still responds with success. An error response would keep the client from
+// reading the session's last frames.
 func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
-	control := http.NewResponseController(w)
+	controller := http.NewResponseController(w)
 	var err error
 	select {
 	case c.sendSlot <- struct{}{}:
-		err = c.forwardBody(r, control)
+		err = c.forwardBody(r, controller)
 		<-c.sendSlot
 	case <-c.ended:
 	case <-r.Context().Done():
 		_ = c.Abort() // This request's data is lost, so later data must not be accepted.
 	}
 	c.mu.Lock()
-	_ = control.SetWriteDeadline(time.Now().Add(c.stallTimeout)) // Not every server supports deadlines.
+	_ = controller.SetWriteDeadline(time.Now().Add(c.stallTimeout)) // Not every server supports deadlines.
 	c.mu.Unlock()
 	switch {
 	case errors.Is(err, errNoPayload):
@@ -182,7 +182,7 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 
 // forwardBody decodes the request body into the pipe that Read reads from. The caller holds c.sendSlot. The body has no
 // read deadline, because the STOMP session already limits how long a frame may take.
-func (c *httpSession) forwardBody(r *http.Request, control *http.ResponseController) error {
+func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseController) error {
 	c.mu.Lock()
 	if c.hasEnded() {
 		c.mu.Unlock()
@@ -192,8 +192,8 @@ func (c *httpSession) forwardBody(r *http.Request, control *http.ResponseControl
 		c.hadSender, c.tlsState, c.firstSendRequest = true, r.TLS, r.WithContext(r.Context())
 		c.firstSendRequest.Body = http.NoBody
 	}
-	c.sender = control
-	_ = control.SetReadDeadline(time.Time{}) // Not every server supports deadlines.
+	c.sender = controller
+	_ = controller.SetReadDeadline(time.Time{}) // Not every server supports deadlines.
 	c.mu.Unlock()
 
 	err := c.decoder.decode(r.Body)
@@ -202,7 +202,7 @@ func (c *httpSession) forwardBody(r *http.Request, control *http.ResponseControl
 	defer c.mu.Unlock()
 	c.sender = nil
 	if err != nil {
-		_ = control.SetReadDeadline(time.Now().Add(closeTimeout)) // Bounds reading the rest of the body.
+		_ = controller.SetReadDeadline(time.Now().Add(closeTimeout)) // Bounds reading the rest of the body.
 	}
 	if errors.Is(err, errBrokenJSON) && c.decoder.wroteOutput {
 		c.abortLocked() // Part of the payload is lost, so later data must not be accepted.

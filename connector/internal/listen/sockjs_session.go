@@ -26,7 +26,7 @@ type httpSession struct {
 	pipeWriter, pipeReader net.Conn        // input pipe: sending requests write, Read reads
 	sendSlot               chan struct{}   // semaphore held by the request that is sending
 	chunks                 chan frameChunk // from Write to the receiving request
-	flushed                chan struct{}   // tells Write that a whole frame was flushed
+	frameFlushed           chan struct{}   // tells Write that a whole frame was flushed
 	closing                chan struct{}   // closed when finalFrame is set
 	ended                  chan struct{}   // closed when the session transfers no more data
 	markEnded              func()          // closes ended, once
@@ -47,7 +47,7 @@ type httpSession struct {
 	stallDeadline    time.Time                // guarded by mu; zero unless waiting for the client
 	stallTimer       *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
 	grace            DeadlineGrace            // guarded by mu
-	stalled          bool                     // guarded by mu; the session ended because the receiver stopped reading
+	endedByStall     bool                     // guarded by mu; the session ended because the receiver stopped reading
 }
 
 // frameChunk is a part of an encoded SockJS frame.
@@ -59,10 +59,10 @@ type frameChunk struct {
 var _ net.Conn = (*httpSession)(nil)
 
 func newHTTPSession(r *http.Request, stallTimeout time.Duration, onClose func()) *httpSession {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // A host application's listener may have no IP addresses.
+	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr) // A host application's listener may have no IP addresses.
 	c := &httpSession{
-		localAddr: &net.TCPAddr{}, remoteAddr: net.TCPAddrFromAddrPort(from), stallTimeout: stallTimeout, onClose: sync.OnceFunc(onClose),
-		sendSlot: make(chan struct{}, 1), chunks: make(chan frameChunk), flushed: make(chan struct{}, 1),
+		localAddr: &net.TCPAddr{}, remoteAddr: net.TCPAddrFromAddrPort(clientAddr), stallTimeout: stallTimeout, onClose: sync.OnceFunc(onClose),
+		sendSlot: make(chan struct{}, 1), chunks: make(chan frameChunk), frameFlushed: make(chan struct{}, 1),
 		closing: make(chan struct{}), ended: make(chan struct{}),
 	}
 	if localAddr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
@@ -100,21 +100,21 @@ func (c *httpSession) Write(p []byte) (int, error) {
 }
 
 // sendChunk passes a chunk to the receiving request. For the last chunk of a frame it also waits for the flush.
-func (c *httpSession) sendChunk(data []byte, last bool) error {
+func (c *httpSession) sendChunk(data []byte, isLast bool) error {
 	select {
-	case c.chunks <- frameChunk{data, last}:
-		if !last {
+	case c.chunks <- frameChunk{data, isLast}:
+		if !isLast {
 			return nil
 		}
 	case <-c.ended:
 	}
 	select {
-	case <-c.flushed:
+	case <-c.frameFlushed:
 		return nil
 	case <-c.ended:
 	}
 	select {
-	case <-c.flushed: // The client disconnected right after it received the frame.
+	case <-c.frameFlushed: // The client disconnected right after it received the frame.
 		return nil
 	default:
 	}
@@ -126,24 +126,25 @@ func (c *httpSession) sendChunk(data []byte, last bool) error {
 
 // setWaitingForClient starts or stops stallTimer. The timer runs while the session waits for the client to open a
 // receiving request or to read its response.
-func (c *httpSession) setWaitingForClient(waiting bool) {
+func (c *httpSession) setWaitingForClient(isWaiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setWaitingForClientLocked(waiting)
+	c.setWaitingForClientLocked(isWaiting)
 }
 
 // setWaitingForClientLocked is setWaitingForClient for a caller that holds c.mu.
-func (c *httpSession) setWaitingForClientLocked(waiting bool) {
+func (c *httpSession) setWaitingForClientLocked(isWaiting bool) {
 	c.stallDeadline, c.grace = time.Time{}, DeadlineGrace{}
 	if c.stallTimer != nil {
 		c.stallTimer.Stop()
 	}
-	if waiting && !c.hasEnded() {
+	if isWaiting && !c.hasEnded() {
 		c.stallDeadline, c.stallTimer = time.Now().Add(c.stallTimeout), time.AfterFunc(c.stallTimeout, c.handleStallTimer)
 	}
 }
 
-// handleStallTimer aborts the session if the client has missed stallDeadline and any extension for a process pause.
+// handleStallTimer aborts the session if the client has made no progress by stallDeadline. It first extends the
+// deadline to make up for any pause of this process (see DeadlineGrace).
 func (c *httpSession) handleStallTimer() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,7 +156,7 @@ func (c *httpSession) handleStallTimer() {
 		c.stallTimer.Reset(extension)
 		return
 	}
-	c.stalled = c.receiver != nil
+	c.endedByStall = c.receiver != nil
 	c.abortLocked()
 }
 
@@ -171,7 +172,7 @@ func (c *httpSession) shortenStallTimeout(timeout time.Duration) {
 func (c *httpSession) hasStalled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.stalled
+	return c.endedByStall
 }
 
 func (c *httpSession) hasEnded() bool {
@@ -183,17 +184,17 @@ func (c *httpSession) hasEnded() bool {
 	}
 }
 
-// CloseReason queues a close frame with the given code and text. Read keeps working until the frame has been sent.
-func (c *httpSession) CloseReason(code int, text string) {
+// CloseReason queues a close frame with the given code and reason. Read keeps working until the frame has been sent.
+func (c *httpSession) CloseReason(code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setFinalFrame(code, text)
+	c.setFinalFrame(code, reason)
 }
 
 // setFinalFrame sets the close frame, unless it is already set. The caller holds c.mu.
-func (c *httpSession) setFinalFrame(code int, text string) {
+func (c *httpSession) setFinalFrame(code int, reason string) {
 	if c.finalFrame == "" {
-		c.finalFrame = closeFrame(code, text)
+		c.finalFrame = closeFrame(code, reason)
 		close(c.closing)
 	}
 }

@@ -40,7 +40,8 @@ func (c *webSocket) writeControlFrame(frame string) {
 	_ = c.ws.Write(context.Background(), websocket.MessageText, []byte(frame)) // Read reports a broken connection.
 }
 
-// forwardSockJSMessage decodes a SockJS message into the input pipe. Empty messages are allowed on a WebSocket.
+// forwardSockJSMessage decodes a SockJS message into the pipe that Read reads from. An empty message is not an error on
+// a WebSocket.
 func (c *webSocket) forwardSockJSMessage(message io.Reader) error {
 	if err := c.sockJSDecoder.decode(message); !errors.Is(err, errNoPayload) {
 		return err
@@ -51,9 +52,9 @@ func (c *webSocket) forwardSockJSMessage(message io.Reader) error {
 // writeSockJSMessage sends a STOMP frame as a SockJS message.
 func (c *webSocket) writeSockJSMessage(ctx context.Context, frame []byte) error {
 	var w io.WriteCloser
-	return encodeMessages(frame, func(chunk []byte, last bool) (err error) {
+	return encodeMessages(frame, func(chunk []byte, isLast bool) (err error) {
 		if w == nil {
-			if last {
+			if isLast {
 				return c.writeMessage(ctx, websocket.MessageText, chunk)
 			}
 			if w, err = c.ws.Writer(ctx, websocket.MessageText); err != nil {
@@ -65,7 +66,7 @@ func (c *webSocket) writeSockJSMessage(ctx context.Context, frame []byte) error 
 				return err
 			}
 		}
-		if last {
+		if isLast {
 			return w.Close()
 		}
 		return nil

@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// WithStallTimeout returns a listener whose connections close themselves when a write stalls, that is, makes no
-// progress for timeout. It takes ownership of l.
+// WithStallTimeout returns a listener whose connections close themselves when a write makes no progress for timeout. It
+// takes ownership of l.
 //
-// Apply it to the TCP listener, below TLS and WebSocket. A write deadline in those layers is no substitute: an expired
-// deadline breaks their connection even if the peer is only reading slowly, and TLS also writes on its own.
+// Apply it to the TCP listener, below TLS and WebSocket. A write deadline in those layers is no substitute. An expired
+// deadline would break the connection even if the peer is only reading slowly. It would also miss the writes that TLS
+// makes on its own.
 func WithStallTimeout(l net.Listener, timeout time.Duration) net.Listener {
 	return &stallListener{l, timeout}
 }
@@ -40,7 +41,7 @@ type stallConn struct {
 	mu            sync.Mutex
 	timeout       time.Duration // guarded by mu
 	writeDeadline time.Time     // guarded by mu; the caller's write deadline, or zero
-	stalled       bool          // guarded by mu; closed because the peer stopped reading
+	closedByStall bool          // guarded by mu; closed because the peer stopped reading
 }
 
 // stallDetector is a connection that closes itself when its peer stops reading.
@@ -62,7 +63,7 @@ func Stalled(nc net.Conn) bool {
 func (c *stallConn) hasStalled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.stalled
+	return c.closedByStall
 }
 
 // ShortenStallTimeout lowers the time for which a write to nc may make no progress. The new timeout also applies to a
@@ -110,7 +111,7 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 		n, err := c.Conn.Write(p[written:])
 		written += n
 		switch {
-		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.isPastDeadline():
+		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.isPastCallerDeadline():
 			return written, err
 		case n > 0:
 			grace, extension = DeadlineGrace{}, 0
@@ -118,7 +119,7 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 		}
 		if extension = grace.Extension(deadline); extension == 0 {
 			c.mu.Lock()
-			c.stalled = true
+			c.closedByStall = true
 			c.mu.Unlock()
 			_ = c.Close()
 			return written, err
@@ -138,8 +139,8 @@ func (c *stallConn) armDeadline(extension time.Duration) (deadline time.Time, er
 	return deadline, c.Conn.SetWriteDeadline(deadline)
 }
 
-// isPastDeadline reports whether the caller's write deadline has passed.
-func (c *stallConn) isPastDeadline() bool {
+// isPastCallerDeadline reports whether the deadline set with SetWriteDeadline has passed.
+func (c *stallConn) isPastCallerDeadline() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.writeDeadline.IsZero() && !time.Now().Before(c.writeDeadline)

@@ -47,10 +47,10 @@ type TLS struct {
 
 	currentConfig atomic.Pointer[tls.Config]
 
-	mu          sync.Mutex
-	loadedInfos [3]os.FileInfo    // guarded by mu; the file versions at the last load, even if it failed
-	polledInfos [3]os.FileInfo    // guarded by mu; the file versions at the previous poll
-	leafCert    *x509.Certificate // guarded by mu
+	mu              sync.Mutex
+	loadedFileInfos [3]os.FileInfo    // guarded by mu; the file versions at the last load, even if it failed
+	polledFileInfos [3]os.FileInfo    // guarded by mu; the file versions at the previous poll
+	leafCert        *x509.Certificate // guarded by mu
 }
 
 // NewTLS loads the certificate files. Reloads are logged to log. Events that a client causes are logged to
@@ -58,7 +58,7 @@ type TLS struct {
 // clients do not check the expiry and no other certificate is available.
 func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Logger) (*TLS, error) {
 	t := &TLS{files: files, log: log, connLogger: connLogger, pollInterval: certPollInterval}
-	t.loadedInfos = t.statFiles()
+	t.loadedFileInfos = t.statFiles()
 	config, leaf, err := files.load()
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 		Certificates: []tls.Certificate{cert},
 	}
 	if f.ClientCA != "" {
-		text, err := os.ReadFile(f.ClientCA)
+		caPEM, err := os.ReadFile(f.ClientCA)
 		if err != nil {
 			return nil, nil, fmt.Errorf("reading the authorities of clients: %w", err)
 		}
@@ -91,7 +91,7 @@ func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 		if f.ClientCertOptional {
 			config.ClientAuth = tls.VerifyClientCertIfGiven
 		}
-		if !config.ClientCAs.AppendCertsFromPEM(text) {
+		if !config.ClientCAs.AppendCertsFromPEM(caPEM) {
 			return nil, nil, fmt.Errorf("reading the authorities of clients: %s has no certificate", f.ClientCA)
 		}
 	}
@@ -129,7 +129,7 @@ func (t *TLS) Reload() error {
 	if err == nil && checkValidity(t.leafCert, now) == nil {
 		err = checkValidity(leaf, now)
 	}
-	t.loadedInfos = infos
+	t.loadedFileInfos = infos
 	if err != nil {
 		t.log.Error("certificate not taken over; that from before is used", "err", err)
 		return err
@@ -162,19 +162,19 @@ func (t *TLS) pollChanged() bool {
 	infos := t.statFiles()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	stable := areSameFileVersions(infos, t.polledInfos)
-	t.polledInfos = infos
-	return stable && !areSameFileVersions(infos, t.loadedInfos)
+	isUnchangedSinceLastPoll := areSameFileVersions(infos, t.polledFileInfos)
+	t.polledFileInfos = infos
+	return isUnchangedSinceLastPoll && !areSameFileVersions(infos, t.loadedFileInfos)
 }
 
 // statFiles returns the FileInfo of the certificate, key and client CA files. The entry of a missing file is nil.
-func (t *TLS) statFiles() (states [3]os.FileInfo) {
+func (t *TLS) statFiles() (fileInfos [3]os.FileInfo) {
 	for i, path := range []string{t.files.Certificate, t.files.Key, t.files.ClientCA} {
 		if info, err := os.Stat(path); err == nil {
-			states[i] = info
+			fileInfos[i] = info
 		}
 	}
-	return states
+	return fileInfos
 }
 
 func areSameFileVersions(a, b [3]os.FileInfo) bool {

@@ -37,12 +37,12 @@ func (t *TLS) Listen(l net.Listener) net.Listener {
 // logHandshakeError logs a failed handshake. A peer that just connects and disconnects, like a load balancer's health
 // check, is logged at debug level only.
 func (t *TLS) logHandshakeError(nc net.Conn, err error) {
-	log, remote := t.connLogger(nc), nc.RemoteAddr().String()
+	log, remoteAddr := t.connLogger(nc), nc.RemoteAddr().String()
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
-		log.Debug("tls handshake given up", "remote", remote)
+		log.Debug("tls handshake given up", "remote", remoteAddr)
 		return
 	}
-	log.Info("tls handshake failed", "remote", remote, "err", sanitizeError(err))
+	log.Info("tls handshake failed", "remote", remoteAddr, "err", sanitizeError(err))
 }
 
 // sanitizeError returns the text of err on one line, with terminal control characters replaced.

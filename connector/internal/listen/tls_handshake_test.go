@@ -20,7 +20,7 @@ func TestPlaintextClientGetsError(t *testing.T) {
 	t.Parallel()
 	_, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
-	for _, tt := range []struct{ name, sent, want string }{
+	for _, tt := range []struct{ name, plaintext, want string }{
 		{"CONNECT", "CONNECT\naccept-version:1.2\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
 		{"STOMP", "STOMP\naccept-version:1.2\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
 		{"leading newlines", "\r\n\n\nCONNECT\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
@@ -33,7 +33,7 @@ func TestPlaintextClientGetsError(t *testing.T) {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		if _, err := io.WriteString(nc, tt.sent); err != nil {
+		if _, err := io.WriteString(nc, tt.plaintext); err != nil {
 			t.Fatal(err)
 		}
 		_ = nc.SetReadDeadline(time.Now().Add(20 * time.Second)) // A failure shows up in the read.
@@ -89,8 +89,8 @@ func TestHandshakeFlood(t *testing.T) {
 	if n := runtime.NumGoroutine(); n > 1_500 {
 		t.Errorf("got %d goroutines for 2,000 half-open handshakes", n)
 	}
-	if lines := strings.Count(s.log.String(), "handshake failed"); lines > 100 {
-		t.Errorf("got %d lines in the log", lines)
+	if failureLogCount := strings.Count(s.log.String(), "handshake failed"); failureLogCount > 100 {
+		t.Errorf("got %d lines in the log", failureLogCount)
 	}
 }
 

@@ -73,9 +73,9 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 	}
 	s.address = inner.Addr().String()
 	l := s.Listen(inner)
-	var accepting, serving sync.WaitGroup
-	var accepted []net.Conn
-	accepting.Go(func() {
+	var acceptLoop, echoGoroutines sync.WaitGroup
+	var acceptedConns []net.Conn
+	acceptLoop.Go(func() {
 		for {
 			nc, err := l.Accept()
 			if err != nil {
@@ -84,12 +84,12 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 				}
 				return
 			}
-			accepted = append(accepted, nc)
+			acceptedConns = append(acceptedConns, nc)
 			select {
 			case s.conns <- nc:
 			default: // Tests inspect only the first few connections.
 			}
-			serving.Go(func() {
+			echoGoroutines.Go(func() {
 				_, _ = io.Copy(nc, nc) // Returns when the client disconnects.
 				_ = nc.Close()
 			})
@@ -97,11 +97,11 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 	})
 	t.Cleanup(func() {
 		_ = l.Close()
-		accepting.Wait()
-		for _, nc := range accepted {
+		acceptLoop.Wait()
+		for _, nc := range acceptedConns {
 			_ = nc.Close()
 		}
-		serving.Wait()
+		echoGoroutines.Wait()
 	})
 	return s
 }

@@ -211,14 +211,14 @@ func TestNoClientCertificateRequestWithoutCA(t *testing.T) {
 	t.Parallel()
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
-	requested := false
+	certWasRequested := false
 	config := ca.ClientConfig()
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		requested = true
+		certWasRequested = true
 		return &tls.Certificate{}, nil
 	}
-	if err := checkEcho(dialTLS(t, s.address, config)); err != nil || requested {
-		t.Errorf("got %v, asked %t", err, requested)
+	if err := checkEcho(dialTLS(t, s.address, config)); err != nil || certWasRequested {
+		t.Errorf("got %v, asked %t", err, certWasRequested)
 	}
 	if listen.PeerCertificate(<-s.conns) != nil {
 		t.Error("got a certificate")
@@ -234,9 +234,9 @@ func TestTLSFileErrors(t *testing.T) {
 		"no authority":   func(f *listen.TLSFiles) { f.ClientCA = "missing" },
 		"no PEM":         func(f *listen.TLSFiles) { f.ClientCA = f.Key },
 	} {
-		bad := f.TLSFiles
-		change(&bad)
-		if _, err := newTLS(bad, slog.DiscardHandler); err == nil {
+		invalidFiles := f.TLSFiles
+		change(&invalidFiles)
+		if _, err := newTLS(invalidFiles, slog.DiscardHandler); err == nil {
 			t.Errorf("%s: got no error", name)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // Unacknowledged returns the number of bytes in the send queue of the TCP socket under nc, that is, bytes that the peer
 // has not acknowledged yet. It returns 0 if the number is unknown.
-func Unacknowledged(nc net.Conn) (queued int) {
+func Unacknowledged(nc net.Conn) (unackedBytes int) {
 	for wrapper, ok := nc.(interface{ NetConn() net.Conn }); ok; wrapper, ok = nc.(interface{ NetConn() net.Conn }) {
 		nc = wrapper.NetConn()
 	}
@@ -22,7 +22,7 @@ func Unacknowledged(nc net.Conn) (queued int) {
 		return 0
 	}
 	_ = raw.Control(func(fd uintptr) {
-		queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // On error, such as a closed socket, report 0.
+		unackedBytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // On error, such as a closed socket, report 0.
 	})
-	return queued
+	return unackedBytes
 }

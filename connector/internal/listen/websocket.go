@@ -85,10 +85,10 @@ type webSocket struct {
 	wg                     sync.WaitGroup
 	closeOnce              sync.Once
 
-	mu            sync.Mutex
-	writeDeadline time.Time            // guarded by mu
-	peerClose     websocket.CloseError // guarded by mu; the peer's close frame
-	partialFrame  []byte               // an incomplete STOMP frame; used only by Write
+	mu             sync.Mutex
+	writeDeadline  time.Time            // guarded by mu
+	peerCloseFrame websocket.CloseError // guarded by mu; the peer's close frame
+	partialFrame   []byte               // an incomplete STOMP frame; used only by Write
 }
 
 var _ net.Conn = (*webSocket)(nil)
@@ -111,7 +111,7 @@ func (c *webSocket) readLoop() {
 	for {
 		if err := c.forwardMessage(buf); err != nil {
 			c.mu.Lock()
-			errors.As(err, &c.peerClose) // Stays zero if there was no close frame.
+			errors.As(err, &c.peerCloseFrame) // Stays zero if there was no close frame.
 			c.mu.Unlock()
 			return
 		}
@@ -150,18 +150,18 @@ func (c *webSocket) Read(p []byte) (int, error) {
 // concurrently.
 func (c *webSocket) Write(p []byte) (int, error) {
 	c.partialFrame = append(c.partialFrame, p...)
-	rest := c.partialFrame
-	for len(rest) > 0 {
-		n := firstFrameLen(rest)
+	unsentBytes := c.partialFrame
+	for len(unsentBytes) > 0 {
+		n := firstFrameLen(unsentBytes)
 		if n == 0 {
 			break
 		}
-		if err := c.writeFrame(rest[:n]); err != nil {
+		if err := c.writeFrame(unsentBytes[:n]); err != nil {
 			return 0, err
 		}
-		rest = rest[n:]
+		unsentBytes = unsentBytes[n:]
 	}
-	c.partialFrame = append(c.partialFrame[:0], rest...)
+	c.partialFrame = append(c.partialFrame[:0], unsentBytes...)
 	if len(c.partialFrame) == 0 && cap(c.partialFrame) > 64<<10 {
 		c.partialFrame = nil
 	}
@@ -188,11 +188,11 @@ func (c *webSocket) writeFrame(frame []byte) error {
 
 // writeMessage sends one message, in fragments if it is larger than maxFrameSize. A fragment boundary may fall inside a
 // UTF-8 character (RFC 6455, 5.6).
-func (c *webSocket) writeMessage(ctx context.Context, kind websocket.MessageType, data []byte) error {
+func (c *webSocket) writeMessage(ctx context.Context, messageType websocket.MessageType, data []byte) error {
 	if c.maxFrameSize == 0 || len(data) <= c.maxFrameSize {
-		return c.ws.Write(ctx, kind, data)
+		return c.ws.Write(ctx, messageType, data)
 	}
-	w, err := c.ws.Writer(ctx, kind)
+	w, err := c.ws.Writer(ctx, messageType)
 	if err != nil {
 		return err
 	}
@@ -215,28 +215,28 @@ func (c *webSocket) writeContext() (context.Context, context.CancelFunc) {
 }
 
 // Closed returns the code and the reason of the peer's close frame. The code is 0 if the peer sent none.
-func (c *webSocket) Closed() (code int, text string) {
+func (c *webSocket) Closed() (code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int(c.peerClose.Code), c.peerClose.Reason
+	return int(c.peerCloseFrame.Code), c.peerCloseFrame.Reason
 }
 
-// CloseReason sends a close frame with the given code and text, truncating the text to fit. Read keeps working.
-func (c *webSocket) CloseReason(code int, text string) {
-	for len(text) > maxCloseReasonLen || !utf8.ValidString(text) {
-		text = text[:min(len(text), maxCloseReasonLen+1)-1]
+// CloseReason sends a close frame with the given code and reason, truncating the reason to fit. Read keeps working.
+func (c *webSocket) CloseReason(code int, reason string) {
+	for len(reason) > maxCloseReasonLen || !utf8.ValidString(reason) {
+		reason = reason[:min(len(reason), maxCloseReasonLen+1)-1]
 	}
-	c.startClose(websocket.StatusCode(code), text)
+	c.startClose(websocket.StatusCode(code), reason)
 }
 
 // startClose starts the closing handshake, at most once. It does not wait for the peer.
-func (c *webSocket) startClose(code websocket.StatusCode, text string) {
+func (c *webSocket) startClose(code websocket.StatusCode, reason string) {
 	c.closeOnce.Do(func() {
 		c.wg.Go(func() {
 			if c.sockJSDecoder != nil {
-				c.writeControlFrame(closeFrame(int(code), text))
+				c.writeControlFrame(closeFrame(int(code), reason))
 			}
-			_ = c.ws.Close(code, text) // Returns when the peer responds, on Close, or after the library's timeout.
+			_ = c.ws.Close(code, reason) // Returns when the peer responds, on Close, or after the library's timeout.
 		})
 	})
 }
@@ -249,9 +249,9 @@ func (c *webSocket) Close() error {
 		defer close(goroutinesDone)
 		c.wg.Wait()
 	}()
-	drained := make(chan struct{})
+	pipeDrained := make(chan struct{})
 	go func() { // Drain the pipe, so that readLoop does not block on a session that has stopped reading.
-		defer close(drained)
+		defer close(pipeDrained)
 		_ = c.pipeReader.SetReadDeadline(time.Time{})
 		_, _ = io.Copy(io.Discard, c.pipeReader) // Returns when the pipe is closed.
 	}()
@@ -264,7 +264,7 @@ func (c *webSocket) Close() error {
 	err := c.Abort()
 	<-goroutinesDone
 	_ = c.pipeReader.Close() // Closing a pipe never fails.
-	<-drained
+	<-pipeDrained
 	return err
 }
 

@@ -40,7 +40,7 @@ func newWebSocketPair(t *testing.T, subprotocols ...string) (server net.Conn, cl
 // accepted connections.
 func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Conn) {
 	t.Helper()
-	upgraded := make(chan net.Conn, 1)
+	upgradedConns := make(chan net.Conn, 1)
 	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		nc, err := listen.Upgrade(w, r, nil, maxFrame)
 		if err != nil {
@@ -48,10 +48,10 @@ func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Co
 			return
 		}
 		t.Cleanup(func() { _ = nc.Close() }) // It may be closed already.
-		upgraded <- nc
+		upgradedConns <- nc
 	}))
 	t.Cleanup(h.Close)
-	return h.URL, upgraded
+	return h.URL, upgradedConns
 }
 
 // TestFragments checks on the wire that no WebSocket frame exceeds maxFrame and that the fragments add up to the
@@ -82,7 +82,7 @@ func TestFragments(t *testing.T) {
 	}
 	for _, want := range []string{oversizedFrame, "\n", maxSizeFrame} {
 		message, frameCount := "", 0
-		for final := false; !final; frameCount++ {
+		for isFinalFragment := false; !isFinalFragment; frameCount++ {
 			var head [2]byte
 			if _, err := io.ReadFull(in, head[:]); err != nil {
 				t.Fatal(err)
@@ -103,7 +103,7 @@ func TestFragments(t *testing.T) {
 				t.Fatal(err)
 			}
 			message += string(fragment)
-			final = head[0]&0x80 != 0
+			isFinalFragment = head[0]&0x80 != 0
 		}
 		if message != want || len(want) <= maxFrame && frameCount != 1 {
 			t.Errorf("got %d bytes in %d frames, want the %d that were sent", len(message), frameCount, len(want))
@@ -113,16 +113,16 @@ func TestFragments(t *testing.T) {
 
 func TestSubprotocols(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ offered, want string }{
+	for _, tt := range []struct{ offeredProtocols, want string }{
 		{"", ""},
 		{"v10.stomp", "v10.stomp"},
 		{"v10.stomp v11.stomp v12.stomp", "v12.stomp"},
 		{"wss v11.stomp https", "v11.stomp"},
 		{"wss ws https", ""},
 	} {
-		_, client := newWebSocketPair(t, strings.Fields(tt.offered)...)
+		_, client := newWebSocketPair(t, strings.Fields(tt.offeredProtocols)...)
 		if got := client.Subprotocol(); got != tt.want {
-			t.Errorf("offered %q: got %q, want %q", tt.offered, got, tt.want)
+			t.Errorf("offered %q: got %q, want %q", tt.offeredProtocols, got, tt.want)
 		}
 	}
 }
@@ -334,38 +334,38 @@ func TestAbort(t *testing.T) {
 
 func TestOrigins(t *testing.T) {
 	t.Parallel()
-	loopback, public := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
+	loopbackAddr, publicAddr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
 	for _, tt := range []struct {
-		name        string
-		local       net.Addr
-		host        string
-		origin      string
-		origins     []string
-		wantAllowed bool
+		name           string
+		localAddr      net.Addr
+		host           string
+		origin         string
+		allowedOrigins []string
+		wantAllowed    bool
 	}{
-		{"no origin", public, "stomp.example.org", "", []string{"https://a.example"}, true},
-		{"loopback page, loopback listener", loopback, "127.0.0.1:15674", "http://localhost:3000", nil, true},
-		{"IPv6 loopback page", loopback, "127.0.0.1:15674", "http://[::1]:3000", nil, true},
-		{"name pointed at loopback", loopback, "evil.example:15674", "http://evil.example:15674", nil, false},
-		{"foreign page, loopback listener", loopback, "127.0.0.1:15674", "https://evil.example", nil, false},
-		{"own host", public, "stomp.example.org", "https://stomp.example.org", nil, true},
-		{"own host, other port", public, "stomp.example.org", "https://stomp.example.org:8443", nil, false},
-		{"foreign page", public, "stomp.example.org", "https://evil.example", nil, false},
-		{"null", loopback, "127.0.0.1", "null", nil, false},
-		{"listed", public, "x", "https://a.example", []string{"https://a.example"}, true},
-		{"listed with slash and case", public, "x", "https://a.example", []string{"https://A.example/"}, true},
-		{"suffix trick", public, "x", "https://a.example.evil.org", []string{"https://a.example"}, false},
-		{"scheme counts", public, "x", "http://a.example", []string{"https://a.example"}, false},
-		{"list excludes own host", public, "x", "http://x", []string{"https://a.example"}, false},
-		{"any", public, "x", "null", []string{"*"}, true},
+		{"no origin", publicAddr, "stomp.example.org", "", []string{"https://a.example"}, true},
+		{"loopback page, loopback listener", loopbackAddr, "127.0.0.1:15674", "http://localhost:3000", nil, true},
+		{"IPv6 loopback page", loopbackAddr, "127.0.0.1:15674", "http://[::1]:3000", nil, true},
+		{"name pointed at loopback", loopbackAddr, "evil.example:15674", "http://evil.example:15674", nil, false},
+		{"foreign page, loopback listener", loopbackAddr, "127.0.0.1:15674", "https://evil.example", nil, false},
+		{"own host", publicAddr, "stomp.example.org", "https://stomp.example.org", nil, true},
+		{"own host, other port", publicAddr, "stomp.example.org", "https://stomp.example.org:8443", nil, false},
+		{"foreign page", publicAddr, "stomp.example.org", "https://evil.example", nil, false},
+		{"null", loopbackAddr, "127.0.0.1", "null", nil, false},
+		{"listed", publicAddr, "x", "https://a.example", []string{"https://a.example"}, true},
+		{"listed with slash and case", publicAddr, "x", "https://a.example", []string{"https://A.example/"}, true},
+		{"suffix trick", publicAddr, "x", "https://a.example.evil.org", []string{"https://a.example"}, false},
+		{"scheme counts", publicAddr, "x", "http://a.example", []string{"https://a.example"}, false},
+		{"list excludes own host", publicAddr, "x", "http://x", []string{"https://a.example"}, false},
+		{"any", publicAddr, "x", "null", []string{"*"}, true},
 	} {
 		r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
 		r.Host = tt.host
-		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, tt.local))
+		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, tt.localAddr))
 		if tt.origin != "" {
 			r.Header.Set("Origin", tt.origin)
 		}
-		if got := listen.OriginAllowed(r, tt.origins); got != tt.wantAllowed {
+		if got := listen.OriginAllowed(r, tt.allowedOrigins); got != tt.wantAllowed {
 			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
 		}
 	}

@@ -16,18 +16,18 @@ const WriteTimeout = time.Second
 // ClearRight is the ANSI escape sequence that erases from the cursor to the end of the line.
 const ClearRight = "\x1b[K"
 
-// WriteWithTimeout writes text to w, but returns an error after WriteTimeout, so that a full pipe cannot keep the
-// process from starting or exiting. After a timeout the write continues in the background.
+// WriteWithTimeout writes text to w and returns an error if the write takes longer than WriteTimeout. The write then
+// continues in the background. The timeout keeps a full pipe from blocking the start or exit of the process.
 func WriteWithTimeout(w io.Writer, text string) error {
-	written := make(chan error, 1)
+	writeResult := make(chan error, 1)
 	go func() {
 		_, err := io.WriteString(w, text)
-		written <- err
+		writeResult <- err
 	}()
 	timer := time.NewTimer(WriteTimeout)
 	defer timer.Stop()
 	select {
-	case err := <-written:
+	case err := <-writeResult:
 		return err
 	case <-timer.C:
 		return errors.New("nobody reads it")

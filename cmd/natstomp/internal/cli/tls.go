@@ -30,11 +30,11 @@ func (f *TLSFlags) ClientConfig(serverName string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
 	switch {
 	case f.CertFile != "" && f.KeyFile != "":
-		pair, err := tls.LoadX509KeyPair(f.CertFile, f.KeyFile)
+		keyPair, err := tls.LoadX509KeyPair(f.CertFile, f.KeyFile)
 		if err != nil {
 			return nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
 		}
-		config.Certificates = []tls.Certificate{pair}
+		config.Certificates = []tls.Certificate{keyPair}
 	case f.CertFile != "" || f.KeyFile != "":
 		return nil, errors.New("--tls-cert and --tls-key: give both, or neither")
 	}

@@ -33,8 +33,8 @@ func MaxArgs(n int) cobra.PositionalArgs {
 	}
 }
 
-// RequireSubcommand is the argument validator for a command that only groups subcommands. Cobra calls it when no
-// subcommand matches, so it always returns a UsageError, with suggestions if the name looks like a typo.
+// RequireSubcommand is the argument validator for a command that only groups subcommands. It always returns a
+// UsageError, because Cobra calls it only when no subcommand matches. The error suggests similar names.
 func RequireSubcommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return NewUsageError(c, errors.New("a command is missing"))

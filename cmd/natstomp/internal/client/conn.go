@@ -84,9 +84,9 @@ func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, tim
 		Socket: socket, reader: reader, Decoder: frame.NewDecoder(reader, frame.Limits{}), Version: frame.V10,
 		frames: make(chan readResult), closed: make(chan struct{}),
 	}
-	stopTimer := context.AfterFunc(ctx, func() { _ = socket.Close() }) // Closing the socket interrupts the handshake.
+	cancelCloseOnTimeout := context.AfterFunc(ctx, func() { _ = socket.Close() }) // Closing the socket interrupts the handshake.
 	heartbeatInterval, err := c.handshake(t, heartbeat)
-	if !stopTimer() {
+	if !cancelCloseOnTimeout() {
 		err = fmt.Errorf("no CONNECTED within %v", DialTimeout)
 	}
 	if err != nil {
@@ -139,9 +139,9 @@ func (c *Conn) handshake(t Target, heartbeat time.Duration) (time.Duration, erro
 		c.Version = version
 	}
 	c.Decoder.SetVersion(c.Version)
-	offered := frame.ParseHeartbeat(f.Get("heart-beat"))
-	c.reader.timeout = 2 * negotiateHeartbeat(offered.Out, heartbeat)
-	return negotiateHeartbeat(offered.In, heartbeat) / 2, nil
+	serverHeartbeat := frame.ParseHeartbeat(f.Get("heart-beat"))
+	c.reader.timeout = 2 * negotiateHeartbeat(serverHeartbeat.Out, heartbeat)
+	return negotiateHeartbeat(serverHeartbeat.In, heartbeat) / 2, nil
 }
 
 // negotiateHeartbeat returns the heart-beat interval for one direction, or 0 if either side has disabled it (STOMP 1.2,
@@ -248,8 +248,8 @@ func (c *Conn) Receive(ctx context.Context) (*frame.Frame, error) {
 // SendWithReceipt sends f with the given receipt ID and waits for the RECEIPT. Other frames that arrive first are
 // passed to onOtherFrame, unless onOtherFrame is nil. If the write fails and the server sent an ERROR frame,
 // SendWithReceipt returns the server's error, which usually explains the failure.
-func (c *Conn) SendWithReceipt(ctx context.Context, f frame.Frame, receipt string, onOtherFrame func(*frame.Frame)) error {
-	f.Headers = append(f.Headers, Header("receipt", receipt))
+func (c *Conn) SendWithReceipt(ctx context.Context, f frame.Frame, receiptID string, onOtherFrame func(*frame.Frame)) error {
+	f.Headers = append(f.Headers, Header("receipt", receiptID))
 	sendErr := c.Send(f)
 	for {
 		got, err := c.Receive(ctx)
@@ -258,7 +258,7 @@ func (c *Conn) SendWithReceipt(ctx context.Context, f frame.Frame, receipt strin
 			return sendErr
 		case err != nil:
 			return err
-		case got.Command == frame.Receipt && got.Get("receipt-id") == receipt:
+		case got.Command == frame.Receipt && got.Get("receipt-id") == receiptID:
 			return nil
 		case onOtherFrame != nil:
 			onOtherFrame(got)

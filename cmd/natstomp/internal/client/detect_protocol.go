@@ -23,11 +23,11 @@ func (t *Target) explainDialError(ctx context.Context, err error) error {
 	if ctx.Err() != nil || errors.As(err, new(*serverError)) {
 		return err
 	}
-	expected := map[string]string{"tcp": "STOMP", "tls": "TLS", "ws": "HTTP", "wss": "TLS"}[t.URL.Scheme]
+	expectedProtocol := map[string]string{"tcp": "STOMP", "tls": "TLS", "ws": "HTTP", "wss": "TLS"}[t.URL.Scheme]
 	address, hint := t.URL.Host, ""
-	detected := detectProtocol(ctx, address)
-	switch detected {
-	case "", expected:
+	detectedProtocol := detectProtocol(ctx, address)
+	switch detectedProtocol {
+	case "", expectedProtocol:
 		return err
 	case "STOMP":
 		return fmt.Errorf("%s speaks STOMP without TLS and WebSocket: write tcp://%s", address, address)
@@ -36,7 +36,7 @@ func (t *Target) explainDialError(ctx context.Context, err error) error {
 	case "TLS":
 		hint = fmt.Sprintf("; STOMP over TLS has a URL such as tls://%s", address)
 	}
-	return fmt.Errorf("%s speaks %s, not STOMP; natstomp listens on 61613 by default%s", address, detected, hint)
+	return fmt.Errorf("%s speaks %s, not STOMP; natstomp listens on 61613 by default%s", address, detectedProtocol, hint)
 }
 
 // detectProtocol probes address on new connections and returns "TLS", "STOMP", "HTTP", "NATS", or "" if it does not

@@ -69,16 +69,16 @@ func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 
 // buildTarget combines the flags, the URL and the environment, in that order of precedence.
 func (f *Flags) buildTarget(p cli.Process) (Target, error) {
-	text := f.url
+	rawURL := f.url
 	for _, name := range []string{cli.URLVariable, KubeMQURLVariable} {
-		if text == "" {
-			text = p.Getenv(name)
+		if rawURL == "" {
+			rawURL = p.Getenv(name)
 		}
 	}
-	if text == "" {
-		text = defaultURL
+	if rawURL == "" {
+		rawURL = defaultURL
 	}
-	t, err := parseTarget(text)
+	t, err := parseTarget(rawURL)
 	if err != nil {
 		return t, err
 	}
@@ -136,15 +136,15 @@ var reservedHeaders = map[string]string{
 	"transaction": "a command has none", "reply-to": "",
 }
 
-// Headers parses the -H flags. It rejects reserved headers, except for those listed in allowed.
-func (f *Flags) Headers(allowed ...string) ([]frame.Header, error) {
+// Headers parses the -H flags. It rejects reserved headers, except for those listed in allowedNames.
+func (f *Flags) Headers(allowedNames ...string) ([]frame.Header, error) {
 	headers := make([]frame.Header, 0, len(f.headers))
 	for _, text := range f.headers {
 		name, value, ok := strings.Cut(text, ":")
 		if !ok || name == "" {
 			return nil, fmt.Errorf("--header %q is not name:value", text)
 		}
-		if hint, reserved := reservedHeaders[name]; reserved && !slices.Contains(allowed, name) {
+		if hint, isReserved := reservedHeaders[name]; isReserved && !slices.Contains(allowedNames, name) {
 			return nil, errors.New(strings.TrimSuffix("--header "+name+" cannot be given: "+hint, ": "))
 		}
 		if !frame.Representable(frame.V12, name, value) {

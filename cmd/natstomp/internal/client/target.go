@@ -27,8 +27,8 @@ type Target struct {
 var defaultPorts = map[string]string{"tcp": "61613", "tls": "61614", "ws": "80", "wss": "443"}
 
 // parseTarget parses a server URL and fills in the default port and path. Its errors never contain the password.
-func parseTarget(text string) (Target, error) {
-	u, err := url.Parse(text)
+func parseTarget(rawURL string) (Target, error) {
+	u, err := url.Parse(rawURL)
 	if err != nil {
 		var urlErr *url.Error
 		if errors.As(err, &urlErr) {
@@ -36,9 +36,9 @@ func parseTarget(text string) (Target, error) {
 		}
 		return Target{}, fmt.Errorf("the URL cannot be read: %w; write for instance %s", err, defaultURL)
 	}
-	port, known := defaultPorts[u.Scheme]
+	port, isKnownScheme := defaultPorts[u.Scheme]
 	switch {
-	case !known:
+	case !isKnownScheme:
 		return Target{}, fmt.Errorf("the URL %s has no scheme tcp, tls, ws or wss: write for instance %s", u.Redacted(), defaultURL)
 	case u.Hostname() == "":
 		return Target{}, fmt.Errorf("the URL %s has no host", u.Redacted())

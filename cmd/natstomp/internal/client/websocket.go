@@ -51,7 +51,7 @@ func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Con
 	}
 	ws.SetReadLimit(-1) // The STOMP decoder is responsible for size limits.
 	c := &webSocketConn{Conn: socket, ws: ws}
-	c.readEnd, c.writeEnd = net.Pipe()
+	c.pipeReader, c.pipeWriter = net.Pipe()
 	c.wg.Go(c.readLoop)
 	return c, nil
 }
@@ -62,8 +62,8 @@ type webSocketConn struct {
 	net.Conn // the underlying socket, which provides the addresses and the write deadline
 	ws       *websocket.Conn
 
-	readEnd, writeEnd net.Conn // the pipe from readLoop to Read
-	partialFrame      []byte   // the start of a frame that has not been written completely yet
+	pipeReader, pipeWriter net.Conn // the pipe from readLoop to Read
+	partialFrame           []byte   // the start of a frame that has not been written completely yet
 
 	wg        sync.WaitGroup
 	closeOnce sync.Once
@@ -71,14 +71,14 @@ type webSocketConn struct {
 
 // readLoop copies all text and binary messages into the pipe until the WebSocket or the pipe is closed.
 func (c *webSocketConn) readLoop() {
-	defer c.writeEnd.Close()
+	defer c.pipeWriter.Close()
 	buf := make([]byte, 32<<10)
 	for {
 		_, message, err := c.ws.Reader(context.Background())
 		if err != nil {
 			return
 		}
-		if _, err := io.CopyBuffer(c.writeEnd, message, buf); err != nil {
+		if _, err := io.CopyBuffer(c.pipeWriter, message, buf); err != nil {
 			return
 		}
 	}
@@ -87,7 +87,7 @@ func (c *webSocketConn) readLoop() {
 // Read returns the incoming messages as one byte stream. It returns io.EOF when the connection has ended, with or
 // without a closing handshake.
 func (c *webSocketConn) Read(p []byte) (int, error) {
-	n, err := c.readEnd.Read(p)
+	n, err := c.pipeReader.Read(p)
 	if errors.Is(err, io.ErrClosedPipe) {
 		err = net.ErrClosed
 	}
@@ -120,8 +120,8 @@ func frameLength(data []byte) int {
 	if len(data) > 0 && data[0] == '\n' {
 		return 1
 	}
-	head, _, complete := bytes.Cut(data, []byte("\n\n"))
-	if !complete {
+	head, _, hasAllHeaders := bytes.Cut(data, []byte("\n\n"))
+	if !hasAllHeaders {
 		return 0
 	}
 	length := len(head) + len("\n\n") + len("\x00\n")
@@ -138,7 +138,7 @@ func frameLength(data []byte) int {
 
 // SetReadDeadline implements net.Conn. The connection stays usable after the deadline has passed.
 func (c *webSocketConn) SetReadDeadline(t time.Time) error {
-	_ = c.readEnd.SetReadDeadline(t) // Fails only if the pipe is closed, which the next Read reports.
+	_ = c.pipeReader.SetReadDeadline(t) // Fails only if the pipe is closed, which the next Read reports.
 	return nil
 }
 
@@ -151,9 +151,9 @@ func (c *webSocketConn) SetDeadline(t time.Time) error {
 // closeHandshakeTimeout. Close may be called more than once and concurrently with Read and Write.
 func (c *webSocketConn) Close() error {
 	c.closeOnce.Do(func() {
-		_ = c.readEnd.Close() // Unblocks Read and readLoop.
-		abort := time.AfterFunc(closeHandshakeTimeout, func() { _ = c.Conn.Close() })
-		defer abort.Stop()
+		_ = c.pipeReader.Close() // Unblocks Read and readLoop.
+		abortTimer := time.AfterFunc(closeHandshakeTimeout, func() { _ = c.Conn.Close() })
+		defer abortTimer.Stop()
 		_ = c.ws.Close(websocket.StatusNormalClosure, "") // Closes the socket even if the handshake fails.
 		c.wg.Wait()
 	})

@@ -22,21 +22,21 @@ import (
 // newWebSocketPair returns a connection from dialWebSocket and the server's end of it.
 func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
 	t.Helper()
-	accepted := make(chan *websocket.Conn, 1)
+	acceptedConns := make(chan *websocket.Conn, 1)
 	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: []string{"v12.stomp"}})
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		accepted <- ws
+		acceptedConns <- ws
 	}))
 	t.Cleanup(httpServer.Close)
 	conn, err := dialWebSocket(t.Context(), "ws"+strings.TrimPrefix(httpServer.URL, "http"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := <-accepted
+	server := <-acceptedConns
 	t.Cleanup(func() {
 		_ = server.CloseNow()
 		_ = conn.Close()
@@ -137,12 +137,12 @@ func TestWebSocketCloseHandshake(t *testing.T) {
 	if err := server.Write(t.Context(), websocket.MessageText, []byte("unread")); err != nil {
 		t.Fatal(err)
 	}
-	closed := make(chan error, 1)
-	go func() { closed <- conn.Close() }()
+	closeResult := make(chan error, 1)
+	go func() { closeResult <- conn.Close() }()
 	if _, _, err := server.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusNormalClosure {
 		t.Errorf("server: got %v, want a normal closure", err)
 	}
-	if err := <-closed; err != nil {
+	if err := <-closeResult; err != nil {
 		t.Error(err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
@@ -173,9 +173,9 @@ func TestWebSocketDialErrors(t *testing.T) {
 	if _, err := dialWebSocket(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
 		t.Errorf("got %v, want an error with status 404", err)
 	}
-	canceled, cancel := context.WithCancel(t.Context())
+	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := dialWebSocket(canceled, url, nil); err == nil {
+	if _, err := dialWebSocket(canceledCtx, url, nil); err == nil {
 		t.Error("canceled context: got no error")
 	}
 }

@@ -27,11 +27,11 @@ func NewCheckConfigCommand(p cli.Process) *cobra.Command {
 			}
 			source.File = args[0]
 		}
-		loaded, err := source.LoadAndWarn()
+		loadedConfig, err := source.LoadAndWarn()
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(p.Stdout, "configuration is valid: %s\n", loaded.DescribeFile())
+		_, err = fmt.Fprintf(p.Stdout, "configuration is valid: %s\n", loadedConfig.DescribeFile())
 		return err
 	}
 	return c

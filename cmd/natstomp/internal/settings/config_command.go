@@ -39,11 +39,11 @@ func newConfigShowCommand(p cli.Process) *cobra.Command {
 	}
 	source := AddFlags(c, p)
 	c.RunE = func(*cobra.Command, []string) error {
-		loaded, err := source.LoadAndWarn()
+		loadedConfig, err := source.LoadAndWarn()
 		if err != nil {
 			return err
 		}
-		text, err := loaded.format()
+		text, err := loadedConfig.format()
 		if err != nil {
 			return err
 		}

@@ -35,19 +35,19 @@ func (l *loader) loadVariables(prefix string, translate func(name, text string) 
 
 // loadNATSEnv applies the variables of the nats command-line tool. Like that tool, it ignores empty values.
 func (l *loader) loadNATSEnv() {
-	known := natsVariables()
+	pathsByVariable := natsVariables()
 	l.loadVariables("NATS_", func(name, text string) (string, any) {
 		if text == "" {
 			return "", nil
 		}
-		return known[name], text
+		return pathsByVariable[name], text
 	})
 }
 
 // dropUnusedCreds ignores NATS_CREDS, with a warning, if no external NATS server is configured. Many shells have the
 // variable set for other tools.
 func (l *loader) dropUnusedCreds() {
-	if l.sources["nats.creds"].name != "NATS_CREDS" || l.currentString("nats.url") != "" || l.currentString("nats.context") != "" {
+	if l.sources["nats.creds"].name != "NATS_CREDS" || l.currentStringValue("nats.url") != "" || l.currentStringValue("nats.context") != "" {
 		return
 	}
 	delete(l.values, "nats.creds")

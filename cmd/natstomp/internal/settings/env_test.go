@@ -108,11 +108,11 @@ func TestEnvErrorsHideSecrets(t *testing.T) {
 func TestNATSCLIVariables(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		name       string
-		environ    []string
-		file       string
-		url, creds string
-		warnings   int
+		name               string
+		environ            []string
+		file               string
+		wantURL, wantCreds string
+		wantWarningCount   int
 	}{
 		{"both", []string{"NATS_URL=nats://a", "NATS_CREDS=c"}, "", "nats://a", "c", 0},
 		{"overrides the file", []string{"NATS_URL=nats://a"}, "nats: {url: b, creds: d}\n", "nats://a", "d", 0},
@@ -128,8 +128,8 @@ func TestNATSCLIVariables(t *testing.T) {
 		if err != nil || len(l.errs) > 0 {
 			t.Errorf("%s: %v, %v", test.name, err, l.errs)
 		}
-		if n := config.NATS; n.URL != test.url || n.Creds != test.creds || n.Password != "" || len(l.warnings) != test.warnings {
-			t.Errorf("%s: got %q, %q, %q, want %q, %q, %d warnings", test.name, n.URL, n.Creds, l.warnings, test.url, test.creds, test.warnings)
+		if n := config.NATS; n.URL != test.wantURL || n.Creds != test.wantCreds || n.Password != "" || len(l.warnings) != test.wantWarningCount {
+			t.Errorf("%s: got %q, %q, %q, want %q, %q, %d warnings", test.name, n.URL, n.Creds, l.warnings, test.wantURL, test.wantCreds, test.wantWarningCount)
 		}
 	}
 }

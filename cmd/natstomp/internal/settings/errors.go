@@ -78,17 +78,18 @@ func (e Errors) sort() {
 // hasRelatedError reports whether e has an error for path, for a parent or child of path, or for the same list entry. A
 // value that failed to parse keeps its default, so a further validation error about that value would be misleading.
 func (e Errors) hasRelatedError(path string) bool {
-	return slices.ContainsFunc(e, func(existing settingError) bool {
-		if existing.Path == "" || existing.isDuplicate {
+	return slices.ContainsFunc(e, func(existingErr settingError) bool {
+		if existingErr.Path == "" || existingErr.isDuplicate {
 			return false
 		}
-		return existing.Path == path || isInside(path, existing.Path) || isInside(existing.Path, path) ||
-			enclosingEntry(path) != "" && enclosingEntry(path) == enclosingEntry(existing.Path)
+		return existingErr.Path == path || isDescendantPath(path, existingErr.Path) || isDescendantPath(existingErr.Path, path) ||
+			enclosingListEntry(path) != "" && enclosingListEntry(path) == enclosingListEntry(existingErr.Path)
 	})
 }
 
-// enclosingEntry returns the list entry that contains path, such as "queues.settings[0]", or "" if there is none.
-func enclosingEntry(path string) string {
+// enclosingListEntry returns the path of the list element that contains path, such as "queues.settings[0]". It returns
+// "" if path is not inside a list.
+func enclosingListEntry(path string) string {
 	entry, _, _ := strings.Cut(path, "].")
 	if entry == path {
 		return ""
@@ -96,15 +97,15 @@ func enclosingEntry(path string) string {
 	return entry + "]"
 }
 
-// isInside reports whether path is a descendant of parent.
-func isInside(path, parent string) bool {
+// isDescendantPath reports whether path names a setting or list item inside parent.
+func isDescendantPath(path, parent string) bool {
 	return len(path) > len(parent) && strings.HasPrefix(path, parent) && (path[len(parent)] == '.' || path[len(parent)] == '[')
 }
 
 // quoteValue quotes a value for an error message and truncates it if it is long. It returns "" for a secret.
-func quoteValue(text string, secret bool) string {
+func quoteValue(text string, isSecret bool) string {
 	const maxLength = 80
-	if secret {
+	if isSecret {
 		return ""
 	}
 	if len(text) > maxLength {

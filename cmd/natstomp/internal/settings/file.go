@@ -62,8 +62,8 @@ func (f *fileParser) parse(text string) {
 		}
 		return // An empty file keeps the defaults.
 	}
-	var scratch connector.Config
-	f.readSection(document.Content[0], reflect.ValueOf(&scratch).Elem(), "", true)
+	var scratchConfig connector.Config
+	f.readSection(document.Content[0], reflect.ValueOf(&scratchConfig).Elem(), "", true)
 	switch err := decoder.Decode(&nextDocument); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
@@ -102,9 +102,9 @@ func (f *fileParser) addSyntaxError(text string, err error) {
 	f.addError(findSyntaxErrorLine(text, line), "", "", "is not YAML: "+reason, "")
 }
 
-// findSyntaxErrorLine locates a syntax error: it returns the number of the line that follows the longest valid YAML
-// prefix of text. The library's reportedLine is sometimes wrong or missing, so it is used only if the search would take
-// too long.
+// findSyntaxErrorLine returns the line of a syntax error, which is the first line after the longest valid YAML prefix
+// of text. The line that the YAML library reports is sometimes wrong or missing. The function therefore returns
+// reportedLine only if the search would take too long.
 func findSyntaxErrorLine(text string, reportedLine int) int {
 	const maxAttempts = 1500 // This many attempts take well under a second.
 	lines := strings.SplitAfter(text, "\n")
@@ -192,7 +192,7 @@ func (f *fileParser) findField(name *yaml.Node, childPath string, fields []secti
 }
 
 // readValue parses a section, list or scalar into v.
-func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, secret, recordValues bool) {
+func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, isSecret, recordValues bool) {
 	if isSection(v.Type()) {
 		f.readSection(n, v, path, recordValues)
 		return
@@ -200,9 +200,9 @@ func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, secre
 	valid := false
 	f.sources[path] = source{fromFile, f.fileName, n.Line}
 	if v.Kind() == reflect.Slice {
-		valid = f.readList(n, v, path, secret)
+		valid = f.readList(n, v, path, isSecret)
 	} else {
-		valid = f.readScalar(n, v, path, secret)
+		valid = f.readScalar(n, v, path, isSecret)
 	}
 	if valid && recordValues {
 		f.values[path] = v.Interface()
@@ -211,7 +211,7 @@ func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, secre
 
 // readList parses a YAML sequence into the slice v and reports whether the node is a sequence. Errors in items do not
 // affect the result, so that the remaining items can still be validated.
-func (f *fileParser) readList(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
+func (f *fileParser) readList(n *yaml.Node, v reflect.Value, path string, isSecret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)
 	if n.Kind != yaml.SequenceNode {
@@ -221,13 +221,13 @@ func (f *fileParser) readList(n *yaml.Node, v reflect.Value, path string, secret
 	v.Set(reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content)))
 	for i, item := range n.Content {
 		childPath := fmt.Sprintf("%s[%d]", path, i)
-		f.readValue(item, v.Index(i), childPath, secret, false)
+		f.readValue(item, v.Index(i), childPath, isSecret, false)
 	}
 	return true
 }
 
 // readScalar parses a scalar into v and reports whether it is valid.
-func (f *fileParser) readScalar(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
+func (f *fileParser) readScalar(n *yaml.Node, v reflect.Value, path string, isSecret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)
 	switch {
@@ -246,12 +246,12 @@ func (f *fileParser) readScalar(n *yaml.Node, v reflect.Value, path string, secr
 	}
 	if kind := v.Kind(); n.Tag == "!!str" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 &&
 		(kind == reflect.Bool || kind == reflect.Int) {
-		f.addError(line, path, quoteValue(n.Value, secret), "is a text, and a "+typeName(v.Type())+" is wanted", "write it without quotes")
+		f.addError(line, path, quoteValue(n.Value, isSecret), "is a text, and a "+typeName(v.Type())+" is wanted", "write it without quotes")
 		return false
 	}
 	value, err := parseText(v.Type(), n.Value)
 	if err != nil {
-		f.addError(line, path, quoteValue(n.Value, secret), err.Error(), "")
+		f.addError(line, path, quoteValue(n.Value, isSecret), err.Error(), "")
 		return false
 	}
 	v.Set(reflect.ValueOf(value))

@@ -46,7 +46,7 @@ func (f *settingFlag) Set(text string) error {
 // Type returns the type name shown in the help.
 func (f *settingFlag) Type() string { return typeName(f.key.typ) }
 
-// addSettingFlags adds a flag for each setting, except for secrets and lists of entries.
+// addSettingFlags adds a flag for each setting. Secrets and lists of structs, such as queues.settings, get no flag.
 func addSettingFlags(flags *pflag.FlagSet) {
 	defaults := connector.DefaultConfig()
 	for _, k := range configKeys() {

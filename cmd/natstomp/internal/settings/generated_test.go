@@ -63,13 +63,13 @@ func firstDifferentLine(a, b []byte) string {
 	return ""
 }
 
-// documentedKey is a setting with the description taken from its field's comment. The path of a setting inside a list
-// entry contains "[]".
+// documentedKey is a setting with the description taken from its field's comment. For a setting inside a list of
+// structs, the path contains "[]", as in "queues.settings[].queue".
 type documentedKey struct {
 	settingKey
 	description   string
 	isInListEntry bool
-	isEntryList   bool // the setting is a list of entries, and the keys of an entry follow it
+	isEntryList   bool // the setting is a list of structs, whose fields are the next keys
 }
 
 func documentedKeys(t *testing.T) []documentedKey {
@@ -185,20 +185,20 @@ func descriptionsSource(t *testing.T, keys []documentedKey) []byte {
 // referencePage returns the expected contents of docs/configuration.md.
 func referencePage(t *testing.T, keys []documentedKey) []byte {
 	t.Helper()
-	head, err := os.ReadFile(filepath.Join("testdata", "head.md"))
+	introduction, err := os.ReadFile(filepath.Join("testdata", "head.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	b.Write(head)
+	b.Write(introduction)
 	writeAliases(&b)
 	b.WriteString("\n## Keys\n")
 	defaults := connector.DefaultConfig()
 	slices.SortStableFunc(keys, func(a, b documentedKey) int { return cmp.Compare(sectionOrder(a.path), sectionOrder(b.path)) })
 	section := "-"
 	for _, k := range keys {
-		if first := sectionName(k.path); first != section {
-			section = first
+		if keySection := sectionName(k.path); keySection != section {
+			section = keySection
 			writeHeading(&b, section)
 		}
 		writeRow(&b, k, &defaults)
@@ -208,8 +208,8 @@ func referencePage(t *testing.T, keys []documentedKey) []byte {
 
 // sectionName returns the first component of a path, or "" for a top-level setting.
 func sectionName(path string) string {
-	first, _, nested := strings.Cut(path, ".")
-	if !nested {
+	first, _, isNested := strings.Cut(path, ".")
+	if !isNested {
 		return ""
 	}
 	return first
@@ -262,15 +262,15 @@ func escapeMarkdown(s string) string {
 
 func writeAliases(b *bytes.Buffer) {
 	b.WriteString("\n| variable of KubeMQ | key here |\n|---|---|\n")
-	known := kubeMQAliases()
-	names := make([]string, 0, len(known))
-	for name := range known {
+	aliasesByName := kubeMQAliases()
+	names := make([]string, 0, len(aliasesByName))
+	for name := range aliasesByName {
 		names = append(names, name)
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		meaning := "no effect: " + escapeMarkdown(known[name].ignoreReason)
-		if path := known[name].path; path != "" {
+		meaning := "no effect: " + escapeMarkdown(aliasesByName[name].ignoreReason)
+		if path := aliasesByName[name].path; path != "" {
 			meaning = codeCell(path)
 		}
 		fmt.Fprintf(b, "| %s | %s |\n", codeCell(kubeMQPrefix+name), meaning)

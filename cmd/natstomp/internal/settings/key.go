@@ -55,8 +55,8 @@ func sectionFields(t reflect.Type) []sectionField {
 		if name == "" || name == "-" {
 			continue
 		}
-		secret := f.Tag.Get("secret") == "true" || f.Type == reflect.TypeFor[connector.Secret]()
-		fields = append(fields, sectionField{name, i, f.Type, secret})
+		isSecret := f.Tag.Get("secret") == "true" || f.Type == reflect.TypeFor[connector.Secret]()
+		fields = append(fields, sectionField{name, i, f.Type, isSecret})
 	}
 	return fields
 }

@@ -22,7 +22,7 @@ func TestKeys(t *testing.T) {
 	}
 	for path, want := range map[string]struct {
 		env, flag, typ string
-		secret         bool
+		isSecret       bool
 	}{
 		"allow_insecure":              {"NATSTOMP_ALLOW_INSECURE", "allow-insecure", "bool", false},
 		"listeners.tcp.address":       {"NATSTOMP_LISTENERS_TCP_ADDRESS", "listeners-tcp-address", "text", false},
@@ -42,10 +42,10 @@ func TestKeys(t *testing.T) {
 			t.Errorf("%s is not a setting", path)
 			continue
 		}
-		if k.envName() != want.env || k.flagName() != want.flag || typeName(k.typ) != want.typ || k.isSecret != want.secret {
+		if k.envName() != want.env || k.flagName() != want.flag || typeName(k.typ) != want.typ || k.isSecret != want.isSecret {
 			t.Errorf("%s: got %s, %s, %s, secret %v, want %v", path, k.envName(), k.flagName(), typeName(k.typ), k.isSecret, want)
 		}
-		if got := k.hasFlag(); got == (want.secret || want.typ == "entries") {
+		if got := k.hasFlag(); got == (want.isSecret || want.typ == "entries") {
 			t.Errorf("%s: has a flag: %v", path, got)
 		}
 	}
@@ -71,18 +71,18 @@ func TestNamesAreUnique(t *testing.T) {
 	for alias, flagName := range flagAliases() {
 		flags[alias] = flagName
 	}
-	register := func(names map[string]string, name, path string) {
-		if other, ok := names[name]; ok {
-			t.Errorf("%s is used by both %s and %s", name, other, path)
+	checkUniqueName := func(names map[string]string, name, path string) {
+		if otherPath, ok := names[name]; ok {
+			t.Errorf("%s is used by both %s and %s", name, otherPath, path)
 		}
 		names[name] = path
 	}
 	for _, k := range configKeys() {
-		register(variables, k.envName(), k.path)
+		checkUniqueName(variables, k.envName(), k.path)
 		if k.isSecret {
-			register(variables, k.fileEnvName(), k.path)
+			checkUniqueName(variables, k.fileEnvName(), k.path)
 		}
-		register(flags, k.flagName(), k.path)
+		checkUniqueName(flags, k.flagName(), k.path)
 	}
 	for name := range variables {
 		if isKubernetesServiceVariable(name, "tcp://10.0.0.1:1") {

@@ -38,12 +38,12 @@ func kubeMQAliases() map[string]kubeMQAlias {
 
 // loadKubeMQ applies the variables of KubeMQ's STOMP connector and adds a warning for each of them.
 func (l *loader) loadKubeMQ() {
-	known := kubeMQAliases()
+	aliasesByName := kubeMQAliases()
 	l.loadVariables(kubeMQPrefix, func(name, text string) (string, any) {
 		if text == "" {
 			return "", nil // Deployment templates often leave unused variables empty.
 		}
-		alias, ok := known[name[len(kubeMQPrefix):]]
+		alias, ok := aliasesByName[name[len(kubeMQPrefix):]]
 		if !ok {
 			l.warn("%s is not known and has no effect", name)
 			return "", nil
@@ -97,7 +97,7 @@ func portConverter(path string) func(*loader, string) (any, error) {
 		if port, err := strconv.ParseUint(text, 10, 16); err != nil || port == 0 {
 			return nil, errors.New("is no port from 1 to 65535")
 		}
-		host, _, err := net.SplitHostPort(l.currentString(path))
+		host, _, err := net.SplitHostPort(l.currentStringValue(path))
 		if err != nil {
 			host = "127.0.0.1"
 		}
@@ -108,6 +108,6 @@ func portConverter(path string) func(*loader, string) (any, error) {
 // checkTLSPortIgnored reports whether KubeMQ's TLS port variable is ignored, and why. It is ignored unless a TLS
 // listener is configured, because a port alone does not enable TLS. KubeMQ behaves the same way.
 func checkTLSPortIgnored(l *loader) (string, bool) {
-	address := l.currentString("listeners.tls.address")
+	address := l.currentStringValue("listeners.tls.address")
 	return "a TLS listener needs listeners.tls.address, cert_file and key_file", address == "" || address == "off"
 }

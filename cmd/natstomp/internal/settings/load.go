@@ -162,8 +162,8 @@ func (l *loader) validate(config connector.Config) {
 	l.checkPolicy(config)
 }
 
-// checkListeners requires at least one STOMP listener. A host application can run a connector.Server without listeners,
-// but the command would be useless.
+// checkListeners records an error unless at least one STOMP listener is enabled. connector.Config does not require one,
+// because a host application can run a server without listeners.
 func (l *loader) checkListeners(config connector.Config) {
 	c := config.Listeners
 	for _, address := range []string{c.TCP.Address, c.TLS.Address, c.WS.Address, c.WSS.Address} {
@@ -202,7 +202,7 @@ func (l *loader) checkFiles(config connector.Config) {
 // checkAuth parses the users file or the JWT keys, unless the auth section already has errors.
 func (l *loader) checkAuth(config connector.Config) {
 	for _, f := range l.errs {
-		if isInside(f.Path, "auth") {
+		if isDescendantPath(f.Path, "auth") {
 			return
 		}
 	}
@@ -271,7 +271,7 @@ func checkReadable(name string) (reason string) {
 // items of a replaced list came from.
 func (l *loader) set(path string, value any, s source) {
 	l.values[path] = value
-	maps.DeleteFunc(l.sources, func(otherPath string, _ source) bool { return isInside(otherPath, path) })
+	maps.DeleteFunc(l.sources, func(otherPath string, _ source) bool { return isDescendantPath(otherPath, path) })
 	l.sources[path] = s
 }
 
@@ -298,9 +298,9 @@ func (l Loaded) DescribeFile() string {
 	return l.File
 }
 
-// currentString returns the value that a string setting has at this stage of loading, or its default if no source has
-// set it yet.
-func (l *loader) currentString(path string) string {
+// currentStringValue returns the value that a string setting has at this stage of loading. It returns the default if no
+// source has set the value yet.
+func (l *loader) currentStringValue(path string) string {
 	if text, ok := l.values[path].(string); ok {
 		return text
 	}

@@ -113,25 +113,25 @@ func TestEntryListIsParsed(t *testing.T) {
 func TestSearchOrder(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	name := func(n string) string { return filepath.Join(dir, n) }
+	pathInTempDir := func(n string) string { return filepath.Join(dir, n) }
 	for n, id := range map[string]string{"flag": "1", "variable": "2", "here": "3", "etc": "4"} {
-		if err := os.WriteFile(name(n), []byte("limits: {id: "+id+"}\n"), 0o600); err != nil {
+		if err := os.WriteFile(pathInTempDir(n), []byte("limits: {id: "+id+"}\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, test := range []struct {
-		explicitFile, variable string
-		searchPaths            []string
-		wantIDLimit            int
-		wantFile               string
+		explicitFile, fileFromEnv string
+		searchPaths               []string
+		wantIDLimit               int
+		wantFile                  string
 	}{
-		{name("flag"), name("variable"), []string{name("here"), name("etc")}, 1, "flag"},
-		{"", name("variable"), []string{name("here"), name("etc")}, 2, "variable"},
-		{"", "", []string{name("here"), name("etc")}, 3, "here"},
-		{"", "", []string{name("missing"), name("etc")}, 4, "etc"},
-		{"", "", []string{name("missing"), name("missing")}, 1024, ""},
+		{pathInTempDir("flag"), pathInTempDir("variable"), []string{pathInTempDir("here"), pathInTempDir("etc")}, 1, "flag"},
+		{"", pathInTempDir("variable"), []string{pathInTempDir("here"), pathInTempDir("etc")}, 2, "variable"},
+		{"", "", []string{pathInTempDir("here"), pathInTempDir("etc")}, 3, "here"},
+		{"", "", []string{pathInTempDir("missing"), pathInTempDir("etc")}, 4, "etc"},
+		{"", "", []string{pathInTempDir("missing"), pathInTempDir("missing")}, 1024, ""},
 	} {
-		l := configInputs{environ: []string{configVariable + "=" + test.variable}}.newLoader(t)
+		l := configInputs{environ: []string{configVariable + "=" + test.fileFromEnv}}.newLoader(t)
 		l.searchPaths = test.searchPaths
 		got, err := l.load(test.explicitFile)
 		if err != nil {

@@ -12,10 +12,10 @@ import (
 
 // Source loads the configuration on behalf of a command, using the command's flags.
 type Source struct {
-	process cli.Process
-	command *cobra.Command
-	File    string            // the configuration file given on the command line, if any
-	cached  *connector.Config // the result of the first successful call to Config
+	process      cli.Process
+	command      *cobra.Command
+	File         string            // the configuration file given on the command line, if any
+	cachedConfig *connector.Config // the result of the first successful call to Config
 }
 
 const configFlagUsage = "configuration `file` [$" + configVariable + "]; without one ./natstomp.yaml, " +
@@ -38,9 +38,9 @@ func AddFlags(c *cobra.Command, p cli.Process) *Source {
 // AddAuthFlags is like AddFlags, but adds only the settings of the auth section.
 func AddAuthFlags(c *cobra.Command, p cli.Process) *Source {
 	s := newSource(c, p)
-	var all pflag.FlagSet
-	addSettingFlags(&all)
-	all.VisitAll(func(f *pflag.Flag) {
+	var allFlags pflag.FlagSet
+	addSettingFlags(&allFlags)
+	allFlags.VisitAll(func(f *pflag.Flag) {
 		if flagSection(f) == "auth" {
 			c.Flags().AddFlag(f)
 		}
@@ -65,22 +65,22 @@ func (s *Source) Load() (Loaded, error) {
 // LoadAndWarn is like Load, but also prints warnings to stderr, even if the configuration is invalid.
 func (s *Source) LoadAndWarn() (Loaded, error) {
 	l := newLoader(s.process.Environ, s.command.Flags())
-	loaded, err := l.load(s.File)
+	loadedConfig, err := l.load(s.File)
 	for _, warning := range l.warnings {
 		_, _ = fmt.Fprintf(s.process.Stderr, "warning: %s\n", warning)
 	}
-	return loaded, err
+	return loadedConfig, err
 }
 
 // Config loads the configuration on first use and caches it. It is for commands that need the configuration only for
 // some of their arguments.
 func (s *Source) Config() (connector.Config, error) {
-	if s.cached == nil {
+	if s.cachedConfig == nil {
 		loaded, err := s.Load()
 		if err != nil {
 			return loaded.Config, err
 		}
-		s.cached = &loaded.Config
+		s.cachedConfig = &loaded.Config
 	}
-	return *s.cached, nil
+	return *s.cachedConfig, nil
 }

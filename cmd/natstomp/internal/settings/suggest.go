@@ -8,33 +8,33 @@ import (
 )
 
 // suggestName returns a "did you mean" hint with the known name that is closest to name, or "" if none is close enough.
-func suggestName(name string, known []string) string {
-	best, bestDistance := "", 1+len(name)/3
-	for _, k := range known {
+func suggestName(name string, knownNames []string) string {
+	closestName, bestDistance := "", 1+len(name)/3
+	for _, k := range knownNames {
 		d := levenshtein.ComputeDistance(strings.ToLower(name), strings.ToLower(k))
-		if d < bestDistance || d == bestDistance && best == "" {
-			best, bestDistance = k, d
+		if d < bestDistance || d == bestDistance && closestName == "" {
+			closestName, bestDistance = k, d
 		}
 	}
-	if best == "" {
+	if closestName == "" {
 		return ""
 	}
-	return "did you mean " + best + "?"
+	return "did you mean " + closestName + "?"
 }
 
 // suggestSection returns a "did you mean" hint for a valid key that appears in the wrong section. It returns "" if
 // there are no candidates or too many.
 func suggestSection(name string, paths []string) string {
 	const maxSuggestions = 3
-	var found []string
+	var matchingPaths []string
 	for _, p := range paths {
 		if p == name || strings.HasSuffix(p, "."+name) {
-			found = append(found, p)
+			matchingPaths = append(matchingPaths, p)
 		}
 	}
-	if len(found) == 0 || len(found) > maxSuggestions {
+	if len(matchingPaths) == 0 || len(matchingPaths) > maxSuggestions {
 		return ""
 	}
-	slices.Sort(found)
-	return "did you mean " + strings.Join(found, " or ") + "?"
+	slices.Sort(matchingPaths)
+	return "did you mean " + strings.Join(matchingPaths, " or ") + "?"
 }

@@ -80,11 +80,11 @@ func withTableOutput(c *cobra.Command, p cli.Process, run func(api *Client, args
 // getOrPrint sends a GET request and decodes the response into v. With --output json it also prints the response and
 // returns printed as true, so that the caller skips its table.
 func (c *Client) getOrPrint(path string, v any) (printed bool, err error) {
-	text, err := c.do(http.MethodGet, path, v)
+	responseBody, err := c.do(http.MethodGet, path, v)
 	if err != nil || !c.printJSON {
 		return false, err
 	}
-	_, err = c.Stdout.Write(text)
+	_, err = c.Stdout.Write(responseBody)
 	return true, err
 }
 
@@ -93,15 +93,15 @@ func (c *Client) init() error {
 	if c.httpClient != nil {
 		return nil
 	}
-	text, err := cmp.Or(c.url, c.Getenv("NATSTOMP_ADMIN_URL")), error(nil)
-	if text == "" {
-		text, err = c.urlFromConfig()
+	rawURL, err := cmp.Or(c.url, c.Getenv("NATSTOMP_ADMIN_URL")), error(nil)
+	if rawURL == "" {
+		rawURL, err = c.urlFromConfig()
 	}
 	if err != nil {
 		return err
 	}
-	if c.baseURL, err = url.Parse(text); err != nil || c.baseURL.Host == "" || c.baseURL.Scheme != "http" && c.baseURL.Scheme != "https" {
-		return cli.NewUsageError(c.command, fmt.Errorf("%q is no URL of an admin listener: write for instance http://127.0.0.1:8161", text))
+	if c.baseURL, err = url.Parse(rawURL); err != nil || c.baseURL.Host == "" || c.baseURL.Scheme != "http" && c.baseURL.Scheme != "https" {
+		return cli.NewUsageError(c.command, fmt.Errorf("%q is no URL of an admin listener: write for instance http://127.0.0.1:8161", rawURL))
 	}
 	tlsConfig, err := c.tls.ClientConfig(cmp.Or(c.certName, c.baseURL.Hostname()))
 	if err != nil {
@@ -132,8 +132,8 @@ func (c *Client) urlFromConfig() (string, error) {
 	}
 	if c.tls.CAFile == "" {
 		c.tls.CAFile = listener.CertFile
-		if pair, err := tls.LoadX509KeyPair(listener.CertFile, listener.KeyFile); err == nil && len(pair.Leaf.DNSNames) > 0 {
-			c.certName = pair.Leaf.DNSNames[0]
+		if keyPair, err := tls.LoadX509KeyPair(listener.CertFile, listener.KeyFile); err == nil && len(keyPair.Leaf.DNSNames) > 0 {
+			c.certName = keyPair.Leaf.DNSNames[0]
 		}
 	}
 	return "https://" + address, nil
@@ -162,21 +162,21 @@ func (c *Client) do(method, path string, v any) ([]byte, error) {
 		return nil, fmt.Errorf("asking the running server: %w", err)
 	}
 	defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
+	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
 	if err != nil {
 		return nil, fmt.Errorf("asking the running server: %w", err)
 	}
 	if response.StatusCode != http.StatusOK {
 		var errorBody struct{ Error string }
-		if json.Unmarshal(text, &errorBody) != nil {
-			errorBody.Error = strings.TrimSpace(string(text))
+		if json.Unmarshal(responseBody, &errorBody) != nil {
+			errorBody.Error = strings.TrimSpace(string(responseBody))
 		}
 		return nil, errors.New(errorBody.Error)
 	}
-	if err := json.Unmarshal(text, v); err != nil {
+	if err := json.Unmarshal(responseBody, v); err != nil {
 		return nil, fmt.Errorf("the answer of the server at %s cannot be read: %w", c.baseURL.Host, err)
 	}
-	return text, nil
+	return responseBody, nil
 }
 
 // dialAddress turns a listen address into an address to connect to, by replacing a wildcard host with loopback.
@@ -220,9 +220,9 @@ func sanitize(text string) string {
 	}, text)
 }
 
-// formatAge returns the time from since to now, rounded to seconds.
-func formatAge(since, now time.Time) string {
-	return max(now.Sub(since), 0).Round(time.Second).String()
+// formatAge returns the time from start to now, rounded to seconds.
+func formatAge(start, now time.Time) string {
+	return max(now.Sub(start), 0).Round(time.Second).String()
 }
 
 // formatSize formats a number of bytes with a binary unit, such as "1.5 MiB".

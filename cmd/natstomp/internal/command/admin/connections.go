@@ -52,7 +52,7 @@ type connectionInfo struct {
 
 func newConnectionsListCommand(p cli.Process) *cobra.Command {
 	var allNodes bool
-	var search, sortKey string
+	var searchText, sortKey string
 	var limit, offset int
 	c := &cobra.Command{
 		Use:   "ls",
@@ -62,12 +62,12 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 		Args: cli.MaxArgs(0),
 	}
 	c.Flags().BoolVar(&allNodes, "cluster", false, "those of all nodes")
-	c.Flags().StringVar(&search, "search", "", "only those with this `text` in ID, session, login, address or the destination of a subscription")
+	c.Flags().StringVar(&searchText, "search", "", "only those with this `text` in ID, session, login, address or the destination of a subscription")
 	c.Flags().StringVar(&sortKey, "sort", "connected_at", "`key` to sort by: connected_at, unacked, pending_bytes, bytes_in or bytes_out")
 	c.Flags().IntVar(&limit, "limit", 1_000, "how `many` to show, at most 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "how `many` to skip")
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		query := url.Values{"search": {search}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
+		query := url.Values{"search": {searchText}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
 		if allNodes {
 			query.Set("scope", "cluster")
 		}
@@ -88,7 +88,7 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 }
 
 // printConnectionTable prints one row per connection. If showNode is set, it adds a column with the node.
-func printConnectionTable(w io.Writer, list []connectionInfo, showNode bool, now time.Time) error {
+func printConnectionTable(w io.Writer, connections []connectionInfo, showNode bool, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	nodeColumn := func(title string) string {
 		if showNode {
@@ -98,7 +98,7 @@ func printConnectionTable(w io.Writer, list []connectionInfo, showNode bool, now
 	}
 	// Flush reports write errors.
 	_, _ = fmt.Fprintln(table, "ID\tSESSION\tREMOTE\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+nodeColumn("NODE"))
-	for _, conn := range list {
+	for _, conn := range connections {
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
 			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, nodeColumn(conn.Node))
 	}

@@ -36,21 +36,21 @@ func NewQueuesCommand(p cli.Process) *cobra.Command {
 
 // queueInfo describes a queue, as reported by the admin API. It has only the fields that the commands show.
 type queueInfo struct {
-	Name        string     `json:"name"`
-	Destination string     `json:"destination"`
-	Stream      string     `json:"stream"`
-	Consumer    string     `json:"consumer"`
-	Bound       bool       `json:"bound"`
-	Messages    uint64     `json:"messages"`
-	Unacked     int        `json:"unacked"`
-	Bytes       uint64     `json:"bytes"`
-	MaxBytes    uint64     `json:"max_bytes"`
-	Consumers   int        `json:"consumers"`
-	OldestAt    *time.Time `json:"oldest_at"`
-	InRate      float64    `json:"in_per_second"`
-	OutRate     float64    `json:"out_per_second"`
-	DeadLetters uint64     `json:"dead_letters"`
-	Remark      string     `json:"remark"`
+	Name            string     `json:"name"`
+	Destination     string     `json:"destination"`
+	Stream          string     `json:"stream"`
+	Consumer        string     `json:"consumer"`
+	IsBoundToStream bool       `json:"bound"`
+	Messages        uint64     `json:"messages"`
+	Unacked         int        `json:"unacked"`
+	Bytes           uint64     `json:"bytes"`
+	MaxBytes        uint64     `json:"max_bytes"`
+	ConsumerCount   int        `json:"consumers"`
+	OldestMessageAt *time.Time `json:"oldest_at"`
+	InRate          float64    `json:"in_per_second"`
+	OutRate         float64    `json:"out_per_second"`
+	DeadLetterCount uint64     `json:"dead_letters"`
+	Remark          string     `json:"remark"`
 }
 
 // fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
@@ -66,29 +66,29 @@ var queueComparators = map[string]func(a, b queueInfo) int{
 	"name":      func(a, b queueInfo) int { return cmp.Compare(a.Name, b.Name) },
 	"messages":  func(a, b queueInfo) int { return cmp.Compare(b.Messages, a.Messages) },
 	"unacked":   func(a, b queueInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
-	"consumers": func(a, b queueInfo) int { return cmp.Compare(b.Consumers, a.Consumers) },
+	"consumers": func(a, b queueInfo) int { return cmp.Compare(b.ConsumerCount, a.ConsumerCount) },
 	"size":      func(a, b queueInfo) int { return cmp.Compare(b.Bytes, a.Bytes) },
 	"full":      func(a, b queueInfo) int { return cmp.Compare(b.fillRatio(), a.fillRatio()) },
 	"in":        func(a, b queueInfo) int { return cmp.Compare(b.InRate, a.InRate) },
 	"out":       func(a, b queueInfo) int { return cmp.Compare(b.OutRate, a.OutRate) },
-	"dead":      func(a, b queueInfo) int { return cmp.Compare(b.DeadLetters, a.DeadLetters) },
+	"dead":      func(a, b queueInfo) int { return cmp.Compare(b.DeadLetterCount, a.DeadLetterCount) },
 	"oldest": func(a, b queueInfo) int {
 		switch {
-		case a.OldestAt == nil || b.OldestAt == nil:
+		case a.OldestMessageAt == nil || b.OldestMessageAt == nil:
 			return cmp.Compare(b.Messages, a.Messages)
 		default:
-			return a.OldestAt.Compare(*b.OldestAt)
+			return a.OldestMessageAt.Compare(*b.OldestMessageAt)
 		}
 	},
 }
 
-// sortQueues sorts the list by sortKey, which must be a key of queueComparators. Ties are sorted by queue name.
-func sortQueues(c *cobra.Command, list []queueInfo, sortKey string) error {
+// sortQueues sorts queues by sortKey, which must be a key of queueComparators. Ties are sorted by queue name.
+func sortQueues(c *cobra.Command, queues []queueInfo, sortKey string) error {
 	compare := queueComparators[sortKey]
 	if compare == nil {
 		return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of name, messages, unacked, consumers, oldest, size, full, in, out and dead", sortKey))
 	}
-	slices.SortFunc(list, func(a, b queueInfo) int { return cmp.Or(compare(a, b), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(queues, func(a, b queueInfo) int { return cmp.Or(compare(a, b), cmp.Compare(a.Name, b.Name)) })
 	return nil
 }
 
@@ -122,23 +122,23 @@ func newQueuesListCommand(p cli.Process) *cobra.Command {
 }
 
 // printQueueTable prints one row per queue.
-func printQueueTable(w io.Writer, list []queueInfo, now time.Time) error {
+func printQueueTable(w io.Writer, queues []queueInfo, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Flush reports write errors.
 	_, _ = fmt.Fprintln(table, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tREMARK")
-	for _, q := range list {
-		oldest, size, percentFull := "-", formatSize(q.Bytes), "-"
+	for _, q := range queues {
+		oldestMessageAge, size, percentFull := "-", formatSize(q.Bytes), "-"
 		if q.MaxBytes > 0 {
 			percentFull = fmt.Sprintf("%.0f%%", 100*q.fillRatio())
 		}
-		if q.OldestAt != nil {
-			oldest = formatAge(*q.OldestAt, now)
+		if q.OldestMessageAt != nil {
+			oldestMessageAge = formatAge(*q.OldestMessageAt, now)
 		}
-		if q.Bound {
+		if q.IsBoundToStream {
 			size = "-"
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
-			q.Name, q.Messages, q.Unacked, q.Consumers, oldest, size, percentFull, q.InRate, q.OutRate, q.DeadLetters, cmp.Or(q.Remark, "-"))
+			q.Name, q.Messages, q.Unacked, q.ConsumerCount, oldestMessageAge, size, percentFull, q.InRate, q.OutRate, q.DeadLetterCount, cmp.Or(q.Remark, "-"))
 	}
 	return table.Flush()
 }
@@ -189,20 +189,20 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 		printRow("remark", "%s", q.Remark)
 	}
 	printRow("messages", "%d, %d of them held by clients", q.Messages, q.Unacked)
-	if q.OldestAt != nil {
-		printRow("oldest", "%s ago", formatAge(*q.OldestAt, now))
+	if q.OldestMessageAt != nil {
+		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
 	}
-	if !q.Bound {
-		limit := "no limit"
+	if !q.IsBoundToStream {
+		limitText := "no limit"
 		if q.MaxBytes > 0 {
-			limit = "full at " + formatSize(q.MaxBytes)
+			limitText = "full at " + formatSize(q.MaxBytes)
 		}
-		printRow("size", "%s, %s", formatSize(q.Bytes), limit)
+		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
 	}
 	printRow("in, out", "%.1f/s, %.1f/s", q.InRate, q.OutRate)
-	printRow("dead letters", "%d", q.DeadLetters)
+	printRow("dead letters", "%d", q.DeadLetterCount)
 	printRow("on NATS", "stream %s, consumer %s", q.Stream, q.Consumer)
-	printRow("consumers", "%d", q.Consumers)
+	printRow("consumers", "%d", q.ConsumerCount)
 	if len(consumers) > 0 {
 		_, _ = fmt.Fprintln(table, "\nUNACKED\tACK\tCONNECTION\tLOGIN\tREMOTE\tNODE\tSUBSCRIPTION")
 	}
@@ -226,7 +226,8 @@ func newQueuesPeekCommand(p cli.Process) *cobra.Command {
 	return withClient(c, p, func(api *Client, args []string) error {
 		var list struct {
 			Messages []json.RawMessage
-			More     bool
+			// More is true if the queue has more messages than were requested.
+			More bool
 		}
 		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queuePath(args[0]), count), &list); err != nil {
 			return err
@@ -278,16 +279,18 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
 		var result struct {
+			// Messages counts the dead letters that were moved, and Stayed counts those left in the dead-letter queue.
 			Messages, Stayed int
-			More             bool
+			// More is true if another request is needed to move the remaining dead letters.
+			More bool
 		}
-		total := 0
-		for result.More = true; result.More; total += result.Messages {
+		movedCount := 0
+		for result.More = true; result.More; movedCount += result.Messages {
 			if _, err := api.do(http.MethodPost, queuePath(args[0])+"/redrive", &result); err != nil {
 				return err
 			}
 		}
-		text := cli.Plural(total, "message") + " went back"
+		text := cli.Plural(movedCount, "message") + " went back"
 		if result.Stayed > 0 {
 			text += fmt.Sprintf("; %d stayed, since other subscribers of their topics would get them again", result.Stayed)
 		}
@@ -314,7 +317,7 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 				return err
 			}
 			prompt := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
-			if q.Consumers > 0 {
+			if q.ConsumerCount > 0 {
 				prompt = "" // Do not ask, because the server refuses to delete a queue with consumers.
 			}
 			if err := api.confirm(prompt); err != nil {

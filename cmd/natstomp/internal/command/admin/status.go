@@ -35,27 +35,27 @@ func NewStatusCommand(p cli.Process) *cobra.Command {
 		}
 		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s)
 		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
-		api.warnUnresponsiveNodes(s.SilentNodes)
-		return s.write(api.Stdout, time.Now())
+		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
+		return s.printReport(api.Stdout, time.Now())
 	})
 }
 
 // serverStatus combines three responses of the admin API: the node's overview, its queues, and the ERROR frames
 // recently sent to clients ("refusals").
 type serverStatus struct {
-	Node, Version string
-	StartedAt     time.Time `json:"started_at"`
-	NotReady      string    `json:"not_ready"`
-	Checks        []struct{ Name, Reason string }
-	NATS          struct{ Mode, Version, Server, Address, Durability string }
+	Node, Version  string
+	StartedAt      time.Time `json:"started_at"`
+	NotReadyReason string    `json:"not_ready"`
+	Checks         []struct{ Name, Reason string }
+	NATS           struct{ Mode, Version, Server, Address, Durability string }
 
-	Queues        []queueInfo
-	AbsentServers []string `json:"absent_servers"`
-	queuesErr     error
+	Queues             []queueInfo
+	OfflineNATSServers []string `json:"absent_servers"`
+	queuesErr          error
 
-	Refusals    []refusalInfo
-	SilentNodes []string `json:"silent_nodes"`
-	refusalsErr error
+	Refusals          []refusalInfo
+	UnresponsiveNodes []string `json:"silent_nodes"`
+	refusalsErr       error
 }
 
 // refusalInfo describes an ERROR frame that was recently sent to a client.
@@ -67,18 +67,18 @@ type refusalInfo struct {
 	Host                 string `json:"remote_host"`
 }
 
-func (s *serverStatus) write(w io.Writer, now time.Time) error {
+func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Flush reports write errors.
 	printRow := func(format string, values ...any) { _, _ = fmt.Fprintf(table, format+"\n", values...) }
 	printRow("node\t%s, natstomp %s, up for %s", s.Node, s.Version, formatAge(s.StartedAt, now))
-	if s.NotReady == "" {
+	if s.NotReadyReason == "" {
 		printRow("ready\tyes")
 	} else {
-		printRow("ready\tno: %s", s.NotReady)
+		printRow("ready\tno: %s", s.NotReadyReason)
 	}
 	for _, check := range s.Checks {
-		if check.Reason != "" && check.Reason != s.NotReady {
+		if check.Reason != "" && check.Reason != s.NotReadyReason {
 			printRow("%s\t%s", check.Name, check.Reason)
 		}
 	}
@@ -87,8 +87,8 @@ func (s *serverStatus) write(w io.Writer, now time.Time) error {
 	} else {
 		printRow("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.Server, n.Durability)
 	}
-	if len(s.AbsentServers) > 0 {
-		printRow("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.AbsentServers, ", "))
+	if len(s.OfflineNATSServers) > 0 {
+		printRow("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.OfflineNATSServers, ", "))
 	}
 	queuesWithRemarks := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Remark == "" })
 	slices.SortStableFunc(queuesWithRemarks, func(a, b queueInfo) int {

@@ -58,12 +58,12 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in small letters; without one unacked or messages")
 	c.Flags().DurationVar(&interval, "every", 2*time.Second, "`time` between two looks")
 	return withClient(c, p, func(api *Client, args []string) error {
-		t.Client, t.view = api, "connections"
+		t.Client, t.tableName = api, "connections"
 		if len(args) > 0 {
-			t.view = args[0]
+			t.tableName = args[0]
 		}
-		if t.sortColumn = cmp.Or(t.sortColumn, topSortColumns[t.view][0]); !slices.Contains(topSortColumns[t.view], t.sortColumn) {
-			return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of %s", t.sortColumn, strings.Join(topSortColumns[t.view], ", ")))
+		if t.sortColumn = cmp.Or(t.sortColumn, topSortColumns[t.tableName][0]); !slices.Contains(topSortColumns[t.tableName], t.sortColumn) {
+			return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of %s", t.sortColumn, strings.Join(topSortColumns[t.tableName], ", ")))
 		}
 		if out, ok := p.Stdout.(*os.File); ok && cli.IsTerminal(out) {
 			return t.runInteractive(out, max(interval, 100*time.Millisecond))
@@ -72,24 +72,26 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 	})
 }
 
-// topSortColumns lists the columns that each view can be sorted by. The first is the default.
+// topSortColumns lists the sortable columns of the connections table and the queues table. The first column of each
+// list is the default.
 var topSortColumns = map[string][]string{
 	"connections": {"unacked", "in", "out", "pending", "subscriptions", "age"},
 	"queues":      {"messages", "unacked", "in", "out", "oldest", "size", "full", "consumers", "dead", "name"},
 }
 
-// topState holds the selected view of the top command, and the previous sample for computing rates.
+// topState holds the state of the top command: the selected table (connections or queues), its sort column, and the
+// previous sample for computing rates.
 type topState struct {
 	*Client
-	allNodes         bool
-	view, sortColumn string
-	lastPollTime     time.Time                 // when lastConnections was fetched
-	lastConnections  map[string]connectionInfo // by connection ID
+	allNodes              bool
+	tableName, sortColumn string
+	lastPollTime          time.Time                 // when lastConnections was fetched
+	lastConnections       map[string]connectionInfo // by connection ID
 }
 
 // printSnapshot prints the table once. For connections it takes two samples in order to compute rates.
 func (t *topState) printSnapshot() error {
-	if t.view == "connections" {
+	if t.tableName == "connections" {
 		if _, err := t.fetchTable(time.Now()); err != nil {
 			return err
 		}
@@ -156,18 +158,18 @@ func readKeys(in io.Reader, keys chan<- byte) {
 
 // handleKey handles a key press: "s" selects the next sort column, and "v" switches between connections and queues.
 func (t *topState) handleKey(key byte) {
-	columns := topSortColumns[t.view]
+	columns := topSortColumns[t.tableName]
 	switch key {
 	case 's':
 		t.sortColumn = columns[(slices.Index(columns, t.sortColumn)+1)%len(columns)]
 	case 'v':
-		t.view = map[string]string{"connections": "queues", "queues": "connections"}[t.view]
-		t.sortColumn = topSortColumns[t.view][0]
+		t.tableName = map[string]string{"connections": "queues", "queues": "connections"}[t.tableName]
+		t.sortColumn = topSortColumns[t.tableName][0]
 	}
 }
 
 func (t *topState) title() string {
-	return fmt.Sprintf("%s, %s by %s    s: next column  v: other view  q: quit", t.baseURL.Host, t.view, t.sortColumn)
+	return fmt.Sprintf("%s, %s by %s    s: next column  v: other view  q: quit", t.baseURL.Host, t.tableName, t.sortColumn)
 }
 
 // drawScreen redraws the terminal with the title and the text, clipped to the terminal's size.
@@ -193,10 +195,10 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 	return err
 }
 
-// fetchTable queries the admin API and returns the formatted table of the current view.
+// fetchTable queries the admin API and returns the selected table, formatted as text.
 func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 	var b bytes.Buffer
-	if t.view == "queues" {
+	if t.tableName == "queues" {
 		var list struct{ Queues []queueInfo }
 		if _, err := t.getOrPrint("/api/v1/queues", &list); err != nil {
 			return nil, err
@@ -215,12 +217,12 @@ func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 	if _, err := t.getOrPrint(path, &page); err != nil {
 		return nil, err
 	}
-	previous, elapsedSeconds := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
+	previousConnections, elapsedSeconds := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
 	t.lastPollTime, t.lastConnections = now, make(map[string]connectionInfo, len(page.Connections))
 	for i := range page.Connections {
 		conn := &page.Connections[i]
 		t.lastConnections[conn.ID] = *conn
-		if previousSample, known := previous[conn.ID]; known {
+		if previousSample, known := previousConnections[conn.ID]; known {
 			conn.inRate, conn.outRate = float64(conn.FramesIn-previousSample.FramesIn)/elapsedSeconds, float64(conn.FramesOut-previousSample.FramesOut)/elapsedSeconds
 		}
 	}
@@ -230,7 +232,7 @@ func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// connectionComparators maps each sort column of the connections view to its comparison function.
+// connectionComparators maps each sort column of the connections table to its comparison function.
 var connectionComparators = map[string]func(a, b *connectionInfo) int{
 	"unacked":       func(a, b *connectionInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
 	"in":            func(a, b *connectionInfo) int { return cmp.Compare(b.inRate, a.inRate) },
@@ -241,16 +243,16 @@ var connectionComparators = map[string]func(a, b *connectionInfo) int{
 }
 
 // printTrafficTable prints the total frame rates, followed by one row per connection.
-func printTrafficTable(w io.Writer, list []connectionInfo, total int, now time.Time) error {
+func printTrafficTable(w io.Writer, connections []connectionInfo, connectionCount int, now time.Time) error {
 	in, out := 0.0, 0.0
-	for _, conn := range list {
+	for _, conn := range connections {
 		in, out = in+conn.inRate, out+conn.outRate
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Flush reports write errors, here and below.
-	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(total, "connection"), in, out)
+	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(connectionCount, "connection"), in, out)
 	_, _ = fmt.Fprintln(t, "ID\tLOGIN\tREMOTE\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
-	for _, conn := range list {
+	for _, conn := range connections {
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitize(conn.Login), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
 			len(conn.Subscriptions), formatSize(uint64(conn.PendingBytes)), conn.Unacked, conn.inRate, conn.outRate)
 	}

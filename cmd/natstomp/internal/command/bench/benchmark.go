@@ -54,23 +54,23 @@ func newBenchmark(opts options, t client.Target, headers []frame.Header, drainTi
 // run publishes for --duration and then waits up to --timeout for messages in flight. It returns an error only if a
 // subscriber cannot start. Later errors are listed in the report.
 func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
-	var subscribers, publishers, progress sync.WaitGroup
+	var subscribers, publishers, progressPrinter sync.WaitGroup
 	defer subscribers.Wait()
 	defer b.closeSubscribers()
-	ready := make(chan error, b.subscriberCount)
+	subscribeResults := make(chan error, b.subscriberCount)
 	for range b.subscriberCount {
-		subscribers.Go(func() { b.recordError(b.runSubscriber(ctx, ready)) })
+		subscribers.Go(func() { b.recordError(b.runSubscriber(ctx, subscribeResults)) })
 	}
 	for range b.subscriberCount {
-		if err := <-ready; err != nil {
+		if err := <-subscribeResults; err != nil {
 			return nil, err
 		}
 	}
 	progressCtx, stopProgress := context.WithCancel(ctx)
-	defer progress.Wait()
+	defer progressPrinter.Wait()
 	defer stopProgress()
 	if cli.IsTerminal(p.Stderr) {
-		progress.Go(func() { b.showProgress(progressCtx, p) })
+		progressPrinter.Go(func() { b.showProgress(progressCtx, p) })
 	}
 	start := time.Now()
 	for range b.publisherCount {
@@ -82,10 +82,10 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 	for b.inFlightCount() > 0 && time.Now().Before(deadline) && ctx.Err() == nil && !b.hasFailed() {
 		time.Sleep(pollInterval)
 	}
-	total := time.Since(start)
+	totalDuration := time.Since(start)
 	b.closeSubscribers()
 	subscribers.Wait() // Subscribers merge their latencies when they return.
-	return b.report(sendDuration, total), nil
+	return b.buildReport(sendDuration, totalDuration), nil
 }
 
 // closeSubscribers closes the subscribers' connections, which makes their goroutines return.
@@ -140,14 +140,14 @@ func (b *benchmark) inFlightCount() uint64 {
 	return expected - min(received, expected)
 }
 
-func (b *benchmark) report(sendDuration, totalDuration time.Duration) *Report {
+func (b *benchmark) buildReport(sendDuration, totalDuration time.Duration) *Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return &Report{
 		URL: b.target.URL.String(), Server: b.serverName, Pattern: b.pattern, Destination: b.destination,
-		Pubs: b.publisherCount, Subs: b.subscriberCount, Size: b.bodySize, Receipts: b.maxPendingReceipts,
-		Seconds: roundToTenth(sendDuration.Seconds()),
-		Sent:    b.sentCount.Load(), Received: b.receivedCount.Load(), Missing: b.inFlightCount(),
+		PublisherCount: b.publisherCount, SubscriberCount: b.subscriberCount, BodySize: b.bodySize, MaxPendingReceipts: b.maxPendingReceipts,
+		SendSeconds: roundToTenth(sendDuration.Seconds()),
+		Sent:        b.sentCount.Load(), Received: b.receivedCount.Load(), Missing: b.inFlightCount(),
 		SentPerSecond:     roundToTenth(float64(b.sentCount.Load()) / sendDuration.Seconds()),
 		ReceivedPerSecond: roundToTenth(float64(b.receivedCount.Load()) / totalDuration.Seconds()),
 		Latency:           b.latency.percentiles(), ReceiptLatency: b.receiptLatency.percentiles(),

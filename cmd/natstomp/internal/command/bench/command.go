@@ -89,9 +89,9 @@ func NewCommand(p cli.Process) *cobra.Command {
 
 // validate checks the options, and generates a random destination if none was given.
 func (o *options) validate() error {
-	prefix, known := destinationPrefixes[o.pattern]
+	prefix, isKnownPattern := destinationPrefixes[o.pattern]
 	switch {
-	case !known:
+	case !isKnownPattern:
 		return fmt.Errorf("--pattern %q is none of topic, queue, store and rpc", o.pattern)
 	case o.publisherCount < 1 || o.subscriberCount < 0 || o.maxPendingReceipts < 0 || o.messagesPerSecond < 0:
 		return errors.New("--pubs must be at least 1, and --subs, --receipts and --rate not negative")
@@ -110,15 +110,15 @@ func (o *options) validate() error {
 
 // Report is the result that bench prints as JSON.
 type Report struct {
-	URL         string  `json:"url"`
-	Server      string  `json:"server"`
-	Pattern     string  `json:"pattern"`
-	Destination string  `json:"destination"`
-	Pubs        int     `json:"pubs"`
-	Subs        int     `json:"subs"`
-	Size        int     `json:"size"`
-	Receipts    int     `json:"receipts"`
-	Seconds     float64 `json:"seconds"`
+	URL                string  `json:"url"`
+	Server             string  `json:"server"`
+	Pattern            string  `json:"pattern"`
+	Destination        string  `json:"destination"`
+	PublisherCount     int     `json:"pubs"`
+	SubscriberCount    int     `json:"subs"`
+	BodySize           int     `json:"size"`
+	MaxPendingReceipts int     `json:"receipts"`
+	SendSeconds        float64 `json:"seconds"`
 
 	Sent              uint64  `json:"sent"`
 	Received          uint64  `json:"received"`

@@ -16,14 +16,14 @@ type latencyHistogram struct {
 	max    time.Duration           // the longest latency recorded; counts.Max is only approximate
 }
 
-func (h *latencyHistogram) allocate() {
+func (h *latencyHistogram) ensureAllocated() {
 	if h.counts == nil {
 		h.counts = hdrhistogram.New(1, int64(maxTrackedLatency), 2)
 	}
 }
 
 func (h *latencyHistogram) record(d time.Duration) {
-	h.allocate()
+	h.ensureAllocated()
 	h.max = max(h.max, d)
 	_ = h.counts.RecordValue(int64(min(max(d, 0), maxTrackedLatency))) // Fails only for values out of range.
 }
@@ -32,7 +32,7 @@ func (h *latencyHistogram) merge(other *latencyHistogram) {
 	if other.counts == nil {
 		return
 	}
-	h.allocate()
+	h.ensureAllocated()
 	h.max = max(h.max, other.max)
 	h.counts.Merge(other.counts)
 }

@@ -7,19 +7,19 @@ import (
 
 // TestLatencyPercentiles checks that the percentiles of merged histograms are accurate to 1%.
 func TestLatencyPercentiles(t *testing.T) {
-	var total, unused latencyHistogram
-	total.merge(&unused)
-	if got := total.percentiles(); got != nil {
+	var mergedHistogram, emptyHistogram latencyHistogram
+	mergedHistogram.merge(&emptyHistogram)
+	if got := mergedHistogram.percentiles(); got != nil {
 		t.Errorf("empty histogram: got %+v, want nil", got)
 	}
-	var workers [3]latencyHistogram
+	var workerHistograms [3]latencyHistogram
 	for i := range 1_000 {
-		workers[i%len(workers)].record(time.Duration(i+1) * time.Millisecond)
+		workerHistograms[i%len(workerHistograms)].record(time.Duration(i+1) * time.Millisecond)
 	}
-	for i := range workers {
-		total.merge(&workers[i])
+	for i := range workerHistograms {
+		mergedHistogram.merge(&workerHistograms[i])
 	}
-	p := total.percentiles()
+	p := mergedHistogram.percentiles()
 	for _, tt := range []struct{ got, want float64 }{{p.P50, 500}, {p.P90, 900}, {p.P99, 990}, {p.P999, 999}} {
 		if tt.got < tt.want || tt.got > tt.want*1.01 {
 			t.Errorf("got %v, want %v", tt.got, tt.want)

@@ -46,7 +46,7 @@ func (b *benchmark) runPublisher(ctx context.Context) error {
 		p.pendingResponses = make(chan struct{}, maxPending)
 	}
 	reader.Go(func() { p.readDone <- p.readLoop() })
-	if err := p.sendAll(ctx); err != nil {
+	if err := p.sendForDuration(ctx); err != nil {
 		return err
 	}
 	return p.disconnect(ctx)
@@ -65,8 +65,8 @@ func (p *publisher) subscribeToReplies() error {
 	return p.subscribe(p.conn, p.replyTo)
 }
 
-func (p *publisher) sendAll(ctx context.Context) error {
-	send := frame.Frame{Command: frame.Send, Body: make([]byte, p.bodySize)}
+func (p *publisher) sendForDuration(ctx context.Context) error {
+	sendFrame := frame.Frame{Command: frame.Send, Body: make([]byte, p.bodySize)}
 	start, buf := time.Now(), []byte(nil)
 	// Send at least one message, even if the duration is very short.
 	for n := 0; n == 0 || time.Since(start) < p.duration; n++ {
@@ -74,14 +74,14 @@ func (p *publisher) sendAll(ctx context.Context) error {
 			return err
 		}
 		now := time.Since(p.startTime)
-		binary.BigEndian.PutUint64(send.Body, uint64(now))
-		send.Headers = append(append(send.Headers[:0], client.Header("destination", p.destination)), p.headers...)
+		binary.BigEndian.PutUint64(sendFrame.Body, uint64(now))
+		sendFrame.Headers = append(append(sendFrame.Headers[:0], client.Header("destination", p.destination)), p.headers...)
 		if p.replyTo != "" {
-			send.Headers = append(send.Headers, client.Header("reply-to", p.replyTo))
+			sendFrame.Headers = append(sendFrame.Headers, client.Header("reply-to", p.replyTo))
 		} else if p.pendingResponses != nil {
-			send.Headers = append(send.Headers, client.Header("receipt", strconv.FormatInt(int64(now), 10)))
+			sendFrame.Headers = append(sendFrame.Headers, client.Header("receipt", strconv.FormatInt(int64(now), 10)))
 		}
-		buf = frame.Append(buf[:0], p.conn.Version, &send)
+		buf = frame.Append(buf[:0], p.conn.Version, &sendFrame)
 		p.sentCount.Add(1)
 		if _, err := p.writer.Write(buf); err != nil {
 			return p.explainWriteError(err)

@@ -8,12 +8,12 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// runSubscriber connects, subscribes and reports the outcome on ready. It then receives messages until the connection
-// is closed. With the rpc pattern it echoes each request to its reply-to destination.
-func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error {
+// runSubscriber connects, subscribes and reports the outcome on subscribeResult. It then receives messages until the
+// connection is closed. With the rpc pattern it echoes each request to its reply-to destination.
+func (b *benchmark) runSubscriber(ctx context.Context, subscribeResult chan<- error) error {
 	c, w, err := b.connect(ctx)
 	if err != nil {
-		ready <- err
+		subscribeResult <- err
 		return nil
 	}
 	defer c.Socket.Close()
@@ -26,7 +26,7 @@ func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error
 		headers = append(headers, client.Header("auto-delete", "true"))
 	}
 	err = b.subscribe(c, b.destination, headers...)
-	ready <- err
+	subscribeResult <- err
 	if err != nil {
 		return nil
 	}

@@ -30,7 +30,7 @@ type jsonMessage struct {
 func newJSONMessage(f *frame.Frame) jsonMessage {
 	m := jsonMessage{Destination: f.Get("destination"), Headers: make(map[string]string, len(f.Headers))}
 	for _, h := range f.Headers {
-		if _, repeated := m.Headers[string(h.Name)]; !repeated && string(h.Name) != "destination" {
+		if _, isDuplicate := m.Headers[string(h.Name)]; !isDuplicate && string(h.Name) != "destination" {
 			m.Headers[string(h.Name)] = string(h.Value)
 		}
 	}

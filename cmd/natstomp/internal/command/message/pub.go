@@ -48,9 +48,9 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		send := frame.Frame{Command: frame.Send, Headers: append([]frame.Header{client.Header("destination", args[0])}, headers...), Body: body}
+		sendFrame := frame.Frame{Command: frame.Send, Headers: append([]frame.Header{client.Header("destination", args[0])}, headers...), Body: body}
 		return f.WithConn(c.Context(), target, func(ctx context.Context, conn *client.Conn) error {
-			if err := publish(ctx, conn, send, count, !noReceipt); err != nil {
+			if err := publish(ctx, conn, sendFrame, count, !noReceipt); err != nil {
 				return fmt.Errorf("sending to %s: %w", args[0], err)
 			}
 			return nil
@@ -70,12 +70,12 @@ func publish(ctx context.Context, c *client.Conn, f frame.Frame, count int, want
 		return nil
 	}
 	for n := range count {
-		next := f
+		sendFrame := f
 		if wantReceipts {
-			next.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], client.Header("receipt", strconv.Itoa(n+1)))
+			sendFrame.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], client.Header("receipt", strconv.Itoa(n+1)))
 			pendingReceipts++
 		}
-		if err := c.Send(next); err != nil {
+		if err := c.Send(sendFrame); err != nil {
 			if _, receiveErr := c.Receive(ctx); receiveErr != nil {
 				err = receiveErr
 			}

@@ -68,16 +68,16 @@ func sendRequest(ctx context.Context, c *client.Conn, destination string, header
 	if isRPCDestination(destination) {
 		extraHeaders = append(extraHeaders, client.Header("timeout", strconv.FormatInt(timeout.Milliseconds(), 10)))
 		replyTo = "/reply/" + requestID
-		subscribe := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{client.Header("destination", replyTo), client.Header("id", "1")}}
-		if err := c.SendWithReceipt(ctx, subscribe, "subscribed", nil); err != nil {
+		subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{client.Header("destination", replyTo), client.Header("id", "1")}}
+		if err := c.SendWithReceipt(ctx, subscribeFrame, "subscribed", nil); err != nil {
 			return nil, err
 		}
 	}
 	// If a header is repeated, the first value counts, so the user's headers go before the defaults.
-	send := frame.Frame{Command: frame.Send, Body: body, Headers: append([]frame.Header{
+	sendFrame := frame.Frame{Command: frame.Send, Body: body, Headers: append([]frame.Header{
 		client.Header("destination", destination), client.Header("reply-to", replyTo),
 	}, append(extraHeaders, client.Header("correlation-id", requestID))...)}
-	sendErr := c.Send(send)
+	sendErr := c.Send(sendFrame)
 	for {
 		f, err := c.Receive(ctx)
 		switch {
@@ -88,7 +88,7 @@ func sendRequest(ctx context.Context, c *client.Conn, destination string, header
 		case f.Command != frame.Message:
 			continue
 		}
-		if reason, failed := f.Lookup("x-error"); failed {
+		if reason, hasErrorHeader := f.Lookup("x-error"); hasErrorHeader {
 			return nil, noReplyError(string(reason), f)
 		}
 		return f, nil

@@ -81,25 +81,25 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 		return err
 	}
 	defer c.Close()
-	subscribe := frame.Frame{Command: frame.Subscribe, Headers: append([]frame.Header{
+	subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: append([]frame.Header{
 		client.Header("destination", destination), client.Header("id", "1"), client.Header("ack", s.ackMode),
 	}, headers...)}
 	subscribeCtx, cancel := context.WithTimeout(ctx, client.DialTimeout)
 	defer cancel()
-	if err := c.SendWithReceipt(subscribeCtx, subscribe, "subscribed", nil); err != nil {
+	if err := c.SendWithReceipt(subscribeCtx, subscribeFrame, "subscribed", nil); err != nil {
 		return fmt.Errorf("subscribing to %s: %w", destination, err)
 	}
 	_, _ = fmt.Fprintf(s.Stderr, "natstomp: subscribed to %s\n", destination)
-	printed, err := s.printMessages(ctx, c)
+	printedCount, err := s.printMessages(ctx, c)
 	switch {
 	case errors.Is(err, errOutputClosed) && s.maxMessages == 0:
 		err = nil // This is the normal end of "natstomp sub | head".
 	case errors.Is(err, errOutputClosed):
-		err = fmt.Errorf("%w: got %d of %d", err, printed, s.maxMessages)
+		err = fmt.Errorf("%w: got %d of %d", err, printedCount, s.maxMessages)
 	case errors.Is(err, errNoMessage) && s.maxMessages == 0, errors.Is(err, context.Canceled) && ctx.Err() != nil:
 		err = nil // An idle timeout without --count, or a signal, is a normal exit.
 	case errors.Is(err, errNoMessage):
-		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printed, s.maxMessages)
+		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printedCount, s.maxMessages)
 	// Writing the output failed. Disconnect cleanly, so that unprinted messages are requeued in order.
 	case errors.As(err, new(*fs.PathError)):
 		err = fmt.Errorf("receiving from %s: %w", destination, err)
@@ -124,7 +124,7 @@ func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (printed
 		if f.Command != frame.Message {
 			continue
 		}
-		if err := s.printAndWait(ctx, f); err != nil {
+		if err := s.printAndWaitUntilRead(ctx, f); err != nil {
 			return printedCount, err
 		}
 		printedCount++
@@ -157,8 +157,8 @@ func (s *subscriber) cancelOnOutputClose(ctx context.Context) (context.Context, 
 	}
 }
 
-// printAndWait prints a message. If stdout is a pipe, it then waits until the message has been read.
-func (s *subscriber) printAndWait(ctx context.Context, f *frame.Frame) error {
+// printAndWaitUntilRead prints a message. If stdout is a pipe, it then waits until the message has been read.
+func (s *subscriber) printAndWaitUntilRead(ctx context.Context, f *frame.Frame) error {
 	err := printMessage(s.Stdout, s.flags.Output, f)
 	if errors.Is(err, syscall.EPIPE) {
 		return errOutputClosed

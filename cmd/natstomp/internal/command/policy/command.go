@@ -33,7 +33,7 @@ func NewCommand(p cli.Process) *cobra.Command {
 const modelFlagUsage = "Casbin model `file`; without one the one that is built in"
 
 // resolvePolicyFiles returns the paths of the policy file and the model file. If policy is empty, the policy path comes
-// from the configuration. If model is empty too, so does the model path.
+// from the configuration. The model path comes from the configuration only if both arguments are empty.
 func resolvePolicyFiles(source *settings.Source, policy, model string) (string, string, error) {
 	if policy != "" {
 		return policy, model, nil
@@ -96,21 +96,21 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 			}
 			args, model = []string{file}, modelFile
 		}
-		var result error
+		var checkErr error
 		for _, file := range args {
 			authorizer, err := loadPolicy(p, file, model)
 			switch {
 			case err != nil && len(args) > 1:
 				_, _ = fmt.Fprintln(p.Stderr, err)
-				result = errors.New("not all policies are good")
+				checkErr = errors.New("not all policies are good")
 			case err != nil:
-				result = err
+				checkErr = err
 			default:
 				status := authorizer.Status()
 				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.Rules, "rule"), cli.Plural(status.RoleBindings, "role line"))
 			}
 		}
-		return result
+		return checkErr
 	}
 	return c
 }

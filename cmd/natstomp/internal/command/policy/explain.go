@@ -16,7 +16,7 @@ import (
 func newExplainCommand(p cli.Process) *cobra.Command {
 	var policy, model, identity string
 	var roles []string
-	var showAll, askRunningNode bool
+	var showAllRules, askRunningNode bool
 	c := &cobra.Command{
 		Use:   "explain ACTION DESTINATION",
 		Short: "Show which rule decides, and why the others do not",
@@ -35,7 +35,7 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 	c.Flags().StringVar(&model, "model", "", modelFlagUsage)
 	c.Flags().StringVar(&identity, "identity", "", "`name` of the session; without one it has no login")
 	c.Flags().StringArrayVar(&roles, "role", nil, "`name` of a role that the session comes with, without role:; may be repeated")
-	c.Flags().BoolVar(&showAll, "all", false, "show also the rules that are for others")
+	c.Flags().BoolVar(&showAllRules, "all", false, "show also the rules that are for others")
 	c.Flags().BoolVar(&askRunningNode, "running", false, "ask the running server")
 	source := settings.AddFlags(c, p)
 	api := admin.NewClient(c, p, source)
@@ -45,7 +45,7 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 		if askRunningNode {
 			explanation, err := api.ExplainPolicy(identity, roles, args)
 			if err == nil {
-				_, err = fmt.Fprint(p.Stdout, formatExplanation(explanation, "policy", showAll))
+				_, err = fmt.Fprint(p.Stdout, formatExplanation(explanation, "policy", showAllRules))
 			}
 			return err
 		}
@@ -66,15 +66,15 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 			_, err = fmt.Fprintf(p.Stdout, "not let in: %v\n", err)
 			return err
 		}
-		_, err = fmt.Fprint(p.Stdout, formatExplanation(request.explain(session), file, showAll))
+		_, err = fmt.Fprint(p.Stdout, formatExplanation(request.explain(session), file, showAllRules))
 		return err
 	}
 	return c
 }
 
 // formatExplanation formats a decision and the rules that were considered. Rules for other subjects are listed only if
-// showAll is set.
-func formatExplanation(explanation authz.Explanation, file string, showAll bool) string {
+// showAllRules is set.
+func formatExplanation(explanation authz.Explanation, file string, showAllRules bool) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n", formatDecision(explanation.Allowed), explanation.Reason)
 	if explanation.Rule != nil {
@@ -84,16 +84,16 @@ func formatExplanation(explanation authz.Explanation, file string, showAll bool)
 		return b.String() // The decision did not involve the policy.
 	}
 	fmt.Fprintf(&b, "the session is %s\n", strings.Join(append(explanation.Subjects, "*"), ", "))
-	hiddenRules := 0
+	hiddenRuleCount := 0
 	for _, other := range explanation.Others {
-		if !showAll && other.Subject != "*" && !slices.Contains(explanation.Subjects, other.Subject) {
-			hiddenRules++
+		if !showAllRules && other.Subject != "*" && !slices.Contains(explanation.Subjects, other.Subject) {
+			hiddenRuleCount++
 			continue
 		}
 		fmt.Fprintf(&b, "  %s:%d: %v\n    %s\n", file, other.Line, other.Rule, other.Reason)
 	}
-	if hiddenRules > 0 {
-		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.Plural(hiddenRules, "rule"))
+	if hiddenRuleCount > 0 {
+		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.Plural(hiddenRuleCount, "rule"))
 	}
 	return b.String()
 }

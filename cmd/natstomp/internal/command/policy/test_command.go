@@ -66,12 +66,12 @@ type testFile struct {
 }
 
 type testCase struct {
-	Name     string         `yaml:"name"`
-	Identity stringWithLine `yaml:"identity"`
-	Roles    []string       `yaml:"roles"`
-	Allow    []stringWithLine
-	Deny     []stringWithLine
-	Refused  bool `yaml:"refused"`
+	Name             string         `yaml:"name"`
+	Identity         stringWithLine `yaml:"identity"`
+	Roles            []string       `yaml:"roles"`
+	Allow            []stringWithLine
+	Deny             []stringWithLine
+	WantLoginRefused bool `yaml:"refused"`
 }
 
 // stringWithLine is a YAML string together with its line number, for failure messages.
@@ -124,12 +124,12 @@ func (t *testRunner) resolvePath(file string) string {
 // itself is malformed.
 func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error {
 	session, err := authorizer.Session(test.Identity.text, test.Roles)
-	if test.Refused || err != nil {
+	if test.WantLoginRefused || err != nil {
 		t.decisionCount++
 		switch {
 		case err == nil:
 			t.reportFailure(test.Identity.line, test, "is let in, want refused")
-		case !test.Refused:
+		case !test.WantLoginRefused:
 			t.reportFailure(test.Identity.line, test, "is not let in: "+err.Error())
 		}
 		return nil

@@ -57,11 +57,11 @@ func newCreateCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		text, err := f.sign(config.Config.Auth.JWT, key, time.Now())
+		signedToken, err := f.sign(config.Config.Auth.JWT, key, time.Now())
 		if err != nil {
 			return fmt.Errorf("making a token: %w", err)
 		}
-		_, err = fmt.Fprintln(p.Stdout, text)
+		_, err = fmt.Fprintln(p.Stdout, signedToken)
 		return err
 	}
 	return c
@@ -73,17 +73,17 @@ func (f *createFlags) signingKey(authConfig connector.Auth) (auth.SigningKey, er
 	if file == "" {
 		file = f.secretFile
 	}
-	text := authConfig.JWT.HMACSecret.Reveal()
+	keyText := authConfig.JWT.HMACSecret.Reveal()
 	switch {
 	case file != "":
 		var err error
-		if text, err = cli.ReadSecret(file); err != nil {
+		if keyText, err = cli.ReadSecret(file); err != nil {
 			return auth.SigningKey{}, err
 		}
-	case text == "":
+	case keyText == "":
 		return auth.SigningKey{}, errors.New("there is no key to sign with: name one with --key-file or --secret-file, or set auth.jwt.hmac_secret")
 	}
-	key, err := auth.NewSigningKey(f.algorithm, []byte(text))
+	key, err := auth.NewSigningKey(f.algorithm, []byte(keyText))
 	if err != nil {
 		return key, fmt.Errorf("the key to sign with cannot be used: %w", err)
 	}
@@ -95,13 +95,13 @@ func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now tim
 	if jwtConfig.MaxTokenLifetime > 0 && f.expiresIn > jwtConfig.MaxTokenLifetime {
 		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, jwtConfig.MaxTokenLifetime)
 	}
-	claim := jwtConfig.ClientIDClaims[0] // Validation guarantees at least one claim.
+	nameClaim := jwtConfig.ClientIDClaims[0] // Validation guarantees at least one claim.
 	if slices.Contains(jwtConfig.ClientIDClaims, "sub") {
-		claim = "sub"
+		nameClaim = "sub"
 	}
 	now = now.Truncate(time.Second)
 	return key.Sign(auth.TokenSpec{
-		Name: f.clientID, NameClaim: claim,
+		Name: f.clientID, NameClaim: nameClaim,
 		Roles: f.roles, RolesClaim: jwtConfig.RolesClaim,
 		Issuer: jwtConfig.Issuer, Audience: jwtConfig.Audience,
 		Issued: now, Expires: now.Add(f.expiresIn),

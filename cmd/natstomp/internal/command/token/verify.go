@@ -28,11 +28,11 @@ func newInspectCommand(p cli.Process) *cobra.Command {
 	}
 	addTokenFlag(c, &file)
 	c.RunE = func(*cobra.Command, []string) error {
-		text, err := readToken(p, file)
+		rawToken, err := readToken(p, file)
 		if err != nil {
 			return err
 		}
-		header, claims, err := auth.Inspect(text)
+		header, claims, err := auth.Inspect(rawToken)
 		if err != nil {
 			return fmt.Errorf("the token %w", err)
 		}
@@ -54,13 +54,13 @@ func formatTimeClaims(claims json.RawMessage) map[string]string {
 	if json.Unmarshal(claims, &values) != nil {
 		return nil
 	}
-	formatted := make(map[string]string)
+	timestampsByClaim := make(map[string]string)
 	for _, name := range []string{"exp", "iat", "nbf"} {
 		if seconds, ok := values[name].(float64); ok && seconds >= 0 && seconds < 1<<38 {
-			formatted[name] = time.Unix(int64(seconds), 0).UTC().Format(time.RFC3339)
+			timestampsByClaim[name] = time.Unix(int64(seconds), 0).UTC().Format(time.RFC3339)
 		}
 	}
-	return formatted
+	return timestampsByClaim
 }
 
 // verifyTimeout limits how long verify waits for a JWKS to be fetched.
@@ -91,11 +91,11 @@ func newVerifyCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("auth.jwt: %w", err)
 		}
-		text, err := readToken(p, file)
+		rawToken, err := readToken(p, file)
 		if err != nil {
 			return err
 		}
-		identity, err := verifyToken(c.Context(), service, text)
+		identity, err := verifyToken(c.Context(), service, rawToken)
 		if err != nil {
 			return err
 		}
@@ -120,9 +120,9 @@ func verifyToken(ctx context.Context, service *auth.Service, token string) (auth
 		<-done
 	}()
 	identity, err := service.Authenticate(ctx, auth.Credentials{Passcode: token})
-	var refused *auth.RefusedError
-	if errors.As(err, &refused) {
-		err = fmt.Errorf("the token is refused: %s", refused.Reason)
+	var refusedErr *auth.RefusedError
+	if errors.As(err, &refusedErr) {
+		err = fmt.Errorf("the token is refused: %s", refusedErr.Reason)
 		if serviceErr := service.LoadError(); serviceErr != nil {
 			err = fmt.Errorf("%w; %w", err, serviceErr)
 		}

@@ -136,11 +136,11 @@ func (r *Reader) browse() error {
 	// server's metadata.
 	st.CachedInfo().Config.AllowDirect = false
 	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
-	for more := state.Msgs > 0; more && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
+	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
 		if err := r.waitForRoom(); err != nil {
 			return err
 		}
-		if more, err = r.readPage(st); err != nil {
+		if hasMore, err = r.readPage(st); err != nil {
 			return err
 		}
 	}
@@ -170,9 +170,9 @@ func (r *Reader) waitForRoom() error {
 	return nil
 }
 
-// readPage waits for its turn among the node's bulk readers and then delivers one page of messages. It reports whether
-// more messages may follow.
-func (r *Reader) readPage(st jetstream.Stream) (more bool, err error) {
+// readPage delivers the next batch of messages. It first waits for its turn, because the node limits how many readers
+// of backlogs run at once. It reports whether more messages may follow.
+func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 	endTurn := r.Client.AwaitTurn(r.stop)
 	if endTurn == nil {
 		return true, stream.ErrStopped
@@ -181,23 +181,23 @@ func (r *Reader) readPage(st jetstream.Stream) (more bool, err error) {
 	// After an outage, the retry continues after the last message that was delivered.
 	err = r.Client.Retry(func(ctx context.Context) error {
 		if r.allowDirect {
-			if more, err = r.readBatch(ctx); err != nil || more {
+			if hasMore, err = r.readBatch(ctx); err != nil || hasMore {
 				return err
 			}
 		}
 		// The batch may have come from a replica that lacks the newest messages, so ask the stream's leader as well.
-		more = true
-		for requests := 0; more && err == nil && requests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtLimit(); requests++ {
-			more, err = r.readOne(ctx, st)
+		hasMore = true
+		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtLimit(); numRequests++ {
+			hasMore, err = r.readNextMessage(ctx, st)
 		}
 		return err
 	})
-	return more, err
+	return hasMore, err
 }
 
-// readOne fetches the next message from the stream's leader and delivers it. It reports whether more messages may
-// follow.
-func (r *Reader) readOne(ctx context.Context, st jetstream.Stream) (more bool, err error) {
+// readNextMessage fetches the next message from the stream's leader and delivers it. It reports whether more messages
+// may follow.
+func (r *Reader) readNextMessage(ctx context.Context, st jetstream.Stream) (hasMore bool, err error) {
 	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.requestSubject()))
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):

@@ -22,9 +22,9 @@ type batchRequest struct {
 	MaxBytes int    `json:"max_bytes"`
 }
 
-// readBatch fetches the next messages with one Direct Get request and delivers them. more is false if the responding
-// server, which may be a lagging replica, has no further messages.
-func (r *Reader) readBatch(ctx context.Context) (more bool, err error) {
+// readBatch fetches the next messages with one Direct Get request and delivers them. hasMore is false if the responding
+// server has no further messages. That server may be a lagging replica.
+func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 	nc := r.Broker.Control
 	sub, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
@@ -52,8 +52,8 @@ func (r *Reader) readBatch(ctx context.Context) (more bool, err error) {
 		}
 		seq, storedAt, ok := parsePosition(m)
 		if !ok {
-			pending := m.Header.Get("Nats-Num-Pending")
-			return pending != "" && pending != "0", nil
+			numPending := m.Header.Get("Nats-Num-Pending")
+			return numPending != "" && numPending != "0", nil
 		}
 		if seq > r.lastSeq {
 			return false, nil

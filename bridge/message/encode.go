@@ -23,13 +23,13 @@ type Metadata struct {
 // Expires returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the message has no
 // TTL. It prefers the sender's expires header, because the TTL is rounded up to whole seconds.
 func (meta *Metadata) Expires(h nats.Header) int64 {
-	ttlEnd := meta.TTLEnd(h)
-	if values := h[ExpiresHeader]; ttlEnd > 0 && len(values) > 0 {
+	ttlExpiresAt := meta.TTLEnd(h)
+	if values := h[ExpiresHeader]; ttlExpiresAt > 0 && len(values) > 0 {
 		if expires, err := strconv.ParseInt(values[0], 10, 64); err == nil && expires > 0 {
 			return expires
 		}
 	}
-	return ttlEnd
+	return ttlExpiresAt
 }
 
 // TTLEnd returns the time at which the JetStream TTL of a stored message runs out, in milliseconds since the Unix
@@ -113,8 +113,8 @@ func AppendHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
 }
 
 func appendHeaders(dst []byte, v frame.Version, h nats.Header, overridden overriddenHeaders) []byte {
-	var scratch [16]string
-	names := scratch[:0]
+	var nameBuf [16]string
+	names := nameBuf[:0]
 	for name := range h {
 		if !isBrokerHeader(name) && !isReserved(name) {
 			names = append(names, name)
@@ -126,19 +126,19 @@ func appendHeaders(dst []byte, v frame.Version, h nats.Header, overridden overri
 			dst = appendUserHeader(dst, v, name, values[0], overridden)
 		}
 	}
-	if packed := h[packedHeader]; len(packed) > 0 {
-		dst = appendPacked(dst, v, h, packed[0], overridden)
+	if packedValues := h[packedHeader]; len(packedValues) > 0 {
+		dst = appendPackedHeaders(dst, v, h, packedValues[0], overridden)
 	}
 	return dst
 }
 
-// appendPacked decodes the value of packedHeader and appends the headers in it. If h contains a header of the same
-// name, that header takes precedence.
-func appendPacked(dst []byte, v frame.Version, h nats.Header, packed string, overridden overriddenHeaders) []byte {
-	values, _ := url.ParseQuery(packed) // Malformed pairs are skipped and the others are used.
+// appendPackedHeaders appends the STOMP headers that are form-encoded in the NATS header Stomp-Headers. If h contains a
+// header of the same name, the header in h takes precedence.
+func appendPackedHeaders(dst []byte, v frame.Version, h nats.Header, formEncoded string, overridden overriddenHeaders) []byte {
+	values, _ := url.ParseQuery(formEncoded) // Malformed pairs are skipped and the others are used.
 	names := make([]string, 0, len(values))
 	for name := range values {
-		if _, alsoUnpacked := h[name]; isBrokerHeader(name) || alsoUnpacked && !isReserved(name) {
+		if _, hasPlainHeader := h[name]; isBrokerHeader(name) || hasPlainHeader && !isReserved(name) {
 			continue
 		}
 		names = append(names, name)

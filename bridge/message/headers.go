@@ -61,7 +61,7 @@ func isBrokerHeader[T ~string | ~[]byte](name T) bool {
 // Repeated Header Entries).
 func ToNATSHeader(headers []frame.Header, omit ...string) nats.Header {
 	var h nats.Header
-	var packed url.Values
+	var headersToPack url.Values
 	for _, header := range headers {
 		if isBrokerHeader(header.Name) || slices.Contains(omit, string(header.Name)) {
 			continue
@@ -70,20 +70,20 @@ func ToNATSHeader(headers []frame.Header, omit ...string) nats.Header {
 			h = make(nats.Header, len(headers))
 		}
 		name := string(header.Name)
-		if _, repeated := h[name]; repeated || packed.Has(name) {
+		if _, isRepeated := h[name]; isRepeated || headersToPack.Has(name) {
 			continue
 		}
 		if canSendUnpacked(name, header.Value) {
 			h[name] = []string{string(header.Value)}
 			continue
 		}
-		if packed == nil {
-			packed = make(url.Values)
+		if headersToPack == nil {
+			headersToPack = make(url.Values)
 		}
-		packed.Set(name, string(header.Value))
+		headersToPack.Set(name, string(header.Value))
 	}
-	if packed != nil {
-		h[packedHeader] = []string{packed.Encode()}
+	if headersToPack != nil {
+		h[packedHeader] = []string{headersToPack.Encode()}
 	}
 	return h
 }
@@ -170,10 +170,10 @@ const (
 
 // DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
 // the original destination. The copy does not expire.
-func DeadLetterHeaders(h nats.Header, reason, from string) nats.Header {
+func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Header {
 	headers := UserHeaders(h)
 	delete(headers, ExpiresHeader)
-	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{from}, []string{reason}
+	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{sourceDestination}, []string{reason}
 	return headers
 }
 

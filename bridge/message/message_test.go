@@ -72,7 +72,7 @@ func TestEveryHeaderSurvives(t *testing.T) {
 	lb := newLoopback(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	names := []string{"a", "A", "x-y", "ü ö", "nats-ttl", "Nats-Rollup", "NATS-Msg-Id", "stomp-headers", "Stomp-Headers", "with:colon", "with space", "tab\t", "cr\rlf\n", "%41", "content-type", "expires", "timestamp", "priority", "traceparent"}
-	fragments := []string{"", "x", " ", "\t", "\r", "\n", ":", "\\", "ü", "%", "+", "&", "=", "\x01", "\x7f", "\xff"}
+	valueFragments := []string{"", "x", " ", "\t", "\r", "\n", ":", "\\", "ü", "%", "+", "&", "=", "\x01", "\x7f", "\xff"}
 	for range 300 {
 		want := map[string]string{}
 		var headers []frame.Header
@@ -80,7 +80,7 @@ func TestEveryHeaderSurvives(t *testing.T) {
 			name := names[r.IntN(len(names))]
 			var value strings.Builder
 			for range r.IntN(6) {
-				value.WriteString(fragments[r.IntN(len(fragments))])
+				value.WriteString(valueFragments[r.IntN(len(valueFragments))])
 			}
 			headers = append(headers, header(name, value.String()))
 			if _, repeated := want[name]; !repeated {
@@ -112,15 +112,15 @@ func TestBrokerHeadersCannotBeForged(t *testing.T) {
 	for _, name := range brokerHeaders {
 		headers = append(headers, header(name, "forged"))
 	}
-	native := nats.NewMsg("x")
-	packed := ""
+	nativeMsg := nats.NewMsg("x")
+	packedHeaders := ""
 	for _, name := range brokerHeaders {
-		native.Header[name] = []string{"forged"}
-		packed += "&" + name + "=forged"
+		nativeMsg.Header[name] = []string{"forged"}
+		packedHeaders += "&" + name + "=forged"
 	}
-	native.Header["Stomp-Headers"] = []string{packed + "&ok=1&bad%zz=2&nul=%00&%00=x"}
-	native.Header["Nats-Expected-Stream"] = []string{"S"}
-	for _, f := range []frame.Frame{lb.roundTrip(frame.V12, nil, headers...), lb.roundTripMsg(frame.V12, native)} {
+	nativeMsg.Header["Stomp-Headers"] = []string{packedHeaders + "&ok=1&bad%zz=2&nul=%00&%00=x"}
+	nativeMsg.Header["Nats-Expected-Stream"] = []string{"S"}
+	for _, f := range []frame.Frame{lb.roundTrip(frame.V12, nil, headers...), lb.roundTripMsg(frame.V12, nativeMsg)} {
 		for _, h := range f.Headers {
 			name := string(h.Name)
 			if string(h.Value) == "forged" || strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "bad") || name == "nul" {

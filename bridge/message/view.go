@@ -27,7 +27,7 @@ type View struct {
 	route router.Route // the subscription's route; set only if each message's subject must be examined
 }
 
-// ForRoute returns a copy of v for a subscription to route.
+// ForRoute returns a copy of v that can derive and filter the destinations of a subscription to route.
 func (v View) ForRoute(route router.Route) View {
 	if v.Destination == "" || route.Filter != "" {
 		v.route = route
@@ -62,9 +62,10 @@ func MatchesSelector(s *selector.Selector, m *nats.Msg, meta *Metadata) bool {
 
 // selectorMessage gives a selector access to the headers of a NATS message.
 type selectorMessage struct {
-	msg    *nats.Msg
-	meta   *Metadata
-	packed url.Values
+	msg  *nats.Msg
+	meta *Metadata
+	// packedHeaders caches the decoded value of the NATS header Stomp-Headers.
+	packedHeaders url.Values
 }
 
 // Header implements selector.Message.
@@ -83,10 +84,10 @@ func (sm *selectorMessage) Header(name string) (string, bool) {
 	if values := sm.msg.Header[name]; len(values) > 0 && !isReserved(name) {
 		return values[0], true
 	}
-	if packed := sm.msg.Header[packedHeader]; sm.packed == nil && len(packed) > 0 {
-		sm.packed, _ = url.ParseQuery(packed[0]) // Malformed pairs are skipped.
+	if packed := sm.msg.Header[packedHeader]; sm.packedHeaders == nil && len(packed) > 0 {
+		sm.packedHeaders, _ = url.ParseQuery(packed[0]) // Malformed pairs are skipped.
 	}
-	values := sm.packed[name]
+	values := sm.packedHeaders[name]
 	if len(values) == 0 {
 		return "", false
 	}

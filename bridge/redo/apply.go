@@ -14,32 +14,32 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// marker is the location of a marker message. A marker is stored together with a transaction's messages to one stream,
-// and keeps those messages from being stored twice.
-type marker struct{ stream, subject string }
+// markerLocation is the stream and subject of a deduplication marker. A marker is an empty message that is stored
+// together with a transaction's messages to one stream. It keeps those messages from being stored twice.
+type markerLocation struct{ stream, subject string }
 
-// prepare creates the destination queues and checks the sizes and limits for which JetStream would reject the messages.
-// It runs before the commit point, because a committed transaction cannot be rolled back.
-func (l *Log) prepare(sends []bridge.Send) error {
-	sizes := make(map[string]int)
+// prepareDestinations creates the destination queues and checks the sizes and limits for which JetStream would reject
+// the messages. It runs before the commit point, because a committed transaction cannot be rolled back.
+func (l *Log) prepareDestinations(sends []bridge.Send) error {
+	bytesByQueue := make(map[string]int)
 	for i := range sends {
 		s := &sends[i]
 		err := l.cfg.Bridge.CheckDelay(s)
 		if err == nil {
 			err = l.cfg.Bridge.Streams.CheckMessage(s.NATSHeaders(), len(s.Body), true)
 		}
-		if _, known := sizes[s.Route.Channel]; !known && err == nil && s.Route.Pattern == router.Queues {
+		if _, queueSeen := bytesByQueue[s.Route.Channel]; !queueSeen && err == nil && s.Route.Pattern == router.Queues {
 			err = l.cfg.Bridge.EnsureQueue(s.Route, true)
-			sizes[s.Route.Channel] = messageOverhead
+			bytesByQueue[s.Route.Channel] = messageOverhead
 		}
 		if err != nil {
 			return err
 		}
 		if s.Route.Pattern == router.Queues {
-			sizes[s.Route.Channel] += s.Size() + messageOverhead
+			bytesByQueue[s.Route.Channel] += s.Size() + messageOverhead
 		}
 	}
-	for channel, size := range sizes {
+	for channel, size := range bytesByQueue {
 		err := l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 			info, err := l.cfg.Bridge.Streams.StreamInfo(ctx, bridge.QueueStream(channel))
 			if err == nil && info.Config.MaxBytes > 0 && int64(info.State.Bytes)+int64(size) > info.Config.MaxBytes {
@@ -61,29 +61,29 @@ const messageOverhead = 300
 // apply carries out a committed transaction: it sends the record's acks and stores its messages. It returns the
 // deduplication markers that it wrote. recovering is true if the record may have been partly applied before. The acks
 // are sent even if storing fails, so that the acked messages are not redelivered to another client.
-func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
-	acked := make(chan error, 1)
+func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]markerLocation, error) {
+	ackResult := make(chan error, 1)
 	if recovering {
-		err := l.removeInputs(ctx, rec)
+		err := l.removeAckedMessages(ctx, rec)
 		if err != nil {
 			l.markRecoveryBehind()
 		}
-		acked <- err
+		ackResult <- err
 	} else {
-		l.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { acked <- err })
+		l.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { ackResult <- err })
 	}
 	markers, err := l.storeMessages(ctx, rec, recovering)
-	return markers, errors.Join(err, awaitResults(ctx, acked, 1))
+	return markers, errors.Join(err, awaitResults(ctx, ackResult, 1))
 }
 
 // storeMessages stores the messages of a record, concurrently and with one atomic batch per stream. Messages to topics
 // go last, because live subscribers see them immediately and must not get them before the rest is stored.
-func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
+func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) ([]markerLocation, error) {
 	var batches [][]bridge.Send
-	var topics []bridge.Send
+	var topicSends []bridge.Send
 	for _, s := range rec.Sends {
 		if s.Route.Pattern == router.Events {
-			topics = append(topics, s)
+			topicSends = append(topicSends, s)
 			continue
 		}
 		batches = addToStreamBatch(batches, s)
@@ -91,21 +91,21 @@ func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) (
 	if recovering {
 		batches = slices.DeleteFunc(batches, func(batch []bridge.Send) bool { return l.hasAgedOut(ctx, rec, batch) })
 	}
-	var markers []marker
+	var markers []markerLocation
 	done := make(chan error, len(rec.Sends))
 	for _, batch := range batches {
-		target := l.cfg.Bridge.SendOnce(rec.id, markerTTL, batch, rec.created, func(err error) { done <- err })
-		if target != nil {
-			markers = append(markers, marker{target.Name, target.MarkerSubject(rec.id)})
+		targetStream := l.cfg.Bridge.SendOnce(rec.id, markerTTL, batch, rec.createdAt, func(err error) { done <- err })
+		if targetStream != nil {
+			markers = append(markers, markerLocation{targetStream.Name, targetStream.MarkerSubject(rec.id)})
 		}
 	}
 	if err := awaitResults(ctx, done, len(batches)); err != nil {
 		return nil, err
 	}
-	if len(topics) == 0 {
+	if len(topicSends) == 0 {
 		return markers, nil
 	}
-	return append(markers, marker{streamName, l.records.MarkerSubject(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topics, recovering)
+	return append(markers, markerLocation{streamName, l.recordStream.MarkerSubject(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topicSends, recovering)
 }
 
 // hasAgedOut reports whether the record is older than the max_age of the stream that batch goes to. If the batch was
@@ -114,7 +114,7 @@ func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) (
 func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) bool {
 	route := batch[0].Route
 	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
-	if err != nil || maxAge == 0 || time.Since(rec.created) < maxAge {
+	if err != nil || maxAge == 0 || time.Since(rec.createdAt) < maxAge {
 		return false // If in doubt, risk a duplicate rather than a loss.
 	}
 	l.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
@@ -122,16 +122,16 @@ func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) 
 	return true
 }
 
-// topicMarkerPrefix is the ID prefix of the marker messages that record that a transaction's topic messages were sent.
-// The prefix keeps these markers apart from the markers for Transaction.IDs, which remain after the redo record is
-// deleted.
+// topicMarkerPrefix starts the ID of an empty message in the redo stream that records that a transaction's topic
+// messages were sent. The prefix keeps these IDs apart from Transaction.IDs, which are remembered after the redo record
+// is deleted.
 const topicMarkerPrefix = "topics."
 
 // sendTopics publishes the messages to stored topics, and then writes a marker message to the redo stream to record
 // that they were sent. Live subscribers receive duplicates only if the process dies between the two steps.
 func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
 	if recovering {
-		if sent, err := l.WasCommitted(topicMarkerPrefix + id); sent || err != nil {
+		if alreadySent, err := l.WasCommitted(topicMarkerPrefix + id); alreadySent || err != nil {
 			return err
 		}
 	}
@@ -143,8 +143,8 @@ func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, re
 	if err := awaitResults(ctx, done, len(sends)); err != nil {
 		return err
 	}
-	l.records.Window.Acquire(1, 0)
-	l.records.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
+	l.recordStream.Window.Acquire(1, 0)
+	l.recordStream.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
 	return awaitResults(ctx, done, 1)
 }
 
@@ -175,8 +175,8 @@ func awaitResults(ctx context.Context, results <-chan error, count int) error {
 	return errors.Join(errs...)
 }
 
-// purge deletes all messages on subject from the named stream. A missing stream is not an error.
-func (l *Log) purge(name, subject string) error {
+// purgeSubject deletes all messages on subject from the named stream. A missing stream is not an error.
+func (l *Log) purgeSubject(name, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()
 	if _, err := l.cfg.Broker.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {

@@ -109,7 +109,7 @@ func (l *Log) moveBatch(batch []DeadLetter) {
 		return
 	}
 	tx := Transaction{HeldSince: time.Now()}
-	var ready []DeadLetter
+	var preparedLetters []DeadLetter
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
 	streams := make(streamCache)
 	for _, letter := range batch {
@@ -123,20 +123,20 @@ func (l *Log) moveBatch(batch []DeadLetter) {
 			letter.Done(fmt.Errorf("reading a dead letter: %w", err))
 			continue
 		}
-		tx.Acks, ready = append(tx.Acks, letter.Delivery), append(ready, letter)
+		tx.Acks, preparedLetters = append(tx.Acks, letter.Delivery), append(preparedLetters, letter)
 	}
 	cancel()
-	if len(ready) == 0 {
+	if len(preparedLetters) == 0 {
 		return
 	}
 	err := l.Commit(tx)
-	if err != nil && len(ready) > 1 && !errors.Is(err, ErrInDoubt) {
-		for i := range ready { // One failing message must not hold back the others.
-			l.moveBatch(ready[i : i+1])
+	if err != nil && len(preparedLetters) > 1 && !errors.Is(err, ErrInDoubt) {
+		for i := range preparedLetters { // One failing message must not hold back the others.
+			l.moveBatch(preparedLetters[i : i+1])
 		}
 		return
 	}
-	for _, letter := range ready {
+	for _, letter := range preparedLetters {
 		letter.Done(err)
 	}
 }

@@ -5,10 +5,10 @@
 // It works like a redo log. [Log.Commit] takes a [Transaction] through these steps:
 //
 //  1. Check that it can succeed: the queues exist and have room, and no other transaction has consumed the messages it
-//     acks. Those messages are called its inputs (input.go).
+//     acks (input.go).
 //  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
 //     the commit point.
-//  3. Apply it: ack the inputs, and store the messages in one atomic batch per stream (apply.go). Each batch includes a
+//  3. Apply it: send the acks, and store the messages in one atomic batch per stream (apply.go). Each batch includes a
 //     marker with the record's ID, and JetStream rejects a second batch with the same marker.
 //  4. A little later, delete the record, and after that the markers (recover.go).
 //

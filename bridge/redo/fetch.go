@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// fetchExpiry is how long a pull waits on a consumer that has a priority group or a limit on pending acks. Such a
-// consumer does not always tell a no-wait pull that it has no messages.
+// fetchExpiry is how long a pull waits on a consumer that has a priority group or a limit on pending acks. A no-wait
+// pull cannot be used there, because it may get no response when there are no messages.
 const fetchExpiry = time.Second
 
 // fetcher fetches the messages that a consumer has available now.

@@ -20,47 +20,47 @@ const advanceBatchSize = 64
 // example because of the consumer's limit on pending acks.
 var errConsumerStalled = errors.New("the consumer of an input has not come to it again")
 
-// input identifies a message that a transaction acks. It is the same for all deliveries of that message by one
-// consumer.
-type input struct {
+// ackedMessageKey identifies a message that a transaction acks. The key is the same for all deliveries of that message
+// by one consumer.
+type ackedMessageKey struct {
 	stream, consumer string
 	sequence         uint64
 	storedAt         int64 // Unix nanoseconds; needed because a recreated stream reuses sequences
 }
 
-func newInput(info message.DeliveryInfo) input {
-	return input{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
+func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
+	return ackedMessageKey{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
 }
 
-// checkInputs returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The check
-// needs requests to NATS, so it covers only the messages that are at risk:
-//   - all acked messages, if the client has held them so long that JetStream may have redelivered them to another
-//     client;
-//   - redelivered messages, if recovery has fallen behind, because the record of a failed node may ack them too.
-func (l *Log) checkInputs(tx Transaction) error {
-	toCheck := tx.Acks
+// checkNotAlreadyAcked returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The
+// check needs requests to NATS, so it covers only the messages that are at risk:
+//   - If the client has held the messages for almost the ack wait, all are checked. JetStream may have redelivered them
+//     to another client.
+//   - If recovery has fallen behind, redelivered messages are checked. The record of a failed node may ack them too.
+func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
+	acksToCheck := tx.Acks
 	switch {
 	case time.Since(tx.HeldSince) >= stream.AckWait-recoveryDelay:
 	case l.isCaughtUpSince(tx.HeldSince):
 		return nil
 	default:
-		toCheck = slices.DeleteFunc(slices.Clone(toCheck), func(d stream.Delivery) bool { return !d.Redelivered })
+		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })
 	}
-	if len(toCheck) == 0 {
+	if len(acksToCheck) == 0 {
 		return nil
 	}
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		claimed, err := l.claimedInputs(ctx) // Read the records first: a record is deleted only after its acks.
+		ackedByOrphans, err := l.messagesAckedByOrphans(ctx) // Read the records first: a record is deleted only after its acks.
 		if err != nil {
 			return err
 		}
 		streams := make(streamCache)
-		for _, d := range toCheck {
+		for _, d := range acksToCheck {
 			info, ok := message.ParseAckSubject(d.Reply)
 			if !ok {
 				continue
 			}
-			if claimed[newInput(info)] {
+			if ackedByOrphans[newAckedMessageKey(info)] {
 				// Ack the message, or it is redelivered again and again until recovery completes.
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
@@ -74,21 +74,21 @@ func (l *Log) checkInputs(tx Transaction) error {
 	})
 }
 
-// claimedInputs returns the messages that are acked by committed transactions that this node is not applying (see
-// orphanRecord). If recovery is up to date, it returns nil without reading the records.
-func (l *Log) claimedInputs(ctx context.Context) (map[input]bool, error) {
+// messagesAckedByOrphans returns the messages that are acked by orphan records. An orphan record is a committed
+// transaction that this node is not applying. If recovery is up to date, the result is nil and no records are read.
+func (l *Log) messagesAckedByOrphans(ctx context.Context) (map[ackedMessageKey]bool, error) {
 	if l.isCaughtUpSince(time.Now()) {
 		return nil, nil
 	}
-	records, chunks, err := l.listRecords(ctx)
+	records, chunkCounts, err := l.listRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
-	claimed := make(map[input]bool)
-	for id, orphan := range l.updateOrphans(chunks) {
+	ackedByOrphans := make(map[ackedMessageKey]bool)
+	for id, orphan := range l.updateOrphans(chunkCounts) {
 		acks := orphan.acks.Load()
 		if acks == nil {
-			rec, err := l.load(ctx, records, id, chunks[id])
+			rec, err := l.loadRecord(ctx, records, id, chunkCounts[id])
 			if errors.Is(err, jetstream.ErrMsgNotFound) {
 				continue // Another node has completed the record.
 			}
@@ -100,10 +100,10 @@ func (l *Log) claimedInputs(ctx context.Context) (map[input]bool, error) {
 		}
 		for _, d := range *acks {
 			info, _ := message.ParseAckSubject(d.Reply)
-			claimed[newInput(info)] = true
+			ackedByOrphans[newAckedMessageKey(info)] = true
 		}
 	}
-	return claimed, nil
+	return ackedByOrphans, nil
 }
 
 // streamCache holds stream handles by name, to avoid repeated lookups.
@@ -128,10 +128,10 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 	return m, err
 }
 
-// removeInputs consumes, during recovery, the messages that a record acks. A plain ack is not enough, because the
-// consumer may have forgotten the delivery. If the stream is a work queue, removeInputs therefore deletes the message.
-// For other streams it advances the consumer to the message and then acks it.
-func (l *Log) removeInputs(ctx context.Context, rec *record) error {
+// removeAckedMessages consumes, during recovery, the messages that a record acks. A plain ack is not enough, because
+// the consumer may have forgotten the delivery. In a work queue the message is therefore deleted. In other streams the
+// consumer is advanced to the message, which is then acked.
+func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 	streams := make(streamCache)
 	for _, d := range slices.Backward(rec.Acks) { // Newest first, so that each consumer is advanced only once.
 		info, ok := message.ParseAckSubject(d.Reply)
@@ -146,7 +146,7 @@ func (l *Log) removeInputs(ctx context.Context, rec *record) error {
 			return err
 		}
 		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.created)
+			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.createdAt)
 			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetched))
 		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// This error covers every kind of rejection. Another node may have deleted the message first, and a stream

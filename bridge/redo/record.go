@@ -26,8 +26,8 @@ const headerReserve = 1 << 10
 
 // record is a transaction together with the ID of its redo record.
 type record struct {
-	id      string
-	created time.Time // when Commit was called
+	id        string
+	createdAt time.Time // when Commit was called
 	Transaction
 }
 
@@ -48,25 +48,25 @@ type storedSend struct {
 
 // writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
 func (l *Log) writeRecord(rec *record) error {
-	msgs, size, err := l.encode(rec)
+	msgs, size, err := l.encodeRecord(rec)
 	if err != nil {
 		return err
 	}
-	if !l.records.IsKnown() {
-		if err := l.cfg.Bridge.Streams.Retry(l.records.Ensure); err != nil {
+	if !l.recordStream.IsKnown() {
+		if err := l.cfg.Bridge.Streams.Retry(l.recordStream.Ensure); err != nil {
 			return err
 		}
 	}
 	done := make(chan error, 1)
 	if len(rec.IDs) == 0 {
-		l.records.Window.Acquire(len(msgs), size)
-		l.records.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
+		l.recordStream.Window.Acquire(len(msgs), size)
+		l.recordStream.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
 		return <-done
 	}
-	l.records.Window.Acquire(len(msgs)+len(rec.IDs), size)
-	l.records.PublishOnce(rec.IDs, rec.IDRetention, size, func(err error) { done <- err }, msgs...)
+	l.recordStream.Window.Acquire(len(msgs)+len(rec.IDs), size)
+	l.recordStream.PublishOnce(rec.IDs, rec.IDRetention, size, func(err error) { done <- err }, msgs...)
 	err = <-done
-	if errors.Is(err, stream.ErrDuplicate) && l.isStored(rec) {
+	if errors.Is(err, stream.ErrDuplicate) && l.isRecordStored(rec) {
 		return nil // The duplicate is this record itself: the PubAck of an earlier try was lost.
 	}
 	return err
@@ -75,10 +75,10 @@ func (l *Log) writeRecord(rec *record) error {
 // WasCommitted reports whether a transaction with the given deduplication ID has been committed and is still
 // remembered.
 func (l *Log) WasCommitted(id string) (bool, error) {
-	return l.hasSubject(l.records.MarkerSubject(id))
+	return l.hasSubject(l.recordStream.MarkerSubject(id))
 }
 
-func (l *Log) isStored(rec *record) bool {
+func (l *Log) isRecordStored(rec *record) bool {
 	found, err := l.hasSubject(recordPrefix + rec.id + ".0")
 	return found && err == nil
 }
@@ -101,9 +101,9 @@ func (l *Log) hasSubject(subject string) (found bool, err error) {
 	return found, err
 }
 
-// encode encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
-func (l *Log) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
-	stored := storedRecord{At: rec.created, Acks: rec.Acks}
+// encodeRecord encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
+func (l *Log) encodeRecord(rec *record) (msgs []*nats.Msg, size int, err error) {
+	stored := storedRecord{At: rec.createdAt, Acks: rec.Acks}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
 		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.NATSHeaders(), Body: s.Body, Options: s.Options})
@@ -112,18 +112,18 @@ func (l *Log) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
 		return nil, 0, fmt.Errorf("writing a transaction: %w", err)
 	}
-	size, maxChunk := b.Len(), int(l.cfg.Broker.Data.MaxPayload())-headerReserve
+	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.Data.MaxPayload())-headerReserve
 	for b.Len() > 0 {
-		msgs = append(msgs, &nats.Msg{Subject: recordPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunk)})
+		msgs = append(msgs, &nats.Msg{Subject: recordPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunkBytes)})
 	}
 	return msgs, size, nil
 }
 
-// load reads and decodes the record with the given ID, which is stored in the given number of chunks.
-func (l *Log) load(ctx context.Context, records jetstream.Stream, id string, chunks int) (*record, error) {
+// loadRecord reads and decodes the record with the given ID, which is stored in numChunks messages.
+func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id string, numChunks int) (*record, error) {
 	var b bytes.Buffer
-	for i := range chunks {
-		m, err := records.GetLastMsgForSubject(ctx, recordPrefix+id+"."+strconv.Itoa(i))
+	for i := range numChunks {
+		m, err := recordStream.GetLastMsgForSubject(ctx, recordPrefix+id+"."+strconv.Itoa(i))
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +133,7 @@ func (l *Log) load(ctx context.Context, records jetstream.Stream, id string, chu
 	if err := gob.NewDecoder(&b).Decode(&stored); err != nil {
 		return nil, fmt.Errorf("reading the transaction %s: %w", id, err)
 	}
-	rec := &record{id: id, created: stored.At, Transaction: Transaction{Acks: stored.Acks}}
+	rec := &record{id: id, createdAt: stored.At, Transaction: Transaction{Acks: stored.Acks}}
 	for _, s := range stored.Sends {
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
 	}

@@ -18,13 +18,13 @@ const (
 	// recoveryDelay is how long this node waits, after it first sees an unfinished record, before it applies the record
 	// itself. It is also the interval between scans for records.
 	recoveryDelay = 5 * time.Second
-	// cleanupDelay is the time from applying a record to deleting it, and also the time from deleting the record to
-	// deleting its deduplication markers. The delay gives JetStream time to remove the acked messages. It must be less
-	// than half of recoveryDelay.
+	// cleanupDelay is the wait before each of two cleanup steps. The first step deletes an applied record, and the
+	// second deletes its deduplication markers. The delay gives JetStream time to remove the acked messages. It must be
+	// less than half of recoveryDelay.
 	cleanupDelay = 2 * time.Second
-	// sharedMarkerDelay is how long the deduplication markers of a deleted record are kept if another node may still be
-	// applying the record. It is longer than applying a record can take.
-	sharedMarkerDelay = time.Minute
+	// sharedMarkerRetention is how long the deduplication markers of a deleted record are kept if another node may
+	// still be applying the record. It is longer than applying a record can take.
+	sharedMarkerRetention = time.Minute
 	// cleanupInterval is how often applied records and their markers are checked for deletion.
 	cleanupInterval = time.Second
 	// If two scans for records are more than maxScanGap apart, recovery has fallen behind. catchUpDelay is how long
@@ -34,11 +34,11 @@ const (
 
 // pendingCleanup tracks the record and the deduplication markers of an applied transaction until they are deleted.
 type pendingCleanup struct {
-	id         string // the record's ID; empty once the record is deleted
-	markers    []marker
-	created    time.Time // when the record was created
-	delayStart time.Time // start of the wait for the next deletion (first the record, then the markers)
-	exclusive  bool      // no other node can have started to apply the record
+	id              string // the record's ID; empty once the record is deleted
+	markers         []markerLocation
+	recordCreatedAt time.Time // when the record was created
+	delayStart      time.Time // start of the wait for the next deletion (first the record, then the markers)
+	appliedOnlyHere bool      // no other node can have started to apply the record
 }
 
 // orphanRecord is a record in the stream that this node is not applying. Either another node wrote it, or this node
@@ -60,15 +60,15 @@ func (l *Log) runRecovery() {
 		if err := l.recoverAll(ctx, recoveryDelay); err != nil {
 			l.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
 		} else {
-			l.recordScan(catchUpDelay)
+			l.markScanDone(catchUpDelay)
 		}
 		cancel()
 	}
 }
 
-// recordScan notes a successful scan for records. If the previous scan was more than maxScanGap ago, recovery has
-// fallen behind, and counts as caught up again only when delay has passed.
-func (l *Log) recordScan(delay time.Duration) {
+// markScanDone notes a successful scan for unfinished redo records. If the previous scan was more than maxScanGap ago,
+// recovery has fallen behind. Recovery then counts as caught up only after delay has passed.
+func (l *Log) markScanDone(delay time.Duration) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,26 +88,26 @@ func (l *Log) markRecoveryBehind() {
 
 // isCaughtUpSince reports whether recovery has kept up from the given time until now. Keeping up means that every
 // unfinished record was applied before JetStream could redeliver the messages that it acks.
-func (l *Log) isCaughtUpSince(since time.Time) bool {
+func (l *Log) isCaughtUpSince(startTime time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return time.Since(l.lastScan) <= maxScanGap && !since.Before(l.caughtUpAt)
+	return time.Since(l.lastScan) <= maxScanGap && !startTime.Before(l.caughtUpAt)
 }
 
 // recoverAll scans the record stream and applies the orphan records that were first seen at least minAge ago, oldest
 // first.
 func (l *Log) recoverAll(ctx context.Context, minAge time.Duration) error {
-	records, chunks, err := l.listRecords(ctx)
+	recordStream, chunkCounts, err := l.listRecords(ctx)
 	if err != nil {
 		return err
 	}
-	orphans := l.updateOrphans(chunks)
+	orphans := l.updateOrphans(chunkCounts)
 	for _, id := range slices.SortedFunc(maps.Keys(orphans), func(a, b string) int { return orphans[a].firstSeen.Compare(orphans[b].firstSeen) }) {
 		orphan := orphans[id]
 		if time.Since(orphan.firstSeen) < minAge || l.isRecordInProgress(id) {
 			continue
 		}
-		if err := l.recoverRecord(ctx, records, id, chunks[id]); err != nil && !orphan.errorLogged {
+		if err := l.recoverRecord(ctx, recordStream, id, chunkCounts[id]); err != nil && !orphan.errorLogged {
 			orphan.errorLogged = true
 			l.cfg.Logger.Warn("a transaction waits to be finished", "id", id, "err", err)
 		}
@@ -116,8 +116,8 @@ func (l *Log) recoverAll(ctx context.Context, minAge time.Duration) error {
 }
 
 // recoverRecord loads and applies one orphan record, which is stored in the given number of chunks.
-func (l *Log) recoverRecord(ctx context.Context, records jetstream.Stream, id string, chunks int) error {
-	rec, err := l.load(ctx, records, id, chunks)
+func (l *Log) recoverRecord(ctx context.Context, recordStream jetstream.Stream, id string, numChunks int) error {
+	rec, err := l.loadRecord(ctx, recordStream, id, numChunks)
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return nil // Another node has completed the record.
 	}
@@ -137,28 +137,28 @@ func (l *Log) recoverRecord(ctx context.Context, records jetstream.Stream, id st
 
 // listRecords returns the record stream and the number of chunks of each record, by ID. It waits until the records are
 // on disk, because the server also lists records whose fsync failed, and such records must not be applied.
-func (l *Log) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
-	records, err = l.cfg.Broker.JS.Stream(ctx, streamName)
+func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, chunkCounts map[string]int, err error) {
+	recordStream, err = l.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		l.overHalfFull.Store(false)
+		l.streamOverHalfFull.Store(false)
 		return nil, nil, nil
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	info, err := records.Info(ctx, jetstream.WithSubjectFilter(recordPrefix+">"))
+	info, err := recordStream.Info(ctx, jetstream.WithSubjectFilter(recordPrefix+">"))
 	if err != nil {
 		return nil, nil, err
 	}
-	l.overHalfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
+	l.streamOverHalfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
 	if len(info.State.Subjects) == 0 {
-		return records, nil, nil
+		return recordStream, nil, nil
 	}
-	chunks = make(map[string]int)
+	chunkCounts = make(map[string]int)
 	for subject := range info.State.Subjects {
-		chunks[recordID(subject)]++
+		chunkCounts[recordID(subject)]++
 	}
-	return records, chunks, l.cfg.Broker.AwaitDurable(ctx, streamName)
+	return recordStream, chunkCounts, l.cfg.Broker.AwaitDurable(ctx, streamName)
 }
 
 // streamCapacity returns the size limit of the record stream in bytes, or maxStreamBytes if it has none.
@@ -170,12 +170,12 @@ func streamCapacity(cfg jetstream.StreamConfig) int64 {
 }
 
 // updateOrphans updates the set of orphan records from the result of listRecords, and returns a copy of the set.
-func (l *Log) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
+func (l *Log) updateOrphans(chunkCounts map[string]int) map[string]*orphanRecord {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.orphans, func(id string, _ *orphanRecord) bool { return chunks[id] == 0 })
-	for id := range chunks {
-		if l.orphans[id] == nil && !l.inProgress[id] {
+	maps.DeleteFunc(l.orphans, func(id string, _ *orphanRecord) bool { return chunkCounts[id] == 0 })
+	for id := range chunkCounts {
+		if l.orphans[id] == nil && !l.recordsInProgress[id] {
 			l.orphans[id] = &orphanRecord{firstSeen: time.Now()}
 		}
 	}
@@ -183,47 +183,47 @@ func (l *Log) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
 }
 
 // scheduleCleanup queues an applied record and its markers for deletion by cleanUp.
-func (l *Log) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
+func (l *Log) scheduleCleanup(rec *record, markers []markerLocation, appliedOnlyHere bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cleanups = append(l.cleanups, pendingCleanup{id: rec.id, markers: markers, created: rec.created, delayStart: time.Now(), exclusive: exclusive})
+	l.cleanups = append(l.cleanups, pendingCleanup{id: rec.id, markers: markers, recordCreatedAt: rec.createdAt, delayStart: time.Now(), appliedOnlyHere: appliedOnlyHere})
 }
 
 // cleanUp deletes the applied records whose cleanup delay has passed. A later call deletes their deduplication markers.
 func (l *Log) cleanUp(now time.Time) {
 	l.mu.Lock()
-	pending := l.cleanups
+	cleanups := l.cleanups
 	l.cleanups = nil
 	l.mu.Unlock()
-	// Sync before deleting, so that a crash cannot undo the acks of a deleted record, or restore a record whose markers
-	// are gone.
+	// Sync before deleting. Otherwise a crash could undo the acks of a deleted record. It could also restore a record
+	// without its deduplication markers, and the messages would be stored twice.
 	syncOnce := sync.OnceValue(l.cfg.Broker.Sync)
-	var remaining []pendingCleanup
-	for _, c := range pending {
+	var unfinishedCleanups []pendingCleanup
+	for _, c := range cleanups {
 		delay := cleanupDelay
-		if c.id == "" && !c.exclusive {
-			delay = sharedMarkerDelay
+		if c.id == "" && !c.appliedOnlyHere {
+			delay = sharedMarkerRetention
 		}
 		switch {
 		case now.Sub(c.delayStart) < delay || syncOnce() != nil:
-			remaining = append(remaining, c)
+			unfinishedCleanups = append(unfinishedCleanups, c)
 		case c.id == "":
 			for _, m := range c.markers {
-				if err := l.purge(m.stream, m.subject); err != nil {
+				if err := l.purgeSubject(m.stream, m.subject); err != nil {
 					l.cfg.Logger.Debug("the marker of a transaction stays until it expires", "stream", m.stream, "err", err)
 				}
 			}
 		default:
-			if err := l.purge(streamName, recordPrefix+c.id+".>"); err != nil {
-				remaining = append(remaining, c) // Keep the markers, or the record would be applied twice.
+			if err := l.purgeSubject(streamName, recordPrefix+c.id+".>"); err != nil {
+				unfinishedCleanups = append(unfinishedCleanups, c) // Keep the markers, or the record would be applied twice.
 				continue
 			}
 			l.unmarkRecordInProgress(c.id)
-			remaining = append(remaining, pendingCleanup{markers: c.markers, delayStart: now, exclusive: c.exclusive && now.Sub(c.created) < recoveryDelay})
+			unfinishedCleanups = append(unfinishedCleanups, pendingCleanup{markers: c.markers, delayStart: now, appliedOnlyHere: c.appliedOnlyHere && now.Sub(c.recordCreatedAt) < recoveryDelay})
 		}
 	}
 	l.mu.Lock()
-	l.cleanups = append(remaining, l.cleanups...)
+	l.cleanups = append(unfinishedCleanups, l.cleanups...)
 	l.mu.Unlock()
 }
 
@@ -237,16 +237,16 @@ func (l *Log) purgeStaleMarkers(ctx context.Context) error {
 		return nil // Those records still need their markers. Stale ones expire, or are purged after the next crash.
 	}
 	var streamNames []string
-	list := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
-	for info := range list.Info() {
+	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
+	for info := range streamLister.Info() {
 		if info.Config.Name != streamName && info.State.NumSubjects > 0 && info.State.Msgs > 0 {
 			streamNames = append(streamNames, info.Config.Name)
 		}
 	}
 	for _, name := range streamNames {
-		if err := l.purge(name, stream.MarkerWildcard); err != nil {
+		if err := l.purgeSubject(name, stream.MarkerWildcard); err != nil {
 			return err
 		}
 	}
-	return errors.Join(list.Err(), l.purge(streamName, l.records.MarkerSubject(topicMarkerPrefix+">")))
+	return errors.Join(streamLister.Err(), l.purgeSubject(streamName, l.recordStream.MarkerSubject(topicMarkerPrefix+">")))
 }

@@ -58,12 +58,12 @@ type Config struct {
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
 // left unfinished, and deletes completed ones. Its methods are safe for concurrent use.
 type Log struct {
-	cfg          Config
-	records      *stream.Stream
-	overHalfFull atomic.Bool // the record stream was more than half full at the last scan
+	cfg                Config
+	recordStream       *stream.Stream
+	streamOverHalfFull atomic.Bool // the record stream was more than half full at the last scan
 
 	mu                sync.Mutex
-	inProgress        map[string]bool          // guarded by mu; records that this node is applying or has yet to delete
+	recordsInProgress map[string]bool          // guarded by mu; records that this node is applying or has yet to delete
 	orphans           map[string]*orphanRecord // guarded by mu; all other records in the stream, by ID
 	cleanups          []pendingCleanup         // guarded by mu; applied transactions that await cleanup
 	deadLetters       []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
@@ -92,9 +92,9 @@ type Transaction struct {
 
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Log {
-	l := &Log{cfg: cfg, inProgress: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
-	l.records = stream.NewStream(cfg.Bridge.Streams, streamName)
-	l.records.Ensure = l.ensureStream
+	l := &Log{cfg: cfg, recordsInProgress: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
+	l.recordStream = stream.NewStream(cfg.Bridge.Streams, streamName)
+	l.recordStream.Ensure = l.ensureStream
 	l.lifetime, l.cancelLifetime = context.WithCancel(context.Background())
 	return l
 }
@@ -106,7 +106,7 @@ func (l *Log) Start(ctx context.Context) error {
 		if err := l.recoverAll(ctx, 0); err != nil {
 			return err
 		}
-		l.recordScan(0)
+		l.markScanDone(0)
 		if !l.cfg.CleanStart {
 			if err := l.purgeStaleMarkers(ctx); err != nil {
 				return err
@@ -124,26 +124,26 @@ func (l *Log) Stop() {
 	l.cancelLifetime()
 	l.mu.Unlock()
 	l.wg.Wait()
-	markerDelay := sharedMarkerDelay // The embedded server stops too, so no other node needs the markers.
+	markerDelay := sharedMarkerRetention // The embedded server stops too, so no other node needs the markers.
 	if l.cfg.Broker.External() {
 		markerDelay = cleanupDelay
 	}
-	recordsDue := time.Now().Add(cleanupDelay)
-	l.cleanUp(recordsDue) // Delete the records first, then their markers.
-	l.cleanUp(recordsDue.Add(markerDelay))
+	recordDeletionTime := time.Now().Add(cleanupDelay)
+	l.cleanUp(recordDeletionTime) // Delete the records first, then their markers.
+	l.cleanUp(recordDeletionTime.Add(markerDelay))
 }
 
 // ensureStream creates the record stream if it does not exist.
 func (l *Log) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
-		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.records.MarkerSubject(">")},
+		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.recordStream.MarkerSubject(">")},
 		Storage: l.cfg.Broker.Storage(), Replicas: l.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
 		AllowMsgTTL: true, AllowAtomicPublish: true, // No AllowDirect: a replica could miss the latest records.
 	}
 	if !l.cfg.Broker.External() {
 		cfg.MaxBytes = maxStreamBytes
 	}
-	return l.records.CreateIfMissing(ctx, cfg, nil)
+	return l.recordStream.CreateIfMissing(ctx, cfg, nil)
 }
 
 // Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
@@ -153,14 +153,14 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than ErrInDoubt, the
 // transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
-	rec := &record{id: rand.Text(), created: time.Now(), Transaction: tx}
-	if len(tx.IDs) > 0 && l.overHalfFull.Load() {
+	rec := &record{id: rand.Text(), createdAt: time.Now(), Transaction: tx}
+	if len(tx.IDs) > 0 && l.streamOverHalfFull.Load() {
 		return ErrTooManyIDs
 	}
-	if err := l.prepare(tx.Sends); err != nil {
+	if err := l.prepareDestinations(tx.Sends); err != nil {
 		return err
 	}
-	if err := l.checkInputs(tx); err != nil {
+	if err := l.checkNotAlreadyAcked(tx); err != nil {
 		return err
 	}
 	l.markRecordInProgress(rec.id)
@@ -189,17 +189,17 @@ func (l *Log) Commit(tx Transaction) error {
 func (l *Log) markRecordInProgress(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.inProgress[id] = true
+	l.recordsInProgress[id] = true
 }
 
 func (l *Log) isRecordInProgress(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.inProgress[id]
+	return l.recordsInProgress[id]
 }
 
 func (l *Log) unmarkRecordInProgress(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.inProgress, id)
+	delete(l.recordsInProgress, id)
 }

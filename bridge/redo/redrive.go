@@ -65,7 +65,7 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 		return result, fmt.Errorf("looking at dead letters: %w", err)
 	}
 	defer func() {
-		result.Skipped = len(rd.skipped)
+		result.Skipped = len(rd.skippedDeliveries)
 		err = errors.Join(err, rd.close())
 	}()
 	state := rd.dlq.CachedInfo().State
@@ -88,13 +88,13 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 // redriver holds the state of one call to Redrive.
 type redriver struct {
 	fetcher
-	dlq     jetstream.Stream
-	skipped []stream.Delivery
+	dlq               jetstream.Stream
+	skippedDeliveries []stream.Delivery
 }
 
 // close requeues the skipped messages and releases the dead-letter queue if it is exclusive.
 func (rd *redriver) close() error {
-	err := rd.log.cfg.Bridge.Streams.Requeue(rd.skipped)
+	err := rd.log.cfg.Bridge.Streams.Requeue(rd.skippedDeliveries)
 	if cfg := rd.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
 		ctx, cancel := rd.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
 		defer cancel()
@@ -114,7 +114,7 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 		d := stream.Delivery{Reply: letter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(letter.Data)}
 		origin, ok := rd.log.originQueue(letter)
 		if !ok {
-			rd.skipped = append(rd.skipped, d)
+			rd.skippedDeliveries = append(rd.skippedDeliveries, d)
 			continue
 		}
 		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
@@ -148,8 +148,8 @@ func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 		return 0, nil
 	}
 	for i := range tx.Acks {
-		single := Transaction{IDs: tx.IDs[i : i+1], IDRetention: tx.IDRetention, Acks: tx.Acks[i : i+1], HeldSince: tx.HeldSince, Sends: tx.Sends[i : i+1]}
-		n, err := l.commitRedrive(single)
+		singleMessageTx := Transaction{IDs: tx.IDs[i : i+1], IDRetention: tx.IDRetention, Acks: tx.Acks[i : i+1], HeldSince: tx.HeldSince, Sends: tx.Sends[i : i+1]}
+		n, err := l.commitRedrive(singleMessageTx)
 		if moved += n; err != nil {
 			return moved, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks[i+1:]))
 		}
@@ -157,14 +157,15 @@ func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 	return moved, nil
 }
 
-// originQueue returns the queue to which a dead letter is redriven, and false if it cannot be redriven. A message that
-// a client sent directly to a dead-letter queue goes to the queue that the dead-letter queue belongs to.
+// originQueue returns the queue to which a dead letter is moved back. It returns false if the dead letter cannot be
+// moved back. A message that a client sent directly to a dead-letter queue has no recorded origin, and goes to the
+// corresponding main queue.
 func (l *Log) originQueue(letter *nats.Msg) (router.Route, bool) {
-	from := message.DeadLetterSource(letter.Header)
-	if from == "" {
+	sourceDestination := message.DeadLetterSource(letter.Header)
+	if sourceDestination == "" {
 		channel, _ := l.cfg.Router.Channel(router.Queues, letter.Subject)
-		from = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterPrefix)
+		sourceDestination = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterPrefix)
 	}
-	route, err := l.cfg.Router.Parse(from, router.Send)
+	route, err := l.cfg.Router.Parse(sourceDestination, router.Send)
 	return route, err == nil && route.Pattern == router.Queues && route.Binding == nil
 }

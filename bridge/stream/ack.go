@@ -20,16 +20,16 @@ const maxBufferedAcks = 200_000
 
 // nackFlushInterval is how long nacks with a redelivery delay are collected before they are sent together.
 //
-// After each such nack, JetStream postpones its check for due messages by 10 ms, so a steady flow of nacks would block
-// redelivery. While acks are pending, JetStream postpones the check by 100 ms, so the interval must not be a multiple
-// of 100 ms.
+// Each delayed nack makes JetStream postpone its next redelivery check by 10 ms. Sending these nacks one by one could
+// therefore block redelivery. Pending acks postpone the same check by 100 ms, so the interval must not be a multiple of
+// 100 ms.
 const nackFlushInterval = 150 * time.Millisecond
 
 // The payloads of JetStream's ack protocol.
 var (
-	ackPayload      = []byte("+ACK")
-	nakNowPayload   = []byte("-NAK")
-	progressPayload = []byte("+WPI")
+	ackPayload          = []byte("+ACK")
+	immediateNakPayload = []byte("-NAK")
+	progressPayload     = []byte("+WPI")
 )
 
 // Delivery identifies one delivery of a message to a client, so that it can be acked or nacked. Package redo stores it
@@ -66,7 +66,7 @@ func (c *Client) Nack(d Delivery, delay time.Duration) error {
 		c.delayedNacks.add(d, time.Now().Add(delay))
 		return nil
 	}
-	return c.sendAck(d.Reply, nakNowPayload)
+	return c.sendAck(d.Reply, immediateNakPayload)
 }
 
 // ConfirmNack is like ConfirmAck, but rejects the deliveries. delay returns the redelivery delay for each of them.
@@ -76,7 +76,7 @@ func (c *Client) ConfirmNack(deliveries []Delivery, delay func(Delivery) time.Du
 
 func nakPayload(delay time.Duration) []byte {
 	if delay <= 0 {
-		return nakNowPayload
+		return immediateNakPayload
 	}
 	return append(strconv.AppendInt([]byte(`-NAK {"delay": `), int64(delay), 10), '}')
 }
@@ -120,8 +120,10 @@ func sortDeliveries(deliveries []Delivery) {
 }
 
 // requeueDelay returns the redelivery delay for requeued messages. The delay is 0, except just before the embedded
-// server shuts down. JetStream forgets a plain nack when it restarts, but saves the due time of a delayed nack, so a
-// minimal delay gets the message redelivered right after the restart.
+// server shuts down.
+//
+// JetStream forgets a plain nack when it restarts, but it saves a delayed nack. A delay of one nanosecond therefore
+// gets the message redelivered right after the restart.
 func (c *Client) requeueDelay() time.Duration {
 	if c.serverClosing.Load() {
 		return time.Nanosecond
@@ -178,7 +180,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery)
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: reportResult, reply: d.Reply, payload: payload(d), external: external})
+		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: reportResult, reply: d.Reply, payload: payload(d), serverIsExternal: external})
 	}
 }
 
@@ -193,9 +195,9 @@ func AfterAll(n int, done func(error)) func(error) {
 			errs = append(errs, err)
 		}
 		n--
-		last := n == 0
+		isLastCall := n == 0
 		mu.Unlock()
-		if last {
+		if isLastCall {
 			done(errors.Join(errs...))
 		}
 	}
@@ -204,16 +206,16 @@ func AfterAll(n int, done func(error)) func(error) {
 // confirmedAck is an ack or nack that is sent as a request, so that JetStream confirms it.
 type confirmedAck struct {
 	resend.Entry
-	done     func(error)
-	reply    string
-	payload  []byte
-	external bool // the NATS server is external, so temporary errors are retried
+	done             func(error)
+	reply            string
+	payload          []byte
+	serverIsExternal bool // if true, temporary errors are retried
 }
 
 // Transmit implements resend.Item.
 func (a *confirmedAck) Transmit(try int, _ uint64) {
 	a.Conn().RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
-		mayRetry := a.external
+		mayRetry := a.serverIsExternal
 		if err == nil && message.IsNoResponders(m) {
 			err = ErrNoStream
 			info, _ := message.ParseAckSubject(a.reply)
@@ -226,27 +228,28 @@ func (a *confirmedAck) Transmit(try int, _ uint64) {
 // Complete implements resend.Item.
 func (a *confirmedAck) Complete(err error) { a.done(err) }
 
-// nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval. Besides the nacks of
-// clients, it handles messages that were sent with a delivery delay: such a message is stored in its queue right away,
-// and nacked if JetStream delivers it before it is due.
+// nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval.
+//
+// The batcher also implements delayed delivery. A delayed message is stored in its queue right away. If JetStream
+// delivers the message too early, it is nacked with the remaining delay.
 type nackBatcher struct {
 	client *Client
 
-	mu      sync.Mutex
-	pending []delayedNack // guarded by mu
+	mu          sync.Mutex
+	unsentNacks []delayedNack // guarded by mu
 }
 
 // delayedNack is a nack that has not been sent yet.
 type delayedNack struct {
-	reply string
-	due   time.Time
+	reply       string
+	redeliverAt time.Time
 }
 
 // add schedules a delivery for redelivery at the due time. It does not wait for NATS.
 func (b *nackBatcher) add(delivery Delivery, due time.Time) {
 	b.mu.Lock()
-	b.pending = append(b.pending, delayedNack{delivery.Reply, due})
-	isFirst := len(b.pending) == 1
+	b.unsentNacks = append(b.unsentNacks, delayedNack{delivery.Reply, due})
+	isFirst := len(b.unsentNacks) == 1
 	b.mu.Unlock()
 	if isFirst && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
 		b.flush()
@@ -256,12 +259,12 @@ func (b *nackBatcher) add(delivery Delivery, due time.Time) {
 // flush sends the collected nacks.
 func (b *nackBatcher) flush() {
 	b.mu.Lock()
-	pending := b.pending
-	b.pending = nil
+	pending := b.unsentNacks
+	b.unsentNacks = nil
 	b.mu.Unlock()
 	now := time.Now() // Read the clock once, so that messages with the same due time stay in order.
 	for _, nack := range pending {
-		if err := b.client.sendAck(nack.reply, nakPayload(nack.due.Sub(now))); err != nil {
+		if err := b.client.sendAck(nack.reply, nakPayload(nack.redeliverAt.Sub(now))); err != nil {
 			b.client.log.Debug("a message was not given back, it comes again after the ack wait", "err", err)
 		}
 	}

@@ -56,9 +56,9 @@ const (
 	electionPeriod         = 8 * time.Second
 )
 
-// Retry runs f, which calls the JetStream API. With the embedded server it runs f once. With an external server it
-// retries with backoff while NATS is temporarily unavailable, and returns ErrTimeout after the publish timeout or
-// ErrStopped if the Client stops first.
+// Retry runs f, which calls the JetStream API. With the embedded server, f runs once. With an external server, f is
+// retried with backoff while NATS is temporarily unavailable. Retry gives up with ErrTimeout after the publish timeout,
+// or with ErrStopped when the Client stops.
 func (c *Client) Retry(f func(context.Context) error) error {
 	if !c.cfg.Broker.External() {
 		ctx, cancel := c.WithTimeout(APITimeout)
@@ -67,13 +67,13 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	}
 	ctx, cancel := c.WithTimeout(c.cfg.PublishTimeout)
 	defer cancel()
-	began := time.Now()
+	startTime := time.Now()
 	for backoff := resend.MinBackoff / 2; ; backoff = min(2*backoff, resend.MaxBackoff) {
 		timeout := electionAttemptTimeout
-		if time.Since(began) > electionPeriod {
+		if time.Since(startTime) > electionPeriod {
 			timeout = checkTimeout
 		}
-		err := c.tryOnce(ctx, timeout, f)
+		err := c.callAPIOnce(ctx, timeout, f)
 		if c.isStopping() && (isRetryableAPIError(err) || errors.Is(err, context.Canceled)) {
 			return ErrStopped
 		}
@@ -89,9 +89,9 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	}
 }
 
-// tryOnce calls f with a timeout. It fails immediately if the control connection is down, and cancels f if that
-// connection reconnects, because the response is then lost.
-func (c *Client) tryOnce(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
+// callAPIOnce calls f with a timeout. It fails immediately if the control connection is down. If the connection
+// reconnects during the call, the response is lost, so f is canceled.
+func (c *Client) callAPIOnce(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
 	if !c.cfg.Broker.Control.IsConnected() {
 		return nats.ErrDisconnected
 	}
@@ -99,9 +99,9 @@ func (c *Client) tryOnce(ctx context.Context, timeout time.Duration, f func(cont
 	defer cancel()
 	generation := c.cfg.Broker.Control.Generation()
 	c.mu.Lock()
-	linkCtx := c.linkCtx
+	untilReconnect := c.untilReconnectCtx
 	c.mu.Unlock()
-	defer context.AfterFunc(linkCtx, cancel)()
+	defer context.AfterFunc(untilReconnect, cancel)()
 	err := f(ctx)
 	if err != nil && c.cfg.Broker.Control.Generation() != generation {
 		return nats.ErrDisconnected

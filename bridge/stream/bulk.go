@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// MaxPageMessages is the most messages that a reader of a backlog may read before it lets other readers take a
-	// turn. See Client.AwaitTurn.
+	// MaxPageMessages limits the messages that a reader of a backlog may read at a time. After that many, the reader
+	// must let other readers go first. See Client.AwaitTurn.
 	MaxPageMessages = 64
 	// MaxPageBytes is the most bytes that a reader of a backlog may read before it lets other readers take a turn.
 	MaxPageBytes = 256 << 10
 	// maxSkipPageMessages replaces MaxPageMessages for a subscription that is skipping messages, not delivering them.
 	maxSkipPageMessages = 512
-	// turnTimeout is the longest that a reader may hold its turn at the bulkLimiter. The turn then ends automatically,
-	// because the reader may be waiting for messages that never arrive.
+	// turnTimeout is how long one reader of a backlog may keep the other readers waiting. After that time the
+	// bulkLimiter admits the next reader, because the first may be waiting for messages that never arrive.
 	turnTimeout = time.Second
 	// maxTurnDelay limits the pause that the bulkLimiter inserts between one reader's turn and the next.
 	maxTurnDelay = 10 * time.Millisecond
@@ -30,11 +30,11 @@ type bulkLimiter chan struct{}
 
 // newBulkLimiter returns a limiter that allows one reader for every two processors.
 func newBulkLimiter(external bool) bulkLimiter {
-	readers := max(1, runtime.GOMAXPROCS(0)/2)
+	maxReaders := max(1, runtime.GOMAXPROCS(0)/2)
 	if external {
-		readers = max(readers, minExternalBulkReaders)
+		maxReaders = max(maxReaders, minExternalBulkReaders)
 	}
-	return make(bulkLimiter, readers)
+	return make(bulkLimiter, maxReaders)
 }
 
 // AwaitTurn blocks until the caller may read one page, which is at most MaxPageMessages messages and MaxPageBytes
@@ -56,9 +56,11 @@ func (b bulkLimiter) AwaitTurn(stop <-chan struct{}) (endTurn func()) {
 	}
 }
 
-// limitToPage returns how many messages and bytes the puller may request while it reads a backlog. If it is the
-// puller's turn at the bulkLimiter, the result is the given credit, capped at one page. Otherwise limitToPage asks for
-// a turn and returns zero. The turn ends when the page has arrived.
+// limitToPage returns how many messages and bytes the puller may request while it reads a backlog. Readers of backlogs
+// take turns, and each turn allows one page of messages.
+//
+// During the puller's turn, the result is the given credit, capped at one page. At other times limitToPage asks for a
+// turn and returns zero. The turn ends when the page has arrived.
 func (p *puller) limitToPage(maxMessages, messages, bytes int) (int, int) {
 	switch {
 	case messages <= 0 || bytes <= 0:
@@ -70,7 +72,7 @@ func (p *puller) limitToPage(maxMessages, messages, bytes int) (int, int) {
 		p.turnRequested = p.client.Launch(func() {
 			if endTurn := p.client.AwaitTurn(p.stop); endTurn != nil {
 				select {
-				case p.turns <- endTurn:
+				case p.grantedTurns <- endTurn:
 				case <-p.done:
 					endTurn()
 				}

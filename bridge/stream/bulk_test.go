@@ -14,38 +14,38 @@ func TestBulkReadersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, stop := make(bulkLimiter, 1), make(chan struct{})
 		var mu sync.Mutex
-		var order []int    // guarded by mu
-		var endTurn func() // guarded by mu; ends the latest turn
+		var turnOrder []int // guarded by mu
+		var endTurn func()  // guarded by mu; ends the latest turn
 		for i := range 4 {
 			go func() {
 				if turn := b.AwaitTurn(stop); turn != nil {
 					mu.Lock()
-					order, endTurn = append(order, i), turn
+					turnOrder, endTurn = append(turnOrder, i), turn
 					mu.Unlock()
 				}
 			}()
 			synctest.Wait()
 		}
-		check := func(when string, want ...int) {
+		checkTurnOrder := func(stage string, want ...int) {
 			t.Helper()
 			synctest.Wait()
 			mu.Lock()
 			defer mu.Unlock()
-			if !slices.Equal(order, want) {
-				t.Errorf("%s: got turns %v, want %v", when, order, want)
+			if !slices.Equal(turnOrder, want) {
+				t.Errorf("%s: got turns %v, want %v", stage, turnOrder, want)
 			}
 		}
-		check("initially", 0)
+		checkTurnOrder("initially", 0)
 		time.Sleep(5 * time.Millisecond)
 		endTurn()
-		check("right after the first turn", 0)
+		checkTurnOrder("right after the first turn", 0)
 		time.Sleep(4 * time.Millisecond)
-		check("during the delay", 0)
+		checkTurnOrder("during the delay", 0)
 		time.Sleep(2 * time.Millisecond)
-		check("after the delay", 0, 1)
+		checkTurnOrder("after the delay", 0, 1)
 		time.Sleep(turnTimeout + time.Millisecond)
-		check("after a turn timed out", 0, 1, 2)
+		checkTurnOrder("after a turn timed out", 0, 1, 2)
 		close(stop)
-		check("after stop", 0, 1, 2)
+		checkTurnOrder("after stop", 0, 1, 2)
 	})
 }

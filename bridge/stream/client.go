@@ -41,11 +41,11 @@ type Client struct {
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
 
-	trustedGeneration atomic.Uint64     // see TrustCurrentLink
-	scheduler         *resend.Scheduler // drives the retries and timeouts of all senders
-	streams           sync.Map          // the streams known to exist, as *Stream by name
-	pendingOutages    atomic.Int32      // reconnects that AfterOutage has not handled yet
-	savedWatermarks   sync.Map          // restored Watermark sequences by stream name; NewStream removes them
+	trustedGeneration     atomic.Uint64     // the control connection's generation (connect count) at TrustCurrentLink
+	scheduler             *resend.Scheduler // drives the retries and timeouts of all senders
+	streams               sync.Map          // the streams known to exist, as *Stream by name
+	unhandledReconnects   atomic.Int32      // number of reconnects for which AfterOutage has yet to run
+	savedMaxDeliveredSeqs sync.Map          // by stream name; set by RestoreWatermark, removed by NewStream
 
 	batchIDs   idGenerator
 	messageIDs idGenerator
@@ -58,8 +58,8 @@ type Client struct {
 
 	// wildcardMu keeps a subscription that matches all subjects from starting while a pull is being canceled. ListenOn
 	// takes the write lock, and cancelPulls holds the read lock across calls to NATS.
-	wildcardMu       sync.RWMutex
-	pendingWildcards atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
+	wildcardMu              sync.RWMutex
+	unconfirmedWildcardSubs atomic.Int32 // number of wildcard subscriptions that await the server
 
 	// Counters; see Stats.
 	pullRequests    atomic.Uint64
@@ -69,14 +69,14 @@ type Client struct {
 	droppedMessages atomic.Uint64
 
 	// Lifecycle.
-	stop           chan struct{}
-	lifetime       context.Context // canceled by Abandon or Stop
-	cancelLifetime context.CancelFunc
-	wg             sync.WaitGroup
-	mu             sync.Mutex
-	stopped        bool            // guarded by mu; Launch starts no more goroutines
-	linkCtx        context.Context // guarded by mu; canceled when the control connection reconnects
-	cancelLink     context.CancelFunc
+	stop              chan struct{}
+	lifetime          context.Context // canceled by Abandon or Stop
+	cancelLifetime    context.CancelFunc
+	wg                sync.WaitGroup
+	mu                sync.Mutex
+	stopped           bool            // guarded by mu; Launch starts no more goroutines
+	untilReconnectCtx context.Context // guarded by mu; canceled when the control connection reconnects
+	cancelOnReconnect context.CancelFunc
 }
 
 // New returns a Client. Call Start before using it.
@@ -89,7 +89,7 @@ func New(cfg Config) *Client {
 		largePullSlots: make(chan struct{}, maxLargePulls),
 	}
 	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
-	c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
+	c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
 	cfg.Broker.Data.IsResponse = isPubAck
 	c.batchIDs.prefix, c.messageIDs.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
@@ -133,9 +133,9 @@ func (c *Client) abandonRequests() {
 // requeued in a way that survives the restart.
 func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 
-// TrustCurrentLink records that the node has finished discovering the existing streams. From now until the control
-// connection next breaks, the Client assumes that JetStream's delivery counts are accurate, and does not raise the
-// Watermark of the streams that it finds.
+// TrustCurrentLink records that the node has finished discovering the existing streams. Until the control connection
+// next breaks, the Client assumes that JetStream's delivery counts are accurate. Messages of streams found during that
+// time are flagged as redelivered only if their count says so.
 func (c *Client) TrustCurrentLink() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
 
 // NotifyReconnect tells the Client that a NATS connection has reconnected. isControl is true for the control
@@ -143,8 +143,8 @@ func (c *Client) TrustCurrentLink() { c.trustedGeneration.Store(c.cfg.Broker.Con
 func (c *Client) NotifyReconnect(isControl bool) {
 	if isControl {
 		c.mu.Lock()
-		c.cancelLink()
-		c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
+		c.cancelOnReconnect()
+		c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
 		c.mu.Unlock()
 		c.scheduler.NotifyReconnect()
 	}
@@ -222,12 +222,12 @@ func (c *Client) HasSubscribers(subject string) (bool, error) {
 }
 
 // KnownStreams returns the streams that this node has found on NATS.
-func (c *Client) KnownStreams() (list []*Stream) {
+func (c *Client) KnownStreams() (streams []*Stream) {
 	c.streams.Range(func(_, st any) bool {
-		list = append(list, st.(*Stream))
+		streams = append(streams, st.(*Stream))
 		return true
 	})
-	return list
+	return streams
 }
 
 // handleReconnect restarts the pulls of all subscriptions and runs Config.AfterOutage in the background. It is called
@@ -236,11 +236,11 @@ func (c *Client) handleReconnect() {
 	for _, st := range c.KnownStreams() {
 		st.Resubscribe()
 	}
-	if c.pendingOutages.Add(1) > 1 {
+	if c.unhandledReconnects.Add(1) > 1 {
 		return // AfterOutage is running, and the loop below will call it again.
 	}
 	c.Launch(func() {
-		for pending := c.pendingOutages.Load(); pending > 0; pending = c.pendingOutages.Add(-pending) {
+		for numReconnects := c.unhandledReconnects.Load(); numReconnects > 0; numReconnects = c.unhandledReconnects.Add(-numReconnects) {
 			c.cfg.AfterOutage()
 		}
 	})

@@ -25,21 +25,21 @@ func TestAfterOutageRunsAgain(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	called, proceed := make(chan struct{}), make(chan struct{})
+	callbackStarted, releaseCallback := make(chan struct{}), make(chan struct{})
 	c := New(Config{Broker: b, Logger: slog.New(slog.DiscardHandler), AfterOutage: func() {
-		called <- struct{}{}
-		<-proceed
+		callbackStarted <- struct{}{}
+		<-releaseCallback
 	}})
 	c.Start()
 	defer c.Stop()
 	c.handleReconnect()
-	<-called
+	<-callbackStarted
 	c.handleReconnect()
 	c.handleReconnect()
-	proceed <- struct{}{}
+	releaseCallback <- struct{}{}
 	select {
-	case <-called:
-		proceed <- struct{}{}
+	case <-callbackStarted:
+		releaseCallback <- struct{}{}
 	case <-time.After(poll.Timeout):
 		t.Error("AfterOutage was not called for the second outage")
 	}

@@ -33,9 +33,9 @@ func (p *CorePublisher) Flush(done func(error)) { p.sendConfirmed(nil, done) }
 // If done is nil and NATS is unavailable, Send drops the message, counts it in Stats.Drops and returns nil.
 func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	if done != nil {
-		retained := m                       // Copying here keeps m off the heap when done is nil.
-		retained.Data = bytes.Clone(m.Data) // It may have to be sent again.
-		p.sendConfirmed(&retained, done)
+		msgCopy := m                       // Copying here keeps m off the heap when done is nil.
+		msgCopy.Data = bytes.Clone(m.Data) // It may have to be sent again.
+		p.sendConfirmed(&msgCopy, done)
 		return nil
 	}
 	err := p.sender.TryPublish(&m)

@@ -19,36 +19,36 @@ const duplicateRetryDelay = 20 * time.Millisecond
 // runs in its own goroutine.
 func (b *batch) dropDuplicates() {
 	c, sentBefore := b.stream.client, b.wasRetransmitted || b.Tries() > 1
-	remaining, err := c.withoutDuplicates(b.msgs)
+	unstoredMsgs, err := c.withoutDuplicates(b.msgs)
 	switch {
-	case err == nil && len(remaining) == 0 && !sentBefore:
+	case err == nil && len(unstoredMsgs) == 0 && !sentBefore:
 		err = ErrDuplicate
-	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its PubAck was lost.
+	case err == nil && len(unstoredMsgs) == 0: // An earlier transmission was stored, but its PubAck was lost.
 		b.finish(nil)
 		return
 	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
 		err = ErrTimeout
 	case err != nil && c.cfg.Broker.External() && isRetryablePublishError(err):
 		c.Sleep(resend.MinBackoff)
-		remaining, err = b.msgs, nil // The probe failed, so resubmit the whole batch.
-	case len(remaining) == len(b.msgs):
+		unstoredMsgs, err = b.msgs, nil // The probe failed, so resubmit the whole batch.
+	case len(unstoredMsgs) == len(b.msgs):
 		c.Sleep(duplicateRetryDelay) // The duplicate ID has just expired, or its message is still being stored.
 	}
 	if err != nil {
 		b.finish(err)
 		return
 	}
-	b.stream.Window.Release(len(b.msgs)-len(remaining), 0)
-	reduced := batch{
-		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: remaining, size: b.size,
+	b.stream.Window.Release(len(b.msgs)-len(unstoredMsgs), 0)
+	retryBatch := batch{
+		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, size: b.size,
 		hasMarker: b.hasMarker, wasRetransmitted: sentBefore, seqBeforeSend: b.seqBeforeSend, done: b.done,
 	}
-	reduced.submit()
+	retryBatch.submit()
 }
 
 // withoutDuplicates returns the messages whose IDs JetStream has not seen. It probes each ID by publishing it with an
 // invalid rollup header. JetStream checks for a duplicate before it rejects that header, so the probe is never stored.
-func (c *Client) withoutDuplicates(msgs []*nats.Msg) (remaining []*nats.Msg, probeErr error) {
+func (c *Client) withoutDuplicates(msgs []*nats.Msg) (unstoredMsgs []*nats.Msg, probeErr error) {
 	var wg sync.WaitGroup
 	results := make([]error, len(msgs))
 	for i, m := range msgs {
@@ -71,10 +71,10 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (remaining []*nats.Msg, pro
 		switch {
 		case errors.Is(err, ErrDuplicate):
 		case err == nil || HasErrorCode(err, codeRollupFailed, codeMessageIDInProcess):
-			remaining = append(remaining, msgs[i])
+			unstoredMsgs = append(unstoredMsgs, msgs[i])
 		default:
 			probeErr = errors.Join(probeErr, err)
 		}
 	}
-	return remaining, probeErr
+	return unstoredMsgs, probeErr
 }

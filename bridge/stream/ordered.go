@@ -40,9 +40,9 @@ type OrderedReceiver interface {
 // OrderedReader delivers the messages of a stream to one receiver, in order and without gaps. It serves the
 // subscriptions to stored topics that are not durable.
 //
-// The reader has a private, in-memory JetStream consumer without acks, and tracks its position itself. If the
-// consumer's sequence skips a number, the consumer disappears or the connection breaks, the reader creates a new
-// consumer that starts after the last message delivered. Its methods are safe for concurrent use.
+// The reader has a private, in-memory JetStream consumer without acks, and tracks its position itself. It replaces the
+// consumer after a missed delivery, a deleted consumer or a broken connection. The new consumer starts after the last
+// message delivered. The methods are safe for concurrent use.
 type OrderedReader struct {
 	puller
 	view     message.View
@@ -55,19 +55,19 @@ type OrderedReader struct {
 	lostOnce sync.Once
 
 	// Owned by run.
-	started               bool      // the first consumer has been created
+	hasStartPosition      bool      // the first consumer has been created
 	needsConsumer         bool      // the consumer must be recreated
 	consumerSeq           uint64    // consumer sequence of the current consumer's latest delivery
 	nextSeq               uint64    // all earlier stream sequences were delivered or skipped
-	streamCreated         int64     // creation time of the stream to which nextSeq refers, in Unix nanoseconds
-	snapshotSeq           uint64    // the stream's last sequence when the reader started
-	resumingSnapshot      bool      // StartLastPerChannel: the consumer was recreated before snapshotSeq was reached
+	streamCreatedAt       int64     // creation time of the stream to which nextSeq refers, in Unix nanoseconds
+	lastSeqAtStart        uint64    // the stream's last sequence when the reader started
+	resumingSnapshot      bool      // StartLastPerChannel: the consumer was recreated before lastSeqAtStart was reached
 	subscribedAt          time.Time // by the server's clock; earlier messages are history
 	readingHistory        bool      // a backlog of old messages is being read, one page at a time
-	scratch               []byte
+	encodeBuf             []byte
 	numDelivered          int    // number of messages delivered
-	drained               bool   // End.AtSnapshot: no messages are left
-	finished              bool   // the frame that marks the end has been delivered
+	noMessagesLeft        bool   // set only if End.AtSnapshot is true
+	endFrameDelivered     bool   // the frame that marks the end has been delivered
 	consumerSeqAtLastTick uint64 // value of consumerSeq at the previous tick
 }
 
@@ -112,7 +112,7 @@ func (o *OrderedReader) run() {
 func (o *OrderedReader) receive(m *nats.Msg) {
 	info, ok := message.ParseAckSubject(m.Reply)
 	switch {
-	case o.finished:
+	case o.endFrameDelivered:
 		return
 	case !ok:
 		if !o.handleStatus(m) || o.hasMissedDelivery(m) {
@@ -129,27 +129,27 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	o.consumerSeq++
 	o.readingHistory = o.readingHistory && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
 	switch {
-	case o.end.AtSnapshot && info.Sequence > o.snapshotSeq:
-		o.finish()
+	case o.end.AtSnapshot && info.Sequence > o.lastSeqAtStart:
+		o.deliverEndAndHalt()
 		return
 	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.StoredAt.Before(o.start.Time):
 		return
-	case o.resumingSnapshot && info.Sequence > o.snapshotSeq:
-		// After the snapshot every message must be delivered, not only the last of each channel.
-		o.nextSeq = o.snapshotSeq + 1
+	case o.resumingSnapshot && info.Sequence > o.lastSeqAtStart:
+		// Messages stored after the reader started must all be delivered, not only the last of each channel.
+		o.nextSeq = o.lastSeqAtStart + 1
 		o.recreateConsumer()
 		return
 	}
 	if o.deliver(m, info) {
 		o.nextSeq = info.Sequence + 1
 		if o.end.AtSnapshot && info.Pending == 0 || o.end.Limit > 0 && o.numDelivered >= o.end.Limit {
-			o.finish()
+			o.deliverEndAndHalt()
 		}
 	}
 }
 
-// deliver passes m to the receiver, or skips it if the view does not select it. It returns false if the receiver did
-// not accept the message, in which case the position must not advance.
+// deliver passes m to the receiver, or skips m if the subscription's selector or filter excludes it. It returns false
+// if the receiver did not accept the message. The read position must then not advance.
 func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	destination, ok := o.view.DestinationFor(o.client.cfg.Router, m.Subject)
 	if !ok {
@@ -163,11 +163,11 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		o.recreateConsumer() // The new consumer delivers the message again when there is credit.
 		return false
 	}
-	o.scratch = message.AppendTail(o.scratch[:0], o.view.Version, destination, m, &meta)
-	ok = o.receiver.DeliverStored(o.scratch)
+	o.encodeBuf = message.AppendTail(o.encodeBuf[:0], o.view.Version, destination, m, &meta)
+	ok = o.receiver.DeliverStored(o.encodeBuf)
 	o.numDelivered++
-	if cap(o.scratch) > message.MinSharedBodySize {
-		o.scratch = nil
+	if cap(o.encodeBuf) > message.MinSharedBodySize {
+		o.encodeBuf = nil
 	}
 	return ok
 }
@@ -176,10 +176,10 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 // while the reader works through a backlog of old messages. If a bounded replay has no messages left, pullCredit
 // delivers the frame that marks the end.
 func (o *OrderedReader) pullCredit() (messages, bytes int) {
-	if o.drained {
+	if o.noMessagesLeft {
 		// A receiver that has never had credit is not ready for the final frame yet.
 		if messages, _ = o.receiver.Credit(0); messages > 0 || o.numDelivered > 0 {
-			o.finish()
+			o.deliverEndAndHalt()
 		}
 		return 0, 0
 	}
@@ -201,8 +201,8 @@ func (o *OrderedReader) reportLost(err error) { o.lostOnce.Do(func() { o.receive
 
 // hasMissedDelivery reports whether the idle heartbeat m mentions a delivery that has not arrived.
 func (o *OrderedReader) hasMissedDelivery(m *nats.Msg) bool {
-	last, err := strconv.ParseUint(m.Header.Get("Nats-Last-Consumer"), 10, 64)
-	return err == nil && last > o.consumerSeq
+	lastSentSeq, err := strconv.ParseUint(m.Header.Get("Nats-Last-Consumer"), 10, 64)
+	return err == nil && lastSentSeq > o.consumerSeq
 }
 
 // tick implements pullHandler.
@@ -211,19 +211,19 @@ func (o *OrderedReader) tick(time.Time) {
 		o.recreateConsumer()
 		return
 	}
-	if o.end.AtSnapshot && !o.drained && o.consumerSeqAtLastTick == o.consumerSeq {
-		o.drained = o.isConsumerDrained()
+	if o.end.AtSnapshot && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq {
+		o.noMessagesLeft = o.isConsumerDrained()
 	}
 	o.consumerSeqAtLastTick = o.consumerSeq
 }
 
-// pullLost implements pullHandler.
-func (o *OrderedReader) pullLost() { o.recreateConsumer() }
+// handleLostPulls implements pullHandler.
+func (o *OrderedReader) handleLostPulls() { o.recreateConsumer() }
 
 // recreateConsumer replaces the consumer with a new one. If that fails, tick tries again.
 func (o *OrderedReader) recreateConsumer() {
 	if !o.needsConsumer {
-		o.needsConsumer, o.paused = true, true
+		o.needsConsumer, o.consumerMissing = true, true
 		o.deleteConsumer()
 	}
 	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
@@ -231,7 +231,7 @@ func (o *OrderedReader) recreateConsumer() {
 	err := o.createConsumer(ctx)
 	switch {
 	case err == nil:
-		o.needsConsumer, o.paused = false, false
+		o.needsConsumer, o.consumerMissing = false, false
 	case o.ctx.Err() != nil:
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		o.stream.verifyAsync()
@@ -266,11 +266,11 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if created := info.Created.UnixNano(); created != o.streamCreated {
-		o.streamCreated, o.nextSeq, o.snapshotSeq = created, 1, 0 // A new stream starts again at sequence 1.
+	if created := info.Created.UnixNano(); created != o.streamCreatedAt {
+		o.streamCreatedAt, o.nextSeq, o.lastSeqAtStart = created, 1, 0 // A new stream starts again at sequence 1.
 	}
-	o.resumingSnapshot = o.started && o.start.Kind == StartLastPerChannel && o.nextSeq <= o.snapshotSeq
-	if o.started && !o.resumingSnapshot {
+	o.resumingSnapshot = o.hasStartPosition && o.start.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
+	if o.hasStartPosition && !o.resumingSnapshot {
 		Start{Kind: StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
 	} else {
 		o.start.Apply(&cfg)
@@ -279,8 +279,8 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !o.started {
-		if err := o.recordStart(ctx, consumer); err != nil {
+	if !o.hasStartPosition {
+		if err := o.initPosition(ctx, consumer); err != nil {
 			return err
 		}
 	}
@@ -288,20 +288,20 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	return o.openInbox()
 }
 
-// recordStart initializes the reader's position from its first consumer.
-func (o *OrderedReader) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
+// initPosition initializes the reader's position from its first consumer.
+func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Consumer) error {
 	info := consumer.CachedInfo()
 	o.nextSeq = max(info.Delivered.Stream+1, o.start.Sequence)
 	o.subscribedAt, o.readingHistory = info.Created, info.NumPending > MaxPageMessages
-	o.drained = o.end.AtSnapshot && info.NumPending == 0
+	o.noMessagesLeft = o.end.AtSnapshot && info.NumPending == 0
 	if o.start.Kind == StartLastPerChannel || o.end.AtSnapshot {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err
 		}
-		o.snapshotSeq = stream.CachedInfo().State.LastSeq
+		o.lastSeqAtStart = stream.CachedInfo().State.LastSeq
 	}
-	o.started = true
+	o.hasStartPosition = true
 	return nil
 }
 
@@ -315,12 +315,12 @@ type End struct {
 	Destination string
 }
 
-// finish delivers the MESSAGE frame that marks the end, and halts the reader.
-func (o *OrderedReader) finish() {
-	if o.finished {
+// deliverEndAndHalt delivers the MESSAGE frame that marks the end of a replay, and halts the reader.
+func (o *OrderedReader) deliverEndAndHalt() {
+	if o.endFrameDelivered {
 		return
 	}
-	o.finished = true
+	o.endFrameDelivered = true
 	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.view.Version, o.end.Destination))
 	o.Halt()
 }

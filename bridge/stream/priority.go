@@ -62,9 +62,9 @@ func (s *Subscription) setPinID(pinID string) {
 	}
 }
 
-// refreshPin keeps the subscription the active one of an exclusive queue while it has no credit. JetStream picks
-// another subscription if the active one stops pulling, so refreshPin sends a pull with a limit of one byte, which no
-// message can satisfy.
+// refreshPin keeps this subscription active on an exclusive queue while the client has no credit. JetStream picks
+// another subscription if the active one stops pulling. refreshPin therefore sends a pull that is limited to one byte
+// and so returns no message.
 func (s *Subscription) refreshPin() {
 	if s.pinID == "" || time.Since(s.lastPinRefresh) < pinTTL/3 {
 		return

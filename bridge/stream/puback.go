@@ -64,9 +64,9 @@ func ParsePubAck(m *nats.Msg) error {
 
 // pubAckSequence returns the stream sequence in a PubAck.
 func pubAckSequence(m *nats.Msg) uint64 {
-	_, number, _ := bytes.Cut(m.Data, []byte(`"seq":`))
-	number = number[:len(number)-len(bytes.TrimLeft(number, "0123456789"))]
-	sequence, _ := strconv.ParseUint(string(number), 10, 64) // JetStream always sends a valid number.
+	_, digits, _ := bytes.Cut(m.Data, []byte(`"seq":`))
+	digits = digits[:len(digits)-len(bytes.TrimLeft(digits, "0123456789"))]
+	sequence, _ := strconv.ParseUint(string(digits), 10, 64) // JetStream always sends a valid number.
 	return sequence
 }
 

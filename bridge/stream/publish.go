@@ -76,21 +76,21 @@ func (st *Stream) MarkerSubject(id string) string { return markerPrefix + st.Nam
 // seconds.
 func SetTTL(m *nats.Msg, expiresAt int64, now time.Time) {
 	const maxMillis = int64(maxTTL / time.Millisecond)
-	remaining := expiresAt - now.UnixMilli()
-	if expiresAt > math.MaxInt64/2 || remaining > maxMillis {
+	remainingMillis := expiresAt - now.UnixMilli()
+	if expiresAt > math.MaxInt64/2 || remainingMillis > maxMillis {
 		return
 	}
-	message.SetHeader(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remaining+999)/1000, 1), 10))
+	message.SetHeader(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remainingMillis+999)/1000, 1), 10))
 }
 
 // SetID sets a deduplication ID chosen by a client. JetStream stores only the first message with that ID.
 func SetID(m *nats.Msg, id string) { message.SetHeader(m, jetstream.MsgIDHeader, clientIDPrefix+id) }
 
-// CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size. stored is
-// true if the message goes to a JetStream stream.
-func (c *Client) CheckMessage(h nats.Header, bodyBytes int, stored bool) error {
+// CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size. toStream
+// is true if the message goes to a JetStream stream.
+func (c *Client) CheckMessage(h nats.Header, bodyBytes int, toStream bool) error {
 	headerBytes := headerSize(h)
-	if stored && headerBytes > maxStoredHeaderBytes {
+	if toStream && headerBytes > maxStoredHeaderBytes {
 		return fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, headerBytes)
 	}
 	if int64(bodyBytes+headerBytes+headerReserve) > c.cfg.Broker.Data.MaxPayload() {
@@ -113,33 +113,33 @@ func headerSize(h nats.Header) int {
 	return size
 }
 
-// batch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It holds
-// space in its stream's Window until finish is called.
+// batch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It counts
+// against the stream's limit on publishes in flight (see Window) until finish is called.
 type batch struct {
 	resend.Entry
 	stream           *Stream
 	msgs             []*nats.Msg
-	inline           [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
-	size             int          // bytes held in the window
-	hasMarker        bool         // ends with the markers of PublishOnce, so it needs no message IDs
+	singleMsgArray   [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
+	size             int          // bytes reserved with Window.Acquire
+	hasMarker        bool         // PublishOnce deduplicates the batch, so it needs no message IDs
 	wasRetransmitted bool         // derived from a retransmitted batch; see dropDuplicates
-	// seqBeforeSend is the sequence in the stream's latest PubAck at the time the batch was first sent. If JetStream
-	// reports a duplicate at or below this sequence, the duplicate is an older message with the same ID, not an earlier
-	// transmission of this batch.
+	// seqBeforeSend is the sequence in the stream's latest PubAck when the batch was first sent. It tells two kinds of
+	// duplicate apart. A duplicate at or below this sequence is an older message with the same ID. A duplicate above it
+	// is an earlier transmission of this batch.
 	seqBeforeSend uint64
 	done          func(error)
 
-	sentGeneration atomic.Uint64 // connection generation of the last transmission, plus 1; 0 if not sent
+	sentGeneration atomic.Uint64 // 1 + the connection's connect count at the last send; 0 if not sent
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
 // Publish releases them.
 //
-// done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages
-// were stored before, or another error. The publish timeout is measured from since.
-func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*nats.Msg) {
-	b := &batch{Entry: resend.Entry{Deadline: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
-	b.msgs = append(b.inline[:0], msgs...)
+// done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
+// stored before, or another error. The publish timeout is measured from timeoutStart.
+func (st *Stream) Publish(timeoutStart time.Time, size int, done func(error), msgs ...*nats.Msg) {
+	b := &batch{Entry: resend.Entry{Deadline: timeoutStart.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
+	b.msgs = append(b.singleMsgArray[:0], msgs...)
 	b.submit()
 }
 
@@ -194,8 +194,8 @@ func (b *batch) Transmit(try int, generation uint64) {
 	st, msgs := b.stream, b.msgs
 	if try > 1 {
 		st.client.publishRetries.Add(1)
-		if st.markResend != nil && b.sentGeneration.Load() == generation+1 {
-			msgs = []*nats.Msg{st.markResend(msgs[0])}
+		if st.copyForResend != nil && b.sentGeneration.Load() == generation+1 {
+			msgs = []*nats.Msg{st.copyForResend(msgs[0])}
 		}
 	}
 	b.sentGeneration.Store(generation + 1)
@@ -212,8 +212,9 @@ func (b *batch) Transmit(try int, generation uint64) {
 			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
+		// The min covers a recreated stream, whose sequences start again at 1.
 		case errors.Is(err, ErrDuplicate) && (b.wasRetransmitted || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
-			err = nil // An earlier try was stored, but its PubAck was lost. min allows for a recreated stream.
+			err = nil // An earlier try was stored, but its PubAck was lost.
 		}
 		b.ReportResult(try, err, retry)
 	})
@@ -234,7 +235,7 @@ func (b *batch) Complete(err error) {
 	b.finish(err)
 }
 
-// finish releases the batch's space in the window and reports the result to the publisher.
+// finish releases the batch's share of the limit on publishes in flight, and reports the result to the publisher.
 func (b *batch) finish(err error) {
 	b.stream.Window.Release(len(b.msgs), b.size)
 	if err != nil && !errors.Is(err, ErrDuplicate) {

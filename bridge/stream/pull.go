@@ -35,8 +35,8 @@ const (
 	// largePullRetryDelay is the delay before retrying a pull for an oversized message when maxLargePulls such pulls
 	// are already open.
 	largePullRetryDelay = 10 * time.Millisecond
-	// statusCapacity is the extra capacity of the inbox channel for status messages.
-	statusCapacity = 64
+	// inboxStatusSlots is the extra capacity of the inbox channel for status messages.
+	inboxStatusSlots = 64
 	// minPullCapacity is the lowest value of puller.maxOutstanding for a Subscription. It lets even a subscription with
 	// a small prefetch quickly skip messages that are not due yet or do not match its selector.
 	minPullCapacity = 256
@@ -60,24 +60,24 @@ type CreditSource interface {
 //   - An OrderedReader never requeues, so its pulls wait on the server and overlap.
 //   - A Subscription has one pull open at a time, so that it can stop without losing track of a message. While there is
 //     a backlog it sends no-wait pulls, which end by themselves. Otherwise it waits for a single message.
-//   - A Subscription to a prioritized queue is eager: its pulls wait and overlap, because during any gap the messages
-//     would go to a lower priority.
+//   - A Subscription to a prioritized queue always keeps a pull open, so its pulls wait and overlap. During any gap
+//     between pulls, the messages would go to a lower priority.
 //
 // A message that exceeds the byte credit is fetched alone, by a large pull that has no byte limit.
 type puller struct {
-	client         *Client
-	stream         *Stream
-	consumer       *Consumer
-	credit         func() (messages, bytes int) // how much may be requested now
-	sizes          *sizeTracker                 // nil for an OrderedReader, which never requeues
-	maxOutstanding int                          // upper limit for outstanding
-	heartbeat      time.Duration                // idle heartbeat interval of the pulls
-	wake           chan struct{}
-	reconnected    chan struct{} // signaled by resubscribe
-	turns          chan func()   // receives a turn from AwaitTurn, as the function that ends it
-	stop           chan struct{}
-	stopOnce       sync.Once
-	done           chan struct{} // closed when the loop has exited
+	client          *Client
+	stream          *Stream
+	consumer        *Consumer
+	credit          func() (messages, bytes int) // how much may be requested now
+	messageSizes    *sizeTracker                 // nil for an OrderedReader, which never requeues
+	maxOutstanding  int                          // upper limit for outstanding
+	heartbeatPeriod time.Duration                // idle heartbeat interval of the pulls
+	wake            chan struct{}
+	reconnected     chan struct{} // signaled by resubscribe
+	grantedTurns    chan func()   // receives the result of AwaitTurn when a backlog may be read
+	stop            chan struct{}
+	stopOnce        sync.Once
+	done            chan struct{} // closed when the loop has exited
 
 	// Owned by the loop.
 	policyFields       []byte // JSON fields that the consumer's Policy adds to each pull request
@@ -91,13 +91,13 @@ type puller struct {
 	nextSizeLowerBound int    // lower bound on the next message's size in bytes; 0 if unknown
 	largePullOpen      bool   // the only open pull has no byte limit; see maxLargePulls
 	hasWaitingPull     bool   // a Subscription's open pull waits on the server for new messages
-	eager              bool   // keep a pull open whenever there is credit
+	keepPullOpen       bool   // pulls overlap, so that one is open whenever there is credit
 	hasBacklog         bool   // a Subscription's consumer may have more messages now
 	emptyLargePulls    int    // large pulls that came back empty since the last message
 	lastLargePullEmpty bool   // the last pull had no byte limit and returned no message
-	paused             bool   // there is currently no consumer to pull from
+	consumerMissing    bool   // no pull is sent until the consumer is recreated
 	consecutiveSkips   int    // messages in a row that were not delivered to the receiver
-	overCredit         bool   // the open pulls exceed the receiver's credit
+	pullsExceedCredit  bool   // more messages are requested than the receiver has credit for
 	turnRequested      bool   // a turn at the bulkLimiter is requested or in progress
 	endTurn            func() // ends the current turn; nil if there is none
 	pageRequested      bool   // the current turn's page has been requested
@@ -111,26 +111,27 @@ type pullHandler interface {
 	receive(m *nats.Msg)
 	// tick is called periodically, at the interval given to loop.
 	tick(now time.Time)
-	// pullLost is called when the server may no longer have the open pulls, after missed heartbeats or a reconnect.
-	pullLost()
+	// handleLostPulls is called when the server may no longer have the open pulls, after missed heartbeats or a
+	// reconnect.
+	handleLostPulls()
 }
 
 func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, bytes int)) puller {
-	if consumer.maxBatch > 0 {
-		maxOutstanding = min(maxOutstanding, consumer.maxBatch)
+	if consumer.maxPullMessages > 0 {
+		maxOutstanding = min(maxOutstanding, consumer.maxPullMessages)
 	}
 	st, heartbeat, capacity := consumer.Source, heartbeatInterval, maxOutstanding
 	if st.client.cfg.Broker.External() {
 		heartbeat, capacity = externalHeartbeatInterval, 2*maxOutstanding // An old and a new inbox can both deliver.
 	}
 	return puller{
-		client: st.client, stream: st, consumer: consumer, credit: credit, maxOutstanding: maxOutstanding, heartbeat: heartbeat,
-		wake:        make(chan struct{}, 1),
-		reconnected: make(chan struct{}, 1),
-		turns:       make(chan func()),
-		stop:        make(chan struct{}),
-		done:        make(chan struct{}),
-		messages:    make(chan *nats.Msg, capacity+statusCapacity),
+		client: st.client, stream: st, consumer: consumer, credit: credit, maxOutstanding: maxOutstanding, heartbeatPeriod: heartbeat,
+		wake:         make(chan struct{}, 1),
+		reconnected:  make(chan struct{}, 1),
+		grantedTurns: make(chan func()),
+		stop:         make(chan struct{}),
+		done:         make(chan struct{}),
+		messages:     make(chan *nats.Msg, capacity+inboxStatusSlots),
 	}
 }
 
@@ -153,15 +154,15 @@ func (p *puller) forgetPulls() {
 // afterwards. If the process was suspended, loop skips the next timeout check, because responses may still be unread in
 // the socket.
 func (p *puller) loop(interval time.Duration, handler pullHandler) {
-	ticks := time.NewTicker(interval)
-	defer ticks.Stop()
-	heartbeats := time.NewTicker(p.heartbeat)
-	defer heartbeats.Stop()
+	handlerTicker := time.NewTicker(interval)
+	defer handlerTicker.Stop()
+	heartbeatTicker := time.NewTicker(p.heartbeatPeriod)
+	defer heartbeatTicker.Stop()
 	p.lastActivity = time.Now()
-	var tickPause, heartbeatPause broker.PauseDetector
+	var tickPauseDetector, heartbeatPauseDetector broker.PauseDetector
 	defer p.releaseTurn()
 	for {
-		if p.retryTimer == nil && !p.paused {
+		if p.retryTimer == nil && !p.consumerMissing {
 			p.pull()
 		}
 		select {
@@ -170,21 +171,21 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 			handler.receive(m)
 			p.receiveBurst(handler)
 		case <-p.wake:
-		case p.endTurn = <-p.turns:
+		case p.endTurn = <-p.grantedTurns:
 		case <-p.retryTimer:
 			p.retryTimer = nil
-		case now := <-ticks.C:
-			if tickPause.DetectPause(now, interval) {
+		case now := <-handlerTicker.C:
+			if tickPauseDetector.DetectPause(now, interval) {
 				continue
 			}
 			handler.tick(now)
-		case now := <-heartbeats.C:
-			if heartbeatPause.DetectPause(now, p.heartbeat) {
+		case now := <-heartbeatTicker.C:
+			if heartbeatPauseDetector.DetectPause(now, p.heartbeatPeriod) {
 				p.lastActivity = now
 			}
-			if p.outstanding+p.outstandingBytes > 0 && now.Sub(p.lastActivity) > maxMissedHeartbeats*p.heartbeat {
+			if p.outstanding+p.outstandingBytes > 0 && now.Sub(p.lastActivity) > maxMissedHeartbeats*p.heartbeatPeriod {
 				p.stream.invalidateWatermark()
-				handler.pullLost()
+				handler.handleLostPulls()
 			}
 			if len(p.oldInboxes) > 0 && now.After(p.oldInboxesExpiry) {
 				for _, sub := range p.oldInboxes {
@@ -193,7 +194,7 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 				p.oldInboxes = nil
 			}
 		case <-p.reconnected:
-			handler.pullLost()
+			handler.handleLostPulls()
 		case <-p.stop:
 			return
 		}

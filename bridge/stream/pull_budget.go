@@ -19,7 +19,7 @@ func (p *puller) pullSubject() string {
 // may overlap a pull without a byte limit, because the puller could not tell to which pull the arriving bytes belong.
 func (p *puller) pullBudget() (messages, bytes int) {
 	switch {
-	case p.largePullOpen, p.sizes != nil && p.outstanding > 0 && !p.eager:
+	case p.largePullOpen, p.messageSizes != nil && p.outstanding > 0 && !p.keepPullOpen:
 		return 0, 0
 	case p.outstanding == 0 && p.outstandingBytes > 0:
 		return 0, 0 // The status that ends the last pull has not arrived yet.
@@ -35,13 +35,14 @@ func (p *puller) pullBudget() (messages, bytes int) {
 	}
 	bytes = min(bytes-p.outstandingBytes, maxBytes)
 	// Send an overlapping pull only if it can request at least as much as is still outstanding.
-	if p.outstanding > 0 && (messages < p.outstanding || p.sizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
+	if p.outstanding > 0 && (messages < p.outstanding || p.messageSizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
 		return 0, 0
 	}
 	return max(messages, 0), bytes
 }
 
-// matchesView reports whether m passes the view's selector, and counts consecutive messages that do not.
+// matchesView reports whether m passes the subscription's selector. It also counts the consecutive messages that do
+// not.
 func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadata) bool {
 	if v.Matches(m, meta) {
 		p.consecutiveSkips = 0
@@ -55,9 +56,9 @@ func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadat
 // probably be skipped too, and those use no credit.
 func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
 	messages, bytes = receiver.Credit(p.outstanding)
-	p.overCredit = p.overCredit && p.outstanding > 0
-	if extended := p.consecutiveSkips / 2; messages > 0 && extended > messages {
-		messages, p.overCredit = extended, true
+	p.pullsExceedCredit = p.pullsExceedCredit && p.outstanding > 0
+	if extendedCredit := p.consecutiveSkips / 2; messages > 0 && extendedCredit > messages {
+		messages, p.pullsExceedCredit = extendedCredit, true
 	}
 	return messages, bytes
 }
@@ -65,7 +66,7 @@ func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
 // isReceiverFull reports whether the puller has requested more than the receiver's credit and that credit is now used
 // up.
 func (p *puller) isReceiverFull(receiver CreditSource) bool {
-	if !p.overCredit {
+	if !p.pullsExceedCredit {
 		return false
 	}
 	messages, _ := receiver.Credit(0)
@@ -80,9 +81,9 @@ func (p *puller) pull() {
 	}
 	// Request only as many messages as are sure to fit. If a requeued message exceeds the bytes left in a pull,
 	// JetStream moves it behind the others, which breaks the order.
-	largest := p.sizes.largest()
-	needsLargePull := p.nextSizeLowerBound > 0 && (p.sizes != nil || p.nextSizeLowerBound >= bytes) || largest > bytes && !p.lastLargePullEmpty
-	wait := false
+	largestSize := p.messageSizes.largestSize()
+	needsLargePull := p.nextSizeLowerBound > 0 && (p.messageSizes != nil || p.nextSizeLowerBound >= bytes) || largestSize > bytes && !p.lastLargePullEmpty
+	waitForMessages := false
 	switch {
 	case needsLargePull && p.outstanding == 0:
 		// Fetch the oversized message alone. The node-wide limit on such pulls bounds memory use.
@@ -96,14 +97,14 @@ func (p *puller) pull() {
 		p.largePullOpen, messages, bytes = true, 1, 0
 	case bytes <= 0 || needsLargePull:
 		return
-	case p.eager:
-		wait, messages = true, min(messages, max(bytes/max(largest, 1), 1))
-	case p.sizes != nil && (!p.hasBacklog || largest == 0):
-		wait, messages = true, 1
-	case largest > 0:
-		messages = min(messages, max(bytes/largest, 1))
+	case p.keepPullOpen:
+		waitForMessages, messages = true, min(messages, max(bytes/max(largestSize, 1), 1))
+	case p.messageSizes != nil && (!p.hasBacklog || largestSize == 0):
+		waitForMessages, messages = true, 1
+	case largestSize > 0:
+		messages = min(messages, max(bytes/largestSize, 1))
 	}
-	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodeRequest(messages, bytes, wait)); err != nil {
+	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodeRequest(messages, bytes, waitForMessages)); err != nil {
 		p.releaseLargePull()
 		p.retryTimer = time.After(pullRetryDelay)
 		return
@@ -111,12 +112,12 @@ func (p *puller) pull() {
 	p.client.pullRequests.Add(1)
 	p.outstanding += messages
 	p.outstandingBytes += bytes
-	p.nextSizeLowerBound, p.hasWaitingPull = 0, wait
+	p.nextSizeLowerBound, p.hasWaitingPull = 0, waitForMessages
 	p.lastActivity = time.Now()
 }
 
 // encodeRequest returns the JSON body of a pull request. If bytes is 0, the pull has no byte limit.
-func (p *puller) encodeRequest(messages, bytes int, wait bool) []byte {
+func (p *puller) encodeRequest(messages, bytes int, waitForMessages bool) []byte {
 	request := append(make([]byte, 0, 96), `{"batch":`...)
 	request = strconv.AppendInt(request, int64(messages), 10)
 	if bytes > 0 {
@@ -126,7 +127,7 @@ func (p *puller) encodeRequest(messages, bytes int, wait bool) []byte {
 	switch {
 	case p.largePullOpen && p.nextSizeLowerBound > 0:
 		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePulls, maxExpiryDoublings))
-	case p.largePullOpen, p.sizes != nil && !wait:
+	case p.largePullOpen, p.messageSizes != nil && !waitForMessages:
 		request = append(request, `,"no_wait":true`...)
 	default:
 		request = p.appendExpiryAndHeartbeat(request)
@@ -137,8 +138,8 @@ func (p *puller) encodeRequest(messages, bytes int, wait bool) []byte {
 // appendExpiryAndHeartbeat appends the fields of a pull that waits. JetStream requires the heartbeat interval to be at
 // most half of the expiry.
 func (p *puller) appendExpiryAndHeartbeat(request []byte) []byte {
-	heartbeat := p.heartbeat
-	if maxExpiry := p.consumer.maxExpires; maxExpiry > 0 && maxExpiry < pullExpiry {
+	heartbeat := p.heartbeatPeriod
+	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 && maxExpiry < pullExpiry {
 		heartbeat = min(heartbeat, maxExpiry/2)
 	}
 	request = p.appendExpiry(request, pullExpiry)
@@ -147,7 +148,7 @@ func (p *puller) appendExpiryAndHeartbeat(request []byte) []byte {
 
 // appendExpiry appends the expires field, capped at the consumer's limit.
 func (p *puller) appendExpiry(request []byte, expires time.Duration) []byte {
-	if maxExpiry := p.consumer.maxExpires; maxExpiry > 0 {
+	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 {
 		expires = min(expires, maxExpiry)
 	}
 	return strconv.AppendInt(append(request, `,"expires":`...), int64(expires), 10)
@@ -156,7 +157,7 @@ func (p *puller) appendExpiry(request []byte, expires time.Duration) []byte {
 // countDelivery records the size of a delivered message and subtracts the message from the outstanding totals, unless
 // it belongs to an abandoned pull.
 func (p *puller) countDelivery(m *nats.Msg) {
-	p.sizes.record(m.Size())
+	p.messageSizes.record(m.Size())
 	if m.Sub != p.sub {
 		return
 	}
@@ -190,13 +191,13 @@ const sizeMargin = 64
 // sizeTracker estimates the largest message that a consumer has recently delivered to this node. Any delivered message
 // may be requeued, and pulls must then have room for it. The estimate decays by 1/1024 with each message, so that one
 // large message does not slow the consumer down forever. A nil sizeTracker reports 0.
-type sizeTracker struct{ estimate atomic.Int64 }
+type sizeTracker struct{ largestEstimate atomic.Int64 }
 
-func (s *sizeTracker) largest() int {
+func (s *sizeTracker) largestSize() int {
 	if s == nil {
 		return 0
 	}
-	return int(s.estimate.Load())
+	return int(s.largestEstimate.Load())
 }
 
 func (s *sizeTracker) record(size int) {
@@ -204,9 +205,9 @@ func (s *sizeTracker) record(size int) {
 		return
 	}
 	for {
-		old := s.estimate.Load()
+		old := s.largestEstimate.Load()
 		estimate := max(int64(size+sizeMargin), old-old/1024)
-		if estimate == old || s.estimate.CompareAndSwap(old, estimate) {
+		if estimate == old || s.largestEstimate.CompareAndSwap(old, estimate) {
 			return
 		}
 	}

@@ -20,9 +20,9 @@ const (
 	flushTimeout = 3 * time.Second
 	// inFlightPeriod is how long after the last activity on a pull the server may still have been sending messages.
 	inFlightPeriod = time.Second
-	// maxYieldDelay limits how long a subscription stops pulling after its client has missed an ack timeout. The pause
-	// lets other subscriptions get the requeued messages.
-	maxYieldDelay = 3 * time.Second
+	// maxPauseAfterAckTimeout limits how long a subscription stops pulling after its client has missed an ack timeout.
+	// The pause lets other subscriptions get the requeued messages.
+	maxPauseAfterAckTimeout = 3 * time.Second
 )
 
 // Stop stops pulling and requeues, in stream order, the client's unacked messages and those that were still in flight.
@@ -33,21 +33,21 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
 	s.stream.subs.Delete(s)
-	s.refused = append(takeUnacked(), s.refused...)
+	s.toRequeue = append(takeUnacked(), s.toRequeue...)
 	s.requeueRefused(true)
 	if s.OnStopped != nil {
 		s.OnStopped()
 	}
 	if s.hasOpenPull() {
-		s.client.Launch(s.requeueLateDeliveries)
+		s.client.Launch(s.requeueDeliveriesAfterStop)
 	}
 }
 
-// requeueRefused requeues the messages in s.refused. If stopping is true, it also hands an exclusive queue over to the
-// next subscription.
+// requeueRefused requeues the messages that the receiver did not accept. If stopping is true, it also hands an
+// exclusive queue over to the next subscription.
 func (s *Subscription) requeueRefused(stopping bool) {
-	refused := s.refused
-	s.refused, s.receiverFull = nil, false
+	refused := s.toRequeue
+	s.toRequeue, s.receiverFull = nil, false
 	resume := func() {}
 	if len(refused) > 0 {
 		resume = s.pauseIfPinned()
@@ -74,11 +74,11 @@ func (s *Subscription) requeueIfIdle() {
 }
 
 // requeueExpired nacks the messages whose ack timeout has expired, and gives other subscriptions the first chance to
-// get them. JetStream serves the oldest pull first, so this subscription cancels its pulls and waits until the messages
-// are due, or for maxYieldDelay, before it pulls again.
+// get them. JetStream serves the oldest pull first, so this subscription cancels its pulls. It pulls again when the
+// messages are due for redelivery, or at the latest after maxPauseAfterAckTimeout.
 func (s *Subscription) requeueExpired(expired []Delivery) {
-	shared := s.consumer.Policy != Exclusive
-	if shared && s.outstanding > 0 {
+	isShared := s.consumer.Policy != Exclusive
+	if isShared && s.outstanding > 0 {
 		if s.closePulls(); !s.hasOpenPull() {
 			_ = s.openInbox() // It fails only if the connection is closed.
 		}
@@ -92,8 +92,8 @@ func (s *Subscription) requeueExpired(expired []Delivery) {
 		}
 		maxDelay = max(maxDelay, delay)
 	}
-	if shared {
-		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxYieldDelay))
+	if isShared {
+		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxPauseAfterAckTimeout))
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *Subscription) cancelPulls() error {
 		// subscription would receive, and so lose, a message meant for the closed inbox.
 		s.client.wildcardMu.RLock()
 		defer s.client.wildcardMu.RUnlock()
-		if catchAll, err := s.client.hasCatchAllSubscriber(); err != nil || catchAll {
+		if hasCatchAll, err := s.client.hasCatchAllSubscriber(); err != nil || hasCatchAll {
 			return err
 		}
 	}
@@ -142,11 +142,11 @@ func (s *Subscription) cancelPulls() error {
 	// notice only when it tried to deliver a requeued message there, and would move that message behind the others.
 	_, err := s.client.cfg.Broker.Control.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
 	if err == nil && s.outstanding > 0 && time.Since(s.lastActivity) < inFlightPeriod {
-		err = s.fetchStranded()
+		err = s.fetchUndelivered()
 	}
 	if err == nil && s.outstanding > 0 {
 		// A catch-all subscriber may have appeared just now, in which case the pull is still open.
-		if catchAll, _ := s.client.hasCatchAllSubscriber(); catchAll {
+		if hasCatchAll, _ := s.client.hasCatchAllSubscriber(); hasCatchAll {
 			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
 		}
@@ -181,16 +181,17 @@ func (s *Subscription) awaitNoWaitPull() error {
 }
 
 // ListenOn subscribes to subject with nc.SubscribeConfirmed. If nc is the wildcard connection, ListenOn first waits for
-// any pull that is being canceled, because a subject that starts with a wildcard also matches the inboxes of pulls.
+// any pull that is being canceled. A subject that starts with a wildcard also matches the pull's inbox, so the new
+// subscription could swallow a queue message.
 func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	if nc != c.cfg.Broker.Wildcard {
 		return nc.SubscribeConfirmed(subject, group, receive, onReady)
 	}
 	c.wildcardMu.Lock()
-	c.pendingWildcards.Add(1)
+	c.unconfirmedWildcardSubs.Add(1)
 	c.wildcardMu.Unlock()
 	return nc.SubscribeConfirmed(subject, group, receive, func(err error) {
-		c.pendingWildcards.Add(-1)
+		c.unconfirmedWildcardSubs.Add(-1)
 		onReady(err)
 	})
 }
@@ -199,22 +200,22 @@ func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.M
 // to ">". The server then sees a subscriber for a closed inbox, keeps serving its pull, and counts those messages as
 // delivered. The caller must hold wildcardMu.
 func (c *Client) hasCatchAllSubscriber() (bool, error) {
-	if c.pendingWildcards.Load() > 0 {
+	if c.unconfirmedWildcardSubs.Load() > 0 {
 		return true, nil
 	}
 	return c.HasSubscribers(c.cfg.Broker.Control.NewInbox()) // Only a catch-all subscription matches a new random subject.
 }
 
-// requeueLateDeliveries runs after Stop if a pull could not be canceled. It keeps the inboxes open and requeues every
-// message that arrives, until the pulls have expired or can be canceled.
-func (s *Subscription) requeueLateDeliveries() {
+// requeueDeliveriesAfterStop runs if Stop could not cancel a pull. It keeps the inboxes open and requeues every message
+// that arrives. It returns when the pulls have expired or have been canceled.
+func (s *Subscription) requeueDeliveriesAfterStop() {
 	defer s.forgetPulls()
 	defer s.closeInboxes((*nats.Subscription).Unsubscribe)
 	deadline := time.NewTimer(pullExpiry + time.Second)
 	defer deadline.Stop()
 	tick := time.NewTicker(cancelRetryInterval)
 	defer tick.Stop()
-	for s.hasOpenPull() || len(s.refused) > 0 {
+	for s.hasOpenPull() || len(s.toRequeue) > 0 {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
@@ -225,7 +226,7 @@ func (s *Subscription) requeueLateDeliveries() {
 		case <-s.client.stop:
 			return
 		}
-		if len(s.refused) > 0 && len(s.messages) == 0 {
+		if len(s.toRequeue) > 0 && len(s.messages) == 0 {
 			s.requeueRefused(true)
 		}
 	}
@@ -243,42 +244,42 @@ func (s *Subscription) receiveAll() {
 	}
 }
 
-// fetchStranded fetches the messages that the server was about to send when the inbox closed, so that they can be
+// fetchUndelivered fetches the messages that the server was about to send when the inbox closed, so that they can be
 // requeued in order. Otherwise they would be redelivered ahead of the requeued messages.
 //
-// It takes two fetches. The server sends in order, so the response to the first fetch proves that the server has
+// Two fetches are needed. The server sends in order, so the response to the first fetch proves that the server has
 // noticed the closed inbox. The second fetch then gets the undelivered messages before any others.
-func (s *Subscription) fetchStranded() error {
+func (s *Subscription) fetchUndelivered() error {
 	if err := s.fetchForRequeue(1); err != nil {
 		return err
 	}
 	return s.fetchForRequeue(s.outstanding)
 }
 
-// fetchForRequeue fetches up to the given number of messages without waiting, and adds them to s.refused.
-func (s *Subscription) fetchForRequeue(messages int) error {
+// fetchForRequeue fetches up to maxMessages messages without waiting, and adds them to the list of messages to requeue.
+func (s *Subscription) fetchForRequeue(maxMessages int) error {
 	inbox := s.client.cfg.Broker.Control.NewInbox()
-	responses := make(chan *nats.Msg, messages+1)
+	responses := make(chan *nats.Msg, maxMessages+1)
 	sub, err := s.client.cfg.Broker.Control.ChanSubscribe(inbox, responses)
 	if err != nil {
 		return err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
-	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(messages), 10)
+	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(maxMessages), 10)
 	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), inbox, append(append(request, s.policyFields...), '}')); err != nil {
 		return err
 	}
 	timeout := time.NewTimer(fetchTimeout)
 	defer timeout.Stop()
-	for range messages {
+	for range maxMessages {
 		select {
 		case m := <-responses:
 			info, ok := message.ParseAckSubject(m.Reply)
 			if !ok {
 				return nil // A status means that no more messages are available.
 			}
-			s.sizes.record(m.Size())
-			s.refused = append(s.refused, newDelivery(m, info))
+			s.messageSizes.record(m.Size())
+			s.toRequeue = append(s.toRequeue, newDelivery(m, info))
 		case <-timeout.C:
 			return ErrTimeout
 		}

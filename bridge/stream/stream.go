@@ -52,17 +52,17 @@ type Stream struct {
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
-	// markResend returns a copy of a message that is flagged as a repeat. The copy is used when the message is sent
-	// again and the connection has not reconnected in between. markResend may be nil.
-	markResend func(*nats.Msg) *nats.Msg
+	// copyForResend returns a copy of a message that is flagged as a repeat. The copy is used when the message is sent
+	// again and the connection has not reconnected in between. copyForResend may be nil.
+	copyForResend func(*nats.Msg) *nats.Msg
 
-	lastAckedSeq    atomic.Uint64 // sequence in the latest PubAck; tracked only if the sender is idempotent
-	verifying       atomic.Bool   // verifyAsync is running
-	refreshing      atomic.Bool   // refreshWatermarkAsync is running
-	createdAt       atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
-	foundGeneration atomic.Uint64 // the control connection's generation at the last MarkExists
-	deletedAt       atomic.Int64  // when a node announced that it deletes the stream, in Unix nanoseconds
-	replacedAt      atomic.Int64  // when this node saw a new creation time, in Unix nanoseconds
+	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck; tracked only if the sender is idempotent
+	verifyRunning           atomic.Bool   // verifyAsync is running
+	watermarkRefreshRunning atomic.Bool   // refreshWatermarkAsync is running
+	createdAt               atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
+	lastSeenGeneration      atomic.Uint64 // the control connection's connect count at the last MarkExists
+	deletedAt               atomic.Int64  // when a node announced that it deletes the stream, in Unix nanoseconds
+	replacedAt              atomic.Int64  // when this node saw a new creation time, in Unix nanoseconds
 
 	subs sync.Map // set of subscriber values that read from the stream
 
@@ -89,7 +89,7 @@ func NewStream(c *Client, name string) *Stream {
 		Window:     newWindow(maxWindowMessages, maxWindowBytes),
 		batchSlots: make(chan struct{}, maxBatchesInFlight),
 	}
-	if watermark, ok := c.savedWatermarks.LoadAndDelete(name); ok {
+	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
 	}
 	st.sender = resend.Sender{
@@ -102,10 +102,10 @@ func NewStream(c *Client, name string) *Stream {
 }
 
 // EnableResend makes the stream resend unconfirmed messages even on the embedded server. It is for streams of stored
-// topics, which can miss a message while their subjects change. Topic subscribers see every transmission, so mark must
-// return a copy of the message that they can recognize as a repeat.
-func (st *Stream) EnableResend(mark func(*nats.Msg) *nats.Msg) {
-	st.markResend, st.sender.Idempotent, st.sender.ResponseTimeout = mark, true, topicResendTimeout
+// topics, which can miss a message while their subjects change. Topic subscribers see every transmission. copyForResend
+// must therefore return a copy of the message that subscribers can recognize as a repeat.
+func (st *Stream) EnableResend(copyForResend func(*nats.Msg) *nats.Msg) {
+	st.copyForResend, st.sender.Idempotent, st.sender.ResponseTimeout = copyForResend, true, topicResendTimeout
 }
 
 // IsKnown reports whether the stream existed when this node last checked.
@@ -122,8 +122,8 @@ func (st *Stream) ExpectDeletion() {
 	st.resetState(st.createdAt.Load())
 }
 
-// SetDeleted records that natstomp has deleted the stream. From then on its Window rejects all callers, who must look
-// the stream up again.
+// SetDeleted records that natstomp has deleted the stream. From then on, this handle accepts no new publishes or
+// subscriptions. Callers must look the stream up again.
 func (st *Stream) SetDeleted() {
 	st.client.streams.CompareAndDelete(st.Name, st) // A newer Stream may already have the same name.
 	st.Window.markDeleted()
@@ -160,10 +160,9 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 		return info, err
 	}
 	if st.Ensure != nil {
-		// If the connection was down, this node may have missed another node's announcement that the stream expired. An
-		// announcement can also arrive before the response that found the stream, so the creation time is compared with
-		// deletedAt.
-		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.foundGeneration.Load() != st.client.cfg.Broker.Control.Generation()
+		// The disappearance is not data loss in two cases. The stream may have expired while the connection was down,
+		// so that this node missed the announcement. Or a node announced the deletion after the stream was created.
+		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.lastSeenGeneration.Load() != st.client.cfg.Broker.Control.Generation()
 		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
 			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
 		}
@@ -177,8 +176,8 @@ func (c *Client) reportLoss(stream, message string) {
 	c.cfg.Audit.Warn("stream.lost", "stream", stream)
 }
 
-// resetState clears the watermark and the last acked sequence, because a recreated stream starts again at sequence 1.
-// created is the creation time of the old stream. resetState returns false if the state of that stream has already been
+// resetState forgets all sequence numbers recorded for the stream, because a recreated stream starts again at sequence
+// 1. created is the creation time of the old stream. resetState returns false if that stream's state has already been
 // cleared.
 func (st *Stream) resetState(created int64) bool {
 	if created == 0 || !st.createdAt.CompareAndSwap(created, 0) {
@@ -193,29 +192,29 @@ func (st *Stream) resetState(created int64) bool {
 // changed, the subscriptions start pulling again.
 func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 	created := info.Created.UnixNano()
-	if previous := st.createdAt.Load(); previous != created {
-		if previous != 0 {
-			st.resetState(previous) // Another node or an operator has recreated the stream.
+	if previousCreated := st.createdAt.Load(); previousCreated != created {
+		if previousCreated != 0 {
+			st.resetState(previousCreated) // Another node or an operator has recreated the stream.
 		}
 		st.createdAt.Store(created)
 		st.replacedAt.Store(time.Now().UnixNano())
 		defer st.Resubscribe()
 	}
 	generation := st.client.cfg.Broker.Control.Generation()
-	st.foundGeneration.Store(generation)
+	st.lastSeenGeneration.Store(generation)
 	if st.client.cfg.Broker.External() {
 		st.Watermark.replicas.Store(int32(info.Config.Replicas))
 		if generation == st.client.trustedGeneration.Load() {
-			// The swap fails if an interruption was recorded.
+			// The swap fails if invalidateWatermark was called, so the watermark is then still refreshed.
 			st.Watermark.validGeneration.CompareAndSwap(0, generation+validGenerationBase)
 		}
 	}
 	st.client.streams.Store(st.Name, st)
 }
 
-// recordAckedSeq records the stream sequence from a PubAck. If the sequence did not increase although the stream was
-// not recreated, the stream's only server must have restarted with older data. recordAckedSeq reports that as data
-// loss.
+// recordAckedSeq records the stream sequence from a PubAck. Sequences normally increase, unless the stream was
+// recreated. Any other step backward means that the stream's only server restarted with older data, which is reported
+// as data loss.
 func (st *Stream) recordAckedSeq(sequence uint64) {
 	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicas.Load() != 1 {
 		return
@@ -233,12 +232,12 @@ func (st *Stream) recordAckedSeq(sequence uint64) {
 // verifyAsync runs verify in the background, unless it is already running, and then resumes or fails the waiting
 // publishes. It does not block.
 func (st *Stream) verifyAsync() {
-	if st.Name == "" || !st.verifying.CompareAndSwap(false, true) {
+	if st.Name == "" || !st.verifyRunning.CompareAndSwap(false, true) {
 		return
 	}
 	st.client.Launch(func() {
 		defer st.forEachSubscriber(subscriber.Wake)
-		defer st.verifying.Store(false)
+		defer st.verifyRunning.Store(false)
 		err := st.verify()
 		switch {
 		case err == nil:
@@ -296,15 +295,15 @@ func (st *Stream) SetSubjects(subjects []string) {
 	if changed {
 		st.sender.SuspectLoss()
 	}
-	conn, core := st.client.cfg.Broker.Data, st.client.NewCorePublisher()
-	orphans := st.sender.Remove(func(item resend.Item) bool {
+	conn, corePublisher := st.client.cfg.Broker.Data, st.client.NewCorePublisher()
+	unstorablePublishes := st.sender.Remove(func(item resend.Item) bool {
 		subject := item.(*batch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
 	})
-	for _, item := range orphans {
+	for _, item := range unstorablePublishes {
 		b := item.(*batch)
 		send := func() {
-			core.sender.Send(&corePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
+			corePublisher.sender.Send(&corePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
 		}
 		if generation := conn.Generation(); b.WasInFlight() && b.sentGeneration.Load() == generation+1 {
 			conn.ConfirmAsync(generation, func(err error) {

@@ -22,8 +22,8 @@ const (
 	// AckWait is how long JetStream waits for an ack or a progress report before it redelivers a message. It determines
 	// how soon the messages of a crashed node are redelivered.
 	AckWait = 30 * time.Second
-	// parentSubjectNackDelay is the redelivery delay for a message that is left to another subscriber; see
-	// isParentSubject.
+	// parentSubjectNackDelay is the redelivery delay for a message on subject "a" that reaches a subscription to "a.>".
+	// The subscription nacks such a message so that another subscriber can get it.
 	parentSubjectNackDelay = time.Second
 )
 
@@ -33,13 +33,13 @@ type Consumer struct {
 	Source *Stream
 	Name   string
 	// The consumer's limits for one pull request. Zero means no limit.
-	maxBatch, maxBytes int
-	maxExpires         time.Duration
+	maxPullMessages, maxBytes int
+	maxPullExpiry             time.Duration
 
-	ackWait time.Duration // JetStream redelivers a message after this time without an ack or progress
-	errLost error         // reported to subscriptions if the consumer no longer exists
-	Policy  Policy        // how messages are distributed among the subscriptions
-	sizes   sizeTracker
+	ackWait         time.Duration // JetStream redelivers a message after this time without an ack or progress
+	errConsumerGone error         // reported to subscriptions if the consumer no longer exists
+	Policy          Policy        // how messages are distributed among the subscriptions
+	messageSizes    sizeTracker
 	// EnsuredWithStream is true if Source.Ensure recreates the consumer along with the stream. The consumer's existence
 	// then needs no separate check.
 	EnsuredWithStream bool
@@ -52,11 +52,11 @@ type Consumer struct {
 }
 
 // NewConsumer returns a handle for an existing consumer of the stream. If the consumer disappears, its subscriptions
-// fail with errLost.
-func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errLost error) *Consumer {
+// fail with errConsumerGone.
+func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errConsumerGone error) *Consumer {
 	c := &Consumer{
-		Source: st, Name: name, maxBatch: cfg.MaxRequestBatch, maxBytes: cfg.MaxRequestMaxBytes, maxExpires: cfg.MaxRequestExpires,
-		ackWait: cfg.AckWait, errLost: errLost,
+		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
+		ackWait: cfg.AckWait, errConsumerGone: errConsumerGone,
 	}
 	for _, wait := range cfg.BackOff {
 		c.ackWait = min(c.ackWait, wait)
@@ -64,7 +64,8 @@ func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errLost
 	return c
 }
 
-// verify checks that the stream and the consumer exist. It returns c.errLost if the consumer was deleted or replaced.
+// verify checks that the stream and the consumer exist. It returns c.errConsumerGone if the consumer was deleted or
+// replaced.
 func (c *Consumer) verify() error {
 	client := c.Source.client
 	if err := c.Source.verify(); err != nil || c.EnsuredWithStream {
@@ -72,12 +73,12 @@ func (c *Consumer) verify() error {
 	}
 	ctx, cancel := client.WithTimeout(checkTimeout)
 	defer cancel()
-	current, err := client.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
-	if err == nil && !c.Created.IsZero() && !current.CachedInfo().Created.Equal(c.Created) {
-		return c.errLost // It was recreated under the same name, possibly for another destination.
+	serverConsumer, err := client.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
+	if err == nil && !c.Created.IsZero() && !serverConsumer.CachedInfo().Created.Equal(c.Created) {
+		return c.errConsumerGone // It was recreated under the same name, possibly for another destination.
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return c.errLost
+		return c.errConsumerGone
 	}
 	return err
 }
@@ -116,10 +117,10 @@ type Receiver interface {
 	DeliverQueue(tail []byte, d Delivery) bool
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	IsClosed() bool
-	// CheckUnacked is called periodically. It returns the unacked messages in two lists. The client may go on holding
-	// the messages in keep. The messages in expired have exceeded their ack timeout, and the receiver stops tracking
-	// them.
-	CheckUnacked(now time.Time) (keep, expired []Delivery)
+	// CheckAckTimeouts is called periodically. It returns the unacked messages in two lists. The client may go on
+	// holding the messages in stillHeld. The messages in expired have exceeded their ack timeout, and the receiver
+	// stops tracking them.
+	CheckUnacked(now time.Time) (stillHeld, expired []Delivery)
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
@@ -136,15 +137,15 @@ type Subscription struct {
 	SubscribeOptions
 	receiver Receiver
 
-	verifying atomic.Bool // verifyAsync is running, and pulling is suspended
-	lostOnce  sync.Once
+	consumerCheckRunning atomic.Bool // verifyAsync is running, and pulling is suspended
+	lostOnce             sync.Once
 
-	// Owned by run, then by Stop, and finally by requeueLateDeliveries.
+	// Owned by run, then by Stop, and finally by requeueDeliveriesAfterStop.
 	lastProgressReport time.Time
 	lastPinRefresh     time.Time
 	pinID              string // set while this is the active subscription of an exclusive queue
-	scratch            []byte
-	refused            []Delivery // messages that the receiver did not accept, to be requeued
+	encodeBuf          []byte
+	toRequeue          []Delivery // messages that the receiver did not accept
 	receiverFull       bool       // refuse all messages until the requeue, to preserve their order
 }
 
@@ -165,7 +166,7 @@ type SubscribeOptions struct {
 
 // AckTimeoutPolicy controls the handling of messages that a client does not ack in time.
 type AckTimeoutPolicy struct {
-	// CheckInterval is the time between calls of Receiver.CheckUnacked.
+	// CheckInterval is the time between calls of Receiver.CheckAckTimeouts.
 	CheckInterval time.Duration
 	// RedeliveryDelay returns how long a message whose ack timeout has expired waits before it is redelivered.
 	RedeliveryDelay func(Delivery) time.Duration
@@ -175,7 +176,7 @@ type AckTimeoutPolicy struct {
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.puller = newPuller(c, max(opts.MaxOutstanding, minPullCapacity), s.pullCredit)
-	s.sizes, s.eager = &c.sizes, c.Policy == Prioritized
+	s.messageSizes, s.keepPullOpen = &c.messageSizes, c.Policy == Prioritized
 	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3)
 	s.setPinID("")
 	if err := s.openInbox(); err != nil {
@@ -195,10 +196,11 @@ func (s *Subscription) run() {
 	s.closePulls()
 }
 
-// pullCredit returns how much the subscription may request now. That is zero while the consumer is being verified or
-// the watermark is out of date.
+// pullCredit returns how much the subscription may request now. The result is zero while the consumer's existence is
+// being checked. It is also zero after an outage, until it is known which messages to flag as redelivered (see
+// Watermark).
 func (s *Subscription) pullCredit() (messages, bytes int) {
-	if s.verifying.Load() {
+	if s.consumerCheckRunning.Load() {
 		return 0, 0
 	}
 	if !s.stream.isWatermarkValid() {
@@ -212,9 +214,9 @@ func (s *Subscription) pullCredit() (messages, bytes int) {
 	return messages, bytes
 }
 
-// pullLost implements pullHandler. The old pull may still be served, so the subscription switches to a new inbox and
-// counts only that inbox against its credit. The old inbox stays open until its pull must have expired.
-func (s *Subscription) pullLost() {
+// handleLostPulls implements pullHandler. The server may still serve the old pull, so the old inbox stays open until
+// that pull must have expired. New pulls use a new inbox, and only they count against the credit.
+func (s *Subscription) handleLostPulls() {
 	old := s.sub
 	if err := s.openInbox(); err != nil {
 		s.client.log.Debug("no new inbox", "stream", s.stream.Name, "err", err)
@@ -226,15 +228,16 @@ func (s *Subscription) pullLost() {
 // reportLost implements subscriber.
 func (s *Subscription) reportLost(err error) { s.lostOnce.Do(func() { s.receiver.Lost(err) }) }
 
-// verifyAsync checks in the background whether the consumer still exists, and suspends pulling in the meantime. If it
-// does exist, the server was unavailable and may have lost delivery counts, so the watermark is invalidated.
+// verifyAsync checks in the background whether the consumer still exists, and suspends pulling in the meantime. If the
+// consumer exists, the server was only unavailable and may have lost its delivery counts. The messages already stored
+// may then be flagged as redelivered (see Watermark).
 func (s *Subscription) verifyAsync() {
-	if !s.verifying.CompareAndSwap(false, true) {
+	if !s.consumerCheckRunning.CompareAndSwap(false, true) {
 		return
 	}
 	s.client.Launch(func() {
 		defer s.Wake()
-		defer s.verifying.Store(false)
+		defer s.consumerCheckRunning.Store(false)
 		if s.checkConsumer(2) { // A server that has just started may not have loaded all consumers.
 			s.stream.invalidateWatermark()
 		}
@@ -250,7 +253,7 @@ func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
 		switch {
 		case err == nil:
 			return true
-		case errors.Is(err, s.consumer.errLost):
+		case errors.Is(err, s.consumer.errConsumerGone):
 			if maxMisses--; maxMisses == 0 {
 				s.reportLost(err)
 				return false
@@ -277,7 +280,7 @@ func (s *Subscription) receive(m *nats.Msg) {
 
 // handleMessage processes one message from the pull inbox. A server status updates the state of the pull. A delayed
 // message that is not due yet is nacked with its remaining delay. A message that has expired or that the subscription
-// does not want is acked. Any other message goes to the receiver, or to s.refused if the receiver has no room.
+// does not want is acked. Any other message goes to the receiver, or is requeued later if the receiver has no room.
 func (s *Subscription) handleMessage(m *nats.Msg) {
 	info, ok := message.ParseAckSubject(m.Reply)
 	if !ok {
@@ -301,7 +304,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return
 		}
-		s.refused = append(s.refused, d)
+		s.toRequeue = append(s.toRequeue, d)
 		s.verifyAsync()
 		return
 	}
@@ -320,13 +323,13 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		}
 		return
 	}
-	s.scratch = message.AppendTail(s.scratch[:0], s.View.Version, destination, m, &meta)
-	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.scratch, d) {
-		s.refused = append(s.refused, d)
+	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.View.Version, destination, m, &meta)
+	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
+		s.toRequeue = append(s.toRequeue, d)
 		s.receiverFull = true // Also set if the receiver is closed; Stop then requeues the message.
 	}
-	if cap(s.scratch) > message.MinSharedBodySize {
-		s.scratch = nil
+	if cap(s.encodeBuf) > message.MinSharedBodySize {
+		s.encodeBuf = nil
 	}
 }
 
@@ -348,9 +351,9 @@ func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 // tick implements pullHandler. It sends progress reports for unacked messages, so that JetStream does not redeliver
 // them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
-	keep, expired := s.receiver.CheckUnacked(now)
+	stillHeld, expired := s.receiver.CheckUnacked(now)
 	if now.Sub(s.lastProgressReport) < s.consumer.ackWait/3 {
-		keep = nil
+		stillHeld = nil
 	} else {
 		s.lastProgressReport = now
 		if s.outstanding == 0 && !s.consumer.Created.IsZero() { // JetStream reports a deleted consumer only to open pulls.
@@ -358,7 +361,7 @@ func (s *Subscription) tick(now time.Time) {
 		}
 	}
 	s.refreshPin()
-	for _, d := range keep {
+	for _, d := range stillHeld {
 		if err := s.client.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
 			return // NATS is unavailable, so the messages may be redelivered.
 		}

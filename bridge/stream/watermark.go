@@ -7,10 +7,12 @@ import (
 // Watermark is the highest stream sequence that may have been delivered before, regardless of JetStream's delivery
 // count. Messages at or below it are flagged as redelivered.
 //
-// It is needed because a server writes delivery counts to disk with a delay, and can report a second delivery as the
-// first after a restart. For the embedded server the watermark is set at startup (see Client.RestoreWatermark). For a
-// single-replica stream on an external server it is raised to the stream's last sequence after every interruption, and
-// subscriptions do not pull until that is done.
+// A server writes delivery counts to disk with a delay. After a restart it can therefore report a second delivery as
+// the first.
+//
+// For the embedded server, the watermark is set at startup (see Client.RestoreWatermark). For a single-replica stream
+// on an external server, every interruption raises it to the stream's last sequence. Subscriptions do not pull until it
+// has been raised.
 type Watermark struct {
 	sequence atomic.Uint64
 	replicas atomic.Int32 // the stream's replica count; set only for an external server
@@ -36,13 +38,14 @@ func (w *Watermark) Raise(sequence uint64) {
 // RestoreWatermark records that the messages of a stream up to sequence may have been delivered before this process
 // started. It must be called before NewStream for that stream.
 func (c *Client) RestoreWatermark(stream string, sequence uint64) {
-	c.savedWatermarks.Store(stream, sequence)
+	c.savedMaxDeliveredSeqs.Store(stream, sequence)
 }
 
-// Watermarks returns the watermarks by stream name, including restored watermarks of streams that are not in use.
+// Watermarks returns, by stream name, the highest sequence that may have been delivered before. The result includes
+// restored values for streams that are not in use.
 func (c *Client) Watermarks() map[string]uint64 {
 	watermarks := make(map[string]uint64)
-	c.savedWatermarks.Range(func(name, sequence any) bool {
+	c.savedMaxDeliveredSeqs.Range(func(name, sequence any) bool {
 		watermarks[name.(string)] = sequence.(uint64)
 		return true
 	})
@@ -61,18 +64,19 @@ func (st *Stream) isWatermarkValid() bool {
 	return !st.client.cfg.Broker.External() || st.Watermark.replicas.Load() > 1 || st.Watermark.validGeneration.Load() == st.client.cfg.Broker.Control.Generation()+validGenerationBase
 }
 
-// invalidateWatermark records that the stream's server may have restarted or been replaced.
+// invalidateWatermark records that the stream's server may have restarted and lost its delivery counts. See
+// isWatermarkValid for the effect.
 func (st *Stream) invalidateWatermark() { st.Watermark.validGeneration.Store(1) }
 
-// refreshWatermarkAsync raises the watermark to the stream's last sequence in the background, and then wakes the
-// subscriptions.
+// refreshWatermarkAsync makes all messages now in the stream count as possibly delivered before. It reads the stream's
+// last sequence in the background, and then wakes the subscriptions.
 func (st *Stream) refreshWatermarkAsync() {
-	if !st.refreshing.CompareAndSwap(false, true) {
+	if !st.watermarkRefreshRunning.CompareAndSwap(false, true) {
 		return
 	}
 	st.client.Launch(func() {
 		defer st.forEachSubscriber(subscriber.Wake)
-		defer st.refreshing.Store(false)
+		defer st.watermarkRefreshRunning.Store(false)
 		generation := st.client.cfg.Broker.Control.Generation()
 		ctx, cancel := st.client.WithTimeout(checkTimeout)
 		defer cancel()

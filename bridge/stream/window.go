@@ -21,44 +21,44 @@ const (
 type Window struct {
 	maxMessages, maxBytes int
 
-	mu              sync.Mutex
-	changed         sync.Cond
-	messages, bytes int  // guarded by mu; currently in flight
-	subscriptions   int  // guarded by mu
-	closed          bool // guarded by mu
-	deleted         bool // guarded by mu; natstomp has deleted the stream
+	mu                              sync.Mutex
+	stateChanged                    sync.Cond
+	messagesInFlight, bytesInFlight int  // guarded by mu
+	numSubscriptions                int  // guarded by mu
+	closed                          bool // guarded by mu
+	deleted                         bool // guarded by mu; natstomp has deleted the stream
 }
 
 func newWindow(messages, bytes int) *Window {
 	w := &Window{maxMessages: messages, maxBytes: bytes}
-	w.changed.L = &w.mu
+	w.stateChanged.L = &w.mu
 	return w
 }
 
-// Acquire blocks until the window is open and has room, and then reserves the messages and bytes. An empty window
-// accepts any size. Every reservation is released within the publish timeout. Acquire returns false if the stream was
-// deleted.
+// Acquire reserves room for a publish of the given size. It blocks while too much is in flight, or while the window is
+// closed for a possible deletion of the stream. If no publish is in flight, any size is accepted. Every reservation is
+// released within the publish timeout. Acquire returns false if the stream was deleted.
 func (w *Window) Acquire(messages, bytes int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.deleted && (w.closed || w.messages > 0 && (w.messages+messages > w.maxMessages || w.bytes+bytes > w.maxBytes)) {
-		w.changed.Wait()
+	for !w.deleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messages > w.maxMessages || w.bytesInFlight+bytes > w.maxBytes)) {
+		w.stateChanged.Wait()
 	}
 	if w.deleted {
 		return false
 	}
-	w.messages += messages
-	w.bytes += bytes
+	w.messagesInFlight += messages
+	w.bytesInFlight += bytes
 	return true
 }
 
 // Release frees space that was reserved with Acquire.
 func (w *Window) Release(messages, bytes int) {
 	w.mu.Lock()
-	w.messages -= messages
-	w.bytes -= bytes
+	w.messagesInFlight -= messages
+	w.bytesInFlight -= bytes
 	w.mu.Unlock()
-	w.changed.Broadcast()
+	w.stateChanged.Broadcast()
 }
 
 // AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
@@ -67,19 +67,19 @@ func (w *Window) AddSubscription() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.closed && !w.deleted {
-		w.changed.Wait()
+		w.stateChanged.Wait()
 	}
 	if w.deleted {
 		return false
 	}
-	w.subscriptions++
+	w.numSubscriptions++
 	return true
 }
 
 // RemoveSubscription undoes AddSubscription.
 func (w *Window) RemoveSubscription() {
 	w.mu.Lock()
-	w.subscriptions--
+	w.numSubscriptions--
 	w.mu.Unlock()
 }
 
@@ -87,15 +87,15 @@ func (w *Window) RemoveSubscription() {
 func (w *Window) IsUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.subscriptions == 0
+	return w.numSubscriptions == 0
 }
 
-// CloseIfUnused closes the window and returns true, unless it has subscriptions, is already closed or is marked as
-// deleted.
+// CloseIfUnused blocks new publishers and subscribers, and reports whether it did so. It fails if the stream has
+// subscriptions on this node, or if the window is already closed or marked as deleted.
 func (w *Window) CloseIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || w.deleted || w.subscriptions > 0 {
+	if w.closed || w.deleted || w.numSubscriptions > 0 {
 		return false
 	}
 	w.closed = true
@@ -109,23 +109,23 @@ func (w *Window) Drain(timeout time.Duration) bool {
 		w.mu.Lock()
 		timedOut = true
 		w.mu.Unlock()
-		w.changed.Broadcast()
+		w.stateChanged.Broadcast()
 	})
 	defer timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.messages > 0 && !timedOut {
-		w.changed.Wait()
+	for w.messagesInFlight > 0 && !timedOut {
+		w.stateChanged.Wait()
 	}
-	return w.messages == 0
+	return w.messagesInFlight == 0
 }
 
-// Open reopens a closed window and wakes the blocked callers.
+// Open undoes CloseIfUnused, so that blocked publishers and subscribers continue.
 func (w *Window) Open() {
 	w.mu.Lock()
 	w.closed = false
 	w.mu.Unlock()
-	w.changed.Broadcast()
+	w.stateChanged.Broadcast()
 }
 
 // markDeleted makes all current and future calls of Acquire and AddSubscription return false.
@@ -133,7 +133,7 @@ func (w *Window) markDeleted() {
 	w.mu.Lock()
 	w.deleted = true
 	w.mu.Unlock()
-	w.changed.Broadcast()
+	w.stateChanged.Broadcast()
 }
 
 // MarkDeletedIfUnused marks the stream as deleted and returns true, unless the window is closed or has subscriptions or
@@ -141,7 +141,7 @@ func (w *Window) markDeleted() {
 func (w *Window) MarkDeletedIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || w.subscriptions > 0 || w.messages > 0 {
+	if w.closed || w.numSubscriptions > 0 || w.messagesInFlight > 0 {
 		return false
 	}
 	w.deleted = true

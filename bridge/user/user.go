@@ -87,8 +87,8 @@ type Message struct {
 	subject string // always starts with router.UserRoot, even if ToSession is set
 	router  *router.Router
 
-	view message.View // the view for which the cached frame in tail was encoded
-	tail []byte
+	cachedView      message.View // the encoding options with which cachedFrameTail was built
+	cachedFrameTail []byte
 }
 
 // NewMessage returns a message for the user with the given name or, if toSession is set, for the session with that ID.
@@ -152,18 +152,20 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	r.cfg.Deliver(m)
 }
 
-// Tail encodes m for a subscription with view v. The result is the MESSAGE frame from the destination header onward, or
-// nil if the subscription should not receive the message. The caller must not modify the result.
+// Tail encodes m for a subscription whose selector and encoding options are in v. The result is the MESSAGE frame from
+// the destination header onward, or nil if the subscription should not receive the message. The caller must not modify
+// the result.
 //
 // Set viaTopic for a subscription to m.Topic, and clear it for a subscription to a /user/ destination.
 //
-// shared is true if the body is large. The caller should then keep a reference to the result instead of copying it.
-func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shared bool) {
+// shareBuffer is true if the body is large. The caller should then keep a reference to the result instead of copying
+// it.
+func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shareBuffer bool) {
 	if !v.Matches(&m.msg, nil) {
 		return nil, false
 	}
 	v.Selector = nil
-	if m.tail == nil || m.view != v {
+	if m.cachedFrameTail == nil || m.cachedView != v {
 		subject := m.Topic
 		if !viaTopic {
 			subject = m.subject
@@ -172,7 +174,7 @@ func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shared bool)
 		if !ok {
 			return nil, false
 		}
-		m.view, m.tail = v, message.AppendTail(nil, v.Version, destination, &m.msg, nil)
+		m.cachedView, m.cachedFrameTail = v, message.AppendTail(nil, v.Version, destination, &m.msg, nil)
 	}
-	return m.tail, len(m.msg.Data) >= message.MinSharedBodySize
+	return m.cachedFrameTail, len(m.msg.Data) >= message.MinSharedBodySize
 }

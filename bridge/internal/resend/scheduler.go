@@ -9,7 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// checkInterval is how often the Scheduler checks the Senders that have queued items.
+// checkInterval is how often the Scheduler looks for due retries and expired deadlines.
 const checkInterval = 100 * time.Millisecond
 
 // Scheduler performs the retries and enforces the deadlines of many Senders from a single goroutine. Its methods are
@@ -45,11 +45,11 @@ func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
 func (s *Scheduler) Run(stop <-chan struct{}, afterReconnect func()) {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	var pause broker.PauseDetector
+	var pauseDetector broker.PauseDetector
 	for {
 		select {
 		case now := <-tick.C:
-			if pause.DetectPause(now, checkInterval) {
+			if pauseDetector.DetectPause(now, checkInterval) {
 				continue
 			}
 		case <-s.wake:
@@ -69,7 +69,7 @@ func (s *Scheduler) checkAll() (reconnected bool) {
 	now := time.Now()
 	s.senders.Range(func(sender, _ any) bool {
 		s.senders.Delete(sender) // Delete before the check, or a concurrent Send's registration could be lost.
-		if sender.(*Sender).check(now) {
+		if sender.(*Sender).processQueue(now) {
 			s.senders.Store(sender, nil)
 		}
 		return true

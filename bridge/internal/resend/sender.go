@@ -41,7 +41,8 @@ type Item interface {
 	Complete(err error)
 }
 
-// Entry is a Sender's state for one Item. The Sender's lock guards it until the item is completed or removed.
+// Entry holds the retry state of one publish or ack in a Sender's queue. The Sender's lock guards the Entry until the
+// publish or ack is completed or removed.
 type Entry struct {
 	// Deadline is when the item fails with broker.ErrTimeout. The zero value means never. Set it before Send.
 	Deadline time.Time
@@ -50,7 +51,7 @@ type Entry struct {
 	item     Item
 	inFlight bool // transmitted and waiting for a response; false if waiting to be transmitted
 	finished bool // completed or removed, though possibly still in the queue behind an unfinished entry
-	tries    int
+	numTries int
 	sentAt   time.Time // time of the latest try
 	lastErr  error     // the latest temporary error
 }
@@ -61,7 +62,7 @@ func (e *Entry) entry() *Entry { return e }
 func (e *Entry) Conn() *broker.Conn { return e.sender.Conn }
 
 // Tries returns how often the item was transmitted. Call it only after the item was completed or removed.
-func (e *Entry) Tries() int { return e.tries }
+func (e *Entry) Tries() int { return e.numTries }
 
 // WasInFlight reports whether the item was waiting for a response when it was removed.
 func (e *Entry) WasInFlight() bool { return e.inFlight }
@@ -72,13 +73,13 @@ func (e *Entry) WasInFlight() bool { return e.inFlight }
 func (e *Entry) ReportResult(try int, err error, retry bool) {
 	s := e.sender
 	s.mu.Lock()
-	isLatest := try == e.tries
+	isLatestTry := try == e.numTries
 	switch {
-	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatest:
+	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatestTry:
 		s.mu.Unlock() // The item is finished, or a later try or the deadline will decide its result.
 		return
 	case retry:
-		e.lastErr, s.nextIndex = err, 0
+		e.lastErr, s.nextUnsentIndex = err, 0
 		s.setInFlight(e, false)
 		s.startRetrying(time.Now())
 		// Call OnStall only when no items are in flight. OnStall may recreate the stream, and items still in flight
@@ -91,13 +92,13 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 	}
 	s.madeProgress = true
 	if s.state == stateRetrying {
-		if s.Idempotent && isLatest && try > 1 {
+		if s.Idempotent && isLatestTry && try > 1 {
 			s.markAllUnsent() // The earlier try was lost, so the items sent after it probably were too.
 		}
 		s.state = stateCatchingUp
 		s.Scheduler.Wake()
 	}
-	s.finish(e)
+	s.finishEntry(e)
 	s.mu.Unlock()
 	e.item.Complete(err)
 }
@@ -129,16 +130,16 @@ type Sender struct {
 
 	mu              sync.Mutex
 	queue           []*Entry      // guarded by mu; oldest first, and the first entry is never finished
-	nextIndex       int           // guarded by mu; the entries before this index are in flight or finished
+	nextUnsentIndex int           // guarded by mu; the entries before this index are in flight or finished
 	numInFlight     int           // guarded by mu
 	state           senderState   // guarded by mu
-	generation      uint64        // guarded by mu; Conn.Generation when the items in flight were sent
+	generation      uint64        // guarded by mu; the connection's connect count when sending started
 	madeProgress    bool          // guarded by mu; an item has got its final response since the last check
 	lastProgress    time.Time     // guarded by mu; when a check last saw progress, or when sending started
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item
 	lossSuspectedAt time.Time     // guarded by mu; see SuspectLoss
-	scheduled       atomic.Bool   // written under mu; registered with the Scheduler; false implies an empty queue
+	isScheduled     atomic.Bool   // written under mu; false means that the queue is empty and the Scheduler skips it
 }
 
 // Send queues item, and transmits it immediately unless earlier items are being retried. It does not wait for the
@@ -151,7 +152,7 @@ func (s *Sender) Send(item Item) {
 		s.state, s.generation, s.lastProgress = stateSending, s.Conn.Generation(), now
 	}
 	s.queue = append(s.queue, e)
-	wasScheduled := s.scheduled.Swap(true)
+	wasScheduled := s.isScheduled.Swap(true)
 	if s.state == stateSending {
 		s.transmitAndUnlock(e, now)
 	} else {
@@ -165,7 +166,7 @@ func (s *Sender) Send(item Item) {
 // TryPublish publishes m once, without confirmation. It returns broker.ErrUnavailable if m would overtake queued items
 // that still have to be transmitted.
 func (s *Sender) TryPublish(m *nats.Msg) error {
-	if !s.scheduled.Load() {
+	if !s.isScheduled.Load() {
 		return s.Conn.PublishMsg(m)
 	}
 	s.mu.Lock()
@@ -190,7 +191,7 @@ func (s *Sender) Resume(replacedAt time.Time) {
 	for _, e := range s.queue {
 		if e.inFlight && e.sentAt.Before(replacedAt) && now.Sub(e.sentAt) > checkInterval {
 			s.setInFlight(e, false)
-			s.nextIndex = 0
+			s.nextUnsentIndex = 0
 			s.startRetrying(now)
 		}
 	}
@@ -228,7 +229,7 @@ func (s *Sender) removeEntries(match func(*Entry) bool) (removed []Item) {
 	for _, e := range s.queue {
 		if e != nil && !e.finished && match(e) { // finish can clear elements ahead of this loop.
 			removed = append(removed, e.item)
-			s.finish(e)
+			s.finishEntry(e)
 		}
 	}
 	return removed
@@ -244,10 +245,10 @@ func (s *Sender) Len() int {
 // transmitAndUnlock marks e as in flight, releases s.mu and transmits e. If the connection has reconnected, it leaves
 // the transmission to the Scheduler, because earlier items may have been lost and must be sent first.
 func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
-	e.tries++
+	e.numTries++
 	e.sentAt = now
 	s.setInFlight(e, true)
-	try, generation := e.tries, s.generation
+	try, generation := e.numTries, s.generation
 	s.mu.Unlock()
 	if !s.Conn.TryBeginPublish(generation) {
 		s.Scheduler.Wake()
@@ -282,11 +283,11 @@ func (s *Sender) markAllUnsent() {
 	for _, e := range s.queue {
 		s.setInFlight(e, false)
 	}
-	s.nextIndex = 0
+	s.nextUnsentIndex = 0
 }
 
-// finish marks e as finished and drops the finished entries at the front of the queue. The caller must hold s.mu.
-func (s *Sender) finish(e *Entry) {
+// finishEntry marks e as finished and drops the finished entries at the front of the queue. The caller must hold s.mu.
+func (s *Sender) finishEntry(e *Entry) {
 	if e.inFlight {
 		s.numInFlight--
 	}
@@ -296,7 +297,7 @@ func (s *Sender) finish(e *Entry) {
 		s.queue[n] = nil
 		n++
 	}
-	s.queue, s.nextIndex = s.queue[n:], max(s.nextIndex-n, 0)
+	s.queue, s.nextUnsentIndex = s.queue[n:], max(s.nextUnsentIndex-n, 0)
 	if len(s.queue) == 0 {
 		s.queue, s.state = nil, stateSending
 	}
@@ -304,8 +305,8 @@ func (s *Sender) finish(e *Entry) {
 
 // nextUnsent returns the oldest entry that waits to be transmitted, or nil. The caller must hold s.mu.
 func (s *Sender) nextUnsent() *Entry {
-	for ; s.nextIndex < len(s.queue); s.nextIndex++ {
-		if e := s.queue[s.nextIndex]; !e.inFlight && !e.finished {
+	for ; s.nextUnsentIndex < len(s.queue); s.nextUnsentIndex++ {
+		if e := s.queue[s.nextUnsentIndex]; !e.inFlight && !e.finished {
 			return e
 		}
 	}
@@ -331,9 +332,9 @@ func (s *Sender) shouldResendOldest(now time.Time) bool {
 	return s.Idempotent && s.isOverdue(now, max(timeout, MinBackoff))
 }
 
-// check fails the items whose deadline has passed and performs the transmissions that are due. It reports whether any
-// items are still queued. Only the Scheduler calls it.
-func (s *Sender) check(now time.Time) (hasQueued bool) {
+// processQueue fails the items whose deadline has passed and performs the transmissions that are due. It reports
+// whether any items are still queued. Only the Scheduler calls it.
+func (s *Sender) processQueue(now time.Time) (hasQueued bool) {
 	if s.Scheduler.lifetime.Err() != nil {
 		s.FailAll(broker.ErrStopped)
 	}
@@ -368,7 +369,7 @@ func (s *Sender) check(now time.Time) (hasQueued bool) {
 	if stalled && s.OnStall != nil {
 		s.OnStall()
 	}
-	s.scheduled.Store(len(s.queue) > 0)
+	s.isScheduled.Store(len(s.queue) > 0)
 	return len(s.queue) > 0
 }
 
@@ -390,7 +391,7 @@ func (s *Sender) failExpired(now time.Time) {
 	for _, item := range s.removeEntries(func(e *Entry) bool { return !e.Deadline.IsZero() && now.After(e.Deadline) }) {
 		err := broker.ErrTimeout
 		if e := item.entry(); e.lastErr != nil {
-			err = fmt.Errorf("%w after %d tries: %w", err, e.tries, e.lastErr)
+			err = fmt.Errorf("%w after %d tries: %w", err, e.numTries, e.lastErr)
 		}
 		item.Complete(err)
 	}

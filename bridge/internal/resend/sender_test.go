@@ -18,18 +18,18 @@ import (
 // fakeItem is an Item that records its transmissions and its completion.
 type fakeItem struct {
 	Entry
-	name     string
-	failures int   // number of initial tries that fail
-	err      error // temporary error for those tries; if nil, they get no response
-	events   *[]string
-	result   error
+	name            string
+	numFailingTries int   // the first tries fail, and later ones succeed
+	err             error // temporary error for those tries; if nil, they get no response
+	events          *[]string
+	completionErr   error
 }
 
 // Transmit implements Item.
 func (item *fakeItem) Transmit(try int, _ uint64) {
 	*item.events = append(*item.events, item.name)
 	switch {
-	case try > item.failures:
+	case try > item.numFailingTries:
 		item.ReportResult(try, nil, false)
 	case item.err != nil:
 		item.ReportResult(try, item.err, true)
@@ -38,11 +38,11 @@ func (item *fakeItem) Transmit(try int, _ uint64) {
 
 // Complete implements Item.
 func (item *fakeItem) Complete(err error) {
-	item.result = err
+	item.completionErr = err
 	*item.events = append(*item.events, item.name+" done")
 }
 
-// newTestSender returns a Sender whose Scheduler is not running, so the test must call check itself.
+// newTestSender returns a Sender whose Scheduler is not running, so the test must call processQueue itself.
 func newTestSender(t *testing.T, idempotent bool) *Sender {
 	t.Helper()
 	nc, _ := natstest.Connect(t, "", nats.InProcessServer(natstest.Start(t, &server.Options{DontListen: true})))
@@ -74,31 +74,31 @@ func TestResendOrder(t *testing.T) {
 		},
 		{
 			"only the first item is lost", true,
-			map[string]fakeItem{"a": {failures: 1}},
+			map[string]fakeItem{"a": {numFailingTries: 1}},
 			[]string{"a", "b", "c", advanceClock, "d"},
 			"a, b, b done, c, c done, a, a done, d, d done",
 		},
 		{
 			"all items are lost", true,
-			map[string]fakeItem{"a": {failures: 1}, "b": {failures: 1}, "c": {failures: 1}},
+			map[string]fakeItem{"a": {numFailingTries: 1}, "b": {numFailingTries: 1}, "c": {numFailingTries: 1}},
 			[]string{"a", "b", "c", advanceClock, "d"},
 			"a, b, c, a, a done, b, b done, c, c done, d, d done",
 		},
 		{
 			"new items wait behind the retried item", true,
-			map[string]fakeItem{"a": {failures: 2}, "b": {failures: 1}},
+			map[string]fakeItem{"a": {numFailingTries: 2}, "b": {numFailingTries: 1}},
 			[]string{"a", "b", advanceClock, "c", advanceClock},
 			"a, b, a, a, a done, b, b done, c, c done",
 		},
 		{
 			"temporarily rejected", true,
-			map[string]fakeItem{"a": {failures: 2, err: errRejected}},
+			map[string]fakeItem{"a": {numFailingTries: 2, err: errRejected}},
 			[]string{"a", "b", advanceClock, "c", advanceClock},
 			"a, a, a, a done, b, b done, c, c done",
 		},
 		{
 			"an item that is not idempotent is neither resent nor overtaken", false,
-			map[string]fakeItem{"a": {failures: 9}, "b": {failures: 1, err: errRejected}},
+			map[string]fakeItem{"a": {numFailingTries: 9}, "b": {numFailingTries: 1, err: errRejected}},
 			[]string{"a", "b", "c", advanceClock},
 			"a, b",
 		},
@@ -110,11 +110,11 @@ func TestResendOrder(t *testing.T) {
 			for _, step := range tt.steps {
 				if step == advanceClock {
 					elapsed += MaxBackoff + time.Millisecond
-					sender.check(time.Now().Add(elapsed))
+					sender.processQueue(time.Now().Add(elapsed))
 					continue
 				}
 				item := tt.items[step]
-				sender.Send(&fakeItem{name: step, failures: item.failures, err: item.err, events: &events})
+				sender.Send(&fakeItem{name: step, numFailingTries: item.numFailingTries, err: item.err, events: &events})
 			}
 			if got := strings.Join(events, ", "); got != tt.want {
 				t.Errorf("got  %s\nwant %s", got, tt.want)
@@ -123,19 +123,19 @@ func TestResendOrder(t *testing.T) {
 	}
 }
 
-// TestDeadlineFailsItem checks that an item fails at its deadline with a timeout and its last error, and that the next
-// item is then sent.
-func TestDeadlineFailsItem(t *testing.T) {
+// TestUnconfirmedSendTimesOutAtDeadline checks that a send that keeps failing ends at its deadline. The result must
+// include the timeout and the last error, and the next queued send must then go out.
+func TestUnconfirmedSendTimesOutAtDeadline(t *testing.T) {
 	t.Parallel()
 	sender := newTestSender(t, true)
 	var events []string
 	errRejected := errors.New("not now")
-	expiring := &fakeItem{Entry: Entry{Deadline: time.Now().Add(time.Second)}, name: "expiring", failures: 9, err: errRejected, events: &events}
-	sender.Send(expiring)
+	expiringItem := &fakeItem{Entry: Entry{Deadline: time.Now().Add(time.Second)}, name: "expiring", numFailingTries: 9, err: errRejected, events: &events}
+	sender.Send(expiringItem)
 	sender.Send(&fakeItem{name: "next", events: &events})
-	sender.check(time.Now().Add(2 * time.Second))
-	if !errors.Is(expiring.result, broker.ErrTimeout) || !errors.Is(expiring.result, errRejected) {
-		t.Errorf("got %v, want %v and %v", expiring.result, broker.ErrTimeout, errRejected)
+	sender.processQueue(time.Now().Add(2 * time.Second))
+	if !errors.Is(expiringItem.completionErr, broker.ErrTimeout) || !errors.Is(expiringItem.completionErr, errRejected) {
+		t.Errorf("got %v, want %v and %v", expiringItem.completionErr, broker.ErrTimeout, errRejected)
 	}
 	if want := []string{"expiring", "expiring done", "next", "next done"}; !slices.Equal(events, want) {
 		t.Errorf("got %v, want %v", events, want)

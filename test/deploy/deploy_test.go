@@ -129,9 +129,9 @@ func TestComposeServices(t *testing.T) {
 		t.Errorf("got %d services, want the natstomp and NATS nodes and Prometheus", len(c.Services))
 	}
 	for name, s := range c.Services {
-		for _, other := range s.DependsOn {
-			if _, ok := c.Services[other]; !ok {
-				t.Errorf("%s depends on %s, which does not exist", name, other)
+		for _, dependency := range s.DependsOn {
+			if _, ok := c.Services[dependency]; !ok {
+				t.Errorf("%s depends on %s, which does not exist", name, dependency)
 			}
 		}
 	}
@@ -151,8 +151,8 @@ func TestComposeMounts(t *testing.T) {
 	usedVolumes := map[string]bool{}
 	for name, s := range c.Services {
 		for _, v := range s.Volumes {
-			source, rest, _ := strings.Cut(v, ":")
-			target, mode, _ := strings.Cut(rest, ":")
+			source, targetAndMode, _ := strings.Cut(v, ":")
+			target, mode, _ := strings.Cut(targetAndMode, ":")
 			if !strings.HasPrefix(target, "/") {
 				t.Errorf("%s: %q has no target", name, v)
 			}
@@ -195,7 +195,7 @@ func TestConfigurationIsAccepted(t *testing.T) {
 		}
 		file := ""
 		for _, v := range s.Volumes {
-			if source, rest, _ := strings.Cut(v, ":"); strings.HasPrefix(rest, s.Command[i+1]+":") {
+			if source, targetAndMode, _ := strings.Cut(v, ":"); strings.HasPrefix(targetAndMode, s.Command[i+1]+":") {
 				file = source
 			}
 		}
@@ -208,31 +208,31 @@ func TestConfigurationIsAccepted(t *testing.T) {
 	}
 }
 
-// portMapping matches a published port and captures the host address, the host port and the container port.
-var portMapping = regexp.MustCompile(`^(127\.0\.0\.1):([0-9]+):([0-9]+)$`)
+// portMappingPattern matches a published port and captures the host address, the host port and the container port.
+var portMappingPattern = regexp.MustCompile(`^(127\.0\.0\.1):([0-9]+):([0-9]+)$`)
 
 // TestComposePorts checks that the published ports match the listeners and are listed in the file's header comment.
 // They must be bound to the loopback address, because the example has no authentication.
 func TestComposePorts(t *testing.T) {
 	t.Parallel()
-	c, listeners := loadCompose(t), loadServerConfig(t).listenerPorts(t)
+	c, portByListener := loadCompose(t), loadServerConfig(t).listenerPorts(t)
 	serviceByHostPort := map[string]string{}
 	for name, s := range c.Services {
 		var containerPorts []string
 		for _, p := range s.Ports {
-			m := portMapping.FindStringSubmatch(p)
+			m := portMappingPattern.FindStringSubmatch(p)
 			if m == nil {
 				t.Errorf("%s publishes %q, not on 127.0.0.1", name, p)
 				continue
 			}
-			if other, ok := serviceByHostPort[m[2]]; ok {
-				t.Errorf("%s and %s publish port %s", name, other, m[2])
+			if otherService, ok := serviceByHostPort[m[2]]; ok {
+				t.Errorf("%s and %s publish port %s", name, otherService, m[2])
 			}
 			serviceByHostPort[m[2]] = name
 			containerPorts = append(containerPorts, m[3])
 		}
 		if strings.HasPrefix(name, "natstomp-") {
-			want := []string{listeners["tcp"], listeners["ws"], listeners["admin"]}
+			want := []string{portByListener["tcp"], portByListener["ws"], portByListener["admin"]}
 			if !slices.Equal(containerPorts, want) {
 				t.Errorf("%s publishes the ports %q, want %q", name, containerPorts, want)
 			}
@@ -305,17 +305,17 @@ func goModValue(t *testing.T, prefix string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, ok := strings.Cut(string(mod), prefix)
+	_, textAfterPrefix, ok := strings.Cut(string(mod), prefix)
 	if !ok {
 		t.Fatalf("go.mod has no %q", prefix)
 	}
-	line, _, _ := strings.Cut(rest, "\n")
+	line, _, _ := strings.Cut(textAfterPrefix, "\n")
 	return strings.TrimSpace(line)
 }
 
 func TestPrometheusConfig(t *testing.T) {
 	t.Parallel()
-	c, listeners := loadCompose(t), loadServerConfig(t).listenerPorts(t)
+	c, portByListener := loadCompose(t), loadServerConfig(t).listenerPorts(t)
 	var p struct {
 		Global struct {
 			ScrapeInterval string `yaml:"scrape_interval"`
@@ -336,7 +336,7 @@ func TestPrometheusConfig(t *testing.T) {
 	}
 	var want []string
 	for _, name := range c.serviceNames("natstomp-") {
-		want = append(want, name+":"+listeners["admin"])
+		want = append(want, name+":"+portByListener["admin"])
 	}
 	if len(p.ScrapeConfigs) != 1 || len(p.ScrapeConfigs[0].StaticConfigs) != 1 || !slices.Equal(p.ScrapeConfigs[0].StaticConfigs[0].Targets, want) {
 		t.Errorf("got %+v, want the targets %q", p.ScrapeConfigs, want)
@@ -350,18 +350,18 @@ func dockerfileInstructions(t *testing.T) [][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var list [][]string
+	var instructions [][]string
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) > 0 && !strings.HasPrefix(line, "#") {
-			list = append(list, fields)
+			instructions = append(instructions, fields)
 		}
 	}
-	return list
+	return instructions
 }
 
 func TestDockerfile(t *testing.T) {
 	t.Parallel()
-	listeners := loadServerConfig(t).listenerPorts(t)
+	portByListener := loadServerConfig(t).listenerPorts(t)
 	var baseImages, user, exposedPorts []string
 	for _, words := range dockerfileInstructions(t) {
 		switch words[0] {
@@ -388,7 +388,7 @@ func TestDockerfile(t *testing.T) {
 	if len(user) != 1 || !regexp.MustCompile(`^[1-9][0-9]*:[1-9][0-9]*$`).MatchString(user[0]) {
 		t.Errorf("user: got %q, want a numeric user and group other than root", user)
 	}
-	if want := []string{listeners["tcp"], listeners["ws"], listeners["admin"]}; !slices.Equal(exposedPorts, want) {
+	if want := []string{portByListener["tcp"], portByListener["ws"], portByListener["admin"]}; !slices.Equal(exposedPorts, want) {
 		t.Errorf("exposed: got %q, want %q", exposedPorts, want)
 	}
 }

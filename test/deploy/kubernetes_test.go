@@ -108,11 +108,11 @@ func TestKubernetes(t *testing.T) {
 	c := pod.Containers[0]
 
 	configFile := manifestDir + k.ConfigMapGenerator[0].Files[0]
-	listeners := map[string]string{} // Listener ports, by their name in the service.
+	portByListener := map[string]string{} // Listener ports, by their name in the service.
 	var s serverConfig
 	parseYAML(t, configFile, &s)
 	for name, port := range s.listenerPorts(t) {
-		listeners[strings.Replace(name, "tcp", "stomp", 1)] = port
+		portByListener[strings.Replace(name, "tcp", "stomp", 1)] = port
 	}
 	podPorts, servicePorts := map[string]string{}, map[string]string{}
 	for _, p := range c.Ports {
@@ -124,8 +124,8 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("port %s leads to %s", p.Name, p.TargetPort)
 		}
 	}
-	if !maps.Equal(podPorts, listeners) || !maps.Equal(servicePorts, listeners) || set.Spec.Template.Metadata.Annotations["prometheus.io/port"] != listeners["admin"] {
-		t.Errorf("the listeners are %v, the ports of the pod %v and of the service %v", listeners, podPorts, servicePorts)
+	if !maps.Equal(podPorts, portByListener) || !maps.Equal(servicePorts, portByListener) || set.Spec.Template.Metadata.Annotations["prometheus.io/port"] != portByListener["admin"] {
+		t.Errorf("the listeners are %v, the ports of the pod %v and of the service %v", portByListener, podPorts, servicePorts)
 	}
 	for _, p := range []probe{c.StartupProbe, c.ReadinessProbe, c.LivenessProbe} {
 		if p.HTTPGet.Port != "admin" || p.HTTPGet.Path != "/readyz" && p.HTTPGet.Path != "/livez" && p.HTTPGet.Path != "/startupz" {

@@ -114,11 +114,11 @@ func TestReportPendingFallsToZero(t *testing.T) {
 	for range unackedCount {
 		c.ExpectFrame("MESSAGE")
 	}
-	durable, err := findStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
+	queueConsumer, err := findStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != unackedCount {
+	if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != unackedCount {
 		t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unackedCount)
 	}
 	start := time.Now()
@@ -126,7 +126,7 @@ func TestReportPendingFallsToZero(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n := range unackedCount {
-		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
+		m, err := queueConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,18 +140,18 @@ func TestReportPendingFallsToZero(t *testing.T) {
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
 		t.Errorf("the messages were requeued after %v, want that to happen well before the ack wait", elapsed)
 	}
-	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != 0 {
+	if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != 0 {
 		t.Errorf("got %+v, %v, want no unacked messages", info, err)
 	}
 }
 
-// TestReportReconnectLoop checks that clients that keep reconnecting and repeating a rejected frame log at most one
-// line per ERROR and do not disturb another client. It covers the report Q17.
+// TestReportReconnectLoop runs clients that keep reconnecting and repeating a rejected frame. It checks that the server
+// logs at most one line per ERROR and keeps serving another client. It covers the report Q17.
 func TestReportReconnectLoop(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	other := rig.Connect(t, srv.TCPAddr)
-	other.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/other")
+	healthyClient := rig.Connect(t, srv.TCPAddr)
+	healthyClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/other")
 	var reconnectLoops sync.WaitGroup
 	for range 8 {
 		reconnectLoops.Go(func() {
@@ -164,11 +164,11 @@ func TestReportReconnectLoop(t *testing.T) {
 		})
 	}
 	for range 200 {
-		other.SendFrame(stompclient.New("SEND", "destination", "/topic/other"))
-		other.ExpectFrame("MESSAGE")
+		healthyClient.SendFrame(stompclient.New("SEND", "destination", "/topic/other"))
+		healthyClient.ExpectFrame("MESSAGE")
 	}
 	reconnectLoops.Wait()
-	other.SendWithReceipt("SEND", "destination", "/topic/other/end")
+	healthyClient.SendWithReceipt("SEND", "destination", "/topic/other/end")
 	if got, want := strings.Count(srv.Log(), "client.error"), 400; got > want {
 		t.Errorf("%d lines of errors in the log, want at most one for each of %d ERRORs", got, want)
 	}

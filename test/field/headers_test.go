@@ -88,13 +88,13 @@ var deliveryPaths = []deliveryPath{
 	{name: "reply to a temporary queue", destination: perVersionDest("/queue/props/r"), subscribe: requesterFactory("/temp-queue/mine", "/queue/props/r")},
 }
 
-// requesterFactory returns a function that connects a receiver and sends requests from it to the destination service.
-// The test's sender later replies to these requests, and the replies are the messages under test.
-func requesterFactory(replyTo, service string) func(*headerTest, string) *rig.Client {
+// requesterFactory returns a function that connects a receiver and makes it send requests to requestDest. The test's
+// sender later replies to these requests. The replies are the messages under test.
+func requesterFactory(replyTo, requestDest string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
 		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", replyTo)
-		destination := perVersionDest(service)(version)
+		destination := perVersionDest(requestDest)(version)
 		r.sender.SendWithReceipt("SUBSCRIBE", "id", destination, "destination", destination)
 		r.replyAddresses[destination] = nil
 		for n := range r.messageCount {
@@ -117,9 +117,9 @@ type headerTest struct {
 	replyAddresses map[string][]string // the reply-to address of each request, in order, by request destination
 }
 
-// TestHeadersSurviveEveryPath checks on every pattern that application headers arrive byte for byte, and are omitted
-// only if the receiver's STOMP version cannot represent them. It also checks that NATS never interprets a client's
-// header: every message arrives exactly once.
+// TestHeadersSurviveEveryPath checks on every pattern that application headers arrive byte for byte. A header may be
+// omitted only if the receiver's STOMP version cannot represent it. Every message must arrive exactly once, which shows
+// that NATS did not interpret any of the client's headers.
 func TestHeadersSurviveEveryPath(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--destinations-stored-topics", "/topic/kept/>", "--limits-durables", "0",
@@ -141,35 +141,35 @@ func TestHeadersSurviveEveryPath(t *testing.T) {
 }
 
 func (ht *headerTest) checkPath(route deliveryPath) {
-	receivers, destinations := map[string]*rig.Client{}, map[string][]string{}
+	receivers, versionsByDestination := map[string]*rig.Client{}, map[string][]string{}
 	for _, version := range stompVersions {
 		receivers[version] = route.subscribe(ht, version)
 		destination := route.destination(version)
-		destinations[destination] = append(destinations[destination], version)
+		versionsByDestination[destination] = append(versionsByDestination[destination], version)
 	}
 	if slices.Contains(route.sendHeaders, "/reply/none") {
 		ht.sender.SendWithReceipt("SUBSCRIBE", "id", "none", "destination", "/reply/none")
 	}
-	sent := make([][]stompclient.Header, ht.messageCount)
-	for n := range sent {
-		sent[n] = randomHeaders(ht.rng)
+	sentHeaders := make([][]stompclient.Header, ht.messageCount)
+	for n := range sentHeaders {
+		sentHeaders[n] = randomHeaders(ht.rng)
 	}
-	for destination := range maps.Keys(destinations) {
-		ht.send(route, destination, sent)
+	for destination := range maps.Keys(versionsByDestination) {
+		ht.send(route, destination, sentHeaders)
 	}
 	for version, c := range receivers {
 		if route.name == "browser" {
 			c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", route.destination(version), "browser", "true"))
 		}
-		seen := map[int]bool{}
-		for range sent {
+		receivedNumbers := map[int]bool{}
+		for range sentHeaders {
 			f := c.ExpectFrame("MESSAGE")
 			n, err := strconv.Atoi(strings.TrimSuffix(string(f.Body), "\x00end"))
-			if err != nil || n >= len(sent) || seen[n] {
+			if err != nil || n >= len(sentHeaders) || receivedNumbers[n] {
 				ht.t.Fatalf("%s: got %s, want each message once", version, f)
 			}
-			seen[n] = true
-			got, want := applicationHeaders(f), representableHeaders(version, sent[n])
+			receivedNumbers[n] = true
+			got, want := applicationHeaders(f), representableHeaders(version, sentHeaders[n])
 			for i := 0; i < len(route.sendHeaders); i += 2 {
 				delete(got, route.sendHeaders[i]) // The server may or may not forward this header.
 			}
@@ -245,12 +245,12 @@ func applicationHeaders(f stompclient.Frame) map[string]string {
 // first occurrence counts.
 func representableHeaders(version string, headers []stompclient.Header) map[string]string {
 	want := map[string]string{}
-	seen := map[string]bool{}
+	seenNames := map[string]bool{}
 	for _, h := range headers {
-		if seen[h.Name] {
+		if seenNames[h.Name] {
 			continue
 		}
-		seen[h.Name] = true
+		seenNames[h.Name] = true
 		switch text := h.Name + h.Value; {
 		case version != "1.2" && strings.Contains(text, "\r"):
 		case version == "1.0" && (strings.Contains(text, "\n") || strings.Contains(h.Name, ":")):
@@ -263,15 +263,15 @@ func representableHeaders(version string, headers []stompclient.Header) map[stri
 
 // randomHeaders returns up to 11 random headers. Some names are repeated.
 func randomHeaders(r *rand.Rand) []stompclient.Header {
-	var list []stompclient.Header
+	var headers []stompclient.Header
 	for range r.IntN(12) {
 		h := stompclient.Header{Name: randomName(r), Value: randomValue(r)}
-		if len(list) > 0 && r.IntN(8) == 0 {
-			h.Name = list[r.IntN(len(list))].Name
+		if len(headers) > 0 && r.IntN(8) == 0 {
+			h.Name = headers[r.IntN(len(headers))].Name
 		}
-		list = append(list, h)
+		headers = append(headers, h)
 	}
-	return list
+	return headers
 }
 
 // specialHeaderNames lists names that have a meaning in NATS, in other brokers, in HTTP, or in natstomp when they are
@@ -315,8 +315,8 @@ func randomValue(r *rand.Rand) string {
 	case 0:
 		return ""
 	case 1: // These values have a meaning in NATS headers.
-		words := []string{"100", "204", "404", "409", "423", "503", "all", "sub", "1s", "1", "@at 2020-01-01T00:00:00Z", "0", "-1", "STORE"}
-		return words[r.IntN(len(words))]
+		natsValues := []string{"100", "204", "404", "409", "423", "503", "all", "sub", "1s", "1", "@at 2020-01-01T00:00:00Z", "0", "-1", "STORE"}
+		return natsValues[r.IntN(len(natsValues))]
 	case 2:
 		return randomText(r, 200+r.IntN(2000))
 	case 3:

@@ -13,8 +13,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestKeepAlive checks that TCP keep-alive is enabled on TCP and WebSocket connections, with the first probe due within
-// 15 s, so that the server detects half-open connections. It covers the reports FR-049, FR-141 and FR-154.
+// TestKeepAlive checks that TCP and WebSocket connections have TCP keep-alive enabled, with the first probe due within
+// 15 s. The server needs keep-alive to detect half-open connections. The test covers the reports FR-049, FR-141 and
+// FR-154.
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -50,26 +51,26 @@ func checkKeepAliveTimer(address string) error {
 	if err != nil {
 		return err
 	}
-	table, err := os.ReadFile("/proc/net/tcp")
+	socketTable, err := os.ReadFile("/proc/net/tcp")
 	if err != nil {
 		return err
 	}
-	const established, keepAliveTimer, ticksPerSecond = "01", "02", 100
+	const stateEstablished, keepAliveTimer, ticksPerSecond = "01", "02", 100
 	err = fmt.Errorf("no connection of port %d in the table", port)
-	for line := range strings.Lines(string(table)) {
+	for line := range strings.Lines(string(socketTable)) {
 		fields := strings.Fields(line) // The columns are: number, local address, remote address, state, queues, timer:ticks.
-		if len(fields) < 6 || !strings.HasSuffix(fields[1], fmt.Sprintf(":%04X", port)) || fields[3] != established {
+		if len(fields) < 6 || !strings.HasSuffix(fields[1], fmt.Sprintf(":%04X", port)) || fields[3] != stateEstablished {
 			continue
 		}
-		kind, ticksHex, _ := strings.Cut(fields[5], ":")
+		timerKind, ticksHex, _ := strings.Cut(fields[5], ":")
 		ticksLeft, parseErr := strconv.ParseUint(ticksHex, 16, 64)
 		if parseErr != nil {
 			return parseErr
 		}
-		if kind == keepAliveTimer && ticksLeft <= 15*ticksPerSecond {
+		if timerKind == keepAliveTimer && ticksLeft <= 15*ticksPerSecond {
 			return nil
 		}
-		err = fmt.Errorf("timer %s in %d ticks, want that of the keep-alive in at most 15 s", kind, ticksLeft)
+		err = fmt.Errorf("timer %s in %d ticks, want that of the keep-alive in at most 15 s", timerKind, ticksLeft)
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func randomNativeHeaderName(r *rand.Rand) string {
 // randomPackedHeaders returns a forged value for Stomp-Headers, the NATS header into which natstomp packs the headers
 // that NATS cannot carry. The value contains malformed entries, broker headers, and bytes that would break a frame.
 func randomPackedHeaders(r *rand.Rand) string {
-	var parts []string
+	var encodedPairs []string
 	for range r.IntN(6) {
 		name, value := randomText(r, r.IntN(6))+"\x00", randomText(r, r.IntN(20))+"\x00\n\n\x00ERROR\n"
 		switch r.IntN(4) {
@@ -77,12 +77,12 @@ func randomPackedHeaders(r *rand.Rand) string {
 		case 1:
 			name, value = "y"+randomText(r, 3), randomText(r, 10)
 		case 2:
-			parts = append(parts, strings.NewReplacer("\r", "", "\n", "").Replace(randomText(r, 10))+"%zz&=&%")
+			encodedPairs = append(encodedPairs, strings.NewReplacer("\r", "", "\n", "").Replace(randomText(r, 10))+"%zz&=&%")
 			continue
 		}
-		parts = append(parts, url.QueryEscape(name)+"="+url.QueryEscape(value))
+		encodedPairs = append(encodedPairs, url.QueryEscape(name)+"="+url.QueryEscape(value))
 	}
-	return strings.Join(parts, "&")
+	return strings.Join(encodedPairs, "&")
 }
 
 // nativePath is one route on which a message from a native client reaches a STOMP client.
@@ -112,13 +112,13 @@ func TestNativeHeadersAreHarmless(t *testing.T) {
 	} {
 		for _, version := range stompVersions {
 			t.Run(route.name+"/"+version, func(t *testing.T) {
-				route.check(t, srv, version, rand.New(rand.NewPCG(seed, uint64(i))))
+				route.checkDelivery(t, srv, version, rand.New(rand.NewPCG(seed, uint64(i))))
 			})
 		}
 	}
 }
 
-func (p nativePath) check(t *testing.T, srv *testserver.Server, version string, r *rand.Rand) {
+func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version string, r *rand.Rand) {
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	versionToken := "v" + strings.ReplaceAll(version, ".", "")
 	destination, subject := p.destination, p.subject
@@ -165,14 +165,14 @@ func (p nativePath) check(t *testing.T, srv *testserver.Server, version string, 
 	if p.isBrowse {
 		c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", destination, "browser", "true"))
 	}
-	seen := map[string]bool{}
+	receivedBodies := map[string]bool{}
 	for range messageCount {
 		f := c.ExpectFrame("MESSAGE") // The test client rejects malformed frames.
 		n, err := strconv.Atoi(string(f.Body))
-		if err != nil || n >= messageCount || seen[string(f.Body)] {
+		if err != nil || n >= messageCount || receivedBodies[string(f.Body)] {
 			t.Fatalf("got %s, want each message once", f)
 		}
-		seen[string(f.Body)] = true
+		receivedBodies[string(f.Body)] = true
 		for _, h := range f.Headers {
 			if slices.Contains(brokerHeaders, h.Name) && h.Value == forgedValue {
 				t.Errorf("header %s has the forged value: %s", h.Name, f)

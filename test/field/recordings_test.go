@@ -44,7 +44,7 @@ func loadRecordings(t *testing.T) []*recording {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	var list []*recording
+	var recordings []*recording
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -52,30 +52,30 @@ func loadRecordings(t *testing.T) []*recording {
 		if fields[0] == "capture" {
 			continue
 		}
-		text, err := strconv.Unquote(fields[4])
+		writtenData, err := strconv.Unquote(fields[4])
 		if err != nil {
 			t.Fatalf("%s: %v", fields[0], err)
 		}
-		startsConnection := strings.HasPrefix(text, "CONNECT\n") || strings.HasPrefix(text, "STOMP\n")
-		if last := len(list) - 1; last < 0 || list[last].name != fields[0] || startsConnection {
-			list = append(list, &recording{name: fields[0]})
+		startsConnection := strings.HasPrefix(writtenData, "CONNECT\n") || strings.HasPrefix(writtenData, "STOMP\n")
+		if lastIndex := len(recordings) - 1; lastIndex < 0 || recordings[lastIndex].name != fields[0] || startsConnection {
+			recordings = append(recordings, &recording{name: fields[0]})
 		}
-		s := list[len(list)-1]
-		s.chunks = append(s.chunks, chunk{fields[2], []byte(text)})
+		s := recordings[len(recordings)-1]
+		s.chunks = append(s.chunks, chunk{fields[2], []byte(writtenData)})
 	}
 	if err := lines.Err(); err != nil {
 		t.Fatal(err)
 	}
-	return list
+	return recordings
 }
 
-// response summarizes a server frame other than MESSAGE. The detail is the version of a CONNECTED, the id of a RECEIPT,
-// or the text of an ERROR.
-type response struct{ command, detail string }
+// responseSummary describes a server frame other than MESSAGE. The detail is the version of a CONNECTED, the id of a
+// RECEIPT, or the text of an ERROR.
+type responseSummary struct{ command, detail string }
 
-// expectation describes how the server must react to a recording.
-type expectation struct {
-	responses       []response
+// expectedOutcome describes how the server must react to a recording.
+type expectedOutcome struct {
+	responses       []responseSummary
 	sentBodies      []string // bodies sent to the subscribed destination, in order of their SEND or COMMIT
 	sendsDisconnect bool
 	ackCount        int // number of ACK frames
@@ -84,10 +84,10 @@ type expectation struct {
 
 // deriveExpectation decodes the client's frames and works out the expected responses. It relies on the product's
 // decoder, which has its own tests.
-func deriveExpectation(t *testing.T, data []byte) expectation {
+func deriveExpectation(t *testing.T, data []byte) expectedOutcome {
 	t.Helper()
 	d := frame.NewDecoder(bytes.NewReader(data), frame.Limits{})
-	var e expectation
+	var e expectedOutcome
 	var f frame.Frame
 	bodiesByTransaction := map[string][]string{}
 	subscribedDestination := ""
@@ -96,7 +96,7 @@ func deriveExpectation(t *testing.T, data []byte) expectation {
 		var syntaxErr *frame.SyntaxError
 		switch {
 		case errors.As(err, &syntaxErr):
-			e.responses = append(e.responses, response{"ERROR", syntaxErr.Text})
+			e.responses = append(e.responses, responseSummary{"ERROR", syntaxErr.Text})
 			return e
 		case errors.Is(err, io.EOF):
 			return e
@@ -107,7 +107,7 @@ func deriveExpectation(t *testing.T, data []byte) expectation {
 		case frame.Connect, frame.Stomp:
 			v, _ := frame.Negotiate(f.Get("accept-version"))
 			d.SetVersion(v)
-			e.responses = append(e.responses, response{"CONNECTED", v.String()})
+			e.responses = append(e.responses, responseSummary{"CONNECTED", v.String()})
 			continue
 		case frame.Subscribe:
 			subscribedDestination = f.Get("destination")
@@ -127,7 +127,7 @@ func deriveExpectation(t *testing.T, data []byte) expectation {
 		default:
 		}
 		if id, wantsReceipt := f.Lookup("receipt"); wantsReceipt {
-			e.responses = append(e.responses, response{"RECEIPT", string(id)})
+			e.responses = append(e.responses, responseSummary{"RECEIPT", string(id)})
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (s *recording) splitAtAcks() []segment {
 	for _, m := range ackFramePattern.FindAllSubmatchIndex(data, -1) {
 		splitOffsets = append(splitOffsets, m[2])
 	}
-	list := make([]segment, len(splitOffsets))
+	segments := make([]segment, len(splitOffsets))
 	offset := 0
 	for _, c := range s.chunks {
 		for len(c.data) > 0 {
@@ -165,13 +165,13 @@ func (s *recording) splitAtAcks() []segment {
 			if n+1 < len(splitOffsets) {
 				size = min(size, splitOffsets[n+1]-offset)
 			}
-			list[n].messageNumber = n
-			list[n].chunks = append(list[n].chunks, chunk{c.kind, c.data[:size]})
+			segments[n].messageNumber = n
+			segments[n].chunks = append(segments[n].chunks, chunk{c.kind, c.data[:size]})
 			c.data = c.data[size:]
 			offset += size
 		}
 	}
-	return list
+	return segments
 }
 
 // withMessageID returns a copy of the segment in which the leading ACK or NACK frame refers to id instead of the
@@ -189,10 +189,10 @@ func (s segment) withMessageID(id string) segment {
 	ackFrame := recordedIDPattern.ReplaceAll(all[:end], []byte("${1}"+id))
 	out := segment{messageNumber: s.messageNumber, chunks: []chunk{{s.chunks[0].kind, ackFrame}}}
 	for _, c := range s.chunks {
-		skip := min(end, len(c.data))
-		end -= skip
-		if rest := c.data[skip:]; len(rest) > 0 {
-			out.chunks = append(out.chunks, chunk{c.kind, rest})
+		skipBytes := min(end, len(c.data))
+		end -= skipBytes
+		if dataAfterFrame := c.data[skipBytes:]; len(dataAfterFrame) > 0 {
+			out.chunks = append(out.chunks, chunk{c.kind, dataAfterFrame})
 		}
 	}
 	return out
@@ -202,8 +202,8 @@ func (s segment) withMessageID(id string) segment {
 func mergeChunks(chunks []chunk) []chunk {
 	var out []chunk
 	for _, c := range chunks {
-		if last := len(out) - 1; last >= 0 && out[last].kind == c.kind {
-			out[last].data = append(out[last].data, c.data...)
+		if lastIndex := len(out) - 1; lastIndex >= 0 && out[lastIndex].kind == c.kind {
+			out[lastIndex].data = append(out[lastIndex].data, c.data...)
 		} else {
 			out = append(out, chunk{c.kind, bytes.Clone(c.data)})
 		}

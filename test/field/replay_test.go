@@ -34,9 +34,9 @@ var initialMessages = []string{"first", "second"}
 // TestReplayAgainstTheServer replays each client recording against a running server three times: with the recorded
 // write boundaries, in as few writes as possible, and byte by byte. It covers the report FR-011.
 //
-// The responses must be the same each time: CONNECTED with the negotiated version, the requested RECEIPTs in order, and
-// an ERROR if the client sent a frame that is invalid in its version. The server must consume all input, and the queue
-// must reflect the client's SENDs and ACKs.
+// The responses must be the same each time. CONNECTED must have the negotiated version, and the requested RECEIPTs must
+// arrive in order. A frame that is invalid in the client's STOMP version must cause an ERROR. The server must consume
+// all input, and the queue must reflect the client's SENDs and ACKs.
 func TestReplayAgainstTheServer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -69,7 +69,7 @@ func TestReplayAgainstTheServer(t *testing.T) {
 				}
 				r := &replay{t: t, srv: srv, nc: nc, want: want}
 				r.run(rec, chunking.rechunk)
-				r.check(chunking.name, queue)
+				r.checkOutcome(chunking.name, queue)
 			}
 		})
 	}
@@ -81,16 +81,16 @@ func TestReplayAgainstTheServer(t *testing.T) {
 // findStream returns the JetStream stream whose name starts with prefix.
 func findStream(t *testing.T, js jetstream.JetStream, prefix string) jetstream.Stream {
 	t.Helper()
-	list := js.StreamNames(t.Context())
-	found := ""
-	for name := range list.Name() {
+	nameLister := js.StreamNames(t.Context())
+	streamName := ""
+	for name := range nameLister.Name() {
 		if strings.HasPrefix(name, prefix) {
-			found = name
+			streamName = name
 		}
 	}
-	s, err := js.Stream(t.Context(), found)
-	if err != nil || list.Err() != nil {
-		t.Fatalf("stream %q: %v, %v", found, err, list.Err())
+	s, err := js.Stream(t.Context(), streamName)
+	if err != nil || nameLister.Err() != nil {
+		t.Fatalf("stream %q: %v, %v", streamName, err, nameLister.Err())
 	}
 	return s
 }
@@ -100,10 +100,10 @@ type replay struct {
 	t    *testing.T
 	srv  *testserver.Server
 	nc   *nats.Conn
-	want expectation
+	want expectedOutcome
 
 	mu        sync.Mutex
-	responses []response
+	responses []responseSummary
 	messages  []stompclient.Frame
 	readErr   error // the error that stopped the read loop
 }
@@ -117,25 +117,25 @@ func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
 		defer close(readerDone)
 		r.readLoop(conn)
 	}()
-	onTopic := strings.Contains(string(rec.allBytes()), "\ndestination:/topic/"+replayedTopic+"\n")
+	usesTopic := strings.Contains(string(rec.allBytes()), "\ndestination:/topic/"+replayedTopic+"\n")
 	for _, part := range rec.splitAtAcks() {
 		if part.messageNumber > 0 {
-			id, ok := r.waitForMessage(part.messageNumber, onTopic)
+			id, ok := r.waitForMessage(part.messageNumber, usesTopic)
 			if !ok {
-				break // The server closed the connection. replay.check decides later whether that was expected.
+				break // The server closed the connection. checkOutcome decides later whether that was expected.
 			}
 			part = part.withMessageID(id)
 		}
 		for _, c := range rechunk(part.chunks) {
 			if err := conn.WriteWebSocketMessage(c.kind == "binary", c.data); err != nil {
-				break // The server closed the connection. replay.check decides later whether that was expected.
+				break // The server closed the connection. checkOutcome decides later whether that was expected.
 			}
 		}
 	}
 	expectsError := r.want.responses[len(r.want.responses)-1].command == "ERROR"
 	if !r.want.sendsDisconnect && !expectsError {
 		// Append a DISCONNECT. Its receipt proves that the server has parsed the whole recording.
-		r.want.responses = append(slices.Clip(r.want.responses), response{"RECEIPT", "end of the stream"})
+		r.want.responses = append(slices.Clip(r.want.responses), responseSummary{"RECEIPT", "end of the stream"})
 		if err := conn.Write([]byte("DISCONNECT\nreceipt:end of the stream\n\n\x00")); err != nil {
 			r.t.Error(err)
 		}
@@ -169,11 +169,11 @@ func (r *replay) readLoop(conn *stompclient.Conn) {
 		case f.Command == "MESSAGE":
 			r.messages = append(r.messages, f)
 		case f.Command == "CONNECTED":
-			r.responses = append(r.responses, response{f.Command, f.Get("version")})
+			r.responses = append(r.responses, responseSummary{f.Command, f.Get("version")})
 		case f.Command == "RECEIPT":
-			r.responses = append(r.responses, response{f.Command, f.Get("receipt-id")})
+			r.responses = append(r.responses, responseSummary{f.Command, f.Get("receipt-id")})
 		default:
-			r.responses = append(r.responses, response{f.Command, f.Get("message")})
+			r.responses = append(r.responses, responseSummary{f.Command, f.Get("message")})
 		}
 		r.mu.Unlock()
 		if err != nil {
@@ -182,9 +182,9 @@ func (r *replay) readLoop(conn *stompclient.Conn) {
 	}
 }
 
-// waitForMessage waits for the nth message and returns its id, or false if the connection closed first. If onTopic is
-// set, it publishes to the topic until the message arrives.
-func (r *replay) waitForMessage(n int, onTopic bool) (id string, ok bool) {
+// waitForMessage waits for the nth message and returns its id. It returns false if the connection closes first. If
+// usesTopic is set, waitForMessage publishes to the topic until the message arrives.
+func (r *replay) waitForMessage(n int, usesTopic bool) (id string, ok bool) {
 	r.t.Helper()
 	poll.Until(r.t, func() error {
 		r.mu.Lock()
@@ -192,12 +192,12 @@ func (r *replay) waitForMessage(n int, onTopic bool) (id string, ok bool) {
 		if got >= n {
 			id = r.messages[n-1].Get("message-id")
 		}
-		responses, closed := fmt.Sprint(r.responses), r.readErr != nil
+		responses, connClosed := fmt.Sprint(r.responses), r.readErr != nil
 		r.mu.Unlock()
 		switch {
-		case id != "" || closed:
+		case id != "" || connClosed:
 			return nil
-		case onTopic:
+		case usesTopic:
 			return errors.Join(errors.New("no message yet"), r.nc.Publish(replayedTopic, []byte(initialMessages[0])))
 		}
 		return fmt.Errorf("got %d messages after %s, want the %dth", got, responses, n)
@@ -205,8 +205,8 @@ func (r *replay) waitForMessage(n int, onTopic bool) (id string, ok bool) {
 	return id, id != ""
 }
 
-// check compares the received frames and the contents of the queue with the expectation.
-func (r *replay) check(chunkingName string, queue jetstream.Stream) {
+// checkOutcome compares the received frames and the contents of the queue with the expectation.
+func (r *replay) checkOutcome(chunkingName string, queue jetstream.Stream) {
 	r.t.Helper()
 	if !errors.Is(r.readErr, io.EOF) {
 		r.t.Errorf("%s: reading ended with %v, want the end of the connection", chunkingName, r.readErr)
@@ -214,15 +214,15 @@ func (r *replay) check(chunkingName string, queue jetstream.Stream) {
 	if !slices.Equal(r.responses, r.want.responses) {
 		r.t.Errorf("%s:\ngot  %v\nwant %v", chunkingName, r.responses, r.want.responses)
 	}
-	sent := append(slices.Clone(initialMessages), r.want.sentBodies...)
+	sentBodies := append(slices.Clone(initialMessages), r.want.sentBodies...)
 	for i, f := range r.messages {
-		if body := string(f.Body); f.Get("destination") == "/queue/"+replayedQueue && (i >= len(sent) || body != sent[i]) ||
-			!slices.Contains(sent, body) {
-			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", chunkingName, i, f, sent)
+		if body := string(f.Body); f.Get("destination") == "/queue/"+replayedQueue && (i >= len(sentBodies) || body != sentBodies[i]) ||
+			!slices.Contains(sentBodies, body) {
+			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", chunkingName, i, f, sentBodies)
 		}
 	}
-	onQueue := len(r.messages) > 0 && r.messages[0].Get("destination") == "/queue/"+replayedQueue
-	if !r.want.usesClientAcks || !onQueue {
+	receivedFromQueue := len(r.messages) > 0 && r.messages[0].Get("destination") == "/queue/"+replayedQueue
+	if !r.want.usesClientAcks || !receivedFromQueue {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.t.Context(), poll.Timeout)
@@ -231,7 +231,7 @@ func (r *replay) check(chunkingName string, queue jetstream.Stream) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if got, want := info.State.Msgs, uint64(len(sent)-r.want.ackCount); got != want {
-		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunkingName, got, want, len(sent), r.want.ackCount)
+	if got, want := info.State.Msgs, uint64(len(sentBodies)-r.want.ackCount); got != want {
+		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunkingName, got, want, len(sentBodies), r.want.ackCount)
 	}
 }

@@ -13,26 +13,26 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestReportSlowSubscriber checks that the backlog of a topic subscriber that does not read is bounded and visible in
-// the admin API, and that dropped messages are counted exactly. Another subscriber gets every message, and delivery to
-// the slow subscriber resumes when it reads again. It covers the reports FR-143 and FR-145.
+// TestReportSlowSubscriber tests a topic subscriber that stops reading. Its backlog must be bounded and visible in the
+// admin API, and its dropped messages must be counted exactly. Delivery must resume when it reads again. A second
+// subscriber must get every message. The test covers the reports FR-143 and FR-145.
 func TestReportSlowSubscriber(t *testing.T) {
 	t.Parallel()
-	const count, maxPendingBytes = 400, 256 << 10
+	const messageCount, maxPendingBytes = 400, 256 << 10
 	srv := testserver.Start(t, "--limits-body", "64KiB", "--limits-pending-bytes", fmt.Sprint(maxPendingBytes, "B"), "--limits-slow-consumer", "drop",
 		"--limits-write-stall", "120s")
-	slow, fast := rig.Connect(t, srv.TCPAddr, "login", "slow"), rig.Connect(t, srv.TCPAddr, "login", "quick")
+	slowSubscriber, fastSubscriber := rig.Connect(t, srv.TCPAddr, "login", "slow"), rig.Connect(t, srv.TCPAddr, "login", "quick")
 	publisher := rig.Connect(t, srv.TCPAddr, "login", "publisher")
-	for _, c := range []*rig.Client{slow, fast} {
+	for _, c := range []*rig.Client{slowSubscriber, fastSubscriber} {
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/news")
 	}
 	body := bytes.Repeat([]byte{'x'}, 60_000)
 	newMessage := func(n int) stompclient.Frame {
 		return stompclient.New("SEND", "destination", "/topic/news", "n", strconv.Itoa(n)).WithBody(body)
 	}
-	for n := range count {
+	for n := range messageCount {
 		publisher.SendFrame(newMessage(n))
-		if got := fast.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
+		if got := fastSubscriber.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
 			t.Fatalf("the fast subscriber got message %s, want %d", got, n)
 		}
 	}
@@ -46,32 +46,32 @@ func TestReportSlowSubscriber(t *testing.T) {
 		}
 		return nil
 	})
-	dropped, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, `natstomp_slow_consumers_total{action="drop"}`))
-	if err != nil || dropped == 0 || dropped >= count {
-		t.Fatalf("%d messages were dropped, %v: the test proves nothing", dropped, err)
+	droppedCount, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, `natstomp_slow_consumers_total{action="drop"}`))
+	if err != nil || droppedCount == 0 || droppedCount >= messageCount {
+		t.Fatalf("%d messages were dropped, %v: the test proves nothing", droppedCount, err)
 	}
-	for name, want := range map[string]int{"slow": dropped, "quick": 0} {
+	for name, want := range map[string]int{"slow": droppedCount, "quick": 0} {
 		if got := listSessions(t, srv)[name].Subscriptions[0].Dropped; got != want {
 			t.Errorf("the admin API reports %d dropped messages for the %s subscriber, want %d", got, name, want)
 		}
 	}
 	lastNumber := -1
-	for range count - dropped {
-		n, err := strconv.Atoi(slow.ExpectFrame("MESSAGE").Get("n"))
-		if err != nil || n <= lastNumber || n >= count {
+	for range messageCount - droppedCount {
+		n, err := strconv.Atoi(slowSubscriber.ExpectFrame("MESSAGE").Get("n"))
+		if err != nil || n <= lastNumber || n >= messageCount {
 			t.Fatalf("the slow subscriber got message %d after %d, %v", n, lastNumber, err)
 		}
 		lastNumber = n
 	}
-	for n := count; n < count+10; n++ {
+	for n := messageCount; n < messageCount+10; n++ {
 		publisher.SendFrame(newMessage(n))
-		for name, c := range map[string]*rig.Client{"slow": slow, "quick": fast} {
+		for name, c := range map[string]*rig.Client{"slow": slowSubscriber, "quick": fastSubscriber} {
 			if got := c.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
 				t.Fatalf("%s got message %s afterwards, want %d", name, got, n)
 			}
 		}
 	}
-	if err := checkMetric(t, srv, `natstomp_slow_consumers_total{action="drop"}`, strconv.Itoa(dropped)); err != nil {
+	if err := checkMetric(t, srv, `natstomp_slow_consumers_total{action="drop"}`, strconv.Itoa(droppedCount)); err != nil {
 		t.Error(err)
 	}
 }
@@ -130,9 +130,9 @@ func listSessions(t *testing.T, srv *testserver.Server) map[string]sessionInfo {
 	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+srv.AdminAddr+"/api/stomp/connections")), &body); err != nil {
 		t.Fatal(err)
 	}
-	byLogin := map[string]sessionInfo{}
+	sessionsByLogin := map[string]sessionInfo{}
 	for _, s := range body.Data.Connections {
-		byLogin[s.Login] = s
+		sessionsByLogin[s.Login] = s
 	}
-	return byLogin
+	return sessionsByLogin
 }

@@ -48,10 +48,10 @@ func TestLateRepliesAndAcksAreCounted(t *testing.T) {
 
 	c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/late", "ack", "client-individual", "x-ack-wait", "4000", "prefetch-count", "1")
 	c.SendFrame(stompclient.New("SEND", "destination", "/queue/late"))
-	original := c.ExpectFrame("MESSAGE")
-	redelivered := c.ExpectFrame("MESSAGE")
-	c.SendWithReceipt("ACK", "id", original.Get("ack"))
-	c.SendWithReceipt("ACK", "id", redelivered.Get("ack"))
+	firstDelivery := c.ExpectFrame("MESSAGE")
+	redelivery := c.ExpectFrame("MESSAGE")
+	c.SendWithReceipt("ACK", "id", firstDelivery.Get("ack"))
+	c.SendWithReceipt("ACK", "id", redelivery.Get("ack"))
 	if err := checkMetric(t, srv, "natstomp_late_acks_total", "1"); err != nil {
 		t.Error(err)
 	}
@@ -65,22 +65,22 @@ func checkMetric(t *testing.T, srv *testserver.Server, metricName, want string) 
 	return nil
 }
 
-// TestSilentClientIsLogged checks that a client that is silent for twice its heart-beat interval is closed and logged
-// as client.timeout, and that a client without heart-beats is not.
+// TestSilentClientIsLogged checks that the server closes a client that is silent for twice its heart-beat interval, and
+// logs client.timeout. A client that negotiated no heart-beats must stay connected.
 func TestSilentClientIsLogged(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "100ms")
-	idle := rig.Connect(t, srv.TCPAddr) // This client negotiates no heart-beats.
+	noHeartbeatClient := rig.Connect(t, srv.TCPAddr) // This client negotiates no heart-beats.
 	start := time.Now()
-	silent := rig.Connect(t, srv.TCPAddr, "heart-beat", "100,0", "login", "silent")
-	if err := silent.ExpectClose(poll.Timeout); err != nil {
+	silentClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "100,0", "login", "silent")
+	if err := silentClient.ExpectClose(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	if elapsed := time.Since(start); elapsed < 200*time.Millisecond {
 		t.Errorf("closed after %v, want 200ms", elapsed)
 	}
 	srv.WaitForLog(t, "client.timeout")
-	idle.SendWithReceipt("SEND", "destination", "/topic/x")
+	noHeartbeatClient.SendWithReceipt("SEND", "destination", "/topic/x")
 	for line := range strings.Lines(srv.Log()) {
 		if strings.Contains(line, "client.timeout") && !strings.Contains(line, `"session":"silent"`) {
 			t.Errorf("got %s, want the silent client only", line)

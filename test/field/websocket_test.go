@@ -52,19 +52,20 @@ func (s wsClient) sendBinary(messages ...string) {
 	}
 }
 
-// expectFrame reads one message and checks that it has the given type and is a complete frame that starts with prefix.
-func (s wsClient) expectFrame(kind websocket.MessageType, prefix string) string {
+// expectFrame reads one WebSocket message and checks that its type is wantType. The message must be a complete STOMP
+// frame that starts with prefix.
+func (s wsClient) expectFrame(wantType websocket.MessageType, prefix string) string {
 	s.t.Helper()
 	got, message, err := s.Read(s.t.Context())
-	if err != nil || got != kind || !strings.HasPrefix(string(message), prefix) || !bytes.HasSuffix(message, []byte("\x00\n")) {
+	if err != nil || got != wantType || !strings.HasPrefix(string(message), prefix) || !bytes.HasSuffix(message, []byte("\x00\n")) {
 		s.t.Fatalf("got %s %.200q, %v, want one whole frame that begins with %q", got, message, err, prefix)
 	}
 	return string(message)
 }
 
-// TestReportSubprotocols checks that the server selects the highest STOMP subprotocol offered, in any order and among
-// unknown names, and that the handshake also succeeds if no STOMP subprotocol is offered. It covers the reports Q7, Q8,
-// FR-125, FR-126 and FR-129.
+// TestReportSubprotocols checks that the server selects the highest STOMP subprotocol that the client offers. The order
+// of the offers and unknown names must not matter. The handshake must also succeed if no STOMP subprotocol is offered.
+// The test covers the reports Q7, Q8, FR-125, FR-126 and FR-129.
 func TestReportSubprotocols(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -101,8 +102,8 @@ func TestReportSubprotocols(t *testing.T) {
 	}
 }
 
-// handshake performs a WebSocket handshake with one Sec-WebSocket-Protocol line for each element of offered.
-func handshake(t *testing.T, srv *testserver.Server, offered []string) (net.Conn, *http.Response) {
+// handshake performs a WebSocket handshake with one Sec-WebSocket-Protocol line for each element of offeredProtocols.
+func handshake(t *testing.T, srv *testserver.Server, offeredProtocols []string) (net.Conn, *http.Response) {
 	t.Helper()
 	endpoint, err := url.Parse(srv.WebSocketURL)
 	if err != nil {
@@ -114,7 +115,7 @@ func handshake(t *testing.T, srv *testserver.Server, offered []string) (net.Conn
 	}
 	request := "GET " + endpoint.Path + " HTTP/1.1\r\nHost: " + endpoint.Host + "\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" +
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Extensions: permessage-deflate\r\n"
-	for _, line := range offered {
+	for _, line := range offeredProtocols {
 		request += "Sec-WebSocket-Protocol: " + line + "\r\n"
 	}
 	if _, err := conn.Write([]byte(request + "\r\n")); err != nil {
@@ -129,7 +130,7 @@ func handshake(t *testing.T, srv *testserver.Server, offered []string) (net.Conn
 	}
 	_ = resp.Body.Close() // The response has no body.
 	if resp.StatusCode != http.StatusSwitchingProtocols {
-		t.Fatalf("offered %q: got %s, want an open WebSocket", offered, resp.Status)
+		t.Fatalf("offered %q: got %s, want an open WebSocket", offeredProtocols, resp.Status)
 	}
 	return conn, resp
 }
@@ -154,13 +155,13 @@ func TestReportWebSocketMessages(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	// FR-131: a large frame is split into text, binary and empty messages, even inside a character.
-	large := strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16)
-	frame := "SEND\ndestination:/topic/ws\n\n" + large + "\x00\n"
+	largeBody := strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16)
+	frame := "SEND\ndestination:/topic/ws\n\n" + largeBody + "\x00\n"
 	ws.sendText(frame[:10])
 	ws.sendBinary(frame[10:100_001], "")
 	ws.sendBinary(frame[100_001:700_002], frame[700_002:])
-	if got := ws.expectFrame(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\n"+large+"\x00\n") {
-		t.Errorf("got %d bytes, want the body of %d in one message", len(got), len(large))
+	if got := ws.expectFrame(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\n"+largeBody+"\x00\n") {
+		t.Errorf("got %d bytes, want the body of %d in one message", len(got), len(largeBody))
 	}
 	ws.sendText(strings.Repeat("SEND\ndestination:/topic/ws\n\nx\x00", 50) + "\nSEND\ndestination:/topic/ws\n\nl")
 	ws.sendText("ast\x00")

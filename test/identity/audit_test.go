@@ -32,49 +32,49 @@ func TestAuditLog(t *testing.T) {
 		return c
 	}
 	clientByLogMessage := map[string]*rig.Client{} // the client that caused each audit message
-	initialReloads := len(srv.auditRecords("policy.reloaded"))
+	initialReloadCount := len(srv.auditRecords("policy.reloaded"))
 
-	rejected := srv.dial(rig.DialOptions{})
-	rejected.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	rejected.ExpectError(auth.RefusedText)
-	clientByLogMessage["client.auth_failed"] = rejected
+	rejectedClient := srv.dial(rig.DialOptions{})
+	rejectedClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+	rejectedClient.ExpectError(auth.RefusedText)
+	clientByLogMessage["client.auth_failed"] = rejectedClient
 
-	denied := loginAs("denied/one")
-	denied.SendCommand("SEND", "destination", "/topic/b")
-	denied.ExpectError("access denied, no right to write /topic/b")
-	clientByLogMessage["client.denied"] = denied
+	deniedClient := loginAs("denied/one")
+	deniedClient.SendCommand("SEND", "destination", "/topic/b")
+	deniedClient.ExpectError("access denied, no right to write /topic/b")
+	clientByLogMessage["client.denied"] = deniedClient
 
-	silent := loginAs("silent", "heart-beat", "1,0")
-	clientByLogMessage["client.timeout"] = silent
+	silentClient := loginAs("silent", "heart-beat", "1,0")
+	clientByLogMessage["client.timeout"] = silentClient
 
-	expired, _ := srv.loginWithExpiringToken("tcp", "expired")
-	expired.ExpectFrame("ERROR")
-	clientByLogMessage["session.expired"] = expired
+	expiredClient, _ := srv.loginWithExpiringToken("tcp", "expired")
+	expiredClient.ExpectFrame("ERROR")
+	clientByLogMessage["session.expired"] = expiredClient
 
-	kicked := loginAs("kicked")
+	kickedClient := loginAs("kicked")
 	for _, c := range srv.Connections() {
 		if c.Session == "kicked" && !kick(t, srv, c.ID) {
 			t.Error("the session to disconnect was not found")
 		}
 	}
-	kicked.ExpectError("disconnected by an operator")
-	clientByLogMessage["client.kicked"] = kicked
+	kickedClient.ExpectError("disconnected by an operator")
+	clientByLogMessage["client.kicked"] = kickedClient
 
-	slow, publisher := loginAs("slow"), loginAs("sends")
-	slow.Subscribe("1", "/topic/a/b")
+	slowClient, publisher := loginAs("slow"), loginAs("sends")
+	slowClient.Subscribe("1", "/topic/a/b")
 	for range 200 {
 		publisher.Publish("/topic/a/b", strings.Repeat("x", 200<<10))
 	}
 	publisher.Publish("/topic/a/b", "", "receipt", "all")
 	publisher.ExpectReceipt("all")
 	poll.True(t, "slow", func() bool { return len(srv.auditRecords("client.slow")) > 0 })
-	clientByLogMessage["client.slow"] = slow
+	clientByLogMessage["client.slow"] = slowClient
 
 	rig.ReplaceFile(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
 	// Wait for the file watcher to reload the policy. An explicit Reload could race with the watcher and log a second
 	// record.
-	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialReloads })
-	if got := srv.auditRecords("policy.reloaded"); len(got) != initialReloads+1 || got[initialReloads]["rules"] != 3.0 {
+	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialReloadCount })
+	if got := srv.auditRecords("policy.reloaded"); len(got) != initialReloadCount+1 || got[initialReloadCount]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
 	}
 	rig.ReplaceFile(t, policy, "p, broken\n")
@@ -103,7 +103,7 @@ func TestAuditLog(t *testing.T) {
 			t.Errorf("%s: got the session %q, want %q", message, got, sessionByLogMessage[message])
 		}
 	}
-	for _, c := range []*rig.Client{denied, silent, expired, kicked, slow, publisher} {
+	for _, c := range []*rig.Client{deniedClient, silentClient, expiredClient, kickedClient, slowClient, publisher} {
 		records := filterByRemote(srv.auditRecords("client.connected"), c.NetConn().LocalAddr().String())
 		if len(records) != 1 || records[0]["identity"] == "" || records[0]["transport"] != "tcp" {
 			t.Errorf("got the lines %v of one login", records)

@@ -52,13 +52,13 @@ func TestDisconnectsAreAudited(t *testing.T) {
 		}
 	}
 	want["tcp-cut"] = "cut"
-	stalled, publisher := srv.dial(rig.DialOptions{}), srv.login("login", "tcp-stopping-publisher")
+	stalledClient, publisher := srv.dial(rig.DialOptions{}), srv.login("login", "tcp-stopping-publisher")
 	want["tcp-stopping-publisher"] = "stopping"
-	if err := stalled.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
+	if err := stalledClient.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 		t.Fatal(err)
 	}
-	stalled.Login("login", "tcp-cut")
-	stalled.Subscribe("1", "/topic/a")
+	stalledClient.Login("login", "tcp-cut")
+	stalledClient.Subscribe("1", "/topic/a")
 	for range 12 { // The total stays below limits.pending_bytes.
 		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 	}
@@ -67,9 +67,9 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	closeWithMessageTooBig(t, srv, "ws-1009-midway", "SEND\ndestination:/topic/a\n\nhalf of what it was se")
 
 	_ = srv.dial(rig.DialOptions{}).Close()
-	rejected := srv.dial(rig.DialOptions{})
-	rejected.SendCommand("SEND", "destination", "/topic/a")
-	rejected.ExpectFrame("ERROR")
+	rejectedClient := srv.dial(rig.DialOptions{})
+	rejectedClient.SendCommand("SEND", "destination", "/topic/a")
+	rejectedClient.ExpectFrame("ERROR")
 
 	poll.True(t, "the disconnects before the shutdown", func() bool { return len(srv.auditRecords("client.disconnected")) == len(want)-3 })
 	srv.Stop()
@@ -81,11 +81,11 @@ func TestDisconnectsAreAudited(t *testing.T) {
 		if line["reason"] != want[session] || line["duration"] == "" || line["remote"] == "" || line["frames_in"] == 0.0 {
 			t.Errorf("got %v, want the reason %q", line, want[session])
 		}
-		wantTooBig := strings.HasPrefix(session, "ws-1009")
-		if code := line["close_code"]; wantTooBig != (code == 1009.0) {
+		wantCloseTooBig := strings.HasPrefix(session, "ws-1009")
+		if code := line["close_code"]; wantCloseTooBig != (code == 1009.0) {
 			t.Errorf("got the code %v: %v", code, line)
 		}
-		if wantTooBig && line["close_text"] != "Max frame length of 65536 has been exceeded." {
+		if wantCloseTooBig && line["close_text"] != "Max frame length of 65536 has been exceeded." {
 			t.Errorf("got %v", line)
 		}
 		delete(want, session)
@@ -103,9 +103,9 @@ func TestStalledReadersAreClosed(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = 300 * time.Millisecond })
-			stalled, publisher := srv.dial(rig.DialOptions{Listener: transport}), srv.login()
-			stalled.Login("login", "deaf")
-			stalled.Subscribe("1", "/topic/a")
+			stalledClient, publisher := srv.dial(rig.DialOptions{Listener: transport}), srv.login()
+			stalledClient.Login("login", "deaf")
+			stalledClient.Subscribe("1", "/topic/a")
 			for range 15 { // The total exceeds the socket buffers but stays below limits.pending_bytes.
 				publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 			}

@@ -105,8 +105,8 @@ func TestExpiry(t *testing.T) {
 		_, err := dial(rig.DialOptions{Listener: "tls", TLS: tlsConfig}).Connect("1.2")
 		return err
 	})
-	longLived := srv.login("passcode", newToken(t, nil))
-	longLived.SendFrameWithReceipt(rig.Send("/queue/held", "1"))
+	longLivedClient := srv.login("passcode", newToken(t, nil))
+	longLivedClient.SendFrameWithReceipt(rig.Send("/queue/held", "1"))
 	sessions["consumer"], expiries["consumer"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
 		if err := connectWithToken(t, c, "alice", expiry); err != nil {
@@ -118,11 +118,11 @@ func TestExpiry(t *testing.T) {
 		_, err := c.Expect("MESSAGE", poll.Timeout)
 		return err
 	})
-	longLived.Subscribe("1", "/queue/held", "ack", "client")
+	longLivedClient.Subscribe("1", "/queue/held", "ack", "client")
 
 	sessions["publisher"], expiries["publisher"] = srv.loginWithExpiringToken("tcp", "alice")
 	sessions["heart-beats"], expiries["heart-beats"] = srv.loginWithExpiringToken("tcp", "alice", "heart-beat", "100,0")
-	publisher, heartbeater := sessions["publisher"], sessions["heart-beats"]
+	publisher, heartbeatClient := sessions["publisher"], sessions["heart-beats"]
 	var busyWriters sync.WaitGroup
 	busyWriters.Go(func() { // Keep the server's read loop busy.
 		frame := stompclient.New("SEND", "destination", "/topic/busy").WithBody(make([]byte, 512)).Encode("1.2")
@@ -130,7 +130,7 @@ func TestExpiry(t *testing.T) {
 		}
 	})
 	busyWriters.Go(func() {
-		for heartbeater.Write([]byte("\n")) == nil {
+		for heartbeatClient.Write([]byte("\n")) == nil {
 			<-time.After(50 * time.Millisecond)
 		}
 	})
@@ -144,7 +144,7 @@ func TestExpiry(t *testing.T) {
 	}
 	busyWriters.Wait()
 	// The expired consumer's message is requeued without waiting for the ack timeout.
-	if got := longLived.ExpectFrame("MESSAGE"); string(got.Body) != "1" {
+	if got := longLivedClient.ExpectFrame("MESSAGE"); string(got.Body) != "1" {
 		t.Errorf("got %s", got)
 	}
 	if got := srv.auditRecords("session.expired"); len(got) != len(sessions) {
@@ -155,9 +155,9 @@ func TestExpiry(t *testing.T) {
 // TestExpiryOfAPausedSession checks that a session also expires while the server has stopped reading from it because
 // memory_limit is exceeded.
 func TestExpiryOfAPausedSession(t *testing.T) {
-	ballast := make([]byte, 96<<20)
-	for i := range ballast {
-		ballast[i] = byte(i)
+	heapBallast := make([]byte, 96<<20)
+	for i := range heapBallast {
+		heapBallast[i] = byte(i)
 	}
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWTWithoutLeeway(t, c)
@@ -172,7 +172,7 @@ func TestExpiryOfAPausedSession(t *testing.T) {
 		return c.Send(rig.Send("/topic/a", "1", "receipt", "never"))
 	})
 	expectExpiry(t, c, expiry, "token expired")
-	if ballast[1] != 1 {
+	if heapBallast[1] != 1 {
 		t.Error("the ballast is gone")
 	}
 }
@@ -190,7 +190,7 @@ func TestRefresh(t *testing.T) {
 		return newToken(t, tokens.Values{"sub": sub, "exp": expiry.Unix(), "roles": roles})
 	}
 	const refreshDest = "/$auth/refresh"
-	const extension = 2 * time.Second
+	const lifetimeExtension = 2 * time.Second
 	c, firstExpiry := srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
 		if _, err := c.Connect("1.2", "passcode", tokenFor(expiry, "alice", "reader")); err != nil {
@@ -199,8 +199,8 @@ func TestRefresh(t *testing.T) {
 		if err := c.Confirm(rig.Subscribe("1", "/topic/a"), poll.Timeout); err != nil {
 			return err
 		}
-		renewed := tokenFor(expiry.Add(extension), "alice", "reader", "writer")
-		if err := c.Confirm(rig.Send(refreshDest, renewed, "content-type", "application/jwt"), poll.Timeout); err != nil {
+		renewedToken := tokenFor(expiry.Add(lifetimeExtension), "alice", "reader", "writer")
+		if err := c.Confirm(rig.Send(refreshDest, renewedToken, "content-type", "application/jwt"), poll.Timeout); err != nil {
 			return err
 		}
 		// The new roles apply immediately.
@@ -213,33 +213,33 @@ func TestRefresh(t *testing.T) {
 		}
 		return err
 	})
-	expectExpiry(t, c, firstExpiry.Add(extension), "token expired") // The session outlives its first token.
+	expectExpiry(t, c, firstExpiry.Add(lifetimeExtension), "token expired") // The session outlives its first token.
 
-	inAnHour := time.Now().Add(time.Hour)
-	demoted := srv.login("passcode", tokenFor(inAnHour, "alice", "reader"))
-	demoted.Subscribe("1", "/topic/a")
-	demoted.Publish(refreshDest, tokenFor(inAnHour, "alice", "writer"))
-	demoted.ExpectError("access denied, no right to read /topic/a")
+	distantExpiry := time.Now().Add(time.Hour)
+	demotedClient := srv.login("passcode", tokenFor(distantExpiry, "alice", "reader"))
+	demotedClient.Subscribe("1", "/topic/a")
+	demotedClient.Publish(refreshDest, tokenFor(distantExpiry, "alice", "writer"))
+	demotedClient.ExpectError("access denied, no right to read /topic/a")
 
 	for name, body := range map[string]string{
-		"of another identity": tokenFor(inAnHour, "bob", "reader"), "not a token": "x", "empty": "", "expired": tokenFor(time.Now().Add(-time.Second), "alice"),
+		"of another identity": tokenFor(distantExpiry, "bob", "reader"), "not a token": "x", "empty": "", "expired": tokenFor(time.Now().Add(-time.Second), "alice"),
 	} {
-		d := srv.login("passcode", tokenFor(inAnHour, "alice", "reader"))
+		d := srv.login("passcode", tokenFor(distantExpiry, "alice", "reader"))
 		d.Publish(refreshDest, body, "receipt", "r")
 		if got := d.ExpectError(auth.RefusedText); got.Get("receipt-id") != "r" {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
-	d := srv.login("passcode", tokenFor(inAnHour, "alice"))
+	d := srv.login("passcode", tokenFor(distantExpiry, "alice"))
 	d.SendCommand("BEGIN", "transaction", "t")
-	d.Publish(refreshDest, tokenFor(inAnHour, "alice"), "transaction", "t")
+	d.Publish(refreshDest, tokenFor(distantExpiry, "alice"), "transaction", "t")
 	d.ExpectError("a SEND to /$auth/refresh cannot be in a transaction")
-	d = srv.login("passcode", tokenFor(inAnHour, "alice"))
+	d = srv.login("passcode", tokenFor(distantExpiry, "alice"))
 	d.SendCommand("SUBSCRIBE", "id", "1", "destination", refreshDest)
 	d.ExpectError("takes a SEND with a new token, nothing comes from it")
 	for _, misspelled := range []string{"/$auth/refresh/", "/$AUTH/refresh", "$auth/refresh", "/topic/$auth/refresh", "/$auth"} {
-		d = srv.login("passcode", tokenFor(inAnHour, "alice"))
-		d.Publish(misspelled, tokenFor(inAnHour, "alice"))
+		d = srv.login("passcode", tokenFor(distantExpiry, "alice"))
+		d.Publish(misspelled, tokenFor(distantExpiry, "alice"))
 		d.ExpectError("destination")
 	}
 	if got := srv.auditRecords("session.renewed"); len(got) != 2 || got[0]["session"] != "alice" {

@@ -104,7 +104,7 @@ func TestUnknownKeyID(t *testing.T) {
 	}
 	poll.True(t, "another attempt", func() bool { return issuer.requestCount() == 3 })
 	srv.login("passcode", tokens.Sign(t, time.Now(), newSigner, tokens.Values{"kid": "second"}, nil))
-	if failed := srv.auditRecords("client.auth_failed"); len(failed) != unknownTokenCount+1 {
-		t.Errorf("got %d audit lines of refused logins, want %d", len(failed), unknownTokenCount+1)
+	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != unknownTokenCount+1 {
+		t.Errorf("got %d audit lines of refused logins, want %d", len(failureRecords), unknownTokenCount+1)
 	}
 }

@@ -78,18 +78,18 @@ func tokenCarriers() []tokenCarrier {
 // runConcurrently calls f for each i from 0 to n-1 on eight goroutines, and waits for all calls.
 func runConcurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
-	next := make(chan int)
+	indexes := make(chan int)
 	for range 8 {
 		wg.Go(func() {
-			for i := range next {
+			for i := range indexes {
 				f(i)
 			}
 		})
 	}
 	for i := range n {
-		next <- i
+		indexes <- i
 	}
-	close(next)
+	close(indexes)
 	wg.Wait()
 }
 
@@ -106,15 +106,15 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 			return carrier.canCarry(attacks[i].Token) && (tier.IsLong() || i%len(carriers) == n)
 		}
 		t.Run(carrier.name+" over "+carrier.transport, func(t *testing.T) {
-			carriableCount, addrs := 0, make([]net.Addr, len(attacks))
+			sendableTokenCount, addrs := 0, make([]net.Addr, len(attacks))
 			for i := range attacks {
 				addrs[i] = uniqueAddr()
 				if carrier.canCarry(attacks[i].Token) {
-					carriableCount++
+					sendableTokenCount++
 				}
 			}
-			if carriableCount < len(attacks)*9/10 {
-				t.Errorf("tried %d of %d", carriableCount, len(attacks))
+			if sendableTokenCount < len(attacks)*9/10 {
+				t.Errorf("tried %d of %d", sendableTokenCount, len(attacks))
 			}
 			runConcurrently(len(attacks), func(i int) {
 				if a := attacks[i]; isSelected(i) {
@@ -128,31 +128,32 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 				if !isSelected(i) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
 					continue
 				}
-				lines := filterByRemote(failureRecords, ipOf(addrs[i]))
-				if len(lines) != 1 {
-					t.Errorf("%s: got %d lines of the audit log", a.Name, len(lines))
-				} else if a.Code != "" && carrier.name != "cookie" && lines[0]["code"] != a.Code {
-					t.Errorf("%s: got the code %v, want %s", a.Name, lines[0]["code"], a.Code)
+				records := filterByRemote(failureRecords, ipOf(addrs[i]))
+				if len(records) != 1 {
+					t.Errorf("%s: got %d lines of the audit log", a.Name, len(records))
+				} else if a.Code != "" && carrier.name != "cookie" && records[0]["code"] != a.Code {
+					t.Errorf("%s: got the code %v, want %s", a.Name, records[0]["code"], a.Code)
 				}
 			}
 		})
 	}
 }
 
-// attackTokens returns the tokens of [tokens.Attacks]. Some tokens in the groups J9, J11 and J13 would become valid one
-// second after their creation, so these groups are created as if it were five minutes later.
+// attackTokens returns the tokens of [tokens.Attacks]. Some tokens with an invalid nbf, iat or lifetime (groups J9, J11
+// and J13) would become valid one second after their creation. These groups are therefore created as if it were five
+// minutes later.
 func attackTokens(t *testing.T) []tokens.Attack {
 	t.Helper()
-	all, later := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
+	attacks, laterAttacksByName := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
 	for _, a := range tokens.Attacks(t, time.Now().Add(5*time.Minute)) {
-		later[a.Name] = a
+		laterAttacksByName[a.Name] = a
 	}
-	for i, a := range all {
+	for i, a := range attacks {
 		if strings.HasPrefix(a.Name, "J9 ") || strings.HasPrefix(a.Name, "J11 ") || strings.HasPrefix(a.Name, "J13 ") {
-			all[i] = later[a.Name]
+			attacks[i] = laterAttacksByName[a.Name]
 		}
 	}
-	return all
+	return attacks
 }
 
 func ipOf(a net.Addr) string { return a.(*net.TCPAddr).IP.String() }

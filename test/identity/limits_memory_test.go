@@ -71,11 +71,11 @@ func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 			return
 		}
 		t.Parallel()
-		var pattern []string
+		var runPatternParts []string
 		for part := range strings.SplitSeq(t.Name(), "/") {
-			pattern = append(pattern, "^"+part+"$")
+			runPatternParts = append(runPatternParts, "^"+part+"$")
 		}
-		cmd := exec.Command(os.Args[0], "-test.run", strings.Join(pattern, "/"), "-test.count=1", "-test.v")
+		cmd := exec.Command(os.Args[0], "-test.run", strings.Join(runPatternParts, "/"), "-test.count=1", "-test.v")
 		cmd.Env = append(os.Environ(), subprocessEnv+"=1")
 		out, err := cmd.CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
@@ -91,9 +91,9 @@ func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 // The test also fails if a field of Limits has neither a test case nor a stated reason for having none.
 func TestLimitsMemory(t *testing.T) {
 	t.Parallel()
-	seen := map[string]bool{}
+	coveredLimits := map[string]bool{}
 	for _, tc := range append(sizeLimitCases(), countLimitCases()...) {
-		seen[tc.limitKey] = true
+		coveredLimits[tc.limitKey] = true
 		name := tc.limitKey
 		if tc.inputOverLimit == "" && tc.minBytes == 0 {
 			name += " stated"
@@ -112,13 +112,13 @@ func TestLimitsMemory(t *testing.T) {
 		"unacked_bytes":  "NATS and the client hold the bodies; the case for unacked covers the server's part",
 		"publish_window": "the NATS client holds frames in flight; their receipts count toward pending_bytes",
 	} {
-		if seen[key] {
+		if coveredLimits[key] {
 			t.Errorf("limits.%s has both a test case and a reason for having none: %s", key, reason)
 		}
-		seen[key] = true
+		coveredLimits[key] = true
 	}
 	for f := range reflect.TypeFor[connector.Limits]().Fields() {
-		if key := f.Tag.Get("yaml"); !seen[key] {
+		if key := f.Tag.Get("yaml"); !coveredLimits[key] {
 			t.Errorf("limits.%s has neither a test case nor a reason for having none", key)
 		}
 	}
@@ -149,13 +149,13 @@ func (tc *memoryCase) run(t *testing.T) {
 	tc.sendFromAll(t, srv, clients, tc.preamble)
 	forEachClient(tc.warmUp)
 	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes") // The first scrape allocates memory that stays in use.
-	baseline := liveHeapBytes()
+	baselineHeapBytes := liveHeapBytes()
 	if tc.limitKey == "connections" {
-		baseline = heapWithoutClients
+		baselineHeapBytes = heapWithoutClients
 	}
 	forEachClient(tc.reachLimit)
 	tc.sendFromAll(t, srv, clients, tc.inputUpToLimit)
-	bytesPerClient := (liveHeapBytes() - baseline) / clientCount
+	bytesPerClient := (liveHeapBytes() - baselineHeapBytes) / clientCount
 	t.Logf("%d bytes, of at most %d", bytesPerClient, tc.maxBytes)
 	if bytesPerClient > tc.maxBytes+noiseBytes {
 		t.Errorf("a client at the limit takes %d bytes, want at most %d", bytesPerClient, tc.maxBytes)
@@ -174,15 +174,15 @@ func (tc *memoryCase) run(t *testing.T) {
 	poll.True(t, "all clients are disconnected", func() bool {
 		return rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
 	})
-	if retained := (liveHeapBytes() - baseline) / clientCount; retained > tc.maxRetainedBytes+slackBytes {
-		t.Errorf("%d bytes per client are still in use", retained)
+	if retainedBytes := (liveHeapBytes() - baselineHeapBytes) / clientCount; retainedBytes > tc.maxRetainedBytes+slackBytes {
+		t.Errorf("%d bytes per client are still in use", retainedBytes)
 	}
 }
 
 // sendFromAll sends data from every client and waits until the server has read all of it.
 func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memoryClient, data string) {
 	t.Helper()
-	received := func() int {
+	receivedBytes := func() int {
 		n, err := strconv.ParseFloat(rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_received_bytes_total{transport="tcp"}`), 64)
 		if err != nil {
 			t.Fatal(err)
@@ -192,22 +192,22 @@ func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memo
 	if data == "" {
 		return
 	}
-	before := received()
+	receivedBytesBefore := receivedBytes()
 	for _, mc := range clients {
 		mc.SendRaw(data)
 	}
-	poll.True(t, "the server has read the data", func() bool { return received() >= before+len(clients)*len(data) })
+	poll.True(t, "the server has read the data", func() bool { return receivedBytes() >= receivedBytesBefore+len(clients)*len(data) })
 }
 
 // liveHeapBytes returns the size of the reachable heap once it is stable.
 func liveHeapBytes() int {
 	var m runtime.MemStats
-	for last := 0; ; last = int(m.HeapAlloc) {
+	for previousBytes := 0; ; previousBytes = int(m.HeapAlloc) {
 		runtime.GC() // Emptying a sync.Pool takes two collections.
 		runtime.GC()
 		runtime.ReadMemStats(&m)
-		if now := int(m.HeapAlloc); now-last < slackBytes && last-now < slackBytes { // Two consecutive measurements agree.
-			return now
+		if currentBytes := int(m.HeapAlloc); currentBytes-previousBytes < slackBytes && previousBytes-currentBytes < slackBytes { // Two consecutive measurements agree.
+			return currentBytes
 		}
 	}
 }
@@ -222,34 +222,34 @@ func (mc *memoryClient) shrinkReadBuffer() {
 // sizeLimitCases returns the test cases for limits on a number of bytes.
 func sizeLimitCases() []memoryCase {
 	filler := func(n int) string { return strings.Repeat("x", n) }
-	const send = "SEND\ndestination:/topic/a\n"
-	largeLimits := func(l *connector.Limits) {
+	const sendPrefix = "SEND\ndestination:/topic/a\n"
+	setLargeLimits := func(l *connector.Limits) {
 		l.HeaderLine, l.HeaderBytes, l.Passcode, l.FrameBeforeConnect, l.Body = 64<<10, 128<<10, 64<<10, 64<<10, 256<<10
 		l.PendingBytes, l.TransactionBytes = 256<<10, 256<<10
 	}
-	headerLimits := func(l *connector.Limits) { l.Headers, l.HeaderLine, l.HeaderBytes = 16, 4<<10, 64<<10 }
-	totalHeaderLimits := func(l *connector.Limits) { headerLimits(l); l.HeaderBytes = 48 << 10 }
-	connectLimits := func(l *connector.Limits) { largeLimits(l); headerLimits(l); l.Passcode = 32 << 10 }
-	line := "a:" + filler(4<<10-2) + "\n"
+	setHeaderLimits := func(l *connector.Limits) { l.Headers, l.HeaderLine, l.HeaderBytes = 16, 4<<10, 64<<10 }
+	setTotalHeaderLimits := func(l *connector.Limits) { setHeaderLimits(l); l.HeaderBytes = 48 << 10 }
+	setConnectLimits := func(l *connector.Limits) { setLargeLimits(l); setHeaderLimits(l); l.Passcode = 32 << 10 }
+	headerLine := "a:" + filler(4<<10-2) + "\n"
 	return []memoryCase{
-		{limitKey: "header_line", setLimits: largeLimits, inputUpToLimit: send + "a:" + filler(64<<10-2), maxBytes: 64<<10 + slackBytes, minBytes: 64 << 10, inputOverLimit: "x", wantError: "limits.header_line is 65536"},
-		{limitKey: "headers", setLimits: headerLimits, inputUpToLimit: send + strings.Repeat(line, 15), maxBytes: 16*len(line) + slackBytes, minBytes: 15 * len(line), inputOverLimit: "a:b\n", wantError: "limits.headers is 16"},
+		{limitKey: "header_line", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "a:" + filler(64<<10-2), maxBytes: 64<<10 + slackBytes, minBytes: 64 << 10, inputOverLimit: "x", wantError: "limits.header_line is 65536"},
+		{limitKey: "headers", setLimits: setHeaderLimits, inputUpToLimit: sendPrefix + strings.Repeat(headerLine, 15), maxBytes: 16*len(headerLine) + slackBytes, minBytes: 15 * len(headerLine), inputOverLimit: "a:b\n", wantError: "limits.headers is 16"},
 		{
-			limitKey: "header_bytes", setLimits: totalHeaderLimits, inputUpToLimit: send + strings.Repeat(line, 11) + "a:" + filler(4<<10-2-len("destination:/topic/a")), maxBytes: 48<<10 + bytesPerFrame + slackBytes, minBytes: 44 << 10,
+			limitKey: "header_bytes", setLimits: setTotalHeaderLimits, inputUpToLimit: sendPrefix + strings.Repeat(headerLine, 11) + "a:" + filler(4<<10-2-len("destination:/topic/a")), maxBytes: 48<<10 + bytesPerFrame + slackBytes, minBytes: 44 << 10,
 			inputOverLimit: "x", wantError: "limits.header_bytes is 49152",
 		},
 		{
-			limitKey: "passcode", setLimits: connectLimits, preamble: "C", inputUpToLimit: "ONNECT\npasscode:" + filler(32<<10-len("passcode:")), maxBytes: 32<<10 + slackBytes, minBytes: 28 << 10,
+			limitKey: "passcode", setLimits: setConnectLimits, preamble: "C", inputUpToLimit: "ONNECT\npasscode:" + filler(32<<10-len("passcode:")), maxBytes: 32<<10 + slackBytes, minBytes: 28 << 10,
 			inputOverLimit: "x", wantError: "limits.passcode is 32768",
 		},
 		{
-			limitKey: "frame_before_connect", setLimits: connectLimits, preamble: "C", inputUpToLimit: "ONNECT\n" + strings.Repeat(line, 15) + "a:" + filler(64<<10-1-len("CONNECT\na:")-15*len(line)),
+			limitKey: "frame_before_connect", setLimits: setConnectLimits, preamble: "C", inputUpToLimit: "ONNECT\n" + strings.Repeat(headerLine, 15) + "a:" + filler(64<<10-1-len("CONNECT\na:")-15*len(headerLine)),
 			maxBytes: 64<<10 + slackBytes, minBytes: 60 << 10, inputOverLimit: "x", wantError: "limits.frame_before_connect is 65536",
 		},
-		{limitKey: "body", setLimits: largeLimits, inputUpToLimit: send + "\n" + filler(256<<10), maxBytes: 256<<10 + slackBytes, minBytes: 256 << 10, inputOverLimit: "x", wantError: "limits.body is 262144"},
-		{limitKey: "body", setLimits: largeLimits, inputUpToLimit: send + "content-length:262144\n\n", maxBytes: slackBytes},
+		{limitKey: "body", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "\n" + filler(256<<10), maxBytes: 256<<10 + slackBytes, minBytes: 256 << 10, inputOverLimit: "x", wantError: "limits.body is 262144"},
+		{limitKey: "body", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "content-length:262144\n\n", maxBytes: slackBytes},
 		{
-			limitKey: "destination", setLimits: largeLimits, maxBytes: bytesPerSubscription + 512 + slackBytes, minBytes: 512,
+			limitKey: "destination", setLimits: setLargeLimits, maxBytes: bytesPerSubscription + 512 + slackBytes, minBytes: 512,
 			reachLimit: func(mc *memoryClient) {
 				mc.Subscribe("1", "/topic/"+mc.name+"/"+filler(512-len("/topic/"+mc.name+"/")))
 				mc.shrinkReadBuffer()
@@ -257,12 +257,12 @@ func sizeLimitCases() []memoryCase {
 			inputOverLimit: "SEND\ndestination:/topic/" + filler(512) + "\n\n\x00", wantError: "limits.destination is 512",
 		},
 		{
-			limitKey: "id", setLimits: largeLimits, maxBytes: bytesPerSubscription + 1<<10 + slackBytes, minBytes: 1 << 10,
+			limitKey: "id", setLimits: setLargeLimits, maxBytes: bytesPerSubscription + 1<<10 + slackBytes, minBytes: 1 << 10,
 			reachLimit:     func(mc *memoryClient) { mc.Subscribe(filler(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
 			inputOverLimit: "UNSUBSCRIBE\nid:" + filler(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
 		},
 		{
-			limitKey: "transaction_bytes", setLimits: largeLimits, maxBytes: 256<<10 + slackBytes, minBytes: 240 << 10,
+			limitKey: "transaction_bytes", setLimits: setLargeLimits, maxBytes: 256<<10 + slackBytes, minBytes: 240 << 10,
 			reachLimit: func(mc *memoryClient) {
 				mc.SendCommand("BEGIN", "transaction", "t")
 				for range 4 {
@@ -277,7 +277,7 @@ func sizeLimitCases() []memoryCase {
 			// The connections of the subscriber and the publisher may still have large read buffers.
 			limitKey: "pending_bytes", minBytes: 180 << 10, maxBytes: 256<<10 + 2*bytesPerConnection + slackBytes,
 			setLimits: func(l *connector.Limits) {
-				largeLimits(l)
+				setLargeLimits(l)
 				l.Body, l.SlowConsumer, l.WriteStall = 60<<10, "drop", time.Minute
 			},
 			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(filler(60<<10 - 100)) },
@@ -306,14 +306,14 @@ func (mc *memoryClient) subscribeAndReceive(body string) {
 // fillOutbox publishes to the client, which does not read, until the server has at least minPendingBytes queued for the
 // client.
 func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
-	for fullRounds := 0; fullRounds < 2; fullRounds++ { // Repeat, because the kernel's socket buffer absorbs some data.
+	for roundsAtMinPending := 0; roundsAtMinPending < 2; roundsAtMinPending++ { // Repeat, because the kernel's socket buffer absorbs some data.
 		for range 20 {
 			mc.publisher.Publish("/topic/"+mc.name, body)
 		}
 		mc.publisher.ExpectIdle()
 		for _, c := range mc.server.Connections() {
 			if c.Remote == mc.NetConn().LocalAddr().String() && c.Pending < minPendingBytes {
-				fullRounds = 0
+				roundsAtMinPending = 0
 			}
 		}
 	}

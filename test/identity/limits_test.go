@@ -33,19 +33,20 @@ func setSmallLimits(l *connector.Limits) {
 	l.Destination, l.ID, l.Headers, l.HeaderLine, l.Passcode, l.FrameBeforeConnect, l.Body = 64, 32, 8, 256, 512, 2<<10, 1<<10
 }
 
-// TestLimits checks for every setting under limits that a client can reach the limit, that exceeding it has the
-// documented effect (usually an ERROR that names the setting), and that the connection's slot is released.
+// TestLimits checks every setting under limits. A client must be able to reach the limit. Exceeding the limit must have
+// the documented effect, which is usually an ERROR that names the setting. Afterwards the connection must no longer
+// count toward limits.connections.
 func TestLimits(t *testing.T) {
 	t.Parallel()
-	shared := startServer(t, func(c *connector.Config) {
+	sharedServer := startServer(t, func(c *connector.Config) {
 		setSmallLimits(&c.Limits)
 		c.RPC.StompResponders = true
 	})
-	seen := map[string]bool{}
+	coveredLimits := map[string]bool{}
 	for _, tc := range append(append(frameLimitCases(), sessionLimitCases()...), timeLimitCases()...) {
-		seen[tc.limitKey] = true
+		coveredLimits[tc.limitKey] = true
 		t.Run(tc.limitKey, func(t *testing.T) {
-			srv := &server{Server: shared.Server, t: t}
+			srv := &server{Server: sharedServer.Server, t: t}
 			if tc.setLimits != nil {
 				srv = startServer(t, func(c *connector.Config) {
 					setSmallLimits(&c.Limits)
@@ -60,7 +61,7 @@ func TestLimits(t *testing.T) {
 	}
 	limitsType := reflect.TypeFor[connector.Limits]()
 	for i := range limitsType.NumField() {
-		if key := limitsType.Field(i).Tag.Get("yaml"); !seen[key] {
+		if key := limitsType.Field(i).Tag.Get("yaml"); !coveredLimits[key] {
 			t.Errorf("limits.%s has no test case", key)
 		}
 	}
@@ -127,9 +128,9 @@ func frameLimitCases() []limitCase {
 		}},
 		{"frame_before_connect", nil, func(srv *server, c *rig.Client) {
 			prefix := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+filler(249)+"\n", 6) + "passcode:"
-			remaining := 2<<10 - len(prefix) - len("\n\n\x00")
-			srv.dialAndSend(prefix + filler(remaining) + "\n\n\x00").ExpectFrame("CONNECTED")
-			srv.dialAndSend(prefix + filler(remaining+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
+			remainingBytes := 2<<10 - len(prefix) - len("\n\n\x00")
+			srv.dialAndSend(prefix + filler(remainingBytes) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend(prefix + filler(remainingBytes+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
 		}},
 		{"body", nil, func(srv *server, c *rig.Client) {
 			c.Publish("/topic/a", filler(1024), "receipt", "r")
@@ -157,11 +158,11 @@ func frameLimitCases() []limitCase {
 func sessionLimitCases() []limitCase {
 	return []limitCase{
 		{"connections", nil, func(srv *server, c *rig.Client) {
-			second, third := srv.login(), srv.login()
-			fourth := srv.dial(rig.DialOptions{Listener: "ws"})
-			fourth.SendCommand("CONNECT", "accept-version", "1.2")
-			fourth.ExpectError("connection limit reached") // This exact text is part of the interface.
-			for _, session := range []*rig.Client{second, c, third} {
+			secondClient, thirdClient := srv.login(), srv.login()
+			excessClient := srv.dial(rig.DialOptions{Listener: "ws"})
+			excessClient.SendCommand("CONNECT", "accept-version", "1.2")
+			excessClient.ExpectError("connection limit reached") // This exact text is part of the interface.
+			for _, session := range []*rig.Client{secondClient, c, thirdClient} {
 				session.ExpectIdle()
 			}
 		}},
@@ -283,9 +284,9 @@ func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMess
 			firstAckID = m.Get("ack")
 		}
 	}
-	other := srv.login()
-	other.Subscribe("1", queue, "ack", "client-individual", "prefetch-count", "1")
-	other.ExpectFrame("MESSAGE") // The server did not reserve this message for c.
+	otherConsumer := srv.login()
+	otherConsumer.Subscribe("1", queue, "ack", "client-individual", "prefetch-count", "1")
+	otherConsumer.ExpectFrame("MESSAGE") // The server did not reserve this message for c.
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
 	got := minMessages
 	for {
@@ -307,7 +308,7 @@ func timeLimitCases() []limitCase {
 	setSmallOutbox := func(l *connector.Limits) {
 		l.Body, l.PendingBytes, l.WriteStall = 64<<10, 256<<10, time.Minute
 	}
-	flood := func(srv *server, c *rig.Client) *rig.Client {
+	floodSubscriber := func(srv *server, c *rig.Client) *rig.Client {
 		c.Subscribe("1", "/topic/flood")
 		publisher := srv.login()
 		for range 400 {
@@ -320,19 +321,19 @@ func timeLimitCases() []limitCase {
 	return []limitCase{
 		{"connect_timeout", func(l *connector.Limits) { l.ConnectTimeout = 3 * time.Second }, func(srv *server, c *rig.Client) {
 			start := time.Now()
-			slow := srv.dialAndSend("CONNECT\naccept-version:1.2\n")
-			slow.ExpectError("limits.connect_timeout (3s)")
+			slowClient := srv.dialAndSend("CONNECT\naccept-version:1.2\n")
+			slowClient.ExpectError("limits.connect_timeout (3s)")
 			if elapsed := time.Since(start); elapsed < 3*time.Second || tier.IsLong() && elapsed > 15*time.Second {
 				srv.t.Errorf("closed after %v", elapsed)
 			}
 			c.ExpectIdle() // The timeout does not apply to a client that has logged in.
 		}},
 		{"heartbeat", func(l *connector.Limits) { l.Heartbeat = 150 * time.Millisecond }, func(srv *server, c *rig.Client) {
-			silent := srv.dial(rig.DialOptions{})
-			if got := silent.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
+			silentClient := srv.dial(rig.DialOptions{})
+			if got := silentClient.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
 				srv.t.Errorf("got heart-beat %q", got)
 			}
-			if err := silent.ReadHeartbeat(poll.Timeout); err != nil {
+			if err := silentClient.ReadHeartbeat(poll.Timeout); err != nil {
 				srv.t.Error(err)
 			}
 			poll.True(srv.t, "the silent client times out", func() bool { return len(srv.auditRecords("client.timeout")) == 1 })
@@ -349,7 +350,7 @@ func timeLimitCases() []limitCase {
 			c.ExpectError("limits.frames_per_second is 10")
 		}},
 		{"pending_bytes", setSmallOutbox, func(srv *server, c *rig.Client) {
-			flood(srv, c).ExpectIdle()
+			floodSubscriber(srv, c).ExpectIdle()
 			for {
 				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
 					if f.Get("message") != "slow consumer" { // This exact text is part of the interface.
@@ -363,7 +364,7 @@ func timeLimitCases() []limitCase {
 			}
 		}},
 		{"slow_consumer", func(l *connector.Limits) { setSmallOutbox(l); l.SlowConsumer = "drop" }, func(srv *server, c *rig.Client) {
-			publisher := flood(srv, c)
+			publisher := floodSubscriber(srv, c)
 			got := 0
 			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
 			for {
@@ -386,7 +387,7 @@ func timeLimitCases() []limitCase {
 			setSmallOutbox(l)
 			l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond
 		}, func(srv *server, c *rig.Client) {
-			flood(srv, c).ExpectIdle()
+			floodSubscriber(srv, c).ExpectIdle()
 			poll.True(srv.t, "the stalled client is disconnected", func() bool { return len(srv.Connections()) == 1 })
 			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" {
 				srv.t.Errorf("got the audit lines %v", records)

@@ -14,11 +14,11 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	// The server verifies a JWKS URL against the system's root certificates, so make the test authority a root.
-	bundle := filepath.Join(dir, "authorities.pem")
-	if err := os.WriteFile(bundle, rig.Authority().PEM(), 0o600); err != nil {
+	caBundleFile := filepath.Join(dir, "authorities.pem")
+	if err := os.WriteFile(caBundleFile, rig.Authority().PEM(), 0o600); err != nil {
 		panic(err)
 	}
-	for name, value := range map[string]string{"SSL_CERT_FILE": bundle, "SSL_CERT_DIR": dir} {
+	for name, value := range map[string]string{"SSL_CERT_FILE": caBundleFile, "SSL_CERT_DIR": dir} {
 		if err := os.Setenv(name, value); err != nil {
 			panic(err)
 		}

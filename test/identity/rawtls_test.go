@@ -35,9 +35,9 @@ type rawTLSClient struct {
 	tcpConn net.Conn
 	seq     uint64
 
-	secret []byte // the client's traffic secret; nil for TLS 1.2
-	aead   cipher.AEAD
-	iv     []byte
+	trafficSecret []byte // the client's traffic secret; nil for TLS 1.2
+	aead          cipher.AEAD
+	iv            []byte
 }
 
 // recordingConn keeps a copy of the first KiB that is read from a connection.
@@ -90,15 +90,15 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 		srv.t.Fatalf("got %s, but the test client supports only AES-128-GCM", suite)
 	}
 	if version == tls.VersionTLS13 {
-		r.secret, _ = findInKeyLog(srv.t, keyLog.String(), "CLIENT_TRAFFIC_SECRET_0")
+		r.trafficSecret, _ = findInKeyLog(srv.t, keyLog.String(), "CLIENT_TRAFFIC_SECRET_0")
 		r.deriveKeys()
 		return r
 	}
-	master, clientRandom := findInKeyLog(srv.t, keyLog.String(), "CLIENT_RANDOM")
+	masterSecret, clientRandom := findInKeyLog(srv.t, keyLog.String(), "CLIENT_RANDOM")
 	serverRandom := recorder.firstBytes[5+4+2:][:32] // Skip the record header, the message header and the version.
-	block := prf(master, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
-	r.setKey(block[:16])
-	r.iv, r.seq = block[32:36], 1 // The Finished message had sequence number 0.
+	keyBlock := prf(masterSecret, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
+	r.setKey(keyBlock[:16])
+	r.iv, r.seq = keyBlock[32:36], 1 // The Finished message had sequence number 0.
 	return r
 }
 
@@ -143,7 +143,7 @@ func (r *rawTLSClient) expandLabel(label string, n int) []byte {
 	label = "tls13 " + label
 	info := binary.BigEndian.AppendUint16(nil, uint16(n))
 	info = append(append(append(info, byte(len(label))), label...), 0)
-	out, err := hkdf.Expand(sha256.New, r.secret, string(info), n)
+	out, err := hkdf.Expand(sha256.New, r.trafficSecret, string(info), n)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func (r *rawTLSClient) setKey(key []byte) {
 func (r *rawTLSClient) appendRecord(dst []byte, recordType byte, data []byte) []byte {
 	seq := binary.BigEndian.AppendUint64(nil, r.seq)
 	r.seq++
-	if r.secret == nil { // TLS 1.2 with AES-GCM (RFC 5288).
+	if r.trafficSecret == nil { // TLS 1.2 with AES-GCM (RFC 5288).
 		additionalData := append(bytes.Clone(seq), recordType, 3, 3)
 		additionalData = binary.BigEndian.AppendUint16(additionalData, uint16(len(data)))
 		dst = binary.BigEndian.AppendUint16(append(dst, recordType, 3, 3), uint16(len(seq)+len(data)+r.aead.Overhead()))
@@ -187,7 +187,7 @@ func (r *rawTLSClient) appendRecord(dst []byte, recordType byte, data []byte) []
 // appendKeyUpdate appends a KeyUpdate message that asks the server to update its key too, and switches to the next key.
 func (r *rawTLSClient) appendKeyUpdate(dst []byte) []byte {
 	dst = r.appendRecord(dst, recordTypeHandshake, []byte{24, 0, 0, 1, 1})
-	r.secret = r.expandLabel("traffic upd", sha256.Size)
+	r.trafficSecret = r.expandLabel("traffic upd", sha256.Size)
 	r.deriveKeys()
 	return dst
 }

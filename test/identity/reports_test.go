@@ -25,8 +25,8 @@ func TestReportDeniedSubscription(t *testing.T) {
 		enableJWT(t, c)
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, alice, events, open.>, *, allow\n")
 	})
-	other := srv.login("passcode", newToken(t, nil))
-	other.Subscribe("1", "/topic/open/a")
+	otherSession := srv.login("passcode", newToken(t, nil))
+	otherSession.Subscribe("1", "/topic/open/a")
 	destinations := []string{"/topic/open/a", "/topic/closed/b", "/queue/closed", "/topic/open/c"}
 	for len(destinations) > 2 {
 		c := srv.login("passcode", newToken(t, nil))
@@ -36,14 +36,14 @@ func TestReportDeniedSubscription(t *testing.T) {
 		f, err := c.Read(poll.Timeout)
 		for ; err == nil && f.Command == "RECEIPT"; f, err = c.Read(poll.Timeout) {
 		}
-		denied := f.Get("receipt-id")
-		if err != nil || f.Command != "ERROR" || !strings.HasSuffix(f.Get("message"), "no right to read "+denied) {
+		deniedDestination := f.Get("receipt-id")
+		if err != nil || f.Command != "ERROR" || !strings.HasSuffix(f.Get("message"), "no right to read "+deniedDestination) {
 			t.Fatalf("got %s, %v, want an ERROR that names the destination", f, err)
 		}
 		if err := c.ExpectClose(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
-		destinations = slices.DeleteFunc(destinations, func(d string) bool { return d == denied })
+		destinations = slices.DeleteFunc(destinations, func(d string) bool { return d == deniedDestination })
 	}
 	c := srv.login("passcode", newToken(t, nil))
 	for i, destination := range destinations {
@@ -51,12 +51,12 @@ func TestReportDeniedSubscription(t *testing.T) {
 	}
 	c.Publish("/topic/open/a", "x")
 	c.ExpectFrame("MESSAGE")
-	other.ExpectFrame("MESSAGE")
+	otherSession.ExpectFrame("MESSAGE")
 }
 
-// TestReportExpiredTokenInALoop checks that a client that keeps reconnecting with an expired token is rejected, closed
-// and throttled. The log has one warning per address and later one summary with the number of repeats, and the metrics
-// count every attempt. It covers the reports FR-103 and FR-107.
+// TestReportExpiredTokenInALoop runs a client that keeps reconnecting with an expired token. The server must reject,
+// close and throttle it. The log must have one warning per address and, later, one summary with the number of repeats.
+// The metrics must count every attempt. The test covers the reports FR-103 and FR-107.
 func TestReportExpiredTokenInALoop(t *testing.T) {
 	t.Parallel()
 	const rounds = 12
@@ -82,15 +82,15 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 	if elapsed < time.Second { // The first five failures are not delayed; after that, five are allowed per second.
 		t.Errorf("%d refusals of one address took %v: the address is not throttled", rounds, elapsed)
 	}
-	other := uniqueAddr()
-	srv.failLogin(other, "login", "browser", "passcode", expiredToken)
+	otherAddr := uniqueAddr()
+	srv.failLogin(otherAddr, "login", "browser", "passcode", expiredToken)
 	if got := srv.authFailureCount("expired"); got != fmt.Sprint(rounds+1) {
 		t.Errorf("the metrics count %s refusals, want %d", got, rounds+1)
 	}
 	if records := nonDebugRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
 		t.Errorf("got %v of %d refusals, want one warning", records, rounds)
 	}
-	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(other)); len(records) != 1 {
+	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
 		t.Errorf("got %v for the other address", records)
 	}
 	srv.Stop() // Stopping writes the summary that is otherwise logged after a minute.
@@ -104,9 +104,9 @@ func (srv *server) authFailureCount(reason string) string {
 	return rig.Metric(srv.t, srv.ListenerAddr("admin"), `natstomp_auth_failures_total{reason="`+reason+`"}`)
 }
 
-// TestReportConnectionsPerUser checks that limits.connections_per_user applies across transports and login headers,
-// does not affect other users, and does not count as a failed login. A closed, kicked or expired session releases its
-// slot. It covers the report FR-122.
+// TestReportConnectionsPerUser checks that limits.connections_per_user applies across transports and login headers.
+// Reaching the limit must neither affect other users nor count as a failed login. A closed, kicked or expired session
+// must no longer count toward the limit. The test covers the report FR-122.
 func TestReportConnectionsPerUser(t *testing.T) {
 	t.Parallel()
 	const maxPerUser = 2
@@ -131,10 +131,10 @@ func TestReportConnectionsPerUser(t *testing.T) {
 	}
 	a, b := loginOver("tcp", "alice"), loginOver("wss", "alice")
 	expectLimitReached()
-	others := []*rig.Client{loginOver("tcp", "bob"), loginOver("ws", "alice/"), loginOver("tls", "Alice")}
+	otherUserClients := []*rig.Client{loginOver("tcp", "bob"), loginOver("ws", "alice/"), loginOver("tls", "Alice")}
 	waitForFreeSlot := func() {
 		t.Helper()
-		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(others) })
+		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(otherUserClients) })
 	}
 	for reason, c := range map[string]*rig.Client{"closed": a, "kicked": b} {
 		switch reason {
@@ -158,11 +158,11 @@ func TestReportConnectionsPerUser(t *testing.T) {
 		loginOver("tcp", "alice")
 	}
 	expectLimitReached()
-	for _, c := range others {
+	for _, c := range otherUserClients {
 		c.ExpectIdle()
 	}
-	if failed := srv.auditRecords("client.auth_failed"); len(failed) != 0 {
-		t.Errorf("got %v, as if the logins were wrong", failed)
+	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != 0 {
+		t.Errorf("got %v, as if the logins were wrong", failureRecords)
 	}
 }
 

@@ -49,12 +49,14 @@ func TestTokensDoNotLeak(t *testing.T) {
 		c.NATS.Embedded.Listen, c.NATS.Embedded.Users = "127.0.0.1:0", []string{"native:" + password}
 	})
 	signer := tokens.Signer{Algorithm: "HS512", Key: []byte(strings.TrimPrefix(hmacSecret, "HS512:"))}
-	sign := func(changes tokens.Values) string { return tokens.Sign(t, time.Now(), signer, nil, changes) }
-	valid, expired, otherUser := sign(tokens.Values{"jti": "canary-good"}), sign(tokens.Values{"jti": "canary-past", "exp": 1}), sign(tokens.Values{"jti": "canary-foreign", "sub": "bob"})
+	sign := func(claimOverrides tokens.Values) string {
+		return tokens.Sign(t, time.Now(), signer, nil, claimOverrides)
+	}
+	validToken, expiredToken, otherUserToken := sign(tokens.Values{"jti": "canary-good"}), sign(tokens.Values{"jti": "canary-past", "exp": 1}), sign(tokens.Values{"jti": "canary-foreign", "sub": "bob"})
 	secrets := []string{password, hmacSecret}
 	responses := map[string]string{}
-	invalid := []string{expired, otherUser[:len(otherUser)-6] + "AAAAAA", strings.Replace(expired, ".", "..", 1)}
-	for _, token := range append(invalid, valid, otherUser) {
+	invalidTokens := []string{expiredToken, otherUserToken[:len(otherUserToken)-6] + "AAAAAA", strings.Replace(expiredToken, ".", "..", 1)}
+	for _, token := range append(invalidTokens, validToken, otherUserToken) {
 		secrets = append(secrets, secretParts(token)...)
 	}
 	sendAndRecord := func(opts rig.DialOptions, input string) {
@@ -71,37 +73,37 @@ func TestTokensDoNotLeak(t *testing.T) {
 		}
 		_ = c.Close()
 	}
-	connectFrame := "CONNECT\naccept-version:1.2\npasscode:" + valid + "\n\n\x00"
-	for _, token := range invalid {
+	connectFrame := "CONNECT\naccept-version:1.2\npasscode:" + validToken + "\n\n\x00"
+	for _, token := range invalidTokens {
 		sendAndRecord(rig.DialOptions{}, "CONNECT\naccept-version:1.2\npasscode:"+token+"\n\n\x00")
 		sendAndRecord(rig.DialOptions{Listener: "wss", Header: http.Header{"Authorization": {"Bearer " + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
 		sendAndRecord(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
 	}
 	for _, input := range []string{
-		"CONNECT\naccept-version:1.2\npasscode:" + valid[:80] + "\n" + valid[80:] + "\n\n\x00",       // newline in the token
-		"CONNECT\naccept-version:1.2\npasscode:" + valid[:80] + "\x00" + valid[80:] + "\n\n\x00",     // NUL in the token
-		"CONNECT\naccept-version:1.2\npasscode" + valid + "\n\n\x00",                                 // missing colon
-		"CONNECT\naccept-version:1.2\n:" + valid + "\n\n\x00",                                        // missing header name
-		"CONNECT\naccept-version:" + valid + "\n\n\x00",                                              // wrong header
-		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(valid, 100) + "\n\n\x00",           // too long
-		"CONNECT\naccept-version:1.2\npasscode:" + valid + "\ncontent-length:" + valid + "\n\n\x00",  // in place of a number
-		"CONNECT\naccept-version:1.2\npasscode:" + valid + "\nheart-beat:" + valid + "\n\n\x00",      // in place of two numbers
-		"CONNECT\naccept-version:9.9\npasscode:" + valid + "\n\n\x00",                                // rejected before authentication
-		"SEND\npasscode:" + valid + "\n\n\x00",                                                       // not in a CONNECT
-		connectFrame + connectFrame,                                                                  // second CONNECT
-		connectFrame + "SEND\ndestination:/$auth/refresh\nreceipt:r\n\n" + valid + "\x00",            // valid refresh
-		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + expired + "\x00",                     // refresh with an expired token
-		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + otherUser + "\x00",                   // refresh as another user
-		connectFrame + "SEND\ndestination:/$auth/refresh\ntransaction:t\n\n" + valid + "\x00",        // refresh in a transaction
-		connectFrame + "SEND\ndestination:/topic/a\npasscode:" + valid + "\nx\\y:\n\n\x00",           // malformed frame
-		connectFrame + "SUBSCRIBE\nid:1\ndestination:/$auth/refresh\npasscode:" + valid + "\n\n\x00", // invalid SUBSCRIBE
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken[:80] + "\n" + validToken[80:] + "\n\n\x00",      // newline in the token
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken[:80] + "\x00" + validToken[80:] + "\n\n\x00",    // NUL in the token
+		"CONNECT\naccept-version:1.2\npasscode" + validToken + "\n\n\x00",                                     // missing colon
+		"CONNECT\naccept-version:1.2\n:" + validToken + "\n\n\x00",                                            // missing header name
+		"CONNECT\naccept-version:" + validToken + "\n\n\x00",                                                  // wrong header
+		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(validToken, 100) + "\n\n\x00",               // too long
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\ncontent-length:" + validToken + "\n\n\x00", // in place of a number
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\nheart-beat:" + validToken + "\n\n\x00",     // in place of two numbers
+		"CONNECT\naccept-version:9.9\npasscode:" + validToken + "\n\n\x00",                                    // rejected before authentication
+		"SEND\npasscode:" + validToken + "\n\n\x00",                                                           // not in a CONNECT
+		connectFrame + connectFrame, // second CONNECT
+		connectFrame + "SEND\ndestination:/$auth/refresh\nreceipt:r\n\n" + validToken + "\x00",            // valid refresh
+		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + expiredToken + "\x00",                     // refresh with an expired token
+		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + otherUserToken + "\x00",                   // refresh as another user
+		connectFrame + "SEND\ndestination:/$auth/refresh\ntransaction:t\n\n" + validToken + "\x00",        // refresh in a transaction
+		connectFrame + "SEND\ndestination:/topic/a\npasscode:" + validToken + "\nx\\y:\n\n\x00",           // malformed frame
+		connectFrame + "SUBSCRIBE\nid:1\ndestination:/$auth/refresh\npasscode:" + validToken + "\n\n\x00", // invalid SUBSCRIBE
 		// token in the header and body of a stored message
-		connectFrame + "SEND\ndestination:/queue/a\nreceipt:r\nAuthorization:Bearer " + valid + "\n\n" + valid + "\x00",
+		connectFrame + "SEND\ndestination:/queue/a\nreceipt:r\nAuthorization:Bearer " + validToken + "\n\n" + validToken + "\x00",
 	} {
 		sendAndRecord(rig.DialOptions{}, input)
 	}
 	c := srv.dial(rig.DialOptions{})
-	c.Login("passcode", valid, "login", "alice")
+	c.Login("passcode", validToken, "login", "alice")
 	for _, credentials := range [][2]string{{"native", "canary-of-somebody-else"}, {"native", password}} {
 		nc, err := nats.Connect("nats://"+srv.Status().NATS.ClientAddress, nats.UserInfo(credentials[0], credentials[1]))
 		if (err == nil) != (credentials[1] == password) {
@@ -127,21 +129,21 @@ func TestTokensDoNotLeak(t *testing.T) {
 // in the log, the admin API or a reload error.
 func TestPasscodesDoNotLeak(t *testing.T) {
 	t.Parallel()
-	const correct, wrong = "canary-right-passcode", "canary-wrong-passcode"
-	alice := usersFileLine(t, "alice", correct, "")
-	file := rig.WriteFile(t, "users.txt", alice)
+	const correctPasscode, wrongPasscode = "canary-right-passcode", "canary-wrong-passcode"
+	aliceLine := usersFileLine(t, "alice", correctPasscode, "")
+	file := rig.WriteFile(t, "users.txt", aliceLine)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
 		allowAll(t, c)
 	})
-	secrets := []string{correct, wrong, strings.Split(alice, ":")[1]}
-	srv.login("login", "alice", "passcode", correct)
-	for _, credentials := range [][]string{{"login", "alice", "passcode", wrong}, {"login", "bob", "passcode", correct}, {"passcode", correct}} {
+	secrets := []string{correctPasscode, wrongPasscode, strings.Split(aliceLine, ":")[1]}
+	srv.login("login", "alice", "passcode", correctPasscode)
+	for _, credentials := range [][]string{{"login", "alice", "passcode", wrongPasscode}, {"login", "bob", "passcode", correctPasscode}, {"passcode", correctPasscode}} {
 		c := srv.dial(rig.DialOptions{Listener: "ws"})
 		c.SendCommand("CONNECT", append(credentials, "accept-version", "1.2")...)
 		c.ExpectFrame("ERROR")
 	}
-	rig.ReplaceFile(t, file, alice+strings.Replace(alice, ":", "::", 1)+alice)
+	rig.ReplaceFile(t, file, aliceLine+strings.Replace(aliceLine, ":", "::", 1)+aliceLine)
 	err := srv.Reload()
 	if err == nil {
 		t.Error("Reload accepted an invalid users file")

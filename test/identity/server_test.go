@@ -142,23 +142,23 @@ func (srv *server) auditRecords(message string) []logRecord {
 // logRecords returns the log records with the given message.
 func (srv *server) logRecords(message string) []logRecord {
 	srv.t.Helper()
-	var matches []logRecord
+	var matchingRecords []logRecord
 	for line := range strings.Lines(srv.Log.String()) {
 		var r logRecord
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
 			srv.t.Fatalf("a line of the log is not JSON: %v\n%s", err, line)
 		}
 		if r["msg"] == message {
-			matches = append(matches, r)
+			matchingRecords = append(matchingRecords, r)
 		}
 	}
-	return matches
+	return matchingRecords
 }
 
-// filterByRemote returns the records whose client address is remote, which is an IP address with or without a port.
-func filterByRemote(all []logRecord, remote string) []logRecord {
-	return slices.DeleteFunc(slices.Clone(all), func(r logRecord) bool {
-		return r["remote"] != remote && !strings.HasPrefix(fmt.Sprint(r["remote"]), remote+":")
+// filterByRemote returns the records whose client address is remoteAddr, which is an IP address with or without a port.
+func filterByRemote(records []logRecord, remoteAddr string) []logRecord {
+	return slices.DeleteFunc(slices.Clone(records), func(r logRecord) bool {
+		return r["remote"] != remoteAddr && !strings.HasPrefix(fmt.Sprint(r["remote"]), remoteAddr+":")
 	})
 }
 

@@ -35,13 +35,13 @@ func TestLoginThrottle(t *testing.T) {
 		allowAll(t, c)
 	})
 	srv.login("login", "alice", "passcode", "secret-a") // This caches the passcode, so later logins skip bcrypt.
-	attacker := uniqueAddr()
+	attackerAddr := uniqueAddr()
 	var mu sync.Mutex
 	var delays []time.Duration
-	var attack sync.WaitGroup
+	var attackGroup sync.WaitGroup
 	for range 30 {
-		attack.Go(func() {
-			d := srv.failLogin(attacker, "login", "alice", "passcode", "wrong")
+		attackGroup.Go(func() {
+			d := srv.failLogin(attackerAddr, "login", "alice", "passcode", "wrong")
 			mu.Lock()
 			defer mu.Unlock()
 			delays = append(delays, d)
@@ -51,26 +51,26 @@ func TestLoginThrottle(t *testing.T) {
 	// The attacker's address is now throttled.
 	start := time.Now()
 	for range 10 {
-		c := srv.dial(rig.DialOptions{LocalAddr: attacker})
+		c := srv.dial(rig.DialOptions{LocalAddr: attackerAddr})
 		c.Login("login", "alice", "passcode", "secret-a")
 		_ = c.Close()
-		badVersion := srv.dial(rig.DialOptions{LocalAddr: attacker})
-		badVersion.SendCommand("CONNECT", "accept-version", "3.0")
-		badVersion.ExpectError("no common STOMP version")
+		badVersionClient := srv.dial(rig.DialOptions{LocalAddr: attackerAddr})
+		badVersionClient.SendCommand("CONNECT", "accept-version", "3.0")
+		badVersionClient.ExpectError("no common STOMP version")
 		srv.failLogin(uniqueAddr(), "login", "alice", "passcode", "wrong")
 	}
 	// If the server delayed one of the three attempts in the loop by a second, the loop would take 10 s.
 	if d := time.Since(start); tier.IsLong() && d > 9*time.Second {
 		t.Errorf("10 good logins, 10 refusals of a version and 10 of other addresses took %v", d)
 	}
-	attack.Wait()
+	attackGroup.Wait()
 	slices.Sort(delays)
 	if delay := delays[len(delays)-10]; delay < 500*time.Millisecond {
 		t.Errorf("20 of 30 refusals took less than %v", delay)
 	}
 	// If the delays accumulated, the last response would take 25 s.
-	if longest := delays[len(delays)-1]; tier.IsLong() && longest > 15*time.Second {
-		t.Errorf("a refusal took %v", longest)
+	if longestDelay := delays[len(delays)-1]; tier.IsLong() && longestDelay > 15*time.Second {
+		t.Errorf("a refusal took %v", longestDelay)
 	}
 	if n := len(delays); n != 30 {
 		t.Errorf("got %d responses", n)
@@ -103,8 +103,8 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 	_ = c.Close()
 	// Only the open sessions remain. Each has two descriptors, because client and server share this process.
 	poll.True(t, "the descriptors are closed", func() bool { return countOpenFiles(t) <= openFilesBefore+2*(maxSlots-1) })
-	if failed := srv.auditRecords("client.auth_failed"); len(failed) != 60 {
-		t.Errorf("got %d audit lines, want 60", len(failed))
+	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != 60 {
+		t.Errorf("got %d audit lines, want 60", len(failureRecords))
 	}
 }
 

@@ -57,8 +57,8 @@ func (r *rawTLSClient) expectClose() {
 	}
 }
 
-// TestTLSRecordFloods checks that the server closes a TLS connection that sends only key updates or empty records, or
-// that tries to renegotiate, and that it releases the connection's slot.
+// TestTLSRecordFloods sends only key updates, only empty records, or a renegotiation request over TLS. It checks that
+// the server closes the connection and no longer counts it toward limits.connections.
 func TestTLSRecordFloods(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { setSmallLimits(&c.Limits) })
@@ -66,8 +66,8 @@ func TestTLSRecordFloods(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			srv := srv.forSubtest(t)
 			for name, flood := range map[string]struct {
-				version uint16
-				build   func(r *rawTLSClient) []byte
+				version      uint16
+				buildRecords func(r *rawTLSClient) []byte
 			}{
 				"key updates": {tls.VersionTLS13, func(r *rawTLSClient) (b []byte) {
 					for range 1_000 {
@@ -91,7 +91,7 @@ func TestTLSRecordFloods(t *testing.T) {
 				"hello request": {tls.VersionTLS12, func(r *rawTLSClient) []byte { return r.appendRecord(nil, recordTypeHandshake, []byte{0, 0, 0, 0}) }},
 			} {
 				r := srv.loginRawTLS(transport, flood.version)
-				_ = r.writeRaw(flood.build(r)) // The server may close the connection during the write.
+				_ = r.writeRaw(flood.buildRecords(r)) // The server may close the connection during the write.
 				r.expectClose()
 				srv.waitForFreeSlots()
 				if t.Failed() {
@@ -109,8 +109,8 @@ func clientHello() []byte {
 	return append([]byte{1, 0, 0, byte(len(body))}, body...) // message type and length
 }
 
-// TestTLSKeyUpdates checks that a client may update its keys occasionally, even after the server has been idle for
-// longer than limits.write_stall, and that it may send each byte in its own record.
+// TestTLSKeyUpdates checks that a client may update its TLS keys occasionally, even after the server has been idle for
+// longer than limits.write_stall. The client may also send each byte in a separate TLS record.
 func TestTLSKeyUpdates(t *testing.T) {
 	t.Parallel()
 	const stallTimeout = 200 * time.Millisecond
@@ -137,8 +137,8 @@ func TestTLSKeyUpdates(t *testing.T) {
 	}
 }
 
-// TestTLSUnreadKeyUpdates checks that a client that keeps requesting key updates but never reads the responses is
-// closed after limits.write_stall, and that other clients are served in the meantime.
+// TestTLSUnreadKeyUpdates runs a client that keeps requesting TLS key updates but never reads the responses. The server
+// must close that client after limits.write_stall and must serve other clients in the meantime.
 func TestTLSUnreadKeyUpdates(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -147,14 +147,14 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 		c.Limits.WriteStall = time.Second
 	})
 	for _, transport := range []string{"tls", "wss"} {
-		r, other := srv.loginRawTLS(transport, tls.VersionTLS13), srv.login()
+		r, healthyClient := srv.loginRawTLS(transport, tls.VersionTLS13), srv.login()
 		if err := r.tcpConn.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // Building the records is slow.
 			t.Fatal(err)
 		}
 		heartbeat := wrapForTransport(transport, "\n")
-		done := make(chan struct{})
+		floodDone := make(chan struct{})
 		go func() {
-			defer close(done)
+			defer close(floodDone)
 			for {
 				var b []byte
 				for range 50 {
@@ -169,27 +169,27 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 			}
 		}()
 		maxRoundTrip := time.Duration(0)
-		for closed := false; !closed; {
+		for floodEnded := false; !floodEnded; {
 			select {
-			case <-done:
-				closed = true
+			case <-floodDone:
+				floodEnded = true
 			default:
 			}
 			start := time.Now()
-			other.ExpectIdle()
+			healthyClient.ExpectIdle()
 			maxRoundTrip = max(maxRoundTrip, time.Since(start))
 		}
 		if maxRoundTrip > 10*time.Second {
 			t.Errorf("over %s: another client waited for %v", transport, maxRoundTrip)
 		}
 		poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 1 })
-		_ = other.Close()
+		_ = healthyClient.Close()
 		srv.waitForFreeSlots()
 	}
 }
 
-// TestSlowReadersOfLargeMessages checks on every transport that a client that reads slowly but steadily receives a
-// large message, although that takes longer than limits.write_stall.
+// TestSlowReadersOfLargeMessages checks on every transport that a slow but steady reader receives a large message. The
+// server must not disconnect the reader, although the transfer takes longer than limits.write_stall.
 func TestSlowReadersOfLargeMessages(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

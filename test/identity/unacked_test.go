@@ -51,34 +51,34 @@ func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	publisher.Publish("/topic/x", "", "receipt", "all")
 	publisher.ExpectReceipt("all")
 
-	var unacked []unackedMessage
-	nextNumber, unackedBytes, remaining, peakUnacked := make([]int, queueCount), 0, queueCount*messagesPerQueue, 0
-	for remaining > 0 {
+	var unackedMessages []unackedMessage
+	nextNumberByQueue, unackedBytes, undeliveredCount, peakUnacked := make([]int, queueCount), 0, queueCount*messagesPerQueue, 0
+	for undeliveredCount > 0 {
 		// Read the messages that have arrived, then ack a few at random.
 		c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 		c.SendCommand("ABORT", "transaction", "t")
 		for f := range messagesUntil(t, c, "RECEIPT") {
-			remaining--
+			undeliveredCount--
 			q, _ := strconv.Atoi(f.Get("subscription"))
 			number, _, _ := strings.Cut(string(f.Body), " ")
-			if number != fmt.Sprint(nextNumber[q]) {
-				t.Fatalf("queue %d: got message %s, want %d", q, number, nextNumber[q])
+			if number != fmt.Sprint(nextNumberByQueue[q]) {
+				t.Fatalf("queue %d: got message %s, want %d", q, number, nextNumberByQueue[q])
 			}
-			nextNumber[q]++
-			unacked = append(unacked, unackedMessage{f.Get("ack"), len(f.Body)})
+			nextNumberByQueue[q]++
+			unackedMessages = append(unackedMessages, unackedMessage{f.Get("ack"), len(f.Body)})
 			unackedBytes += len(f.Body)
-			if len(unacked) > maxUnacked || unackedBytes > maxUnackedBytes && len(unacked) > 1 {
-				t.Fatalf("the client holds %d messages of %d bytes, want at most %d of %d", len(unacked), unackedBytes, maxUnacked, maxUnackedBytes)
+			if len(unackedMessages) > maxUnacked || unackedBytes > maxUnackedBytes && len(unackedMessages) > 1 {
+				t.Fatalf("the client holds %d messages of %d bytes, want at most %d of %d", len(unackedMessages), unackedBytes, maxUnacked, maxUnackedBytes)
 			}
-			peakUnacked = max(peakUnacked, len(unacked))
+			peakUnacked = max(peakUnacked, len(unackedMessages))
 		}
-		rng.Shuffle(len(unacked), func(i, j int) { unacked[i], unacked[j] = unacked[j], unacked[i] })
-		ackCount := min(len(unacked), 1+rng.IntN(4))
-		for _, m := range unacked[:ackCount] {
+		rng.Shuffle(len(unackedMessages), func(i, j int) { unackedMessages[i], unackedMessages[j] = unackedMessages[j], unackedMessages[i] })
+		ackCount := min(len(unackedMessages), 1+rng.IntN(4))
+		for _, m := range unackedMessages[:ackCount] {
 			c.SendCommand("ACK", "id", m.ackID)
 			unackedBytes -= m.size
 		}
-		unacked = unacked[ackCount:]
+		unackedMessages = unackedMessages[ackCount:]
 	}
 	if peakUnacked < maxUnacked/2 {
 		t.Errorf("the client held at most %d messages at once", peakUnacked)
@@ -129,21 +129,21 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	for range maxUnacked {
 		got[string(c.ExpectFrame("MESSAGE").Body)] = true
 	}
-	others := make([]*rig.Client, queueCount)
+	otherConsumers := make([]*rig.Client, queueCount)
 	for q := range queueCount {
 		if name := fmt.Sprint(q); !got[name] {
-			others[q] = srv.login() // Use one connection per queue to stay below the limit.
-			others[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
+			otherConsumers[q] = srv.login() // Use one connection per queue to stay below the limit.
+			otherConsumers[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
 		}
 	}
-	if others[0] != nil {
+	if otherConsumers[0] != nil {
 		c.SendCommand("UNSUBSCRIBE", "id", "0") // Queue 0 is exclusive, so c must leave it first.
 	}
-	for q, other := range others {
-		if other == nil {
+	for q, consumer := range otherConsumers {
+		if consumer == nil {
 			continue
 		}
-		if f := other.ExpectFrame("MESSAGE"); string(f.Body) != fmt.Sprint(q) {
+		if f := consumer.ExpectFrame("MESSAGE"); string(f.Body) != fmt.Sprint(q) {
 			t.Errorf("queue %d: got %s", q, f)
 		}
 	}
@@ -159,13 +159,13 @@ func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 1 })
-	c, other := srv.login(), srv.login()
+	c, otherConsumer := srv.login(), srv.login()
 	c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))
 	c.Subscribe("1", "/queue/a", "ack", "client-individual", "x-ack-wait", "3000")
 	c.Publish("/queue/a", "held")
 	c.ExpectFrame("MESSAGE")
 	c.Subscribe("2", "/queue/b", "ack", "client-individual")
-	other.Subscribe("1", "/queue/a", "ack", "client-individual")
+	otherConsumer.Subscribe("1", "/queue/a", "ack", "client-individual")
 	start := time.Now()
 	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
 		t.Errorf("got %s", f)
@@ -174,5 +174,5 @@ func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
 	if elapsed := time.Since(start); elapsed > 7*time.Second {
 		t.Errorf("the message arrived after %v", elapsed)
 	}
-	other.ExpectFrame("MESSAGE")
+	otherConsumer.ExpectFrame("MESSAGE")
 }

@@ -27,8 +27,8 @@ func usersFileLine(t *testing.T, name, passcode, roles string) string {
 // TestUsers checks logins against the users file on every transport, and how changes to the file affect open sessions.
 func TestUsers(t *testing.T) {
 	t.Parallel()
-	alice, bob, carol := usersFileLine(t, "alice", "secret-a", "reader"), usersFileLine(t, "bob", "secret-b", ""), usersFileLine(t, "carol", "secret-c", "reader")
-	file := rig.WriteFile(t, "users.txt", alice+bob+carol)
+	aliceLine, bobLine, carolLine := usersFileLine(t, "alice", "secret-a", "reader"), usersFileLine(t, "bob", "secret-b", ""), usersFileLine(t, "carol", "secret-c", "reader")
+	file := rig.WriteFile(t, "users.txt", aliceLine+bobLine+carolLine)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, *, >, *, allow\np, bob, events, own.{sub}, *, allow\n")
@@ -64,7 +64,7 @@ func TestUsers(t *testing.T) {
 	b.ExpectReceipt("t")
 
 	// An invalid file has no effect.
-	rig.ReplaceFile(t, file, alice+"broken\n")
+	rig.ReplaceFile(t, file, aliceLine+"broken\n")
 	if err := srv.Reload(); err == nil || !strings.Contains(err.Error(), "line 2") {
 		t.Errorf("a broken file: got %v", err)
 	}
@@ -73,7 +73,7 @@ func TestUsers(t *testing.T) {
 	c.ExpectIdle()
 
 	// A new hash closes the user's sessions, new roles apply immediately, and an unchanged line has no effect.
-	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader")+strings.Replace(carol, ":reader", ":", 1)+bob)
+	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader")+strings.Replace(carolLine, ":reader", ":", 1)+bobLine)
 	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
 	}
@@ -99,21 +99,21 @@ func TestUsers(t *testing.T) {
 // TestUsersFileIsWatched checks that the server applies a change to the users file without a call to Reload.
 func TestUsersFileIsWatched(t *testing.T) {
 	t.Parallel()
-	alice, bob := usersFileLine(t, "alice", "secret-a", ""), usersFileLine(t, "bob", "secret-b", "")
-	file := rig.WriteFile(t, "users.txt", alice+bob)
+	aliceLine, bobLine := usersFileLine(t, "alice", "secret-a", ""), usersFileLine(t, "bob", "secret-b", "")
+	file := rig.WriteFile(t, "users.txt", aliceLine+bobLine)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
 		allowAll(t, c)
 	})
 	a, b := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b")
-	rig.ReplaceFile(t, file, alice)
+	rig.ReplaceFile(t, file, aliceLine)
 	b.ExpectError(auth.RefusedText)
 	a.ExpectIdle()
 }
 
-// TestClientCertificate checks that the URI of a client certificate, not its distinguished name, is the identity in
-// CONNECTED, in the policy and for durable subscriptions. If the client also sends a passcode, it must be valid. The
-// test covers the report FR-123.
+// TestClientCertificate checks that a client's identity is the URI in its certificate, not the distinguished name. That
+// identity is used in CONNECTED, in the policy and for durable subscriptions. If the client also sends a passcode, the
+// passcode must be valid. The test covers the report FR-123.
 func TestClientCertificate(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
@@ -121,50 +121,50 @@ func TestClientCertificate(t *testing.T) {
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, *, >, *, allow\np, spiffe://example.org/other, *, >, *, allow\np, alice, events, >, *, allow\n")
 	})
-	inAnHour := time.Now().Add(time.Hour)
-	withCert := func(uri string) rig.DialOptions {
-		return rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, uri, inAnHour))}
+	certExpiry := time.Now().Add(time.Hour)
+	dialOptionsWithCert := func(uri string) rig.DialOptions {
+		return rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, uri, certExpiry))}
 	}
-	billing := srv.dial(withCert("spiffe://example.org/billing"))
-	if got := billing.Login("login", "admin", "client-id", "admin").Get("session"); got != "spiffe___example_org_billing" {
+	billingClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
+	if got := billingClient.Login("login", "admin", "client-id", "admin").Get("session"); got != "spiffe___example_org_billing" {
 		t.Errorf("got the session %q", got)
 	}
 	durableHeaders := []string{"durable-subscription-name", "d", "ack", "client"}
-	billing.Subscribe("1", "/topic-store/kept", durableHeaders...)
-	_ = billing.Close()
+	billingClient.Subscribe("1", "/topic-store/kept", durableHeaders...)
+	_ = billingClient.Close()
 	poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 0 })
-	other := srv.dial(withCert("spiffe://example.org/other"))
-	other.Login()
-	other.Subscribe("1", "/topic-store/kept", durableHeaders...)
+	otherIdentityClient := srv.dial(dialOptionsWithCert("spiffe://example.org/other"))
+	otherIdentityClient.Login()
+	otherIdentityClient.Subscribe("1", "/topic-store/kept", durableHeaders...)
 	// This deletes only the other identity's subscription.
-	other.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durableHeaders[:2]...)...)
-	other.ExpectReceipt("gone")
-	other.Publish("/topic-store/kept", "meanwhile", "receipt", "stored")
-	other.ExpectReceipt("stored")
-	resumed := srv.dial(withCert("spiffe://example.org/billing"))
-	resumed.Login()
-	resumed.Subscribe("1", "/topic-store/kept", durableHeaders...)
-	if got := resumed.ExpectFrame("MESSAGE"); string(got.Body) != "meanwhile" {
+	otherIdentityClient.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durableHeaders[:2]...)...)
+	otherIdentityClient.ExpectReceipt("gone")
+	otherIdentityClient.Publish("/topic-store/kept", "meanwhile", "receipt", "stored")
+	otherIdentityClient.ExpectReceipt("stored")
+	resumedClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
+	resumedClient.Login()
+	resumedClient.Subscribe("1", "/topic-store/kept", durableHeaders...)
+	if got := resumedClient.ExpectFrame("MESSAGE"); string(got.Body) != "meanwhile" {
 		t.Errorf("got %s", got)
 	}
-	unknown := srv.dial(withCert("spiffe://example.org/billing/x"))
-	unknown.Login()
-	unknown.SendCommand("SEND", "destination", "/topic/a")
-	unknown.ExpectError("access denied")
-	withToken := srv.dial(withCert("spiffe://example.org/billing"))
-	if got := withToken.Login("passcode", newToken(t, nil)).Get("session"); got != "alice" {
+	unknownIdentityClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing/x"))
+	unknownIdentityClient.Login()
+	unknownIdentityClient.SendCommand("SEND", "destination", "/topic/a")
+	unknownIdentityClient.ExpectError("access denied")
+	tokenClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
+	if got := tokenClient.Login("passcode", newToken(t, nil)).Get("session"); got != "alice" {
 		t.Errorf("with a token: got the session %q", got)
 	}
-	withToken.SendCommand("SEND", "destination", "/queue/a")
-	withToken.ExpectError("access denied")
-	badPasscode := srv.dial(withCert("spiffe://example.org/billing"))
-	badPasscode.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	badPasscode.ExpectError(auth.RefusedText)
-	namedLikeRole := srv.dial(withCert("role:admin"))
-	namedLikeRole.SendCommand("CONNECT", "accept-version", "1.2")
-	namedLikeRole.ExpectError(auth.RefusedText)
+	tokenClient.SendCommand("SEND", "destination", "/queue/a")
+	tokenClient.ExpectError("access denied")
+	badPasscodeClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
+	badPasscodeClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+	badPasscodeClient.ExpectError(auth.RefusedText)
+	roleNamedClient := srv.dial(dialOptionsWithCert("role:admin"))
+	roleNamedClient.SendCommand("CONNECT", "accept-version", "1.2")
+	roleNamedClient.ExpectError(auth.RefusedText)
 	for name, cert := range map[string]tls.Certificate{
-		"an untrusted certificate": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", inAnHour),
+		"an untrusted certificate": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", certExpiry),
 		"an expired certificate":   rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(-time.Second)),
 		"a missing certificate":    {},
 	} {

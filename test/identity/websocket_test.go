@@ -107,7 +107,7 @@ func (s *rawWebSocket) expectCloseFrame(code uint16) {
 }
 
 // heapStats returns the size of the live heap and the total number of bytes allocated so far.
-func heapStats() (live, total uint64) {
+func heapStats() (liveBytes, totalAllocBytes uint64) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -153,11 +153,11 @@ func TestDeflateBomb(t *testing.T) {
 			t.Errorf("%q was offered, %q agreed on", offer, got)
 		}
 		message := appendFrame(nil, flagFinal|flagCompressed|opcodeText, bomb)
-		_, before := heapStats()
+		_, allocatedBefore := heapStats()
 		_, _ = s.Write(message) // The server may close the connection during the write.
 		s.expectCloseFrame(1002)
-		if _, after := heapStats(); after-before > 2<<20 {
-			t.Errorf("%q: the bomb caused %d bytes to be allocated", offer, after-before)
+		if _, allocatedAfter := heapStats(); allocatedAfter-allocatedBefore > 2<<20 {
+			t.Errorf("%q: the bomb caused %d bytes to be allocated", offer, allocatedAfter-allocatedBefore)
 		}
 	}
 }
@@ -175,30 +175,30 @@ func TestOneByteFragments(t *testing.T) {
 		}
 		return b
 	}
-	const connect = "CONNECT\naccept-version:1.2\n\n\x00"
-	unfinished, _ := srv.dialRawWebSocket()
-	before, _ := heapStats()
-	if _, err := unfinished.Write(buildFragments(connect+"SEND\ndestination:/topic/a\n\n", fragmentCount)); err != nil {
+	const connectFrame = "CONNECT\naccept-version:1.2\n\n\x00"
+	unfinishedSender, _ := srv.dialRawWebSocket()
+	heapBefore, _ := heapStats()
+	if _, err := unfinishedSender.Write(buildFragments(connectFrame+"SEND\ndestination:/topic/a\n\n", fragmentCount)); err != nil {
 		t.Fatal(err)
 	}
-	if _, payload := unfinished.readFrame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
+	if _, payload := unfinishedSender.readFrame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
 		t.Fatalf("got %q", payload)
 	}
 	poll.True(t, "all fragments", func() bool {
 		all := srv.Connections()
 		return len(all) == 1 && all[0].BytesIn >= fragmentCount
 	})
-	if after, _ := heapStats(); after > before+1<<20 {
-		t.Errorf("%d fragments hold %d bytes", fragmentCount, after-before)
+	if heapAfter, _ := heapStats(); heapAfter > heapBefore+1<<20 {
+		t.Errorf("%d fragments hold %d bytes", fragmentCount, heapAfter-heapBefore)
 	}
 	for prefix, want := range map[string]string{
 		"CONNECT\nlogin:":  "limits.passcode is 16384",
 		"CONNECT\na:b\n\n": "limits.passcode",
 		"":                 "no command",
-		connect + "SEND\ndestination:/topic/a\n\n": "limits.body is 132000",
+		connectFrame + "SEND\ndestination:/topic/a\n\n": "limits.body is 132000",
 	} {
 		s, _ := srv.dialRawWebSocket()
-		if strings.HasPrefix(prefix, connect) {
+		if strings.HasPrefix(prefix, connectFrame) {
 			go func() { _, _ = s.Write(buildFragments(prefix, fragmentCount+2_000)) }() // The write fails when the server closes.
 			s.readFrame()
 		} else {
@@ -208,13 +208,13 @@ func TestOneByteFragments(t *testing.T) {
 			t.Errorf("%q: got %q, want the ERROR %s", prefix, payload, want)
 		}
 	}
-	if _, err := unfinished.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil { // Finish the first message.
+	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil { // Finish the first message.
 		t.Fatal(err)
 	}
-	if _, err := unfinished.Write(appendFrame(nil, flagFinal|opcodeText, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {
+	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal|opcodeText, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, payload := unfinished.readFrame(); !bytes.HasPrefix(payload, []byte("RECEIPT\n")) {
+	if _, payload := unfinishedSender.readFrame(); !bytes.HasPrefix(payload, []byte("RECEIPT\n")) {
 		t.Errorf("got %q", payload)
 	}
 }
@@ -230,12 +230,12 @@ func TestFragmentsDoNotExtendConnectTimeout(t *testing.T) {
 	go func() {
 		defer close(writerDone)
 		// Sending all fragments would take 100 s, far longer than the test waits for the ERROR.
-		next := appendFrame(nil, opcodeText, []byte("C"))
+		nextFragment := appendFrame(nil, opcodeText, []byte("C"))
 		for _, b := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 10_000)) {
-			if _, err := s.Write(next); err != nil {
+			if _, err := s.Write(nextFragment); err != nil {
 				return
 			}
-			next = appendFrame(nil, 0, []byte{b})
+			nextFragment = appendFrame(nil, 0, []byte{b})
 			<-time.After(10 * time.Millisecond)
 		}
 	}()

@@ -137,12 +137,12 @@ func (b *browser) handleEvents(w http.ResponseWriter, r *http.Request) {
 	if f == nil {
 		return
 	}
-	var posted events
-	if err := json.NewDecoder(r.Body).Decode(&posted); err != nil {
+	var postedEvents events
+	if err := json.NewDecoder(r.Body).Decode(&postedEvents); err != nil {
 		b.finishSession(r.PathValue("id"), fmt.Errorf("events are not JSON: %w", err))
 		return
 	}
-	for _, e := range posted {
+	for _, e := range postedEvents {
 		f.add(e)
 	}
 }

@@ -53,7 +53,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	if err := checkStompPyInstalled(); err != nil {
 		t.Fatal(err)
 	}
-	const reason = "client didn't provide a certificate"
+	const rejectionReason = "client didn't provide a certificate"
 	for name, send := range map[string]func(certAndKey ...string) error{
 		"go-stomp": func(certAndKey ...string) error { return sendWithGoStomp(caFile, m[1], certAndKey...) },
 		"stomp.py": func(certAndKey ...string) error {
@@ -63,11 +63,11 @@ func TestReportCertificatesOfClients(t *testing.T) {
 			return run("node", append([]string{jsDir + "/certificate.mjs", modules, host, port, "/queue/billing", caFile}, certAndKey...)...)
 		},
 	} {
-		rejectionsBefore := strings.Count(srv.Log(), reason)
+		rejectionsBefore := strings.Count(srv.Log(), rejectionReason)
 		if err := send(); err == nil {
 			t.Errorf("%s: the server accepted a message from a client without a certificate", name)
 		}
-		poll.True(t, "the reason for the refusal of "+name+" in the log", func() bool { return strings.Count(srv.Log(), reason) > rejectionsBefore })
+		poll.True(t, "the reason for the refusal of "+name+" in the log", func() bool { return strings.Count(srv.Log(), rejectionReason) > rejectionsBefore })
 		if err := send(clientCert, clientKey); err != nil {
 			t.Errorf("%s: with a certificate: %v", name, err)
 		}

@@ -59,14 +59,14 @@ var defaultHeartBeats = map[string]string{
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	anonymousSession := regexp.MustCompile(`^stomp-[0-9a-f]{32}$`)
+	anonymousSessionPattern := regexp.MustCompile(`^stomp-[0-9a-f]{32}$`)
 	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			variants := connectVariants[c.String()]
-			seen := c.start(t, srv, "connect", options{Variants: variants}).wait(t)
+			reportedEvents := c.start(t, srv, "connect", options{Variants: variants}).wait(t)
 			for _, v := range variants {
-				headers := seen.single(t, "connected", v.Name).Headers
+				headers := reportedEvents.expectOne(t, "connected", v.Name).Headers
 				version := v.Name[:3]
 				if got := headers["version"]; got != version {
 					t.Errorf("%s: version is %q, want %q", v.Name, got, version)
@@ -89,7 +89,7 @@ func TestConnect(t *testing.T) {
 				session := headers["session"]
 				switch v.Login {
 				case "":
-					if !anonymousSession.MatchString(session) {
+					if !anonymousSessionPattern.MatchString(session) {
 						t.Errorf("%s: session is %q, want stomp-<32 hex>", v.Name, session)
 					}
 				case "ann b.":
@@ -101,12 +101,12 @@ func TestConnect(t *testing.T) {
 						t.Errorf("%s: session is %q, want %q", v.Name, session, v.Login)
 					}
 				}
-				seen.single(t, "disconnected", v.Name)
+				reportedEvents.expectOne(t, "disconnected", v.Name)
 				if slices.Contains(webSocketClients, c) {
-					checkUpgrade(t, seen, v.Name, "v"+strings.Replace(version, ".", "", 1)+".stomp")
+					checkUpgrade(t, reportedEvents, v.Name, "v"+strings.Replace(version, ".", "", 1)+".stomp")
 				}
 			}
-			if errs := seen.filter("error", ""); len(errs) > 0 {
+			if errs := reportedEvents.filter("error", ""); len(errs) > 0 {
 				t.Errorf("ERRORs came:\n%s", errs)
 			}
 		})
@@ -117,15 +117,15 @@ func TestConnect(t *testing.T) {
 func TestFanOut(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const count = 1000
+	const messageCount = 1000
 	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			ch := uniqueChannel(t)
-			seen := c.start(t, srv, "fan_out", options{Channel: ch, Count: count}).wait(t)
+			reportedEvents := c.start(t, srv, "fan_out", options{Channel: ch, Count: messageCount}).wait(t)
 			for _, version := range stompVersions {
-				messages := seen.filter("message", "sub-"+version)
-				checkBodies(t, messages, numberStrings(0, count))
+				messages := reportedEvents.filter("message", "sub-"+version)
+				checkBodies(t, messages, numberStrings(0, messageCount))
 				for _, m := range messages {
 					if got, want := m.Headers["destination"], "/topic/"+ch; got != want {
 						t.Fatalf("destination is %q, want %q", got, want)
@@ -181,13 +181,13 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 	for i := range allBytes {
 		allBytes[i] = byte(i)
 	}
-	large := bytes.Repeat([]byte("\x00\n\r\x00MESSAGE\n\n\xff\xfe:\\c"), 1<<20/16)[:1<<20]
-	bodies := [][]byte{allBytes, {}, large, []byte("\x00"), []byte("\n"), []byte("h\u00e9llo \u4e16\u754c")}
+	largeBody := bytes.Repeat([]byte("\x00\n\r\x00MESSAGE\n\n\xff\xfe:\\c"), 1<<20/16)[:1<<20]
+	bodies := [][]byte{allBytes, {}, largeBody, []byte("\x00"), []byte("\n"), []byte("h\u00e9llo \u4e16\u754c")}
 	ch := uniqueChannel(t)
-	seen := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).wait(t)
+	reportedEvents := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).wait(t)
 	for _, prefix := range []string{"/topic/", "/queue/"} {
 		var got [][]byte
-		for _, m := range seen.filter("message", "") {
+		for _, m := range reportedEvents.filter("message", "") {
 			if m.Headers["destination"] != prefix+ch {
 				continue
 			}
@@ -216,21 +216,21 @@ func TestReceipts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
-		seen := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
-		var requested, got []string
-		for _, e := range seen.filter("asked", "client") {
-			requested = append(requested, e.Text)
+		reportedEvents := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
+		var requestedReceipts, got []string
+		for _, e := range reportedEvents.filter("asked", "client") {
+			requestedReceipts = append(requestedReceipts, e.Text)
 		}
-		for _, e := range seen.filter("receipt", "client") {
+		for _, e := range reportedEvents.filter("receipt", "client") {
 			got = append(got, e.Headers["receipt-id"])
 		}
-		if len(requested) < 11 {
-			t.Fatalf("only %d receipts asked for: %q", len(requested), requested)
+		if len(requestedReceipts) < 11 {
+			t.Fatalf("only %d receipts asked for: %q", len(requestedReceipts), requestedReceipts)
 		}
-		if !slices.Equal(got, requested) {
-			t.Errorf("receipts are\n%q, want, in this order,\n%q", got, requested)
+		if !slices.Equal(got, requestedReceipts) {
+			t.Errorf("receipts are\n%q, want, in this order,\n%q", got, requestedReceipts)
 		}
-		seen.single(t, "disconnected", "client")
+		reportedEvents.expectOne(t, "disconnected", "client")
 	})
 }
 
@@ -239,10 +239,10 @@ func TestReceipts(t *testing.T) {
 func TestSubscriptionActiveAfterReceipt(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const count = 50
+	const messageCount = 50
 	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		seen := c.start(t, srv, "live", options{Version: version, Channel: uniqueChannel(t), Count: count}).wait(t)
-		checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, count))
+		reportedEvents := c.start(t, srv, "live", options{Version: version, Channel: uniqueChannel(t), Count: messageCount}).wait(t)
+		checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, messageCount))
 	})
 }
 
@@ -261,17 +261,17 @@ func TestHeartBeat(t *testing.T) {
 	}
 	for name, s := range sessionsByName {
 		t.Run(name, func(t *testing.T) {
-			seen := s.wait(t)
-			heartBeatHeader, found := seen.single(t, "connected", "client").Headers["heart-beat"]
-			heartBeatCounts := seen.single(t, "idled", "client").Headers
-			received, errIn := strconv.Atoi(heartBeatCounts["in"])
-			sent, errOut := strconv.Atoi(heartBeatCounts["out"])
+			reportedEvents := s.wait(t)
+			heartBeatHeader, found := reportedEvents.expectOne(t, "connected", "client").Headers["heart-beat"]
+			heartBeatCounts := reportedEvents.expectOne(t, "idled", "client").Headers
+			receivedBeats, errIn := strconv.Atoi(heartBeatCounts["in"])
+			sentBeats, errOut := strconv.Atoi(heartBeatCounts["out"])
 			if errIn != nil || errOut != nil {
 				t.Fatalf("no counts: %v", heartBeatCounts)
 			}
 			if strings.HasSuffix(name, "1.0") {
-				if found || received != 0 {
-					t.Errorf("heart-beat %q and %d beats on 1.0, want none", heartBeatHeader, received)
+				if found || receivedBeats != 0 {
+					t.Errorf("heart-beat %q and %d beats on 1.0, want none", heartBeatHeader, receivedBeats)
 				}
 			} else {
 				if heartBeatHeader != "1000,1000" {
@@ -279,14 +279,14 @@ func TestHeartBeat(t *testing.T) {
 				}
 				// The server sends a heart-beat after half a second without output. The clients send a heart-beat every
 				// second, or every 0.7 s in the case of go-stomp.
-				if received < 5 || received > 14 {
-					t.Errorf("%d beats from the server in %d ms, want about 10", received, idleMS)
+				if receivedBeats < 5 || receivedBeats > 14 {
+					t.Errorf("%d beats from the server in %d ms, want about 10", receivedBeats, idleMS)
 				}
-				if sent < 3 {
-					t.Errorf("%d beats from the client in %d ms, want 3 or more", sent, idleMS)
+				if sentBeats < 3 {
+					t.Errorf("%d beats from the client in %d ms, want 3 or more", sentBeats, idleMS)
 				}
 			}
-			checkBodies(t, seen.filter("message", "client"), []string{"still here"})
+			checkBodies(t, reportedEvents.filter("message", "client"), []string{"still here"})
 		})
 	}
 }
@@ -307,19 +307,19 @@ func TestNoHeartBeat(t *testing.T) {
 	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			running := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idleDuration.Milliseconds())})
+			idleSession := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idleDuration.Milliseconds())})
 			select {
-			case <-running.done:
+			case <-idleSession.done:
 			case <-time.After(idleDuration):
 			}
-			seen := running.wait(t)
-			if got := seen.single(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {
+			reportedEvents := idleSession.wait(t)
+			if got := reportedEvents.expectOne(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {
 				t.Errorf("heart-beat is %q, want 0,0", got)
 			}
-			if beats := seen.single(t, "idled", "client").Headers; beats["in"] != "0" || beats["out"] != "0" {
+			if beats := reportedEvents.expectOne(t, "idled", "client").Headers; beats["in"] != "0" || beats["out"] != "0" {
 				t.Errorf("%s beats from the server and %s from the client, want none", beats["in"], beats["out"])
 			}
-			checkBodies(t, seen.filter("message", "client"), []string{"still here"})
+			checkBodies(t, reportedEvents.filter("message", "client"), []string{"still here"})
 		})
 	}
 }

@@ -29,8 +29,8 @@ func extractCodeBlock(t *testing.T, page, language, docAddress, testAddress stri
 		t.Fatal(err)
 	}
 	_, block, found := strings.Cut(string(text), "\n```"+language+"\n")
-	block, rest, closed := strings.Cut(block, "\n```\n")
-	if !found || !closed || strings.Contains(rest, "\n```"+language+"\n") {
+	block, textAfterBlock, hasClosingFence := strings.Cut(block, "\n```\n")
+	if !found || !hasClosingFence || strings.Contains(textAfterBlock, "\n```"+language+"\n") {
 		t.Fatalf("%s: want one block of %s", page, language)
 	}
 	if strings.Count(block, docAddress) != 1 {
@@ -65,7 +65,7 @@ func TestDocsStompPy(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	checkExampleOutput(t, withContext(ctx, pythonCommand(t, file)))
+	checkExampleOutput(t, commandWithContext(ctx, pythonCommand(t, file)))
 	checkOrdersQueueEmpty(t, srv)
 }
 
@@ -129,8 +129,8 @@ func TestDocsGoStomp(t *testing.T) {
 		t.Fatal(err)
 	}
 	binary := filepath.Join(dir, "orders")
-	build := exec.CommandContext(t.Context(), "go", "build", "-overlay", overlayFile, "-o", binary, "./docsprogram")
-	if out, err := build.CombinedOutput(); err != nil {
+	buildCmd := exec.CommandContext(t.Context(), "go", "build", "-overlay", overlayFile, "-o", binary, "./docsprogram")
+	if out, err := buildCmd.CombinedOutput(); err != nil {
 		t.Fatalf("the program does not build: %v\n%s", err, out)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
@@ -139,8 +139,8 @@ func TestDocsGoStomp(t *testing.T) {
 	checkOrdersQueueEmpty(t, srv)
 }
 
-// withContext returns a command with the same path and arguments as cmd that is killed when ctx is done.
-func withContext(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
+// commandWithContext returns a copy of cmd, with the same path and arguments, that is killed when ctx is done.
+func commandWithContext(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 	return exec.CommandContext(ctx, cmd.Path, cmd.Args[1:]...)
 }
 
@@ -152,14 +152,14 @@ func checkOrdersQueueEmpty(t *testing.T, srv *testserver.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	name := fmt.Sprintf("Q_orders_%x", sha256.Sum256([]byte("orders")))[:len("Q_orders_")+8]
-	if !bytes.Contains(text, []byte("consumer next "+name+" stomp")) {
-		t.Errorf("%s does not name the stream %s", clientsDoc, name)
+	streamName := fmt.Sprintf("Q_orders_%x", sha256.Sum256([]byte("orders")))[:len("Q_orders_")+8]
+	if !bytes.Contains(text, []byte("consumer next "+streamName+" stomp")) {
+		t.Errorf("%s does not name the stream %s", clientsDoc, streamName)
 	}
 	_, js := natstest.Connect(t, srv.NATSURL)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	stream, err := js.Stream(ctx, name)
+	stream, err := js.Stream(ctx, streamName)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,30 +45,30 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 	for _, f := range cases {
 		o.InvalidActions = append(o.InvalidActions, f.invalidAction)
 	}
-	seen := c.start(t, srv, "errors", o).wait(t)
+	reportedEvents := c.start(t, srv, "errors", o).wait(t)
 	for _, f := range cases {
-		e := seen.single(t, "error", f.Name)
-		text := e.Headers["message"]
-		if !strings.Contains(text, f.wantInMessage) {
-			t.Errorf("%s: the text %q does not name %q", f.Name, text, f.wantInMessage)
+		e := reportedEvents.expectOne(t, "error", f.Name)
+		errorText := e.Headers["message"]
+		if !strings.Contains(errorText, f.wantInMessage) {
+			t.Errorf("%s: the text %q does not name %q", f.Name, errorText, f.wantInMessage)
 		}
 		checkErrorBody(t, c, version, f.invalidAction, e)
 		if got, want := e.Headers["content-type"], "text/plain;charset=utf-8"; got != want {
 			t.Errorf("%s: content-type is %q, want %q", f.Name, got, want)
 		}
-		if disconnected := seen.single(t, "disconnected", f.Name); disconnected.ElapsedMS < e.ElapsedMS {
+		if disconnectEvent := reportedEvents.expectOne(t, "disconnected", f.Name); disconnectEvent.ElapsedMS < e.ElapsedMS {
 			t.Errorf("%s: the client was disconnected before the ERROR", f.Name)
 		}
-		checkReceiptID(t, seen, f.Name, e)
+		checkReceiptID(t, reportedEvents, f.Name, e)
 		if f.Verb == "connect" {
 			serverVersions := strings.Split(e.Headers["version"], ",")
 			slices.Sort(serverVersions)
 			if !slices.Equal(serverVersions, stompVersions) {
 				t.Errorf("%s: version lists %q, want %q", f.Name, serverVersions, stompVersions)
 			}
-			seen.single(t, "refused", f.Name)
-			if connected := seen.filter("connected", f.Name); len(connected) > 0 {
-				t.Errorf("%s: connected\n%s", f.Name, connected)
+			reportedEvents.expectOne(t, "refused", f.Name)
+			if connectedEvents := reportedEvents.filter("connected", f.Name); len(connectedEvents) > 0 {
+				t.Errorf("%s: connected\n%s", f.Name, connectedEvents)
 			}
 		}
 	}
@@ -76,7 +76,7 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 
 // checkErrorBody checks that the body of an ERROR frame matches its message header, allowing for the library's header
 // quirks. It skips stompit, which does not expose the body.
-func checkErrorBody(t *testing.T, c client, version string, action invalidAction, e event) {
+func checkErrorBody(t *testing.T, c client, version string, action invalidAction, e scenarioEvent) {
 	t.Helper()
 	if c == client(stompit) {
 		return
@@ -92,14 +92,14 @@ func checkErrorBody(t *testing.T, c client, version string, action invalidAction
 
 // checkReceiptID checks that the ERROR frame carries the receipt id of the rejected frame, and that no RECEIPT was sent
 // for that frame.
-func checkReceiptID(t *testing.T, seen events, connName string, e event) {
+func checkReceiptID(t *testing.T, reportedEvents events, connName string, e scenarioEvent) {
 	t.Helper()
-	for _, request := range seen.filter("asked", connName) {
+	for _, request := range reportedEvents.filter("asked", connName) {
 		if strings.HasPrefix(request.Text, "bad-") && e.Headers["receipt-id"] != request.Text {
 			t.Errorf("%s: receipt-id is %q, want %q", connName, e.Headers["receipt-id"], request.Text)
 		}
 	}
-	for _, receipt := range seen.filter("receipt", connName) {
+	for _, receipt := range reportedEvents.filter("receipt", connName) {
 		if strings.HasPrefix(receipt.Headers["receipt-id"], "bad-") {
 			t.Errorf("%s: a RECEIPT for the refused frame", connName)
 		}

@@ -30,7 +30,7 @@ func goConnectScenario(r *goRunner) error {
 		if err != nil {
 			return err
 		}
-		r.report("negotiated", v.Name, c.Version().String())
+		r.reportEvent("negotiated", v.Name, c.Version().String())
 		if err := c.close(); err != nil {
 			return err
 		}
@@ -81,40 +81,40 @@ func goReceiptsScenario(r *goRunner) error {
 	if err != nil {
 		return err
 	}
-	queue, err := c.subscribe(r.queue, "client")
+	queueSub, err := c.subscribe(r.queue, "client")
 	if err != nil {
 		return err
 	}
-	topic, err := c.subscribe(r.topic, "auto")
+	topicSub, err := c.subscribe(r.topic, "auto")
 	if err != nil {
 		return err
 	}
-	committed, aborted := new(stomp.Transaction), new(stomp.Transaction)
+	txToCommit, txToAbort := new(stomp.Transaction), new(stomp.Transaction)
 	steps := []struct {
 		label string
 		run   func() error
 	}{
 		{"send", func() error { return c.sendWithReceipt(r.queue, "stored") }},
 		{"send", func() error { return c.sendWithReceipt(r.topic, "published") }},
-		{"begin", func() error { committed = c.Begin(); return nil }},
+		{"begin", func() error { txToCommit = c.Begin(); return nil }},
 		{"send", func() error {
-			return committed.Send(r.queue, "", []byte("in a transaction"), stomp.SendOpt.Receipt)
+			return txToCommit.Send(r.queue, "", []byte("in a transaction"), stomp.SendOpt.Receipt)
 		}},
-		{"commit", func() error { return committed.CommitWithReceipt() }},
-		{"begin", func() error { aborted = c.Begin(); return nil }},
-		{"abort", func() error { return aborted.AbortWithReceipt() }},
-		{"receive", func() error { return queue.receiveAndAck(2) }},
-		{"receive", func() error { _, err := topic.receive(1); return err }},
-		{"unsubscribe", topic.unsubscribe},
+		{"commit", func() error { return txToCommit.CommitWithReceipt() }},
+		{"begin", func() error { txToAbort = c.Begin(); return nil }},
+		{"abort", func() error { return txToAbort.AbortWithReceipt() }},
+		{"receive", func() error { return queueSub.receiveAndAck(2) }},
+		{"receive", func() error { _, err := topicSub.receive(1); return err }},
+		{"unsubscribe", topicSub.unsubscribe},
 		{"disconnect", func() error { return c.close() }},
 	}
 	for i, step := range steps {
 		label := fmt.Sprintf("%s-%d", step.label, i)
-		r.report("asked", "client", label)
+		r.reportEvent("asked", "client", label)
 		if err := step.run(); err != nil {
 			return fmt.Errorf("%s: %w", label, err)
 		}
-		r.session.add(event{
+		r.session.add(scenarioEvent{
 			Kind: "receipt", ConnName: "client", ElapsedMS: r.elapsedMS(), Headers: map[string]string{"receipt-id": label},
 		})
 	}
@@ -139,7 +139,7 @@ func goPublishAfterSubscribeScenario(r *goRunner) error {
 		if err := publisher.send(destination, strconv.Itoa(n)); err != nil {
 			return err
 		}
-		if _, err := sub.next(); err != nil {
+		if _, err := sub.nextMessage(); err != nil {
 			return err
 		}
 	}
@@ -160,7 +160,7 @@ func goBodiesScenario(r *goRunner) error {
 			if err := c.Send(destination, "application/octet-stream", body, stomp.SendOpt.Receipt); err != nil {
 				return err
 			}
-			if _, err := sub.next(); err != nil {
+			if _, err := sub.nextMessage(); err != nil {
 				return err
 			}
 		}
@@ -189,7 +189,7 @@ func goHeadersScenario(r *goRunner) error {
 		return err
 	}
 	for _, sub := range subs {
-		if _, err := sub.next(); err != nil {
+		if _, err := sub.nextMessage(); err != nil {
 			return err
 		}
 		if err := sub.conn.close(); err != nil {
@@ -228,20 +228,20 @@ func goHeartBeatScenario(r *goRunner) error {
 	if err != nil {
 		return err
 	}
-	readBefore, writtenBefore := c.socket.bytesRead.Load(), c.socket.bytesWritten.Load()
+	bytesReadBefore, bytesWrittenBefore := c.socket.bytesRead.Load(), c.socket.bytesWritten.Load()
 	select {
 	case <-sub.messages:
 		return errors.New("the connection ended while idle")
 	case <-time.After(time.Duration(r.IdleMS) * time.Millisecond):
 	}
 	// Every byte transferred while the connection was idle is a heart-beat (an EOL).
-	r.session.add(event{Kind: "idled", ConnName: "client", ElapsedMS: r.elapsedMS(), Headers: map[string]string{
-		"in": fmt.Sprint(c.socket.bytesRead.Load() - readBefore), "out": fmt.Sprint(c.socket.bytesWritten.Load() - writtenBefore),
+	r.session.add(scenarioEvent{Kind: "idled", ConnName: "client", ElapsedMS: r.elapsedMS(), Headers: map[string]string{
+		"in": fmt.Sprint(c.socket.bytesRead.Load() - bytesReadBefore), "out": fmt.Sprint(c.socket.bytesWritten.Load() - bytesWrittenBefore),
 	}})
 	if err := c.sendWithReceipt(r.topic, "still here"); err != nil {
 		return err
 	}
-	if _, err := sub.next(); err != nil {
+	if _, err := sub.nextMessage(); err != nil {
 		return err
 	}
 	return c.close()
@@ -257,7 +257,7 @@ func goErrorsScenario(r *goRunner) error {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
 		// go-stomp has already closed the connection by the time it reports the ERROR.
-		r.report("disconnected", f.Name, "")
+		r.reportEvent("disconnected", f.Name, "")
 	}
 	return nil
 }
@@ -290,7 +290,7 @@ func goTriggerError(r *goRunner, c *goConn, action invalidAction) error {
 		if err := c.sendWithReceipt(r.queue, "x"); err != nil {
 			return err
 		}
-		m, err := sub.next()
+		m, err := sub.nextMessage()
 		if err != nil {
 			return err
 		}

@@ -41,38 +41,38 @@ func goAckModesScenario(r *goRunner) error {
 				return err
 			}
 		}
-		first, err := r.dialAndSubscribe("first:"+mode, destination, mode)
+		firstSub, err := r.dialAndSubscribe("first:"+mode, destination, mode)
 		if err != nil {
 			return err
 		}
-		got, err := first.receive(10)
+		got, err := firstSub.receive(10)
 		if err != nil {
 			return err
 		}
 		requeuedCount := 0
 		switch mode {
 		case "client":
-			err, requeuedCount = first.conn.Ack(got[4]), 5
+			err, requeuedCount = firstSub.conn.Ack(got[4]), 5
 		case "client-individual":
 			for n := 1; n < 10; n += 2 {
-				err = errors.Join(err, first.conn.Ack(got[n]))
+				err = errors.Join(err, firstSub.conn.Ack(got[n]))
 			}
 			requeuedCount = 5
 		}
-		if err := errors.Join(err, first.conn.close()); err != nil {
+		if err := errors.Join(err, firstSub.conn.close()); err != nil {
 			return err
 		}
-		second, err := r.dialAndSubscribe("second:"+mode, destination, "client")
+		secondSub, err := r.dialAndSubscribe("second:"+mode, destination, "client")
 		if err != nil {
 			return err
 		}
-		if err := second.receiveAndAck(requeuedCount); err != nil {
+		if err := secondSub.receiveAndAck(requeuedCount); err != nil {
 			return err
 		}
 		if err := producer.sendWithReceipt(destination, "end"); err != nil {
 			return err
 		}
-		if err := second.ackAndDisconnect(1); err != nil {
+		if err := secondSub.ackAndDisconnect(1); err != nil {
 			return err
 		}
 	}
@@ -161,11 +161,11 @@ func goNackScenario(r *goRunner) error {
 		if err := producer.sendWithReceipt(r.queue+"/"+name, "end"); err != nil {
 			return err
 		}
-		verifier, err := r.dialAndSubscribe("after:"+name, r.queue+"/"+name, "client")
+		leftoverSub, err := r.dialAndSubscribe("after:"+name, r.queue+"/"+name, "client")
 		if err != nil {
 			return err
 		}
-		if err := verifier.ackAndDisconnect(1); err != nil {
+		if err := leftoverSub.ackAndDisconnect(1); err != nil {
 			return err
 		}
 	}
@@ -186,10 +186,10 @@ func goNackIndividual(r *goRunner, producer *goConn) error {
 	if err != nil {
 		return err
 	}
-	nacked := got[0]
+	messageToNack := got[0]
 	for i := range 2 {
-		r.report("nack", "consumer", "")
-		if err := sub.conn.Nack(nacked); err != nil {
+		r.reportEvent("nack", "consumer", "")
+		if err := sub.conn.Nack(messageToNack); err != nil {
 			return err
 		}
 		if i == 0 {
@@ -197,11 +197,11 @@ func goNackIndividual(r *goRunner, producer *goConn) error {
 				return err
 			}
 		}
-		if nacked, err = sub.next(); err != nil {
+		if messageToNack, err = sub.nextMessage(); err != nil {
 			return err
 		}
 	}
-	return errors.Join(sub.conn.Ack(nacked), sub.conn.close())
+	return errors.Join(sub.conn.Ack(messageToNack), sub.conn.close())
 }
 
 func goReconnectScenario(r *goRunner) error {
@@ -214,38 +214,38 @@ func goReconnectScenario(r *goRunner) error {
 			return err
 		}
 	}
-	first, err := r.dialAndSubscribe("first", r.queue, "client-individual")
+	firstSub, err := r.dialAndSubscribe("first", r.queue, "client-individual")
 	if err != nil {
 		return err
 	}
-	got, err := first.receive(10)
+	got, err := firstSub.receive(10)
 	if err != nil {
 		return err
 	}
 	for _, m := range got[:3] {
-		if err := first.conn.Ack(m); err != nil {
+		if err := firstSub.conn.Ack(m); err != nil {
 			return err
 		}
 	}
 	// go-stomp cannot request a receipt for an ACK. The receipt of a later frame proves that the ACKs were processed.
-	if err := first.conn.sendWithReceipt(r.topic, "after the ACKs"); err != nil {
+	if err := firstSub.conn.sendWithReceipt(r.topic, "after the ACKs"); err != nil {
 		return err
 	}
-	second, err := r.dialAndSubscribe("second", r.queue, "client-individual")
+	secondSub, err := r.dialAndSubscribe("second", r.queue, "client-individual")
 	if err != nil {
 		return err
 	}
-	r.report("dropped", "first", "")
-	if err := first.conn.reset(); err != nil {
+	r.reportEvent("dropped", "first", "")
+	if err := firstSub.conn.reset(); err != nil {
 		return err
 	}
-	if err := second.receiveAndAck(7); err != nil {
+	if err := secondSub.receiveAndAck(7); err != nil {
 		return err
 	}
 	if err := producer.sendWithReceipt(r.queue, "end"); err != nil {
 		return err
 	}
-	return errors.Join(second.ackAndDisconnect(1), producer.close())
+	return errors.Join(secondSub.ackAndDisconnect(1), producer.close())
 }
 
 func goTransactionsScenario(r *goRunner) error {
@@ -257,20 +257,20 @@ func goTransactionsScenario(r *goRunner) error {
 		}
 		conns[connName] = c
 	}
-	producer, other, consumer := conns["producer"], conns["other"], conns["consumer"]
+	producer, otherProducer, consumer := conns["producer"], conns["other"], conns["consumer"]
 	for _, destination := range []string{r.queue + "/queue", r.topic + "/topic"} {
-		if err := goCommitAndAbort(destination, producer, other, consumer); err != nil {
+		if err := goCommitAndAbort(destination, producer, otherProducer, consumer); err != nil {
 			return fmt.Errorf("%s: %w", destination, err)
 		}
 	}
 	if err := goTransactedAcks(r, producer); err != nil {
 		return err
 	}
-	return errors.Join(producer.close(), other.close(), consumer.close())
+	return errors.Join(producer.close(), otherProducer.close(), consumer.close())
 }
 
 // goCommitAndAbort sends three messages in each of two transactions, then aborts one transaction and commits the other.
-func goCommitAndAbort(destination string, producer, other, consumer *goConn) error {
+func goCommitAndAbort(destination string, producer, otherProducer, consumer *goConn) error {
 	sub, err := consumer.subscribe(destination, "auto")
 	if err != nil {
 		return err
@@ -292,14 +292,14 @@ func goCommitAndAbort(destination string, producer, other, consumer *goConn) err
 	if err != nil {
 		return err
 	}
-	txToAbort, err := beginAndSend(other, "abort")
+	txToAbort, err := beginAndSend(otherProducer, "abort")
 	if err != nil {
 		return err
 	}
-	if err := other.sendWithReceipt(destination, "before"); err != nil {
+	if err := otherProducer.sendWithReceipt(destination, "before"); err != nil {
 		return err
 	}
-	if _, err := sub.next(); err != nil {
+	if _, err := sub.nextMessage(); err != nil {
 		return err
 	}
 	if err := errors.Join(txToAbort.AbortWithReceipt(), txToCommit.CommitWithReceipt()); err != nil {
@@ -311,7 +311,7 @@ func goCommitAndAbort(destination string, producer, other, consumer *goConn) err
 	if err := producer.sendWithReceipt(destination, "end"); err != nil {
 		return err
 	}
-	_, err = sub.next()
+	_, err = sub.nextMessage()
 	return err
 }
 
@@ -325,38 +325,38 @@ func goTransactedAcks(r *goRunner, producer *goConn) error {
 	if r.Version == "1.0" {
 		mode = "client"
 	}
-	first, err := r.dialAndSubscribe("first", destination, mode)
+	firstSub, err := r.dialAndSubscribe("first", destination, mode)
 	if err != nil {
 		return err
 	}
-	got, err := first.receive(2)
+	got, err := firstSub.receive(2)
 	if err != nil {
 		return err
 	}
-	txToAbort := first.conn.Begin()
+	txToAbort := firstSub.conn.Begin()
 	if err := errors.Join(txToAbort.Ack(got[0]), txToAbort.AbortWithReceipt()); err != nil {
 		return err
 	}
 	if r.Version != "1.0" { // STOMP 1.0 has only cumulative ACKs, which would ack both messages.
-		txToCommit := first.conn.Begin()
+		txToCommit := firstSub.conn.Begin()
 		if err := errors.Join(txToCommit.Ack(got[1]), txToCommit.CommitWithReceipt()); err != nil {
 			return err
 		}
 	}
-	if err := first.conn.close(); err != nil {
+	if err := firstSub.conn.close(); err != nil {
 		return err
 	}
-	second, err := r.dialAndSubscribe("second", destination, "client")
+	secondSub, err := r.dialAndSubscribe("second", destination, "client")
 	if err != nil {
 		return err
 	}
-	if err := second.receiveAndAck(r.UnackedCount); err != nil {
+	if err := secondSub.receiveAndAck(r.UnackedCount); err != nil {
 		return err
 	}
 	if err := producer.sendWithReceipt(destination, "end"); err != nil {
 		return err
 	}
-	return second.ackAndDisconnect(1)
+	return secondSub.ackAndDisconnect(1)
 }
 
 func goPublishScenario(r *goRunner) error {
@@ -377,9 +377,9 @@ func goConsumeScenario(r *goRunner) error {
 	if err != nil {
 		return err
 	}
-	r.report("ready", "consumer", "")
+	r.reportEvent("ready", "consumer", "")
 	for range r.Count {
-		m, err := sub.next()
+		m, err := sub.nextMessage()
 		if err != nil {
 			return err
 		}

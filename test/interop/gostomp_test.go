@@ -65,9 +65,9 @@ type goRunner struct {
 	conns []*countingConn // Guarded by mu.
 }
 
-// report adds an event with the given text to the session.
-func (r *goRunner) report(kind, connName, text string) {
-	r.session.add(event{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Text: text})
+// reportEvent adds an event with the given text to the session.
+func (r *goRunner) reportEvent(kind, connName, text string) {
+	r.session.add(scenarioEvent{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Text: text})
 }
 
 // reportFrame adds an event for a received frame. If a header is repeated, the first value wins.
@@ -75,11 +75,11 @@ func (r *goRunner) reportFrame(kind, connName string, header *frame.Header, body
 	headers := make(map[string]string)
 	for i := range header.Len() {
 		name, value := header.GetAt(i)
-		if _, repeated := headers[name]; !repeated {
+		if _, isRepeated := headers[name]; !isRepeated {
 			headers[name] = value
 		}
 	}
-	r.session.add(event{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Headers: headers, Body: body})
+	r.session.add(scenarioEvent{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Headers: headers, Body: body})
 }
 
 func (r *goRunner) elapsedMS() float64 { return r.session.elapsedMS() }
@@ -178,7 +178,7 @@ func (c *goConn) close() error {
 	if err := c.Disconnect(); err != nil {
 		return fmt.Errorf("%s: disconnecting: %w", c.name, err)
 	}
-	c.runner.report("disconnected", c.name, "")
+	c.runner.reportEvent("disconnected", c.name, "")
 	return nil
 }
 
@@ -278,7 +278,7 @@ func (s *goSubscription) forwardMessages() {
 		case errors.As(m.Err, &stompErr) && stompErr.Frame != nil && stompErr.Frame.Header.Get(frame.ContentType) != "":
 			s.conn.runner.reportFrame("error", s.conn.name, stompErr.Frame.Header, stompErr.Frame.Body)
 		case m.Err != nil:
-			s.conn.runner.report("ended", s.conn.name, m.Err.Error())
+			s.conn.runner.reportEvent("ended", s.conn.name, m.Err.Error())
 		default:
 			if !strings.HasPrefix(string(m.Body), probePrefix) {
 				s.conn.runner.reportFrame("message", s.conn.name, m.Header, m.Body)
@@ -288,8 +288,8 @@ func (s *goSubscription) forwardMessages() {
 	}
 }
 
-// next returns the next message. It skips the probe messages that subscribe sends to confirm a subscription.
-func (s *goSubscription) next() (*stomp.Message, error) {
+// nextMessage returns the next message. It skips the probe messages that subscribe sends to confirm a subscription.
+func (s *goSubscription) nextMessage() (*stomp.Message, error) {
 	for {
 		m, err := s.nextIncludingProbes()
 		if err != nil || !strings.HasPrefix(string(m.Body), probePrefix) {
@@ -321,7 +321,7 @@ func (s *goSubscription) nextIncludingProbes() (*stomp.Message, error) {
 func (s *goSubscription) receive(count int) ([]*stomp.Message, error) {
 	out := make([]*stomp.Message, 0, count)
 	for range count {
-		m, err := s.next()
+		m, err := s.nextMessage()
 		if err != nil {
 			return nil, fmt.Errorf("after %d of %d: %w", len(out), count, err)
 		}
@@ -333,7 +333,7 @@ func (s *goSubscription) receive(count int) ([]*stomp.Message, error) {
 // receiveAndAck receives count messages and acks each of them.
 func (s *goSubscription) receiveAndAck(count int) error {
 	for range count {
-		m, err := s.next()
+		m, err := s.nextMessage()
 		if err != nil {
 			return err
 		}

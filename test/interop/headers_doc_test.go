@@ -21,11 +21,11 @@ type headerRow struct{ name, value, effect string }
 // parseHeaderRows returns the table rows in the section with the given heading.
 func parseHeaderRows(t *testing.T, page, heading string) []headerRow {
 	t.Helper()
-	_, rest, ok := strings.Cut(page, "\n### "+heading+"\n")
+	_, textAfterHeading, ok := strings.Cut(page, "\n### "+heading+"\n")
 	if !ok {
 		t.Fatalf("the page has no section %q", heading)
 	}
-	section, _, _ := strings.Cut(rest, "\n#")
+	section, _, _ := strings.Cut(textAfterHeading, "\n#")
 	var rows []headerRow
 	for _, m := range regexp.MustCompile("(?m)^\\| `([^:`]+):([^`]+)` \\| ([a-z]+) \\| ").FindAllStringSubmatch(section, -1) {
 		rows = append(rows, headerRow{m[1], m[2], m[3]})

@@ -64,44 +64,44 @@ func TestHeaders(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
-		var sent []headerPair
+		var sentHeaders []headerPair
 		for _, h := range slices.Concat(unusualHeaders, reservedHeaders) {
 			if canSendHeader(c, version, h) {
-				sent = append(sent, h)
+				sentHeaders = append(sentHeaders, h)
 			}
 		}
 		// If a header is repeated, the first value wins.
-		sent = append(sent, headerPair{"x-repeated", "first"}, headerPair{"x-repeated", "second"})
-		seen := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sent}).wait(t)
+		sentHeaders = append(sentHeaders, headerPair{"x-repeated", "first"}, headerPair{"x-repeated", "second"})
+		reportedEvents := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sentHeaders}).wait(t)
 
 		for _, receiver := range stompVersions {
-			checkHeaders(t, c, version, receiver, seen.single(t, "message", "sub-"+receiver).Headers, sent)
+			checkHeaders(t, c, version, receiver, reportedEvents.expectOne(t, "message", "sub-"+receiver).Headers, sentHeaders)
 		}
-		consumed := seen.filter("message", "consumer")
+		queueMessages := reportedEvents.filter("message", "consumer")
 		// Both messages have the same Nats-Msg-Id, but JetStream must not deduplicate them.
-		checkDeliveries(t, consumed, []string{"odd", "again"}, 1, 1)
-		for _, m := range consumed {
-			checkHeaders(t, c, version, "1.2", m.Headers, sent)
+		checkDeliveries(t, queueMessages, []string{"odd", "again"}, 1, 1)
+		for _, m := range queueMessages {
+			checkHeaders(t, c, version, "1.2", m.Headers, sentHeaders)
 		}
 	})
 }
 
 // checkHeaders checks that got contains exactly the headers that were sent plus those that the broker adds.
-func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string, got map[string]string, sent []headerPair) {
+func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string, got map[string]string, sentHeaders []headerPair) {
 	t.Helper()
-	unmatched := maps.Clone(got)
-	for _, h := range slices.Concat(sent, []headerPair{{"x-repeated", "first"}}) {
+	unmatchedHeaders := maps.Clone(got)
+	for _, h := range slices.Concat(sentHeaders, []headerPair{{"x-repeated", "first"}}) {
 		if slices.Contains(reservedHeaders, h) || h[1] == "second" {
 			continue
 		}
 		want, ok := expectedHeader(c, senderVersion, c, receiverVersion, h)
 		if !ok {
-			continue // The header must be absent. The loop over unmatched below reports it otherwise.
+			continue // The header must be absent. If it is present, the loop over unmatchedHeaders below reports it.
 		}
 		if value, found := got[want[0]]; !found || value != want[1] {
 			t.Errorf("%s to %s: header %.40q is %.80q (present: %v), want %.80q", senderVersion, receiverVersion, want[0], value, found, want[1])
 		}
-		delete(unmatched, want[0])
+		delete(unmatchedHeaders, want[0])
 	}
 	for _, h := range reservedHeaders {
 		if value, found := got[h[0]]; found && value == h[1] {
@@ -111,7 +111,7 @@ func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string,
 	brokerHeaders := []string{
 		"destination", "message-id", "subscription", "content-length", "x-seq", "x-delivery-count", "timestamp",
 	}
-	for name, value := range unmatched {
+	for name, value := range unmatchedHeaders {
 		if !slices.Contains(brokerHeaders, name) {
 			t.Errorf("%s to %s: unexpected header %q:%.80q", senderVersion, receiverVersion, name, value)
 		}

@@ -99,10 +99,10 @@ func forEachClient(t *testing.T, versions []string, test func(t *testing.T, c cl
 	forClients(t, allClients, versions, test)
 }
 
-// forClients runs test as a parallel subtest for each of the selected clients and versions.
-func forClients(t *testing.T, selected []client, versions []string, test func(t *testing.T, c client, version string)) {
+// forClients runs test as a parallel subtest for each combination of the given clients and versions.
+func forClients(t *testing.T, clients []client, versions []string, test func(t *testing.T, c client, version string)) {
 	t.Helper()
-	for _, c := range selected {
+	for _, c := range clients {
 		for _, version := range versions {
 			t.Run(c.String()+"/"+version, func(t *testing.T) {
 				t.Parallel()
@@ -112,8 +112,8 @@ func forClients(t *testing.T, selected []client, versions []string, test func(t 
 	}
 }
 
-// An event records an action or observation of a scenario, such as a received frame.
-type event struct {
+// A scenarioEvent records an action or observation of a scenario, such as a received frame.
+type scenarioEvent struct {
 	Kind      string            `json:"event"`
 	ConnName  string            `json:"who"` // The name that the scenario gave to the connection.
 	ElapsedMS float64           `json:"ms"`  // Milliseconds since the scenario started.
@@ -122,21 +122,21 @@ type event struct {
 	Text      string            `json:"text"`
 }
 
-func (e event) String() string {
-	truncated := e
+func (e scenarioEvent) String() string {
+	truncatedEvent := e
 	if len(e.Body) > 64 {
-		truncated.Text = fmt.Sprintf("%s[%d bytes]", e.Text, len(e.Body))
-		truncated.Body = e.Body[:64]
+		truncatedEvent.Text = fmt.Sprintf("%s[%d bytes]", e.Text, len(e.Body))
+		truncatedEvent.Body = e.Body[:64]
 	}
-	headers, err := json.Marshal(truncated.Headers)
+	headers, err := json.Marshal(truncatedEvent.Headers)
 	if err != nil {
 		headers = []byte(err.Error())
 	}
-	return fmt.Sprintf("%6.0f ms %s %s %s %q %s", e.ElapsedMS, e.ConnName, e.Kind, headers, truncated.Body, truncated.Text)
+	return fmt.Sprintf("%6.0f ms %s %s %s %q %s", e.ElapsedMS, e.ConnName, e.Kind, headers, truncatedEvent.Body, truncatedEvent.Text)
 }
 
 // events lists the events of a scenario. The events of each connection are in the order in which they occurred.
-type events []event
+type events []scenarioEvent
 
 // filter returns the events of the given kind on the named connection. An empty connName matches every connection.
 func (es events) filter(kind, connName string) events {
@@ -158,8 +158,8 @@ func (es events) bodies() []string {
 	return out
 }
 
-// single returns the event of the given kind on the named connection. It fails the test unless there is exactly one.
-func (es events) single(t *testing.T, kind, connName string) event {
+// expectOne returns the event of the given kind on the named connection. It fails the test unless there is exactly one.
+func (es events) expectOne(t *testing.T, kind, connName string) scenarioEvent {
 	t.Helper()
 	matches := es.filter(kind, connName)
 	if len(matches) != 1 {

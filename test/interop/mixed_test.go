@@ -13,7 +13,7 @@ import (
 
 // sampleMessages returns test messages with a variety of bodies. It includes only the headers that pass unchanged
 // between the two libraries at the given STOMP versions.
-func sampleMessages(from client, senderVersion string, to client, receiverVersion string) []outgoingMessage {
+func sampleMessages(sender client, senderVersion string, receiver client, receiverVersion string) []outgoingMessage {
 	allBytes := make([]byte, 256)
 	for i := range allBytes {
 		allBytes[i] = byte(i)
@@ -31,8 +31,8 @@ func sampleMessages(from client, senderVersion string, to client, receiverVersio
 		{"reply-address", "/queue/answers"},
 	}
 	headers = slices.DeleteFunc(headers, func(h headerPair) bool {
-		got, ok := expectedHeader(from, senderVersion, to, receiverVersion, h)
-		return !canSendHeader(from, senderVersion, h) || !ok || got != h
+		got, ok := expectedHeader(sender, senderVersion, receiver, receiverVersion, h)
+		return !canSendHeader(sender, senderVersion, h) || !ok || got != h
 	})
 	out := []outgoingMessage{
 		{Body: allBytes, Headers: headers},
@@ -46,20 +46,20 @@ func sampleMessages(from client, senderVersion string, to client, receiverVersio
 }
 
 // checkSamples checks that the sent messages arrived in order, with their bodies and headers intact.
-func checkSamples(t *testing.T, messages events, sent []outgoingMessage, destination string) {
+func checkSamples(t *testing.T, messages events, sentMessages []outgoingMessage, destination string) {
 	t.Helper()
-	if len(messages) != len(sent) {
-		t.Fatalf("%d messages, want %d", len(messages), len(sent))
+	if len(messages) != len(sentMessages) {
+		t.Fatalf("%d messages, want %d", len(messages), len(sentMessages))
 	}
 	for i, m := range messages {
-		if !bytes.Equal(m.Body, sent[i].Body) {
+		if !bytes.Equal(m.Body, sentMessages[i].Body) {
 			t.Fatalf("message %d has %d bytes %.40q, want %d %.40q",
-				i, len(m.Body), m.Body, len(sent[i].Body), sent[i].Body)
+				i, len(m.Body), m.Body, len(sentMessages[i].Body), sentMessages[i].Body)
 		}
 		if got := m.Headers["destination"]; got != destination {
 			t.Errorf("message %d: destination is %q, want %q", i, got, destination)
 		}
-		for _, h := range sent[i].Headers {
+		for _, h := range sentMessages[i].Headers {
 			if got, found := m.Headers[h[0]]; !found || got != h[1] {
 				t.Errorf("message %d: header %s is %q (present: %v), want %q", i, h[0], got, found, h[1])
 			}
@@ -89,16 +89,16 @@ func TestMixed(t *testing.T) {
 					t.Parallel()
 					ch := strings.ReplaceAll(uniqueChannel(t), "_", "-")
 					destination := "/" + pattern + "/" + ch
-					sent := sampleMessages(p[0], version, p[1], consumerVersion)
+					sentMessages := sampleMessages(p[0], version, p[1], consumerVersion)
 					ack := map[string]string{"topic": "auto", "queue": "client-individual"}[pattern]
 					consumer := p[1].start(t, srv, "consume", options{
-						Version: consumerVersion, Destination: destination, AckMode: ack, Count: len(sent),
+						Version: consumerVersion, Destination: destination, AckMode: ack, Count: len(sentMessages),
 					})
 					consumer.waitForEvents(t, "ready", 1)
 					p[0].start(t, srv, "publish", options{
-						Version: version, Destination: destination, Messages: sent,
+						Version: version, Destination: destination, Messages: sentMessages,
 					}).wait(t)
-					checkSamples(t, consumer.wait(t).filter("message", "consumer"), sent, destination)
+					checkSamples(t, consumer.wait(t).filter("message", "consumer"), sentMessages, destination)
 				})
 			}
 		}
@@ -109,19 +109,19 @@ func TestMixed(t *testing.T) {
 func TestMixedCompeting(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const perConsumer = 50
+	const messagesPerConsumer = 50
 	ch := uniqueChannel(t)
 	var consumerSessions []*session
 	for _, c := range allClients {
 		s := c.start(t, srv, "consume", options{
-			Destination: "/queue/" + ch, AckMode: "client-individual", Count: perConsumer,
+			Destination: "/queue/" + ch, AckMode: "client-individual", Count: messagesPerConsumer,
 			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
 		s.waitForEvents(t, "ready", 1)
 		consumerSessions = append(consumerSessions, s)
 	}
 	var messages []outgoingMessage
-	for n := range len(allClients) * perConsumer {
+	for n := range len(allClients) * messagesPerConsumer {
 		messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 	}
 	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
@@ -133,7 +133,7 @@ func TestMixedCompeting(t *testing.T) {
 			counts.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	counts.check(t, len(allClients)*perConsumer)
+	counts.checkAllDelivered(t, len(allClients)*messagesPerConsumer)
 }
 
 // TestLostConsumer checks that the unacked messages of a consumer that crashes or hangs are redelivered to another
@@ -141,7 +141,7 @@ func TestMixedCompeting(t *testing.T) {
 func TestLostConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
-	const count = 20
+	const messageCount = 20
 	sendSignal := func(sig syscall.Signal) func(s *session) error {
 		return func(s *session) error { return s.process.Signal(sig) }
 	}
@@ -149,7 +149,7 @@ func TestLostConsumer(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		consumer      client
-		disrupt       func(s *session) error
+		breakConsumer func(s *session) error
 		consumerHangs bool // The connection stays open.
 	}{
 		{"stomppy killed", stompPy{}, sendSignal(syscall.SIGKILL), false},
@@ -164,25 +164,25 @@ func TestLostConsumer(t *testing.T) {
 			t.Parallel()
 			ch := uniqueChannel(t)
 			var messages []outgoingMessage
-			for n := range count {
+			for n := range messageCount {
 				messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 			}
 			goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
-			lostConsumer := tt.consumer.start(t, srv, "hold", options{Channel: ch, Count: count})
+			lostConsumer := tt.consumer.start(t, srv, "hold", options{Channel: ch, Count: messageCount})
 			lostConsumer.waitForEvents(t, "holding", 1)
-			replacement := goStomp{}.start(t, srv, "consume", options{
-				Destination: "/queue/" + ch, AckMode: "client-individual", Count: count,
+			replacementConsumer := goStomp{}.start(t, srv, "consume", options{
+				Destination: "/queue/" + ch, AckMode: "client-individual", Count: messageCount,
 			})
-			replacement.waitForEvents(t, "ready", 1)
-			if got := replacement.snapshot().filter("message", ""); len(got) > 0 {
+			replacementConsumer.waitForEvents(t, "ready", 1)
+			if got := replacementConsumer.snapshot().filter("message", ""); len(got) > 0 {
 				t.Fatalf("messages that a live consumer holds:\n%s", got)
 			}
-			lostAtMS := replacement.elapsedMS()
-			if err := tt.disrupt(lostConsumer); err != nil {
+			lostAtMS := replacementConsumer.elapsedMS()
+			if err := tt.breakConsumer(lostConsumer); err != nil {
 				t.Fatal(err)
 			}
-			got := replacement.wait(t).filter("message", "consumer")
-			checkDeliveries(t, got, numberStrings(0, count), repeatInt(count, 2)...)
+			got := replacementConsumer.wait(t).filter("message", "consumer")
+			checkDeliveries(t, got, numberStrings(0, messageCount), repeatInt(messageCount, 2)...)
 			// The server disconnects a hung consumer after two seconds without heart-beats.
 			minDelayMS, maxDelayMS := 0.0, float64(maxFailoverDelay.Milliseconds())
 			if tt.consumerHangs {

@@ -76,11 +76,11 @@ func TestNativeTopicSubscriber(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		sent := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
+		sentMessages := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
 		c.start(t, srv, "publish", options{
-			Version: version, Destination: "/topic/" + ch, Messages: sent,
+			Version: version, Destination: "/topic/" + ch, Messages: sentMessages,
 		}).wait(t)
-		for i, want := range sent {
+		for i, want := range sentMessages {
 			got, err := sub.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
@@ -162,8 +162,8 @@ func TestNativeQueuePublisher(t *testing.T) {
 		got := consumer.wait(t).filter("message", "consumer")
 		checkSamples(t, got, natsSamples(c, version), "/queue/"+ch)
 		for _, m := range got {
-			if flag, found := m.Headers["redelivered"]; found || m.Headers["x-delivery-count"] != "1" {
-				t.Fatalf("a first delivery has redelivered:%q and x-delivery-count:%q", flag, m.Headers["x-delivery-count"])
+			if redeliveredHeader, found := m.Headers["redelivered"]; found || m.Headers["x-delivery-count"] != "1" {
+				t.Fatalf("a first delivery has redelivered:%q and x-delivery-count:%q", redeliveredHeader, m.Headers["x-delivery-count"])
 			}
 		}
 	})
@@ -176,31 +176,31 @@ func TestNativeQueueConsumer(t *testing.T) {
 	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		sent := natsSamples(c, version)
+		sentMessages := natsSamples(c, version)
 		c.start(t, srv, "publish", options{
-			Version: version, Destination: "/queue/" + ch, Messages: sent,
+			Version: version, Destination: "/queue/" + ch, Messages: sentMessages,
 		}).wait(t)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
-		durable, err := js.Consumer(ctx, rig.QueueStream(toSubject(ch)), "stomp")
+		queueConsumer, err := js.Consumer(ctx, rig.QueueStream(toSubject(ch)), "stomp")
 		if err != nil {
 			t.Fatalf("the shared durable of stream %s: %v", rig.QueueStream(toSubject(ch)), err)
 		}
-		for received := 0; received < len(sent); {
-			batch, err := durable.Fetch(len(sent)-received, jetstream.FetchMaxWait(poll.Timeout))
+		for receivedCount := 0; receivedCount < len(sentMessages); {
+			batch, err := queueConsumer.Fetch(len(sentMessages)-receivedCount, jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				t.Fatal(err)
 			}
 			for m := range batch.Messages() {
-				checkNATSMessage(t, received, m.Headers(), m.Data(), sent[received])
+				checkNATSMessage(t, receivedCount, m.Headers(), m.Data(), sentMessages[receivedCount])
 				if err := m.DoubleAck(ctx); err != nil {
 					t.Fatal(err)
 				}
-				received++
+				receivedCount++
 			}
 			if err := batch.Error(); err != nil {
-				t.Fatalf("after %d messages: %v", received, err)
+				t.Fatalf("after %d messages: %v", receivedCount, err)
 			}
 		}
 
@@ -209,7 +209,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), []byte("requeued")); err != nil {
 			t.Fatal(err)
 		}
-		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
+		m, err := queueConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -221,7 +221,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkDeliveries(t, consumer.wait(t).filter("message", "consumer"), []string{"requeued"}, 2)
-		info, err := durable.Info(ctx)
+		info, err := queueConsumer.Info(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -236,13 +236,13 @@ func TestNativeQueueConsumer(t *testing.T) {
 func TestNativeCompeting(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const perConsumer = 40
+	const messagesPerConsumer = 40
 	_, js := natstest.Connect(t, srv.NATSURL)
 	ch := uniqueChannel(t)
 	var consumerSessions []*session
 	for _, c := range allClients {
 		s := c.start(t, srv, "consume", options{
-			Destination: "/queue/" + ch, AckMode: "client-individual", Count: perConsumer,
+			Destination: "/queue/" + ch, AckMode: "client-individual", Count: messagesPerConsumer,
 			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
 		s.waitForEvents(t, "ready", 1)
@@ -250,15 +250,15 @@ func TestNativeCompeting(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 	defer cancel()
-	durable, err := js.Consumer(ctx, rig.QueueStream(toSubject(ch)), "stomp")
+	queueConsumer, err := js.Consumer(ctx, rig.QueueStream(toSubject(ch)), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
 	counts := newDeliveryCounter()
 	nativeResult := make(chan error, 1)
 	go func() { // The native consumer receives as many messages as each STOMP consumer.
-		for range perConsumer {
-			m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
+		for range messagesPerConsumer {
+			m, err := queueConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				nativeResult <- err
 				return
@@ -275,7 +275,7 @@ func TestNativeCompeting(t *testing.T) {
 		}
 		nativeResult <- nil
 	}()
-	for n := range (len(allClients) + 1) * perConsumer {
+	for n := range (len(allClients) + 1) * messagesPerConsumer {
 		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), fmt.Append(nil, n)); err != nil {
 			t.Fatal(err)
 		}
@@ -290,7 +290,7 @@ func TestNativeCompeting(t *testing.T) {
 			counts.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	counts.check(t, (len(allClients)+1)*perConsumer)
+	counts.checkAllDelivered(t, (len(allClients)+1)*messagesPerConsumer)
 }
 
 // TestNativeWildcard checks that wildcard subscriptions receive native messages on matching topics, but no messages

@@ -54,7 +54,7 @@ func readEvents(r io.Reader, s *session) error {
 		if err != nil {
 			return fmt.Errorf("reading %q: %w", line, err)
 		}
-		var e event
+		var e scenarioEvent
 		if err := json.Unmarshal(line, &e); err != nil {
 			return fmt.Errorf("an event is not JSON: %w: %q", err, line)
 		}

@@ -18,9 +18,9 @@ func checkDeliveries(t *testing.T, messages events, bodies []string, deliveryCou
 		t.Fatalf("%d messages, want %d:\n%s", len(messages), len(deliveryCounts), messages)
 	}
 	for i, m := range messages {
-		redelivered, flagged := m.Headers["redelivered"]
-		if isRedelivery := deliveryCounts[i] > 1; flagged != isRedelivery || isRedelivery && redelivered != "true" {
-			t.Errorf("delivery %d of %q: redelivered is %q (present: %v)", deliveryCounts[i], m.Body, redelivered, flagged)
+		redeliveredHeader, hasRedeliveredHeader := m.Headers["redelivered"]
+		if isRedelivery := deliveryCounts[i] > 1; hasRedeliveredHeader != isRedelivery || isRedelivery && redeliveredHeader != "true" {
+			t.Errorf("delivery %d of %q: redelivered is %q (present: %v)", deliveryCounts[i], m.Body, redeliveredHeader, hasRedeliveredHeader)
 		}
 		if got, want := m.Headers["x-delivery-count"], strconv.Itoa(deliveryCounts[i]); got != want {
 			t.Errorf("delivery of %q: x-delivery-count is %q, want %q", m.Body, got, want)
@@ -43,9 +43,10 @@ func (c deliveryCounter) add(body []byte, isFirstDelivery bool) {
 	}
 }
 
-// check verifies that each of count messages was delivered, and at most once without the redelivered header. Every
-// observed delivery of a message may have that header if the message was first sent to a consumer that disconnected.
-func (c deliveryCounter) check(t *testing.T, count int) {
+// checkAllDelivered checks that each of count messages was delivered, and at most once without the redelivered header.
+// A message may have that header on every observed delivery, because the server may first have sent it to a consumer
+// that disconnected.
+func (c deliveryCounter) checkAllDelivered(t *testing.T, count int) {
 	t.Helper()
 	for _, body := range numberStrings(0, count) {
 		if c.deliveries[body] == 0 || c.firstDeliveries[body] > 1 {
@@ -75,13 +76,13 @@ func testAckModes(t *testing.T, srv *testserver.Server, c client, version string
 	if version == "1.0" {
 		modes = modes[:2]
 	}
-	seen := c.start(t, srv, "ack_modes", options{Version: version, Channel: uniqueChannel(t), AckModes: modes}).wait(t)
-	requeued := map[string][]string{"client": numberStrings(5, 10), "client-individual": {"0", "2", "4", "6", "8"}}
+	reportedEvents := c.start(t, srv, "ack_modes", options{Version: version, Channel: uniqueChannel(t), AckModes: modes}).wait(t)
+	requeuedBodiesByMode := map[string][]string{"client": numberStrings(5, 10), "client-individual": {"0", "2", "4", "6", "8"}}
 	for _, mode := range modes {
-		first := seen.filter("message", "first:"+mode)
-		checkDeliveries(t, first, numberStrings(0, 10), repeatInt(10, 1)...)
+		firstDeliveries := reportedEvents.filter("message", "first:"+mode)
+		checkDeliveries(t, firstDeliveries, numberStrings(0, 10), repeatInt(10, 1)...)
 		ids := make(map[string]bool)
-		for _, m := range first {
+		for _, m := range firstDeliveries {
 			ids[m.Headers["message-id"]] = true
 			ack, found := m.Headers["ack"]
 			if mode == "auto" && found || mode != "auto" && ack != m.Headers["message-id"] {
@@ -91,8 +92,8 @@ func testAckModes(t *testing.T, srv *testserver.Server, c client, version string
 		if len(ids) != 10 {
 			t.Errorf("%s: %d different message-ids on ten messages", mode, len(ids))
 		}
-		checkDeliveries(t, seen.filter("message", "second:"+mode), append(slices.Clone(requeued[mode]), "end"),
-			append(repeatInt(len(requeued[mode]), 2), 1)...)
+		checkDeliveries(t, reportedEvents.filter("message", "second:"+mode), append(slices.Clone(requeuedBodiesByMode[mode]), "end"),
+			append(repeatInt(len(requeuedBodiesByMode[mode]), 2), 1)...)
 	}
 }
 
@@ -103,11 +104,11 @@ const maxConsumeDuration = 3 * time.Second
 // checkConsumeDuration checks that the first and last message arrived within maxConsumeDuration of each other.
 func checkConsumeDuration(t *testing.T, messages events) {
 	t.Helper()
-	first, last := messages[0].ElapsedMS, messages[0].ElapsedMS
+	firstMS, lastMS := messages[0].ElapsedMS, messages[0].ElapsedMS
 	for _, m := range messages {
-		first, last = min(first, m.ElapsedMS), max(last, m.ElapsedMS)
+		firstMS, lastMS = min(firstMS, m.ElapsedMS), max(lastMS, m.ElapsedMS)
 	}
-	if elapsedMS := last - first; elapsedMS > float64(maxConsumeDuration.Milliseconds()) {
+	if elapsedMS := lastMS - firstMS; elapsedMS > float64(maxConsumeDuration.Milliseconds()) {
 		t.Errorf("%d messages took %.0f ms, want less than %v", len(messages), elapsedMS, maxConsumeDuration)
 	}
 }
@@ -116,39 +117,39 @@ func checkConsumeDuration(t *testing.T, messages events) {
 func TestCompetingConsumers(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const count, consumers = 400, 4
+	const messageCount, consumerCount = 400, 4
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		seen := c.start(t, srv, "competing", options{
-			Version: version, Channel: uniqueChannel(t), Count: count, ConsumerCount: consumers,
+		reportedEvents := c.start(t, srv, "competing", options{
+			Version: version, Channel: uniqueChannel(t), Count: messageCount, ConsumerCount: consumerCount,
 		}).wait(t)
-		var all []string
-		for n := range consumers {
-			got := seen.filter("message", "consumer-"+strconv.Itoa(n))
+		var allBodies []string
+		for n := range consumerCount {
+			got := reportedEvents.filter("message", "consumer-"+strconv.Itoa(n))
 			if len(got) == 0 {
 				t.Errorf("consumer %d got nothing", n)
 			}
-			order := make([]int, 0, len(got))
+			receivedNumbers := make([]int, 0, len(got))
 			for _, m := range got {
 				number, err := strconv.Atoi(string(m.Body))
 				if err != nil {
 					t.Fatal(err)
 				}
-				order = append(order, number)
-				if flag, found := m.Headers["redelivered"]; found {
-					t.Errorf("%q is flagged redelivered:%s, but no message was requeued", m.Body, flag)
+				receivedNumbers = append(receivedNumbers, number)
+				if redeliveredHeader, found := m.Headers["redelivered"]; found {
+					t.Errorf("%q is flagged redelivered:%s, but no message was requeued", m.Body, redeliveredHeader)
 				}
 			}
-			if !slices.IsSorted(order) {
-				t.Errorf("consumer %d got its share out of order: %v", n, order)
+			if !slices.IsSorted(receivedNumbers) {
+				t.Errorf("consumer %d got its share out of order: %v", n, receivedNumbers)
 			}
-			all = append(all, got.bodies()...)
+			allBodies = append(allBodies, got.bodies()...)
 		}
-		checkConsumeDuration(t, seen.filter("message", ""))
-		want := numberStrings(0, count)
-		slices.Sort(all)
+		checkConsumeDuration(t, reportedEvents.filter("message", ""))
+		want := numberStrings(0, messageCount)
+		slices.Sort(allBodies)
 		slices.Sort(want)
-		if !slices.Equal(all, want) {
-			t.Errorf("%d messages in all, want each of %d once: %q", len(all), count, all)
+		if !slices.Equal(allBodies, want) {
+			t.Errorf("%d messages in all, want each of %d once: %q", len(allBodies), messageCount, allBodies)
 		}
 	})
 }
@@ -168,10 +169,10 @@ func TestNack(t *testing.T) {
 	}
 	for name, s := range sessionsByName {
 		t.Run(name, func(t *testing.T) {
-			seen := s.wait(t)
-			messages := seen.filter("message", "consumer")
+			reportedEvents := s.wait(t)
+			messages := reportedEvents.filter("message", "consumer")
 			checkDeliveries(t, messages, []string{"a", "b", "a", "a"}, 1, 1, 2, 3)
-			nacks := seen.filter("nack", "consumer")
+			nacks := reportedEvents.filter("nack", "consumer")
 			if len(nacks) != 2 {
 				t.Fatalf("%d NACKs, want 2", len(nacks))
 			}
@@ -182,14 +183,14 @@ func TestNack(t *testing.T) {
 				}
 			}
 
-			cumulative := seen.filter("message", "cumulative")
-			if len(cumulative) != 6 {
-				t.Fatalf("%d messages on ack:client with one NACK of three, want 6:\n%s", len(cumulative), cumulative)
+			cumulativeMessages := reportedEvents.filter("message", "cumulative")
+			if len(cumulativeMessages) != 6 {
+				t.Fatalf("%d messages on ack:client with one NACK of three, want 6:\n%s", len(cumulativeMessages), cumulativeMessages)
 			}
-			checkDeliveries(t, cumulative[:3], []string{"c", "d", "e"}, 1, 1, 1)
-			checkDeliveries(t, cumulative[3:], []string{"c", "d", "e"}, 2, 2, 2)
+			checkDeliveries(t, cumulativeMessages[:3], []string{"c", "d", "e"}, 1, 1, 1)
+			checkDeliveries(t, cumulativeMessages[3:], []string{"c", "d", "e"}, 2, 2, 2)
 			for _, name := range []string{"individual", "cumulative"} {
-				checkDeliveries(t, seen.filter("message", "after:"+name), []string{"end"}, 1)
+				checkDeliveries(t, reportedEvents.filter("message", "after:"+name), []string{"end"}, 1)
 			}
 		})
 	}
@@ -204,12 +205,12 @@ func TestReconnectWithUnacked(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		seen := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
-		checkDeliveries(t, seen.filter("message", "first"), numberStrings(0, 10), repeatInt(10, 1)...)
-		second := seen.filter("message", "second")
-		checkDeliveries(t, second, append(numberStrings(3, 10), "end"), append(repeatInt(7, 2), 1)...)
-		droppedAtMS := seen.single(t, "dropped", "first").ElapsedMS
-		for _, m := range second[:7] {
+		reportedEvents := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
+		checkDeliveries(t, reportedEvents.filter("message", "first"), numberStrings(0, 10), repeatInt(10, 1)...)
+		secondConnMessages := reportedEvents.filter("message", "second")
+		checkDeliveries(t, secondConnMessages, append(numberStrings(3, 10), "end"), append(repeatInt(7, 2), 1)...)
+		droppedAtMS := reportedEvents.expectOne(t, "dropped", "first").ElapsedMS
+		for _, m := range secondConnMessages[:7] {
 			if delayMS := m.ElapsedMS - droppedAtMS; delayMS < 0 || delayMS > float64(maxFailoverDelay.Milliseconds()) {
 				t.Errorf("%q came %.0f ms after the loss of its consumer, want within %v", m.Body, delayMS, maxFailoverDelay)
 			}
@@ -225,16 +226,16 @@ func TestTransactions(t *testing.T) {
 }
 
 func testTransactions(t *testing.T, srv *testserver.Server, c client, version string) {
-	unacked := []string{"kept"}
+	unackedBodies := []string{"kept"}
 	if version == "1.0" {
-		unacked = []string{"kept", "taken"}
+		unackedBodies = []string{"kept", "taken"}
 	}
 	ch := uniqueChannel(t)
-	seen := c.start(t, srv, "transactions",
-		options{Version: version, Channel: ch, UnackedCount: len(unacked)}).wait(t)
+	reportedEvents := c.start(t, srv, "transactions",
+		options{Version: version, Channel: ch, UnackedCount: len(unackedBodies)}).wait(t)
 	for _, destination := range []string{"/queue/" + ch + "/queue", "/topic/" + ch + "/topic"} {
 		var got events
-		for _, m := range seen.filter("message", "consumer") {
+		for _, m := range reportedEvents.filter("message", "consumer") {
 			if m.Headers["destination"] == destination {
 				got = append(got, m)
 			}
@@ -244,6 +245,6 @@ func testTransactions(t *testing.T, srv *testserver.Server, c client, version st
 		}
 		checkBodies(t, got, []string{"before", "commit-0", "commit-1", "commit-2", "end"})
 	}
-	checkDeliveries(t, seen.filter("message", "first"), []string{"kept", "taken"}, 1, 1)
-	checkDeliveries(t, seen.filter("message", "second"), append(unacked, "end"), append(repeatInt(len(unacked), 2), 1)...)
+	checkDeliveries(t, reportedEvents.filter("message", "first"), []string{"kept", "taken"}, 1, 1)
+	checkDeliveries(t, reportedEvents.filter("message", "second"), append(unackedBodies, "end"), append(repeatInt(len(unackedBodies), 2), 1)...)
 }

@@ -109,10 +109,10 @@ func canSendHeader(c client, version string, h headerPair) bool {
 	return quirksByClient[c.String()].canSend(version, h)
 }
 
-// expectedHeader returns a header sent by one client as the receiving client reports it. The result is false if the
-// receiver's STOMP version cannot represent the header.
-func expectedHeader(from client, senderVersion string, to client, receiverVersion string, h headerPair) (headerPair, bool) {
-	h = quirksByClient[from.String()].asSent(senderVersion, h)
+// expectedHeader returns the form in which receiver reports the header h after sender has sent it. The second result is
+// false if the receiver's STOMP version cannot represent the header.
+func expectedHeader(sender client, senderVersion string, receiver client, receiverVersion string, h headerPair) (headerPair, bool) {
+	h = quirksByClient[sender.String()].asSent(senderVersion, h)
 	if senderVersion == "1.0" { // On 1.0, spaces after the colon are not part of the value.
 		h[1] = strings.TrimLeft(h[1], " ")
 	}
@@ -122,5 +122,5 @@ func expectedHeader(from client, senderVersion string, to client, receiverVersio
 	case receiverVersion == "1.1" && strings.Contains(h[0]+h[1], "\r"):
 		return headerPair{}, false
 	}
-	return quirksByClient[to.String()].asReceived(receiverVersion, h), true
+	return quirksByClient[receiver.String()].asReceived(receiverVersion, h), true
 }

@@ -40,8 +40,8 @@ func TestReadme(t *testing.T) {
 	if got := runShell(t, env, blocks[2]); got != "one coffee\n" {
 		t.Errorf("the first message: got %q", got)
 	}
-	installCmd, rest, _ := strings.Cut(blocks[3], "\n")
-	subCmd, pubCmd, _ := strings.Cut(rest, "\n")
+	installCmd, remainingCmds, _ := strings.Cut(blocks[3], "\n")
+	subCmd, pubCmd, _ := strings.Cut(remainingCmds, "\n")
 	runShell(t, env, installCmd)
 	checkNATSSubOutput(t, env, subCmd, func() { runShell(t, env, pubCmd) }, "Hello, NATS")
 
@@ -63,7 +63,7 @@ func TestReadme(t *testing.T) {
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err = withContext(ctx, pythonCommand(t, file)).CombinedOutput()
+	out, err = commandWithContext(ctx, pythonCommand(t, file)).CombinedOutput()
 	if err != nil || string(out) != "one coffee\n" {
 		t.Errorf("the Python example printed %q: %v", out, err)
 	}

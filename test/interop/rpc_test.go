@@ -46,9 +46,9 @@ func goRespondScenario(r *goRunner) error {
 	if err := sub.conn.sendWithReceipt("/topic/none", ""); err != nil {
 		return err
 	}
-	r.report("ready", "responder", "")
+	r.reportEvent("ready", "responder", "")
 	for range r.Count {
-		m, err := sub.next()
+		m, err := sub.nextMessage()
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func goRespondScenario(r *goRunner) error {
 // headers of the reply to request n; an empty header value means that the header must be absent.
 func checkReplies(t *testing.T, es events, want func(n int) (body string, headers map[string]string)) {
 	t.Helper()
-	got := map[string]event{}
+	got := map[string]scenarioEvent{}
 	for _, e := range es.filter("message", "requester") {
 		got[e.Headers["correlation-id"]] = e
 	}
@@ -118,15 +118,15 @@ func TestMicroServiceAnswers(t *testing.T) {
 				Version: version, Destination: "/" + pattern + "/" + ch, ReplyTo: "/reply/double", Count: rpcRequestCount,
 			}).wait(t)
 			checkReplies(t, es, func(n int) (string, map[string]string) {
-				executed := map[string]string{"query even": "", "query odd": "", "command even": "true", "command odd": "false"}
+				wantExecutedHeader := map[string]string{"query even": "", "query odd": "", "command even": "true", "command odd": "false"}
 				if n%2 == 1 {
 					return "detail", map[string]string{
 						"x-error": "service", "x-error-code": "422", "x-error-text": "odd number", "unit": "",
-						"x-executed": executed[pattern+" odd"], "destination": "/reply/double",
+						"x-executed": wantExecutedHeader[pattern+" odd"], "destination": "/reply/double",
 					}
 				}
 				return fmt.Sprint(2 * n), map[string]string{
-					"x-error": "", "unit": "pieces", "x-executed": executed[pattern+" even"], "destination": "/reply/double",
+					"x-error": "", "unit": "pieces", "x-executed": wantExecutedHeader[pattern+" even"], "destination": "/reply/double",
 				}
 			})
 		})
@@ -167,29 +167,29 @@ func TestClientsReplyToEachOther(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
 	for _, pattern := range []string{"/query/", "/queue/", "/topic/"} {
-		for _, reply := range []string{"/reply/mine", "/temp-queue/mine", "/temp-topic/mine"} {
+		for _, replyDest := range []string{"/reply/mine", "/temp-queue/mine", "/temp-topic/mine"} {
 			for i, requester := range allClients {
 				responder := allClients[(i+1)%len(allClients)]
-				t.Run(strings.Trim(pattern, "/")+reply+"/"+requester.String(), func(t *testing.T) {
+				t.Run(strings.Trim(pattern, "/")+replyDest+"/"+requester.String(), func(t *testing.T) {
 					t.Parallel()
 					ch := uniqueChannel(t)
 					responderSession := responder.start(t, srv, "respond", options{Destination: pattern + ch, Count: rpcRequestCount})
 					responderSession.waitForEvents(t, "ready", 1)
-					es := requester.start(t, srv, "request", options{Destination: pattern + ch, ReplyTo: reply, Count: rpcRequestCount}).wait(t)
+					es := requester.start(t, srv, "request", options{Destination: pattern + ch, ReplyTo: replyDest, Count: rpcRequestCount}).wait(t)
 					for _, e := range responderSession.wait(t).filter("message", "responder") {
 						if replyTo := e.Headers["reply-to"]; !strings.HasPrefix(replyTo, "/reply/") || strings.Contains(replyTo, "mine") {
 							t.Errorf("got reply-to %q, want an opaque address", replyTo)
 						}
 					}
-					seen := map[string]bool{}
+					receivedBodies := map[string]bool{}
 					for _, e := range es.filter("message", "requester") {
-						seen[string(e.Body)] = true
-						if e.Headers["destination"] != reply || e.Headers["by"] == "" {
-							t.Errorf("got the reply %s, want it on %s", e, reply)
+						receivedBodies[string(e.Body)] = true
+						if e.Headers["destination"] != replyDest || e.Headers["by"] == "" {
+							t.Errorf("got the reply %s, want it on %s", e, replyDest)
 						}
 					}
 					for n := range rpcRequestCount {
-						if want := fmt.Sprintf("%d%d", n, n); !seen[want] {
+						if want := fmt.Sprintf("%d%d", n, n); !receivedBodies[want] {
 							t.Errorf("no reply %q", want)
 						}
 					}
@@ -205,18 +205,18 @@ func TestImplicitReplyAddress(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
 	forClients(t, slices.Concat(javascriptClients, oldBrowserClients), []string{"queue", "query"}, func(t *testing.T, c client, pattern string) {
-		destination, reply := "/"+pattern+"/"+uniqueChannel(t), "/temp-queue/answers"
+		destination, replyDest := "/"+pattern+"/"+uniqueChannel(t), "/temp-queue/answers"
 		responderSession := goStomp{}.start(t, srv, "respond", options{Destination: destination, Count: rpcRequestCount})
 		responderSession.waitForEvents(t, "ready", 1)
-		es := c.start(t, srv, "request_implicitly", options{Destination: destination, ReplyTo: reply, Count: rpcRequestCount}).wait(t)
+		es := c.start(t, srv, "request_implicitly", options{Destination: destination, ReplyTo: replyDest, Count: rpcRequestCount}).wait(t)
 		responderSession.wait(t)
 		want := map[string]bool{}
 		for n := range rpcRequestCount {
 			want[fmt.Sprintf("%d%d", n, n)] = true
 		}
 		for _, e := range es.filter("message", "requester") {
-			if !want[string(e.Body)] || e.Headers["destination"] != reply || e.Headers["subscription"] != reply {
-				t.Errorf("got the reply %s, want one to each request, on %s", e, reply)
+			if !want[string(e.Body)] || e.Headers["destination"] != replyDest || e.Headers["subscription"] != replyDest {
+				t.Errorf("got the reply %s, want one to each request, on %s", e, replyDest)
 			}
 			delete(want, string(e.Body))
 		}

@@ -44,7 +44,7 @@ func (s *session) elapsedMS() float64 {
 }
 
 // add records an event.
-func (s *session) add(e event) {
+func (s *session) add(e scenarioEvent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.events = append(s.events, e)
@@ -73,17 +73,17 @@ func (s *session) waitForEvents(t *testing.T, kind string, count int) events {
 	defer timeout.Stop()
 	for {
 		s.mu.Lock()
-		found, changed := s.events.filter(kind, ""), s.eventAdded
+		matchingEvents, eventAdded := s.events.filter(kind, ""), s.eventAdded
 		s.mu.Unlock()
-		if len(found) >= count {
-			return found
+		if len(matchingEvents) >= count {
+			return matchingEvents
 		}
 		select {
-		case <-changed:
+		case <-eventAdded:
 		case <-s.done:
-			t.Fatalf("%s ended (%v) with %d of %d events %s; all:\n%s", s.label, s.err, len(found), count, kind, s.snapshot())
+			t.Fatalf("%s ended (%v) with %d of %d events %s; all:\n%s", s.label, s.err, len(matchingEvents), count, kind, s.snapshot())
 		case <-timeout.C:
-			t.Fatalf("%s: %d of %d events %s after %v; all:\n%s", s.label, len(found), count, kind, poll.Timeout, s.snapshot())
+			t.Fatalf("%s: %d of %d events %s after %v; all:\n%s", s.label, len(matchingEvents), count, kind, poll.Timeout, s.snapshot())
 		}
 	}
 }

@@ -17,13 +17,13 @@ func TestStoreReplay(t *testing.T) {
 	srv := testserver.Start(t)
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		ch := uniqueChannel(t)
-		sent := natsSamples(c, version)
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).wait(t)
+		sentMessages := natsSamples(c, version)
+		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).wait(t)
 		got := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: len(sent),
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: len(sentMessages),
 			Headers: []headerPair{{"x-start", "first"}},
 		}).wait(t).filter("message", "consumer")
-		checkSamples(t, got, sent, "/topic-store/"+ch)
+		checkSamples(t, got, sentMessages, "/topic-store/"+ch)
 		for _, m := range got {
 			if m.Headers["x-seq"] == "" || m.Headers["timestamp"] == "" || m.Headers["redelivered"] != "" {
 				t.Fatalf("headers of a replayed message: %v", m.Headers)
@@ -43,14 +43,14 @@ func TestStoreDurable(t *testing.T) {
 				Version: version, Destination: "/topic-store/" + ch, AckMode: mode, Count: 3,
 				Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 			}
-			var sent []outgoingMessage
+			var sentMessages []outgoingMessage
 			for _, body := range numberStrings(0, 6) {
-				sent = append(sent, outgoingMessage{Body: []byte(body)})
+				sentMessages = append(sentMessages, outgoingMessage{Body: []byte(body)})
 			}
-			publishOptions := options{Version: version, Destination: "/topic-store/" + ch, Messages: sent[:3]}
+			publishOptions := options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages[:3]}
 			c.start(t, srv, "publish", publishOptions).wait(t)
 			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(0, 3))
-			publishOptions.Messages = sent[3:]
+			publishOptions.Messages = sentMessages[3:]
 			c.start(t, srv, "publish", publishOptions).wait(t)
 			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(3, 6))
 		}
@@ -67,10 +67,10 @@ func TestTopicDurable(t *testing.T) {
 			ch := uniqueChannel(t, mode)
 			consumeOptions := options{Version: version, Destination: "/topic/" + ch, AckMode: mode, Count: 1, Headers: []headerPair{{"activemq.subscriptionName", ch}}}
 			publishOptions := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
-			first := c.start(t, srv, "consume", consumeOptions)
-			first.waitForEvents(t, "ready", 1)
+			firstConsumer := c.start(t, srv, "consume", consumeOptions)
+			firstConsumer.waitForEvents(t, "ready", 1)
 			c.start(t, srv, "publish", publishOptions).wait(t)
-			checkBodies(t, first.wait(t).filter("message", "consumer"), numberStrings(0, 1))
+			checkBodies(t, firstConsumer.wait(t).filter("message", "consumer"), numberStrings(0, 1))
 			publishOptions.Messages = nil
 			for _, body := range numberStrings(1, 5) {
 				publishOptions.Messages = append(publishOptions.Messages, outgoingMessage{Body: []byte(body)})
@@ -125,16 +125,16 @@ func TestNativeStoreConsumer(t *testing.T) {
 	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		sent := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).wait(t)
+		sentMessages := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
+		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).wait(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
-		ordered, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + toSubject(ch)}})
+		orderedConsumer, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + toSubject(ch)}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, want := range sent {
-			m, err := ordered.Next(jetstream.FetchMaxWait(poll.Timeout))
+		for i, want := range sentMessages {
+			m, err := orderedConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
@@ -191,15 +191,15 @@ func findDurableConsumer(ctx context.Context, t *testing.T, js jetstream.JetStre
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := s.ListConsumers(ctx)
+	consumerLister := s.ListConsumers(ctx)
 	consumerName := ""
-	for info := range list.Info() {
+	for info := range consumerLister.Info() {
 		if info.Config.Metadata["natstomp_name"] == name {
 			consumerName = info.Name
 		}
 	}
-	if list.Err() != nil || consumerName == "" {
-		t.Fatalf("no consumer of the durable subscription %s: %v", name, list.Err())
+	if consumerLister.Err() != nil || consumerName == "" {
+		t.Fatalf("no consumer of the durable subscription %s: %v", name, consumerLister.Err())
 	}
 	c, err := s.Consumer(ctx, consumerName)
 	if err != nil {

@@ -10,13 +10,13 @@ import (
 )
 
 // checkUpgrade checks that the WebSocket handshake negotiated the given subprotocol and no extensions.
-func checkUpgrade(t *testing.T, seen events, connName, subprotocol string) {
+func checkUpgrade(t *testing.T, reportedEvents events, connName, subprotocol string) {
 	t.Helper()
-	upgraded := seen.single(t, "upgraded", connName).Headers
-	if got := upgraded["protocol"]; got != subprotocol {
+	upgradeHeaders := reportedEvents.expectOne(t, "upgraded", connName).Headers
+	if got := upgradeHeaders["protocol"]; got != subprotocol {
 		t.Errorf("%s: the subprotocol is %q, want %q", connName, got, subprotocol)
 	}
-	if got := upgraded["extensions"]; got != "" {
+	if got := upgradeHeaders["extensions"]; got != "" {
 		t.Errorf("%s: extensions are %q, want none", connName, got)
 	}
 }
@@ -44,10 +44,10 @@ func TestWebSocketMessages(t *testing.T) {
 		{"single characters", 1, false, smallBodies},
 	} {
 		forClients(t, webSocketClients, []string{tt.name}, func(t *testing.T, c client, _ string) {
-			seen := c.start(t, srv, "bodies", options{
+			reportedEvents := c.start(t, srv, "bodies", options{
 				Channel: strings.ReplaceAll(uniqueChannel(t), "_", "-"), Bodies: tt.bodies, ChunkSize: tt.chunkSize, Binary: tt.binary,
 			}).wait(t)
-			got := seen.filter("message", "client")
+			got := reportedEvents.filter("message", "client")
 			if len(got) != 2*len(tt.bodies) {
 				t.Fatalf("%d messages, want %d", len(got), 2*len(tt.bodies))
 			}
@@ -56,12 +56,12 @@ func TestWebSocketMessages(t *testing.T) {
 				if !bytes.Equal(m.Body, want) {
 					t.Errorf("message %d has %d bytes %.40q, want %d %.40q", i, len(m.Body), m.Body, len(want), want)
 				}
-				kind := "binary"
+				wantMessageType := "binary"
 				if utf8.Valid(want) {
-					kind = "text"
+					wantMessageType = "text"
 				}
-				if m.Text != kind {
-					t.Errorf("message %d, %.40q, came in a %s message, want %s", i, want, m.Text, kind)
+				if m.Text != wantMessageType {
+					t.Errorf("message %d, %.40q, came in a %s message, want %s", i, want, m.Text, wantMessageType)
 				}
 			}
 		})
@@ -88,16 +88,16 @@ func TestOrigin(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, tt.args...)
-			seen := tt.allowedPage.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).wait(t)
-			checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, 3))
+			reportedEvents := tt.allowedPage.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).wait(t)
+			checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 3))
 
-			seen = tt.rejectedPage.start(t, srv, "refused", options{}).wait(t)
-			seen.single(t, "refused", "client")
-			if closeReason := seen.single(t, "disconnected", "client").Text; closeReason != "close 1006" {
+			reportedEvents = tt.rejectedPage.start(t, srv, "refused", options{}).wait(t)
+			reportedEvents.expectOne(t, "refused", "client")
+			if closeReason := reportedEvents.expectOne(t, "disconnected", "client").Text; closeReason != "close 1006" {
 				t.Errorf("the connection ended with %q, want close 1006", closeReason)
 			}
 			for _, kind := range []string{"upgraded", "connected"} {
-				if got := seen.filter(kind, ""); len(got) > 0 {
+				if got := reportedEvents.filter(kind, ""); len(got) > 0 {
 					t.Errorf("a refused page was %s:\n%s", kind, got)
 				}
 			}
@@ -129,10 +129,10 @@ func TestOldBrowserClients(t *testing.T) {
 		tests := map[string]func(*testing.T, *testserver.Server, client, string){
 			"ack modes": testAckModes, "transactions": testTransactions, "errors": testErrors,
 			"live": func(t *testing.T, srv *testserver.Server, c client, version string) {
-				seen := c.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 20}).wait(t)
-				checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, 20))
-				checkUpgrade(t, seen, "subscriber", tt.subprotocol)
-				if got := seen.single(t, "connected", "subscriber").Headers["version"]; got != version {
+				reportedEvents := c.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 20}).wait(t)
+				checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 20))
+				checkUpgrade(t, reportedEvents, "subscriber", tt.subprotocol)
+				if got := reportedEvents.expectOne(t, "connected", "subscriber").Headers["version"]; got != version {
 					t.Errorf("version is %q, want %q", got, version)
 				}
 			},

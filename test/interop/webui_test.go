@@ -53,7 +53,7 @@ func TestWebUI(t *testing.T) {
 	if err != nil {
 		t.Fatal("this test needs Chromium: apt-get install -y chromium")
 	}
-	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenEntry(t, "looks", "read")+", "+adminTokenEntry(t, "acts", "operate")+"]\n"),
+	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "looks", "read")+", "+adminTokenSetting(t, "acts", "operate")+"]\n"),
 		"--limits-queues", "0", "--log-level", "warn")
 	createClientsAndQueues(t, srv)
 	clientToDisconnect := rig.Connect(t, srv.TCPAddr, "login", "victim")
@@ -72,14 +72,14 @@ func TestWebUI(t *testing.T) {
 	stop := startInjectionPublisher(t, srv)
 	defer stop()
 
-	input, err := json.Marshal(map[string]any{
+	scriptInput, err := json.Marshal(map[string]any{
 		"address": "http://" + srv.AdminAddr, "chromium": chromiumPath, "texts": injectionTexts, "tokens": injectionTokens, "clients": clientCount, "queues": queueCount,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(jsDir, "operator.mjs"), modules)
-	cmd.Stdin = bytes.NewReader(input)
+	cmd.Stdin = bytes.NewReader(scriptInput)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
@@ -93,8 +93,8 @@ func TestWebUI(t *testing.T) {
 	}
 }
 
-// adminTokenEntry returns a quoted entry for listeners.admin.tokens. The name is also used as the token.
-func adminTokenEntry(t *testing.T, name, role string) string {
+// adminTokenSetting returns one quoted element for the list listeners.admin.tokens. The name is also used as the token.
+func adminTokenSetting(t *testing.T, name, role string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(name), bcrypt.MinCost)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // the operate role or a trusted client certificate can.
 func TestAdminAuthentication(t *testing.T) {
 	t.Parallel()
-	tokenEntry := func(name, secret, role string) string {
+	adminTokenSetting := func(name, secret, role string) string {
 		hash, err := bcrypt.GenerateFromPassword([]byte(secret), bcrypt.MinCost)
 		if err != nil {
 			t.Fatal(err)
@@ -31,7 +31,7 @@ func TestAdminAuthentication(t *testing.T) {
 	s := rig.Start(t, func(c *connector.Config) {
 		c.Listeners.Admin = connector.AdminListener{
 			Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: ca,
-			Tokens: []string{tokenEntry("ann", "looks", "read"), tokenEntry("ben", "acts", "operate")},
+			Tokens: []string{adminTokenSetting("ann", "looks", "read"), adminTokenSetting("ben", "acts", "operate")},
 		}
 	})
 	c := rig.Connect(t, s.ListenerAddr("tcp"))

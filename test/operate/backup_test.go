@@ -29,20 +29,20 @@ func TestBackupAndRestore(t *testing.T) {
 	if len(blocks) != 2 {
 		t.Fatalf("the page has %d blocks of commands, want one for the backup and one for the restore", len(blocks))
 	}
-	home := t.TempDir()
+	dataHome := t.TempDir()
 	run := func(commands string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "sh", "-euc", strings.ReplaceAll(commands, "/var/lib/natstomp", home))
-		cmd.Dir = home
+		cmd := exec.CommandContext(t.Context(), "sh", "-euc", strings.ReplaceAll(commands, "/var/lib/natstomp", dataHome))
+		cmd.Dir = dataHome
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", commands, err, out)
 		}
 	}
-	store := filepath.Join(home, "natstomp-data")
-	if err := os.Mkdir(store, 0o700); err != nil {
+	storeDir := filepath.Join(dataHome, "natstomp-data")
+	if err := os.Mkdir(storeDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	srv, err := testserver.Launch(store)
+	srv, err := testserver.Launch(storeDir)
 	if err != nil {
 		t.Fatal(err)
 	}

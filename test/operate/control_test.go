@@ -16,8 +16,8 @@ import (
 // startExtraNode starts another node on the NATS server of the shared nodes. It stops when the test ends.
 func startExtraNode(t *testing.T, args ...string) *node {
 	t.Helper()
-	first, _ := sharedNodes(t)
-	return &node{testserver.Start(t, append([]string{"--limits-queues", "0", "--nats-url", first.NATSURL}, args...)...), t}
+	firstNode, _ := sharedNodes(t)
+	return &node{testserver.Start(t, append([]string{"--limits-queues", "0", "--nats-url", firstNode.NATSURL}, args...)...), t}
 }
 
 // listConnections runs "connections ls" with the given arguments and returns the listed ids and the total count.
@@ -39,63 +39,63 @@ func (n *node) listConnections(args ...string) (ids []string, total int) {
 // TestConnectionsOfAllNodes checks that any node can search, page through, show and kick the connections of all nodes,
 // and that the list reports a node that does not respond.
 func TestConnectionsOfAllNodes(t *testing.T) {
-	first, second := sharedNodes(t)
-	other := startExtraNode(t)
+	firstNode, secondNode := sharedNodes(t)
+	extraNode := startExtraNode(t)
 	clients := map[string]*rig.Client{}
-	for _, n := range []*node{first, second, other} {
+	for _, n := range []*node{firstNode, secondNode, extraNode} {
 		for _, name := range []string{"ann", "ben", "\x1b[31mred"} {
 			c := rig.Connect(t, n.TCPAddr, "login", "paged-"+name)
 			c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/paged/"+strings.Trim(name, "\x1b[")))
 			clients[n.TCPAddr+name] = c
 		}
 	}
-	if _, total := second.listConnections("--search", "PAGED-"); total != 3 {
+	if _, total := secondNode.listConnections("--search", "PAGED-"); total != 3 {
 		t.Errorf("got %d sessions of one node, want 3", total)
 	}
 	poll.True(t, "all nodes know each other", func() bool {
-		_, total := second.listConnections("--cluster", "--search", "paged-")
+		_, total := secondNode.listConnections("--cluster", "--search", "paged-")
 		return total == 9
 	})
-	seen := map[string]bool{}
+	listedIDs := map[string]bool{}
 	for _, offset := range []string{"0", "4", "8"} {
-		ids, total := first.listConnections("--cluster", "--search", "paged-", "--limit", "4", "--offset", offset)
+		ids, total := firstNode.listConnections("--cluster", "--search", "paged-", "--limit", "4", "--offset", offset)
 		for _, id := range ids {
-			seen[id] = true
+			listedIDs[id] = true
 		}
 		if total != 9 {
 			t.Errorf("got %d, want 9 sessions", total)
 		}
 	}
-	if len(seen) != 9 {
-		t.Errorf("got %d sessions on three pages, want 9", len(seen))
+	if len(listedIDs) != 9 {
+		t.Errorf("got %d sessions on three pages, want 9", len(listedIDs))
 	}
-	if out := first.run("top", "--cluster"); strings.Contains(out, "\x1b") || !strings.Contains(out, "paged-?[31mred") {
+	if out := firstNode.run("top", "--cluster"); strings.Contains(out, "\x1b") || !strings.Contains(out, "paged-?[31mred") {
 		t.Errorf("got %q", out)
 	}
-	ids, _ := other.listConnections("--search", "/topic/paged/ben")
+	ids, _ := extraNode.listConnections("--search", "/topic/paged/ben")
 	if len(ids) != 1 {
 		t.Fatalf("got %v, want one", ids)
 	}
-	if out := first.run("connections", "show", ids[0]); !strings.Contains(out, "paged-ben") {
+	if out := firstNode.run("connections", "show", ids[0]); !strings.Contains(out, "paged-ben") {
 		t.Errorf("got %s", out)
 	}
-	first.run("connections", "kick", ids[0])
-	if f := clients[other.TCPAddr+"ben"].ReadAny(); f.Command != "ERROR" || f.Get("message") != "disconnected by an operator" {
+	firstNode.run("connections", "kick", ids[0])
+	if f := clients[extraNode.TCPAddr+"ben"].ReadAny(); f.Command != "ERROR" || f.Get("message") != "disconnected by an operator" {
 		t.Errorf("got %s", f)
 	}
-	_ = clients[other.TCPAddr+"ben"].Close()
+	_ = clients[extraNode.TCPAddr+"ben"].Close()
 	poll.True(t, "the session is closed", func() bool {
-		_, total := other.listConnections("--search", "paged-ben")
+		_, total := extraNode.listConnections("--search", "paged-ben")
 		return total == 0
 	})
-	first.expectFailure("there is no such connection", "connections", "kick", ids[0])
-	first.expectFailure("there is no connection", "connections", "show", ids[0])
+	firstNode.expectFailure("there is no such connection", "connections", "kick", ids[0])
+	firstNode.expectFailure("there is no connection", "connections", "show", ids[0])
 
-	if err := syscall.Kill(other.PID(), syscall.SIGSTOP); err != nil {
+	if err := syscall.Kill(extraNode.PID(), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	out := first.run("connections", "ls", "--cluster", "--search", "paged-")
-	if err := syscall.Kill(other.PID(), syscall.SIGCONT); err != nil {
+	out := firstNode.run("connections", "ls", "--cluster", "--search", "paged-")
+	if err := syscall.Kill(extraNode.PID(), syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(out, "no answer of ") || strings.Count(out, "paged-") != 6 {
@@ -106,9 +106,9 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 // TestDrain checks that draining a node closes its sessions without an ERROR, requeues their unacked messages and
 // rejects new connections.
 func TestDrain(t *testing.T) {
-	first, _ := sharedNodes(t)
+	firstNode, _ := sharedNodes(t)
 	n := startExtraNode(t)
-	sender, consumer := rig.Connect(t, first.TCPAddr), rig.Connect(t, n.TCPAddr)
+	sender, consumer := rig.Connect(t, firstNode.TCPAddr), rig.Connect(t, n.TCPAddr)
 	sender.SendFrameWithReceipt(rig.Send("/queue/drained", "held"))
 	consumer.SendFrameWithReceipt(rig.Subscribe("s", "/queue/drained", "ack", "client"))
 	consumer.ReadAny()
@@ -152,17 +152,17 @@ func TestExplainRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startExtraNode(t, "--authz-policy", file)
-	explain := []string{"policy", "explain", "--running", "--identity", "anna"}
-	if out := n.run(append(explain, "write", "/queue/orders/eu")...); !strings.HasPrefix(out, "denied: no rule allows") {
+	explainArgs := []string{"policy", "explain", "--running", "--identity", "anna"}
+	if out := n.run(append(explainArgs, "write", "/queue/orders/eu")...); !strings.HasPrefix(out, "denied: no rule allows") {
 		t.Errorf("got %s", out)
 	}
-	if out := n.run(append(explain, "--role", "shop", "write", "/queue/orders.eu")...); !strings.HasPrefix(out, "allowed: line 1 allows\n  policy:1: p, role:shop,") {
+	if out := n.run(append(explainArgs, "--role", "shop", "write", "/queue/orders.eu")...); !strings.HasPrefix(out, "allowed: line 1 allows\n  policy:1: p, role:shop,") {
 		t.Errorf("got %s", out)
 	}
-	n.expectFailure("is refused", append(explain, "write", "/queue/*")...)
-	n.expectFailure("is not one of read, write", append(explain, "eat", "/queue/x")...)
-	first, _ := sharedNodes(t)
-	if out := first.run(append(explain, "write", "/queue/orders/eu")...); !strings.HasPrefix(out, "allowed: there is no policy") {
+	n.expectFailure("is refused", append(explainArgs, "write", "/queue/*")...)
+	n.expectFailure("is not one of read, write", append(explainArgs, "eat", "/queue/x")...)
+	firstNode, _ := sharedNodes(t)
+	if out := firstNode.run(append(explainArgs, "write", "/queue/orders/eu")...); !strings.HasPrefix(out, "allowed: there is no policy") {
 		t.Errorf("got %s", out)
 	}
 }

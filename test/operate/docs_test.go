@@ -13,7 +13,7 @@ import (
 
 // TestOperationsPageCommands checks that the shell commands in docs/operations.md succeed when they run in order.
 func TestOperationsPageCommands(t *testing.T) {
-	first, _ := sharedNodes(t)
+	firstNode, _ := sharedNodes(t)
 	page, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestOperationsPageCommands(t *testing.T) {
 	for _, m := range blocks {
 		cmd := exec.CommandContext(t.Context(), "sh", "-euc", string(m[1]))
 		cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"),
-			"NATSTOMP_URL=tcp://"+first.TCPAddr, "NATSTOMP_LISTENERS_ADMIN_ADDRESS="+first.AdminAddr)
+			"NATSTOMP_URL=tcp://"+firstNode.TCPAddr, "NATSTOMP_LISTENERS_ADMIN_ADDRESS="+firstNode.AdminAddr)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", m[1], err, out)
 		}

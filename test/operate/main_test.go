@@ -36,16 +36,16 @@ var messagesPerQueue = flag.Int("messages", 10, "number of messages in each pref
 // connects to that server.
 var sharedState struct {
 	sync.Once
-	first, second *testserver.Server
-	dir           string
-	err           error
+	firstNode, secondNode *testserver.Server
+	dir                   string
+	err                   error
 }
 
 func TestMain(m *testing.M) {
 	poll.Timeout = 45 * time.Second // Recovering the work of a killed node takes up to 20 s.
 	rig.Main(m, func() error {
 		var errs []error
-		for _, s := range []*testserver.Server{sharedState.second, sharedState.first} {
+		for _, s := range []*testserver.Server{sharedState.secondNode, sharedState.firstNode} {
 			if s != nil {
 				errs = append(errs, s.Stop())
 			}
@@ -56,13 +56,13 @@ func TestMain(m *testing.M) {
 
 // sharedNodes returns the two shared nodes. The first call starts them and fills the queues. Tests that use them must
 // not run in parallel, because they count queues, connections and nodes.
-func sharedNodes(t *testing.T) (first, second *node) {
+func sharedNodes(t *testing.T) (firstNode, secondNode *node) {
 	t.Helper()
 	sharedState.Do(func() { sharedState.err = startSharedNodes() })
 	if sharedState.err != nil {
 		t.Fatal(sharedState.err)
 	}
-	return &node{sharedState.first, t}, &node{sharedState.second, t}
+	return &node{sharedState.firstNode, t}, &node{sharedState.secondNode, t}
 }
 
 func startSharedNodes() (err error) {
@@ -74,13 +74,13 @@ func startSharedNodes() (err error) {
 			return err
 		}
 	}
-	if sharedState.first, err = testserver.Launch(sharedState.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
+	if sharedState.firstNode, err = testserver.Launch(sharedState.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
 		return err
 	}
-	if sharedState.second, err = testserver.Launch(sharedState.dir+"/2", "--limits-queues", "0", "--nats-url", sharedState.first.NATSURL); err != nil {
+	if sharedState.secondNode, err = testserver.Launch(sharedState.dir+"/2", "--limits-queues", "0", "--nats-url", sharedState.firstNode.NATSURL); err != nil {
 		return err
 	}
-	return fillQueues(sharedState.first)
+	return fillQueues(sharedState.firstNode)
 }
 
 // fillQueues creates the queues many.0, many.1 and so on by sending a message to each over STOMP. It publishes the
@@ -147,11 +147,11 @@ func (n *node) tryRun(args ...string) (string, error) {
 	return n.Command(append(args, "--listeners-admin-address", n.AdminAddr)...)
 }
 
-// expectFailure runs a command and checks that it fails with text in its output.
-func (n *node) expectFailure(text string, args ...string) {
+// expectFailure runs a command and checks that it fails with wantOutput in its output.
+func (n *node) expectFailure(wantOutput string, args ...string) {
 	n.t.Helper()
-	if out, err := n.tryRun(args...); err == nil || !strings.Contains(out, text) {
-		n.t.Errorf("natstomp %s: got %v\n%s\nwant a failure with %q", strings.Join(args, " "), err, out, text)
+	if out, err := n.tryRun(args...); err == nil || !strings.Contains(out, wantOutput) {
+		n.t.Errorf("natstomp %s: got %v\n%s\nwant a failure with %q", strings.Join(args, " "), err, out, wantOutput)
 	}
 }
 

@@ -63,36 +63,36 @@ func (n *node) scrapeMetrics(minQueues int) (serverMetrics, queueMetrics string)
 
 // metricValue returns the value of a metric without labels, or 0 if the scrape does not have it.
 func metricValue(scrape, name string) (v float64) {
-	_, rest, _ := strings.Cut(scrape, "\n"+name+" ")
-	_, _ = fmt.Sscan(rest, &v)
+	_, textAfterName, _ := strings.Cut(scrape, "\n"+name+" ")
+	_, _ = fmt.Sscan(textAfterName, &v)
 	return v
 }
 
 // checkSeriesCount checks that a scrape has at most 400 series.
 func checkSeriesCount(t *testing.T, scrape string) {
 	t.Helper()
-	count := 0
+	seriesCount := 0
 	for _, lines := range parseSeries(scrape) {
-		count += len(lines)
+		seriesCount += len(lines)
 	}
-	t.Logf("%d series", count)
-	if count > 400 {
-		t.Errorf("got %d series, want 400 at most", count)
+	t.Logf("%d series", seriesCount)
+	if seriesCount > 400 {
+		t.Errorf("got %d series, want 400 at most", seriesCount)
 	}
 }
 
 // TestMetricsCardinality checks that /metrics stays small and reports totals when there are many connections,
 // destinations and queues.
 func TestMetricsCardinality(t *testing.T) {
-	first, second := sharedNodes(t)
-	clients := min(100, queueCount())
-	for i := range clients {
-		c := rig.Connect(t, second.TCPAddr, "login", fmt.Sprint("metrics-", i))
+	firstNode, secondNode := sharedNodes(t)
+	clientCount := min(100, queueCount())
+	for i := range clientCount {
+		c := rig.Connect(t, secondNode.TCPAddr, "login", fmt.Sprint("metrics-", i))
 		c.SendFrame(rig.Subscribe("t", fmt.Sprint("/topic/metrics/", i)))
 		c.SendFrameWithReceipt(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
 		c.ReadAny()
 	}
-	serverMetrics, queueMetrics := second.scrapeMetrics(queueCount())
+	serverMetrics, queueMetrics := secondNode.scrapeMetrics(queueCount())
 	runPromtool(t, serverMetrics, "check", "metrics")
 	runPromtool(t, queueMetrics, "check", "metrics")
 	checkSeriesCount(t, serverMetrics)
@@ -117,27 +117,27 @@ func TestMetricsCardinality(t *testing.T) {
 			t.Errorf("%s has %d series, want %d to %d", name, len(lines), queueCount(), maxSeries)
 		}
 	}
-	firstNodeMetrics, _ := first.scrapeMetrics(queueCount())
+	firstNodeMetrics, _ := firstNode.scrapeMetrics(queueCount())
 	for _, scrape := range []string{serverMetrics, firstNodeMetrics} {
 		// The totals may have been cached while the queues were filled.
 		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(queueCount()/2) {
 			t.Errorf("got %v messages, want those of all queues", got)
 		}
 	}
-	if status := first.requestStatus("GET", "/metrics/per-object?family=connections"); status != 400 {
+	if status := firstNode.requestStatus("GET", "/metrics/per-object?family=connections"); status != 400 {
 		t.Errorf("unknown metric family: got %d", status)
 	}
 }
 
-// TestAlertsAndDashboard checks that Prometheus accepts the shipped alert rules and dashboard queries, that all metrics
-// in them exist, and that docs/operations.md describes every alert.
+// TestAlertsAndDashboard checks that Prometheus accepts the shipped alert rules and dashboard queries. Every metric
+// that they use must exist, and docs/operations.md must describe every alert.
 func TestAlertsAndDashboard(t *testing.T) {
-	first, _ := sharedNodes(t)
-	serverMetrics, queueMetrics := first.scrapeMetrics(queueCount())
+	firstNode, _ := sharedNodes(t)
+	serverMetrics, queueMetrics := firstNode.scrapeMetrics(queueCount())
 	knownSeries := parseSeries(serverMetrics)
 	maps.Copy(knownSeries, parseSeries(queueMetrics))
 	const deployDir = "../../deploy/"
-	read := func(name string) []byte {
+	readDeployFile := func(name string) []byte {
 		text, err := os.ReadFile(filepath.Join(deployDir, name))
 		if err != nil {
 			t.Fatal(err)
@@ -153,10 +153,10 @@ func TestAlertsAndDashboard(t *testing.T) {
 		Name  string `yaml:"name"`
 		Rules []rule `yaml:"rules"`
 	}
-	var file struct {
+	var ruleFile struct {
 		Groups []group `yaml:"groups"`
 	}
-	if err := yaml.Unmarshal(read("alerts.yml"), &file); err != nil {
+	if err := yaml.Unmarshal(readDeployFile("alerts.yml"), &ruleFile); err != nil {
 		t.Fatal(err)
 	}
 	runPromtool(t, "", "check", "rules", deployDir+"alerts.yml")
@@ -168,7 +168,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 		Targets []struct{ Expr string }
 	}
 	var dashboard struct{ Panels []panel }
-	if err := json.Unmarshal(read("grafana.json"), &dashboard); err != nil {
+	if err := json.Unmarshal(readDeployFile("grafana.json"), &dashboard); err != nil {
 		t.Fatal(err)
 	}
 	queries := group{Name: "dashboard"}
@@ -186,26 +186,26 @@ func TestAlertsAndDashboard(t *testing.T) {
 			queries.Rules = append(queries.Rules, rule{Record: fmt.Sprint("query:", len(queries.Rules)), Expr: expr})
 		}
 	}
-	file.Groups = append(file.Groups, queries)
-	text, err := yaml.Marshal(file)
+	ruleFile.Groups = append(ruleFile.Groups, queries)
+	text, err := yaml.Marshal(ruleFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	runPromtool(t, "", "check", "rules", rig.WriteFile(t, "rules.yml", string(text)))
-	if len(file.Groups[0].Rules) < 10 || len(queries.Rules) < 20 {
-		t.Errorf("got %d alerts and %d queries", len(file.Groups[0].Rules), len(queries.Rules))
+	if len(ruleFile.Groups[0].Rules) < 10 || len(queries.Rules) < 20 {
+		t.Errorf("got %d alerts and %d queries", len(ruleFile.Groups[0].Rules), len(queries.Rules))
 	}
 
-	metricName := regexp.MustCompile(`\b(natstomp|process|go)_\w+`)
-	operations := read("../docs/operations.md")
-	for _, g := range file.Groups {
+	metricNamePattern := regexp.MustCompile(`\b(natstomp|process|go)_\w+`)
+	operationsDoc := readDeployFile("../docs/operations.md")
+	for _, g := range ruleFile.Groups {
 		for _, r := range g.Rules {
-			for _, name := range metricName.FindAllString(r.Expr, -1) {
+			for _, name := range metricNamePattern.FindAllString(r.Expr, -1) {
 				if len(knownSeries[name]) == 0 {
 					t.Errorf("%s%s: there is no metric %s", r.Alert, r.Record, name)
 				}
 			}
-			if r.Alert != "" && !bytes.Contains(operations, []byte("| `"+r.Alert+"` |")) {
+			if r.Alert != "" && !bytes.Contains(operationsDoc, []byte("| `"+r.Alert+"` |")) {
 				t.Errorf("docs/operations.md does not say what to do about %s", r.Alert)
 			}
 		}

@@ -14,9 +14,9 @@ import (
 // TestMicroDiscovery checks that every running node responds to the discovery requests of the NATS micro protocol, and
 // that a stopped node does not.
 func TestMicroDiscovery(t *testing.T) {
-	first, second := sharedNodes(t)
-	other := startExtraNode(t)
-	nc, _ := natstest.Connect(t, first.NATSURL)
+	firstNode, secondNode := sharedNodes(t)
+	extraNode := startExtraNode(t)
+	nc, _ := natstest.Connect(t, firstNode.NATSURL)
 	// expectResponders repeats a discovery request until the responses come from the given nodes. It identifies a node
 	// by its STOMP address.
 	expectResponders := func(verb string, nodes ...*node) {
@@ -49,10 +49,10 @@ func TestMicroDiscovery(t *testing.T) {
 			return maps.Equal(got, want)
 		})
 	}
-	expectResponders("PING", first, second, other)
-	expectResponders("INFO.natstomp", first, second, other)
-	if err := other.Stop(); err != nil {
+	expectResponders("PING", firstNode, secondNode, extraNode)
+	expectResponders("INFO.natstomp", firstNode, secondNode, extraNode)
+	if err := extraNode.Stop(); err != nil {
 		t.Error(err)
 	}
-	expectResponders("PING", first, second)
+	expectResponders("PING", firstNode, secondNode)
 }

@@ -35,8 +35,8 @@ func (n *node) showQueue(name string) (q queueInfo) {
 	return q
 }
 
-// countFullQueues runs "queues ls" and counts the prefilled queues that still have all their messages.
-func (n *node) countFullQueues() (count int) {
+// countIntactQueues runs "queues ls" and counts the prefilled queues that still have all their messages.
+func (n *node) countIntactQueues() (count int) {
 	n.t.Helper()
 	start := time.Now()
 	var list struct{ Queues []queueInfo }
@@ -54,19 +54,19 @@ func (n *node) countFullQueues() (count int) {
 
 // TestManyQueues checks that every node lists all queues, and that peek, purge and delete affect only the named queue.
 func TestManyQueues(t *testing.T) {
-	first, second := sharedNodes(t)
-	for _, n := range []*node{first, second, first, second} {
-		if got := n.countFullQueues(); got != queueCount() {
+	firstNode, secondNode := sharedNodes(t)
+	for _, n := range []*node{firstNode, secondNode, firstNode, secondNode} {
+		if got := n.countIntactQueues(); got != queueCount() {
 			t.Errorf("got %d of the %d queues with %d messages", got, queueCount(), *messagesPerQueue)
 		}
 	}
-	table := strings.Split(first.run("queues", "ls", "--sort", "messages"), "\n")
-	if len(table) < queueCount()+1 || !strings.HasPrefix(table[0], "QUEUE ") || !strings.HasPrefix(table[1], "many.") {
-		t.Errorf("got %d lines, the first are %q", len(table), table[:2])
+	tableRows := strings.Split(firstNode.run("queues", "ls", "--sort", "messages"), "\n")
+	if len(tableRows) < queueCount()+1 || !strings.HasPrefix(tableRows[0], "QUEUE ") || !strings.HasPrefix(tableRows[1], "many.") {
+		t.Errorf("got %d lines, the first are %q", len(tableRows), tableRows[:2])
 	}
-	first.expectFailure("--sort \"x\" is none of", "queues", "ls", "--sort", "x")
+	firstNode.expectFailure("--sort \"x\" is none of", "queues", "ls", "--sort", "x")
 
-	for _, n := range []*node{first, second} {
+	for _, n := range []*node{firstNode, secondNode} {
 		lines := strings.Split(strings.TrimSpace(n.run("queues", "peek", queueName(queueCount()/2), "--count", "1000")), "\n")
 		for i, line := range lines {
 			if want := fmt.Sprintf(`"body":"%d"`, i); len(lines) != *messagesPerQueue || !strings.Contains(line, want) {
@@ -75,32 +75,32 @@ func TestManyQueues(t *testing.T) {
 		}
 	}
 	wantOutput := fmt.Sprintf("%d messages went", *messagesPerQueue)
-	if out := first.run("queues", "purge", queueName(queueCount()-2)); !strings.Contains(out, wantOutput) {
+	if out := firstNode.run("queues", "purge", queueName(queueCount()-2)); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if out := second.run("queues", "delete", queueName(queueCount()-1), "--yes"); !strings.Contains(out, wantOutput) {
+	if out := secondNode.run("queues", "delete", queueName(queueCount()-1), "--yes"); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if got, want := second.countFullQueues(), queueCount()-2; got != want {
+	if got, want := secondNode.countIntactQueues(), queueCount()-2; got != want {
 		t.Errorf("got %d full queues, want %d: messages of another queue were removed", got, want)
 	}
 }
 
-// TestQueueInUse checks that both nodes show a queue's consumer and its unacked messages, that a purge leaves the
-// consumer connected, and that the queue can be deleted only after the consumer has left.
+// TestQueueInUse checks that both nodes show a queue's consumer and its unacked messages. A purge must leave the
+// consumer connected. Deleting the queue must fail until the consumer has left.
 func TestQueueInUse(t *testing.T) {
-	first, second := sharedNodes(t)
-	sender := rig.Connect(t, first.TCPAddr)
+	firstNode, secondNode := sharedNodes(t)
+	sender := rig.Connect(t, firstNode.TCPAddr)
 	for n := range 30 {
 		sender.SendFrameWithReceipt(rig.Send("/queue/in.use", fmt.Sprint(n)))
 	}
-	reader := rig.Connect(t, second.TCPAddr, "login", "ann")
+	reader := rig.Connect(t, secondNode.TCPAddr, "login", "ann")
 	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/in/use", "ack", "client", "prefetch-count", "10"))
-	var last stompclient.Frame
+	var lastMessage stompclient.Frame
 	for range 10 {
-		last = reader.ReadAny()
+		lastMessage = reader.ReadAny()
 	}
-	for _, n := range []*node{first, second} {
+	for _, n := range []*node{firstNode, secondNode} {
 		q := n.showQueue("in.use")
 		if q.Messages != 30 || q.Unacked != 10 || q.Consumers != 1 || len(q.Readers) != 1 || q.Readers[0].Username != "ann" || q.Readers[0].Unacked != 10 {
 			t.Errorf("got %+v", q)
@@ -110,40 +110,40 @@ func TestQueueInUse(t *testing.T) {
 		}
 		n.expectFailure("has consumers", "queues", "delete", "in.use")
 	}
-	if out := first.run("queues", "purge", "in.use"); !strings.Contains(out, "30 messages went") {
+	if out := firstNode.run("queues", "purge", "in.use"); !strings.Contains(out, "30 messages went") {
 		t.Errorf("got %s", out)
 	}
-	reader.SendWithReceipt("ACK", "id", last.Get("ack"))
+	reader.SendWithReceipt("ACK", "id", lastMessage.Get("ack"))
 	sender.SendFrameWithReceipt(rig.Send("/queue/in.use", "after"))
 	if f := reader.ReadAny(); string(f.Body) != "after" {
 		t.Errorf("got %s, want the message that came after the purge", f)
 	}
 	reader.SendWithReceipt("DISCONNECT")
-	poll.True(t, "the queue has no consumer", func() bool { return second.showQueue("in.use").Consumers == 0 })
-	if out := second.run("queues", "delete", "in.use", "--yes"); !strings.Contains(out, "1 message went") {
+	poll.True(t, "the queue has no consumer", func() bool { return secondNode.showQueue("in.use").Consumers == 0 })
+	if out := secondNode.run("queues", "delete", "in.use", "--yes"); !strings.Contains(out, "1 message went") {
 		t.Errorf("got %s", out)
 	}
-	for _, n := range []*node{first, second} {
+	for _, n := range []*node{firstNode, secondNode} {
 		n.expectFailure("there is no queue", "queues", "show", "in.use")
 		if strings.Contains(n.Log(), "stream.lost") {
 			t.Errorf("the deletion was logged as a lost stream:\n%s", n.LogTail(20))
 		}
 	}
 	sender.SendFrameWithReceipt(rig.Send("/queue/in.use", "again"))
-	if q := second.showQueue("in.use"); q.Messages != 1 {
+	if q := secondNode.showQueue("in.use"); q.Messages != 1 {
 		t.Errorf("got %+v, want the queue recreated", q)
 	}
 }
 
 // TestPeek checks that "queues peek" shows messages without changing their number, order or delivery count.
 func TestPeek(t *testing.T) {
-	first, second := sharedNodes(t)
-	sender := rig.Connect(t, first.TCPAddr)
+	firstNode, secondNode := sharedNodes(t)
+	sender := rig.Connect(t, firstNode.TCPAddr)
 	for n := range 30 {
 		sender.SendFrameWithReceipt(rig.Send("/queue/peek", fmt.Sprint(n), "n", fmt.Sprint(n), "browser", "mine"))
 	}
 	sender.SendFrameWithReceipt(rig.Send("/queue/peek", "\xff\x00"))
-	for _, n := range []*node{first, second} {
+	for _, n := range []*node{firstNode, secondNode} {
 		lines := strings.Split(n.run("queues", "peek", "peek", "--count", "1000"), "\n")
 		if len(lines) != 32 { // The output ends with a newline, so the last element is empty.
 			t.Fatalf("got %q", lines)
@@ -164,26 +164,26 @@ func TestPeek(t *testing.T) {
 			t.Errorf("got %s", out)
 		}
 	}
-	reader := rig.Connect(t, second.TCPAddr)
+	reader := rig.Connect(t, secondNode.TCPAddr)
 	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/peek", "ack", "client"))
 	for n := range 30 {
 		if f := reader.ReadAny(); string(f.Body) != fmt.Sprint(n) || f.Get("redelivered") != "" || f.Get("x-delivery-count") != "1" {
 			t.Errorf("got %s, want message %d for the first time", f, n)
 		}
 	}
-	first.expectFailure("there is no queue", "queues", "peek", "nowhere")
+	firstNode.expectFailure("there is no queue", "queues", "peek", "nowhere")
 }
 
 // TestQueueCommandErrors checks that invalid queue operations fail with an explanation and the matching HTTP status.
 func TestQueueCommandErrors(t *testing.T) {
-	first, second := sharedNodes(t)
-	first.expectFailure("queues.declare", "queues", "delete", "declared", "--yes")
-	second.expectFailure("there is no queue", "queues", "delete", "nowhere", "--yes")
-	second.expectFailure("there is no queue", "queues", "purge", "nowhere")
-	second.expectFailure("is not a queue", "queues", "purge", "/topic/x")
-	second.expectFailure("one queue is wanted", "queues", "purge")
+	firstNode, secondNode := sharedNodes(t)
+	firstNode.expectFailure("queues.declare", "queues", "delete", "declared", "--yes")
+	secondNode.expectFailure("there is no queue", "queues", "delete", "nowhere", "--yes")
+	secondNode.expectFailure("there is no queue", "queues", "purge", "nowhere")
+	secondNode.expectFailure("is not a queue", "queues", "purge", "/topic/x")
+	secondNode.expectFailure("one queue is wanted", "queues", "purge")
 	// Without --yes the command asks for confirmation, and fails because it gets no input.
-	first.expectFailure(fmt.Sprintf("many.3 has %d messages (", *messagesPerQueue), "queues", "delete", "many.3")
+	firstNode.expectFailure(fmt.Sprintf("many.3 has %d messages (", *messagesPerQueue), "queues", "delete", "many.3")
 	for _, tt := range []struct {
 		method, path string
 		status       int
@@ -197,7 +197,7 @@ func TestQueueCommandErrors(t *testing.T) {
 		{http.MethodDelete, "/api/v1/queues/nowhere", http.StatusNotFound},
 		{http.MethodDelete, "/api/v1/queues/declared", http.StatusConflict},
 	} {
-		if got := first.requestStatus(tt.method, tt.path); got != tt.status {
+		if got := firstNode.requestStatus(tt.method, tt.path); got != tt.status {
 			t.Errorf("%s %s: got %d, want %d", tt.method, tt.path, got, tt.status)
 		}
 	}

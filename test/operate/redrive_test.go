@@ -53,19 +53,19 @@ func (n *node) countDeadLetters(name string) int {
 // TestRedrive checks that "queues redrive" moves dead letters back to their queue in order, with their original
 // headers.
 func TestRedrive(t *testing.T) {
-	first, second := sharedNodes(t)
+	firstNode, secondNode := sharedNodes(t)
 	const messageCount = 250
-	createDeadLetters(t, first.TCPAddr, "/queue/redriven/a", messageCount)
-	if got := second.countDeadLetters("redriven.a"); got != messageCount {
+	createDeadLetters(t, firstNode.TCPAddr, "/queue/redriven/a", messageCount)
+	if got := secondNode.countDeadLetters("redriven.a"); got != messageCount {
 		t.Errorf("got %d dead letters, want %d", got, messageCount)
 	}
-	if out := second.run("queues", "redrive", "redriven.a"); !strings.Contains(out, "250 messages went back") {
+	if out := secondNode.run("queues", "redrive", "redriven.a"); !strings.Contains(out, "250 messages went back") {
 		t.Errorf("got %s", out)
 	}
-	if out := second.run("queues", "redrive", "/queue/dlq/redriven/a"); !strings.Contains(out, "0 messages went back") {
+	if out := secondNode.run("queues", "redrive", "/queue/dlq/redriven/a"); !strings.Contains(out, "0 messages went back") {
 		t.Errorf("got %s", out)
 	}
-	reader := rig.Connect(t, first.TCPAddr)
+	reader := rig.Connect(t, firstNode.TCPAddr)
 	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/redriven/a"))
 	for n := range messageCount {
 		f := reader.ReadAny()
@@ -73,61 +73,61 @@ func TestRedrive(t *testing.T) {
 			t.Fatalf("got %s, want message %d unchanged", f, n)
 		}
 	}
-	if out := first.run("queues", "redrive", "many.1"); !strings.Contains(out, "0 messages went back") {
+	if out := firstNode.run("queues", "redrive", "many.1"); !strings.Contains(out, "0 messages went back") {
 		t.Errorf("got %s", out)
 	}
-	first.expectFailure("there is no queue", "queues", "redrive", "nowhere")
+	firstNode.expectFailure("there is no queue", "queues", "redrive", "nowhere")
 }
 
 // TestRedriveKilled checks that each dead letter returns to its queue exactly once when the nodes that run the redrive
 // are killed with SIGKILL.
 func TestRedriveKilled(t *testing.T) {
 	tier.Long(t)
-	first, second := sharedNodes(t)
+	firstNode, secondNode := sharedNodes(t)
 	const messageCount, killCount = 1_500, 3
-	createDeadLetters(t, first.TCPAddr, "/queue/killed", messageCount)
-	nc, js := natstest.Connect(t, first.NATSURL)
+	createDeadLetters(t, firstNode.TCPAddr, "/queue/killed", messageCount)
+	nc, js := natstest.Connect(t, firstNode.NATSURL)
 	rig.ShortenAckWait(t, js, rig.QueueStream("dlq.killed"))
 	for range killCount {
-		victim := &node{testserver.Start(t, "--limits-queues", "0", "--nats-url", first.NATSURL), t}
+		nodeToKill := &node{testserver.Start(t, "--limits-queues", "0", "--nats-url", firstNode.NATSURL), t}
 		redrivenSub, err := nc.SubscribeSync("stomp.queue.killed")
 		if err = errors.Join(err, nc.Flush()); err != nil {
 			t.Fatal(err)
 		}
 		commandDone := make(chan error)
 		go func() {
-			_, err := victim.tryRun("queues", "redrive", "killed")
+			_, err := nodeToKill.tryRun("queues", "redrive", "killed")
 			commandDone <- err
 		}()
 		_, err = redrivenSub.NextMsg(poll.Timeout)
-		victim.Kill()
+		nodeToKill.Kill()
 		commandErr := <-commandDone
 		if err = errors.Join(err, redrivenSub.Unsubscribe()); err != nil {
 			t.Fatal(err)
 		}
-		remaining := second.countDeadLetters("killed")
-		t.Logf("the command: %v; %d dead letters are left", commandErr, remaining)
-		if commandErr == nil || remaining < messageCount/2 {
+		remainingDeadLetters := secondNode.countDeadLetters("killed")
+		t.Logf("the command: %v; %d dead letters are left", commandErr, remainingDeadLetters)
+		if commandErr == nil || remainingDeadLetters < messageCount/2 {
 			break // The next redrive might find no dead letters.
 		}
 	}
 	poll.True(t, "no dead letter is left", func() bool {
-		second.run("queues", "redrive", "killed")
-		return second.countDeadLetters("killed") == 0
+		secondNode.run("queues", "redrive", "killed")
+		return secondNode.countDeadLetters("killed") == 0
 	})
 	rig.WaitForRedo(t, js)
-	c := rig.Connect(t, second.TCPAddr)
+	c := rig.Connect(t, secondNode.TCPAddr)
 	c.SendFrame(rig.Subscribe("s", "/queue/killed", "browser", "true"))
-	seen := map[string]int{}
+	countByBody := map[string]int{}
 	for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
-		seen[string(f.Body)]++
+		countByBody[string(f.Body)]++
 	}
 	for n := range messageCount {
-		if got := seen[fmt.Sprint(n)]; got != 1 {
+		if got := countByBody[fmt.Sprint(n)]; got != 1 {
 			t.Errorf("message %d is in the queue %d times", n, got)
 		}
 	}
-	second.run("queues", "purge", "killed")
+	secondNode.run("queues", "purge", "killed")
 }
 
 // TestRedriveSkipsTopicMessages checks that a redrive leaves the dead letters of topics in place, and that it releases

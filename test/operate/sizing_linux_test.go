@@ -30,24 +30,24 @@ func startSizingServer(t *testing.T) sizingServer {
 	if !*measureSizing {
 		t.Skip("runs only with -sizing")
 	}
-	store := t.TempDir()
-	srv, err := testserver.Launch(store, "--nats-embedded-durability", "fsync", "--limits-queues", "0", "--limits-connections", "0", "--log-level", "warn")
+	storeDir := t.TempDir()
+	srv, err := testserver.Launch(storeDir, "--nats-embedded-durability", "fsync", "--limits-queues", "0", "--limits-connections", "0", "--log-level", "warn")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Kill)
-	return sizingServer{srv, t, store}
+	return sizingServer{srv, t, storeDir}
 }
 
 // diskUsage returns the number of bytes that the store directory occupies on disk.
-func (m sizingServer) diskUsage() (total int64) {
+func (m sizingServer) diskUsage() (totalBytes int64) {
 	_ = filepath.Walk(m.storeDir, func(_ string, info fs.FileInfo, err error) error { // Files may vanish during the walk.
 		if err == nil {
-			total += info.Sys().(*syscall.Stat_t).Blocks * 512
+			totalBytes += info.Sys().(*syscall.Stat_t).Blocks * 512
 		}
 		return nil
 	})
-	return total
+	return totalBytes
 }
 
 // measure calls create n times and logs the memory and disk space that the server needs per item.
@@ -76,9 +76,9 @@ func TestMetricsWithTenThousandQueues(t *testing.T) {
 	m.measureConnections(count)
 	c := rig.Connect(t, m.TCPAddr)
 	m.measure("queues with a message", count, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
-	server, _ := (&node{m.Server, t}).scrapeMetrics(count)
-	runPromtool(t, server, "check", "metrics")
-	checkSeriesCount(t, server)
+	serverMetrics, _ := (&node{m.Server, t}).scrapeMetrics(count)
+	runPromtool(t, serverMetrics, "check", "metrics")
+	checkSeriesCount(t, serverMetrics)
 }
 
 func TestSizingQueues(t *testing.T) {

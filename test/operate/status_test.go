@@ -33,36 +33,36 @@ func TestStatus(t *testing.T) {
 	t.Parallel()
 	policy := rig.WriteFile(t, "policy.csv", "p, *, queues, shop.*, *, allow\n")
 	config := rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: shop.small, max_bytes: 64KiB}]}\nlimits: {body: 4KiB}\n")
-	first := &node{testserver.Start(t, "--config", config, "--authz-policy", policy), t}
-	second := &node{testserver.Start(t, "--config", config, "--nats-url", first.NATSURL), t}
-	c := rig.Connect(t, first.TCPAddr, "login", "billing")
+	firstNode := &node{testserver.Start(t, "--config", config, "--authz-policy", policy), t}
+	secondNode := &node{testserver.Start(t, "--config", config, "--nats-url", firstNode.NATSURL), t}
+	c := rig.Connect(t, firstNode.TCPAddr, "login", "billing")
 	for range 30 {
 		c.SendFrameWithReceipt(rig.Send("/queue/shop/long", "x"))
 	}
-	for full := false; !full; full = c.ReadAny().Command == "ERROR" {
+	for queueIsFull := false; !queueIsFull; queueIsFull = c.ReadAny().Command == "ERROR" {
 		c.SendFrame(rig.Send("/queue/shop/small", strings.Repeat("x", 4<<10), "receipt", "r"))
 	}
 	for range 2 {
-		c = rig.Connect(t, first.TCPAddr, "login", "anna")
+		c = rig.Connect(t, firstNode.TCPAddr, "login", "anna")
 		c.Publish("/queue/payments", "x")
 		c.ExpectDenied("write", "/queue/payments")
 	}
-	second.waitForOutput("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* nobody reads it\n`, ` 1 +billing .* queue full\n`,
+	secondNode.waitForOutput("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* nobody reads it\n`, ` 1 +billing .* queue full\n`,
 		` 2 +anna .* 127.0.0.1 .* no right to write /queue/payments\n`)
-	second.waitForOutput("queues ls --sort full", `REMARK\nshop.small `)
+	secondNode.waitForOutput("queues ls --sort full", `REMARK\nshop.small `)
 	for path, want := range map[string]string{
 		"/api/v1/refusals": `"action":"write","destination":"/queue/payments"`, "/api/v1/policy": `"rules":1,`,
 		"/api/v1/nothing": `{"error":"Not Found`, "/api/v1/drain": `{"error":"Method Not Allowed`,
 	} {
-		if got := rig.HTTPGet(t, "http://"+first.AdminAddr+path); !strings.Contains(got, want) {
+		if got := rig.HTTPGet(t, "http://"+firstNode.AdminAddr+path); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}
 
-	first.Kill()
-	second.waitForOutput("status", `ready +no: `, `nats +no connection to nats://`)
-	if got := second.requestStatus("GET", "/startupz"); got != 200 {
+	firstNode.Kill()
+	secondNode.waitForOutput("status", `ready +no: `, `nats +no connection to nats://`)
+	if got := secondNode.requestStatus("GET", "/startupz"); got != 200 {
 		t.Errorf("/startupz without NATS: got %d, want 200", got)
 	}
-	second.Kill()
+	secondNode.Kill()
 }

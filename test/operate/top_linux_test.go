@@ -44,17 +44,17 @@ func openTerminal(t *testing.T) (ptmx, tty *os.File) {
 // TestTopOnATerminal checks that the top command refreshes its screen, reacts to keys, and restores the terminal
 // settings when it exits.
 func TestTopOnATerminal(t *testing.T) {
-	first, _ := sharedNodes(t)
+	firstNode, _ := sharedNodes(t)
 	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ptmx, tty := openTerminal(t)
-	before, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
+	termiosBefore, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), binary, "top", "--every", "100ms", "--listeners-admin-address", first.AdminAddr)
+	cmd := exec.CommandContext(t.Context(), binary, "top", "--every", "100ms", "--listeners-admin-address", firstNode.AdminAddr)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -79,14 +79,14 @@ func TestTopOnATerminal(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("top: %v", err)
 	}
-	after, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
-	if err != nil || *after != *before {
-		t.Errorf("the terminal is %+v, %v, not %+v", after, err, before)
+	termiosAfter, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
+	if err != nil || *termiosAfter != *termiosBefore {
+		t.Errorf("the terminal is %+v, %v, not %+v", termiosAfter, err, termiosBefore)
 	}
 	_ = tty.Close()
 	<-readerDone
 	screens := strings.Split(output.String(), "\x1b[H")
-	if last := screens[len(screens)-1]; strings.Count(last, "\n") != 11 {
-		t.Errorf("the last screen does not have 12 rows: %q", last)
+	if lastScreen := screens[len(screens)-1]; strings.Count(lastScreen, "\n") != 11 {
+		t.Errorf("the last screen does not have 12 rows: %q", lastScreen)
 	}
 }

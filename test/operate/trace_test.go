@@ -28,36 +28,37 @@ func traceparent(n int) string { return fmt.Sprintf("00-%032x-%016x-01", n, n) }
 
 // tracedNodes is a pair of in-process nodes that record their spans in memory.
 type tracedNodes struct {
-	first, second *rig.Server
-	natsURL       string
-	spans         *tracetest.InMemoryExporter
+	firstNode, secondNode *rig.Server
+	natsURL               string
+	spans                 *tracetest.InMemoryExporter
 }
 
 func startTracedNodes(t *testing.T) *tracedNodes {
 	t.Helper()
 	n := &tracedNodes{spans: tracetest.NewInMemoryExporter()}
 	tracing := connector.Tracing{Provider: sdktrace.NewTracerProvider(sdktrace.WithSyncer(n.spans))}
-	n.first = rig.Start(t, func(c *connector.Config) {
+	n.firstNode = rig.Start(t, func(c *connector.Config) {
 		c.Tracing, c.NATS.Embedded.Listen, c.NATS.Embedded.StoreDir = tracing, "127.0.0.1:0", natstest.StoreDir(t)
 		c.Queues.Settings = []connector.QueueSetting{{Queue: "small", MaxBytes: 5 << 20}}
 	})
-	n.natsURL = "nats://" + n.first.Status().NATS.ClientAddress
-	n.second = rig.Start(t, func(c *connector.Config) {
+	n.natsURL = "nats://" + n.firstNode.Status().NATS.ClientAddress
+	n.secondNode = rig.Start(t, func(c *connector.Config) {
 		c.NATS = connector.DefaultConfig().NATS
 		c.Tracing, c.NATS.URL, c.RPC.StompResponders = tracing, n.natsURL, true
 	})
-	poll.Until(t, n.second.Ready)
+	poll.Until(t, n.secondNode.Ready)
 	return n
 }
 
-// expectSpans waits until the spans whose parent is given by the traceparent header parent equal want. Each element of
-// want is a span's name, destination, tracestate and error, separated by spaces. The elements must be sorted.
-func (n *tracedNodes) expectSpans(t *testing.T, parent string, want ...string) {
+// expectSpans waits until the children of one span equal want. parentHeader is the traceparent header that identifies
+// that span. Each element of want is a child's name, destination, tracestate and error, separated by spaces. The
+// elements must be sorted.
+func (n *tracedNodes) expectSpans(t *testing.T, parentHeader string, want ...string) {
 	t.Helper()
 	poll.Until(t, func() error {
 		var got []string
 		for _, s := range n.spans.GetSpans() {
-			if fmt.Sprintf("00-%s-%s-01", s.SpanContext.TraceID(), s.Parent.SpanID()) != parent {
+			if fmt.Sprintf("00-%s-%s-01", s.SpanContext.TraceID(), s.Parent.SpanID()) != parentHeader {
 				continue
 			}
 			attributes := attribute.NewSet(s.Attributes...)
@@ -65,7 +66,7 @@ func (n *tracedNodes) expectSpans(t *testing.T, parent string, want ...string) {
 			got = append(got, strings.Join(strings.Fields(fmt.Sprintln(s.Name, destination.AsString(), s.SpanContext.TraceState(), s.Status.Description)), " "))
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
-			return fmt.Errorf("below %s: got %q, want %q", parent, got, want)
+			return fmt.Errorf("below %s: got %q, want %q", parentHeader, got, want)
 		}
 		return nil
 	})
@@ -76,7 +77,7 @@ func (n *tracedNodes) expectSpans(t *testing.T, parent string, want ...string) {
 func TestTraceAcrossNodes(t *testing.T) {
 	t.Parallel()
 	n := startTracedNodes(t)
-	sender, receiver := rig.Connect(t, n.first.ListenerAddr("tcp")), rig.Connect(t, n.second.ListenerAddr("tcp"))
+	sender, receiver := rig.Connect(t, n.firstNode.ListenerAddr("tcp")), rig.Connect(t, n.secondNode.ListenerAddr("tcp"))
 	destinations := []string{"/topic/a", "/queue/a", "/topic-store/a"}
 	for _, destination := range destinations {
 		receiver.Subscribe(destination, destination)
@@ -117,19 +118,19 @@ func TestTraceAcrossNodes(t *testing.T) {
 func TestTraceSamplingAndErrors(t *testing.T) {
 	t.Parallel()
 	n := startTracedNodes(t)
-	c := rig.Connect(t, n.first.ListenerAddr("tcp"))
+	c := rig.Connect(t, n.firstNode.ListenerAddr("tcp"))
 	c.Subscribe("s", "/topic/a")
 	body := "traceparent:" + traceparent(1) + "\n"
 	for _, headers := range [][]string{nil, {"traceparent", "nonsense"}, {"traceparent", strings.TrimSuffix(traceparent(1), "1") + "0"}} {
 		c.SendFrame(rig.Send("/topic/a", body, headers...))
 		c.ExpectMessage(body)
 	}
-	large := bytes.Repeat([]byte("x"), 3<<20)
-	c.SendFrameWithReceipt(rig.Send("/queue/small", large))
-	c.SendFrame(rig.Send("/queue/small", large, "traceparent", traceparent(2)))
+	largeBody := bytes.Repeat([]byte("x"), 3<<20)
+	c.SendFrameWithReceipt(rig.Send("/queue/small", largeBody))
+	c.SendFrame(rig.Send("/queue/small", largeBody, "traceparent", traceparent(2)))
 	c.ExpectError("queue full")
 	n.expectSpans(t, traceparent(2), "stomp send /queue/small queue full")
-	c = rig.Connect(t, n.first.ListenerAddr("tcp"))
+	c = rig.Connect(t, n.firstNode.ListenerAddr("tcp"))
 	c.SendFrame(rig.Send("/queue/\xff/*", "x", "traceparent", traceparent(3)))
 	n.expectSpans(t, traceparent(3), "stomp send /queue/?/* "+c.ExpectFrame("ERROR").Get("message"))
 	if got := len(n.spans.GetSpans()); got != 2 {

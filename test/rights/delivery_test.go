@@ -37,10 +37,10 @@ func TestWildcardsCannotExceedPermissions(t *testing.T) {
 		s.loginAs("mallory").SendWithReceipt("SUBSCRIBE", "id", "1", "destination", destination)
 	}
 	// A topic listed in destinations.stored_topics needs only the permissions of a plain topic.
-	root := s.loginAs("root")
+	rootClient := s.loginAs("root")
 	c := s.loginAs("bob")
 	c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/m/>")
-	root.SendWithReceipt("SEND", "destination", "/topic/m/stored/secret", "body", "stored")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic/m/stored/secret", "body", "stored")
 	c.ExpectMessage("stored")
 }
 
@@ -55,16 +55,16 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, fullPolicy, nil)
-			root := s.loginAs("root")
+			rootClient := s.loginAs("root")
 			for _, destination := range []string{"/queue/jobs", "/topic-store/jobs"} {
 				for i := range 3 {
-					root.SendWithReceipt("SEND", "destination", destination, "body", fmt.Sprint(i))
+					rootClient.SendWithReceipt("SEND", "destination", destination, "body", fmt.Sprint(i))
 				}
 			}
 			c := s.loginOver(transport, "mallory")
 			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client-individual", "prefetch-count", "1")
-			first := c.ExpectMessage("0")
-			c.SendCommand("NACK", "id", first.Get("ack"), "x-delay", "1")
+			firstMessage := c.ExpectMessage("0")
+			c.SendCommand("NACK", "id", firstMessage.Get("ack"), "x-delay", "1")
 			c.ExpectFrame("MESSAGE") // Any of the three messages may arrive here. The client does not ack it.
 			durableClient := s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual", "prefetch-count", "1")
@@ -95,17 +95,17 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 			}
 			// The messages are still there for an authorized user, but that user cannot delete mallory's durable
 			// subscription.
-			root.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client")
+			rootClient.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client")
 			got := map[string]bool{}
 			for range 3 {
-				got[string(root.ExpectFrame("MESSAGE").Body)] = true
+				got[string(rootClient.ExpectFrame("MESSAGE").Body)] = true
 			}
 			if len(got) != 3 {
 				t.Errorf("got the messages %v, want all three", got)
 			}
-			other := s.loginAs("root")
-			other.SendCommand("UNSUBSCRIBE", "id", "d", "durable-subscription-name", "d", "destination", "/topic-store/jobs")
-			other.ExpectError("no durable subscription d exists")
+			secondRootClient := s.loginAs("root")
+			secondRootClient.SendCommand("UNSUBSCRIBE", "id", "d", "durable-subscription-name", "d", "destination", "/topic-store/jobs")
+			secondRootClient.ExpectError("no durable subscription d exists")
 			s.setPolicy(fullPolicy)
 			durableClient = s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "ack", "client-individual", "prefetch-count", "1")
@@ -127,9 +127,9 @@ func TestDelayedSendIsAuthorizedAtSendTime(t *testing.T) {
 	c = s.loginAs("anna")
 	c.SendCommand("SEND", "destination", "/queue/dlq/jobs", "x-delay", "300")
 	c.ExpectDenied("write", "/queue/dlq/jobs")
-	root := s.loginAs("root")
-	root.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/jobs")
-	if f := root.ExpectMessage("late"); f.Get("x-dead-letter-from") != "" {
+	rootClient := s.loginAs("root")
+	rootClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/jobs")
+	if f := rootClient.ExpectMessage("late"); f.Get("x-dead-letter-from") != "" {
 		t.Errorf("got %s, want the forged x-dead-letter-from header removed", f)
 	}
 }
@@ -139,11 +139,11 @@ func TestDelayedSendIsAuthorizedAtSendTime(t *testing.T) {
 func TestJoiningAGroupNeedsPermission(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open, *, allow\n", nil)
-	anna := s.loginAs("anna")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/shared", "x-group", "g")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/queue/shared", "ack", "client")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic-store/shared", "durable-subscription-name", "d")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "4", "destination", "/command/shared")
+	annaClient := s.loginAs("anna")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/shared", "x-group", "g")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/queue/shared", "ack", "client")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic-store/shared", "durable-subscription-name", "d")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "4", "destination", "/command/shared")
 	for _, attempt := range [][]string{
 		{"/topic/shared", "x-group", "g"},
 		{"/queue/shared", "ack", "client"},
@@ -242,8 +242,8 @@ func TestPolicyAppliesToAllTransportsAndPatterns(t *testing.T) {
 	// not affect authorization or routing.
 	reader := s.loginAs("reader")
 	reader.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/secret")
-	other := s.loginAs("other")
-	other.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open")
+	otherSubscriber := s.loginAs("other")
+	otherSubscriber.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open")
 	headers := map[string]string{"login": "root", "subscription": "other", "reply-to": "/topic/open", "x": "1"}
 	if err := s.Publish(t.Context(), "/topic/secret", headers, []byte("said")); err != nil {
 		t.Fatal(err)
@@ -251,7 +251,7 @@ func TestPolicyAppliesToAllTransportsAndPatterns(t *testing.T) {
 	if f := reader.ExpectMessage("said"); f.Get("login") != "" || f.Get("reply-to") != "/topic/open" {
 		t.Errorf("got %s", f)
 	}
-	other.ExpectIdle()
+	otherSubscriber.ExpectIdle()
 	for _, destination := range []string{"/$auth/refresh", "/topic/$JS/API/INFO", "/topic/_INBOX/x", "/reply/x"} {
 		if err := s.Publish(t.Context(), destination, nil, nil); err == nil {
 			t.Errorf("the host application could publish to %s", destination)
@@ -268,8 +268,8 @@ func TestBindingsAreAuthorizedByDestination(t *testing.T) {
 	})
 	c := s.loginAs("mallory")
 	c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/bound/a")
-	root := s.loginAs("root")
-	root.SendWithReceipt("SEND", "destination", "/topic/elsewhere/a", "body", "for the binding")
+	rootClient := s.loginAs("root")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic/elsewhere/a", "body", "for the binding")
 	c.ExpectMessage("for the binding")
 	for _, destination := range []string{"/topic/bound/b", "/topic/bound/*", "/topic/bound/>", "/topic/elsewhere/a", "/topic/elsewhere/>", "/query/stock", "/topic/inventory/get"} {
 		c := s.loginAs("mallory")

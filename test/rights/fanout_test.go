@@ -53,7 +53,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		t.Fatal(err)
 	}
 	nc := s.connectNATS()
-	allSubjects := s.subscribeNATS(nc, ">")
+	catchAllSub := s.subscribeNATS(nc, ">")
 	var destinations []string
 	permissions := map[[2]string]bool{}
 	for destination, required := range requiredPermissions {
@@ -63,7 +63,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		}
 	}
 	slices.Sort(destinations)
-	roundsByAllowed := map[bool]int{}
+	roundCountByOutcome := map[bool]int{}
 	for range 60 {
 		policy := ""
 		for _, permission := range slices.SortedFunc(maps.Keys(permissions), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
@@ -94,19 +94,19 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		if (errorText == "") != wantAllowed {
 			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", targets, errorText, wantAllowed, policy)
 		}
-		if errorText != "" && !slices.ContainsFunc(append(targets, strings.Join(targets, ",")), func(written string) bool {
-			return errorText == "access denied, no right to write "+written
+		if errorText != "" && !slices.ContainsFunc(append(targets, strings.Join(targets, ",")), func(namedDestination string) bool {
+			return errorText == "access denied, no right to write "+namedDestination
 		}) {
 			t.Errorf("SEND to %q: the error reveals a destination that the client did not name: %q", targets, errorText)
 		}
 		_ = c.Close()
-		if got := countMarkedMessages(t, nc, allSubjects); (got > 0) != wantAllowed {
+		if got := countMarkedMessages(t, nc, catchAllSub); (got > 0) != wantAllowed {
 			t.Fatalf("SEND to %q: %d messages were sent, want some %t", targets, got, wantAllowed)
 		}
-		roundsByAllowed[wantAllowed]++
+		roundCountByOutcome[wantAllowed]++
 	}
-	if roundsByAllowed[true] < 10 || roundsByAllowed[false] < 10 {
-		t.Errorf("got %v, want ten of each", roundsByAllowed)
+	if roundCountByOutcome[true] < 10 || roundCountByOutcome[false] < 10 {
+		t.Errorf("got %v, want ten of each", roundCountByOutcome)
 	}
 }
 
@@ -158,11 +158,11 @@ func TestEveryRoutingHopIsAuthorized(t *testing.T) {
 			return nil
 		}
 	})
-	expectRejected := func(login, destination, text string) {
+	expectRejected := func(login, destination, wantError string) {
 		t.Helper()
 		c := s.loginAs(login)
 		c.SendCommand("SEND", "destination", destination, "receipt", "r", "body", "/topic/a /topic/c")
-		c.ExpectError(text)
+		c.ExpectError(wantError)
 	}
 	for _, deniedHop := range []string{"/exchange/front/x", "/exchange/one/x", "/exchange/program/x", "/queue/q", "/topic/c", "/user/b"} {
 		expectRejected("not "+deniedHop, "/exchange/front/x, /user/b", "not there")

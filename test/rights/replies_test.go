@@ -57,24 +57,24 @@ func TestReplyDestinationsArePrivate(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\np, mallory, *, svc.*, write, allow\n", nil)
 	for _, transport := range transports {
-		service := "/query/svc/" + transport
-		anna := s.loginOver(transport, "anna")
-		anna.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
-		anna.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
-		anna.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", service)
+		serviceDest := "/query/svc/" + transport
+		annaClient := s.loginOver(transport, "anna")
+		annaClient.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
+		annaClient.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
+		annaClient.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", serviceDest)
 
 		// On another connection, the same names refer to different destinations.
-		mallory := s.loginOver(transport, "mallory")
-		mallory.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
-		mallory.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
-		mallory.SendWithReceipt("SEND", "destination", service, "reply-to", "/reply/x", "body", "asked")
-		request := anna.ExpectMessage("asked")
-		anna.SendWithReceipt("SEND", "destination", request.Get("reply-to"), "body", "answered")
-		mallory.ExpectMessage("answered")
-		anna.ExpectIdle()
-		mallory.SendCommand("SEND", "destination", "/temp-queue/x", "body", "own")
-		mallory.ExpectMessage("own")
-		anna.ExpectIdle()
+		malloryClient := s.loginOver(transport, "mallory")
+		malloryClient.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
+		malloryClient.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
+		malloryClient.SendWithReceipt("SEND", "destination", serviceDest, "reply-to", "/reply/x", "body", "asked")
+		request := annaClient.ExpectMessage("asked")
+		annaClient.SendWithReceipt("SEND", "destination", request.Get("reply-to"), "body", "answered")
+		malloryClient.ExpectMessage("answered")
+		annaClient.ExpectIdle()
+		malloryClient.SendCommand("SEND", "destination", "/temp-queue/x", "body", "own")
+		malloryClient.ExpectMessage("own")
+		annaClient.ExpectIdle()
 
 		for _, destination := range []string{
 			"/reply/x", "/reply/r", request.Get("reply-to"), "/reply/_INBOX.x", "/reply/stomp.queue.secret", "/temp-queue/y", "/temp-topic/x",
@@ -90,12 +90,12 @@ func TestReplyDestinationsArePrivate(t *testing.T) {
 		}
 		for _, replyTo := range []string{"/reply/y", "/topic/secret", "/queue/secret", "_INBOX.x", "stomp.queue.secret", "secret", "", "/reply/", "//reply/x", request.Get("reply-to")} {
 			c := s.loginOver(transport, "mallory")
-			c.SendCommand("SEND", "destination", service, "reply-to", replyTo, "receipt", "asked")
+			c.SendCommand("SEND", "destination", serviceDest, "reply-to", replyTo, "receipt", "asked")
 			if errorText, _ := readReceiptOrError(t, c); errorText == "" {
 				t.Errorf("%s: a request with reply-to %q was accepted", transport, replyTo)
 			}
 		}
-		anna.ExpectIdle()
+		annaClient.ExpectIdle()
 	}
 }
 
@@ -107,15 +107,15 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 	nc := s.connectNATS()
 	responder := s.subscribeNATS(nc, "open.ask")
 	internalSub := s.subscribeNATS(nc, "stomp.>")
-	anna := s.loginAs("anna")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open/ask")
+	annaClient := s.loginAs("anna")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open/ask")
 	for _, replyTo := range []string{"/queue/secret", "/topic/secret", "stomp.queue.secret", "_INBOX.x", "$JS.API.INFO", "/reply/" + strings.Repeat("A", 22) + ".secret"} {
 		c := s.loginAs("mallory")
 		c.SendCommand("SEND", "destination", "/topic/open/ask", "reply-to", replyTo, "receipt", "asked", "body", replyTo)
 		if errorText, _ := readReceiptOrError(t, c); errorText != "" {
 			continue
 		}
-		if f := anna.ExpectMessage(replyTo); f.Get("reply-to") != replyTo {
+		if f := annaClient.ExpectMessage(replyTo); f.Get("reply-to") != replyTo {
 			t.Errorf("got reply-to %q, want %q", f.Get("reply-to"), replyTo)
 		}
 		m, err := responder.NextMsg(poll.Timeout)
@@ -137,11 +137,11 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	nc := s.connectNATS()
 	requestSub := s.subscribeNATS(nc, "stomp.query.svc")
 	topicSub := s.subscribeNATS(nc, "shown")
-	anna := s.loginAs("anna")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/t")
-	anna.SendWithReceipt("SEND", "destination", "/query/svc", "reply-to", "/reply/r")
-	anna.SendWithReceipt("SEND", "destination", "/topic/shown", "reply-to", "/temp-queue/t")
+	annaClient := s.loginAs("anna")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/t")
+	annaClient.SendWithReceipt("SEND", "destination", "/query/svc", "reply-to", "/reply/r")
+	annaClient.SendWithReceipt("SEND", "destination", "/topic/shown", "reply-to", "/temp-queue/t")
 	var replySubjects [2]string
 	for i, sub := range []*nats.Subscription{requestSub, topicSub} {
 		m, err := sub.NextMsg(poll.Timeout)
@@ -152,11 +152,11 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	}
 	for i := range guessCount / len(replySubjects) {
 		for _, subject := range replySubjects {
-			guessed := guessSubject(subject, i)
-			if guessed == subject {
+			guessedSubject := guessSubject(subject, i)
+			if guessedSubject == subject {
 				continue // A guess that replaces only four characters is occasionally correct.
 			}
-			if err := nc.Publish(guessed, []byte("guessed")); err != nil {
+			if err := nc.Publish(guessedSubject, []byte("guessed")); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -164,35 +164,35 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	anna.ExpectIdle()
+	annaClient.ExpectIdle()
 	// The real subjects do reach the client.
 	for _, subject := range replySubjects {
 		if err := nc.Publish(subject, []byte("known")); err != nil {
 			t.Fatal(err)
 		}
-		anna.ExpectMessage("known")
+		annaClient.ExpectMessage("known")
 	}
 	// An inbox accepts only one reply.
 	if err := errors.Join(nc.Publish(replySubjects[0], []byte("second")), nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	anna.ExpectIdle()
+	annaClient.ExpectIdle()
 }
 
 // guessSubject returns a copy of a real reply subject in which the random part is replaced, fully or in part.
 func guessSubject(subject string, attempt int) string {
 	var b [16]byte
 	_, _ = rand.Read(b[:])
-	random := base64.RawURLEncoding.EncodeToString(b[:])
+	randomText := base64.RawURLEncoding.EncodeToString(b[:])
 	tokens := strings.Split(subject, ".")
-	last := len(tokens) - 1
+	lastIndex := len(tokens) - 1
 	switch {
 	case tokens[0] != "_INBOX": // _natstomp.reply.<node>.t<random>, with the correct node.
-		tokens[last] = "t" + random
+		tokens[lastIndex] = "t" + randomText
 	case attempt%2 == 0: // _INBOX.<random>.<number>, with the correct number.
-		tokens[1] = random
+		tokens[1] = randomText
 	default:
-		tokens[1] = tokens[1][:len(tokens[1])-4] + random[:4]
+		tokens[1] = tokens[1][:len(tokens[1])-4] + randomText[:4]
 	}
 	return strings.Join(tokens, ".")
 }

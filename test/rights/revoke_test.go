@@ -18,7 +18,7 @@ func TestReloadDuringSubscribe(t *testing.T) {
 	t.Parallel()
 	const allowPolicy, denyPolicy = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
 	s := startServer(t, denyPolicy, nil)
-	root := s.loginAs("root")
+	rootClient := s.loginAs("root")
 	rounds := tier.Pick(6, 10, 30)
 	for round := range rounds {
 		s.setPolicy(allowPolicy)
@@ -42,12 +42,12 @@ func TestReloadDuringSubscribe(t *testing.T) {
 			c.ExpectError("access denied, no right to read /")
 		}
 	}
-	root.ExpectIdle()
+	rootClient.ExpectIdle()
 }
 
-// TestRevocationReleasesSessionState checks what happens when a session loses its permission while it has unacked
-// messages, a pending request and an open transaction. The messages are requeued, the durable subscription keeps its
-// position, the requester gets an error, the transaction is aborted, and other sessions are not affected.
+// TestRevocationReleasesSessionState revokes the permission of a session that has unacked messages, a pending request
+// and an open transaction. The messages must be requeued, and the durable subscription must keep its position. The
+// requester must get an error, and the transaction must be aborted. Other sessions must not be affected.
 func TestRevocationReleasesSessionState(t *testing.T) {
 	t.Parallel()
 	const revokedPolicy = "p, root, *, >, *, allow\np, *, events, open.>, *, allow\np, mallory, queues, filled, write, allow\n"
@@ -56,15 +56,15 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, fullPolicy, nil)
-			root := s.loginAs("root")
-			others := make([]*rig.Client, 20)
-			for i := range others {
-				others[i] = s.loginOver(transport, fmt.Sprint("other", i))
-				others[i].SendWithReceipt("SUBSCRIBE", "id", "1", "destination", fmt.Sprintf("/topic/open/%d", i))
+			rootClient := s.loginAs("root")
+			unaffectedClients := make([]*rig.Client, 20)
+			for i := range unaffectedClients {
+				unaffectedClients[i] = s.loginOver(transport, fmt.Sprint("other", i))
+				unaffectedClients[i].SendWithReceipt("SUBSCRIBE", "id", "1", "destination", fmt.Sprintf("/topic/open/%d", i))
 			}
 			for i := range 4 {
-				root.SendWithReceipt("SEND", "destination", "/queue/secret", "body", fmt.Sprint(i))
-				root.SendWithReceipt("SEND", "destination", "/topic-store/secret", "body", fmt.Sprint(i))
+				rootClient.SendWithReceipt("SEND", "destination", "/queue/secret", "body", fmt.Sprint(i))
+				rootClient.SendWithReceipt("SEND", "destination", "/topic-store/secret", "body", fmt.Sprint(i))
 			}
 			c := s.loginOver(transport, "mallory")
 			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client-individual")
@@ -79,8 +79,8 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 				}
 			}
 			c.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", "/query/secret")
-			root.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
-			root.SendWithReceipt("SEND", "destination", "/query/secret", "reply-to", "/reply/r", "body", "asked")
+			rootClient.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
+			rootClient.SendWithReceipt("SEND", "destination", "/query/secret", "reply-to", "/reply/r", "body", "asked")
 			c.ExpectMessage("asked")
 			c.SendWithReceipt("BEGIN", "transaction", "t")
 			c.SendWithReceipt("SEND", "destination", "/queue/filled", "transaction", "t", "body", "never")
@@ -88,27 +88,27 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 			start := time.Now()
 			s.setPolicy(revokedPolicy)
 			c.ExpectError("access denied, no right to read /")
-			if f := root.ExpectFrame("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
+			if f := rootClient.ExpectFrame("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
 				t.Errorf("the request was answered by %s, want an error at once", f)
 			}
-			root.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client")
+			rootClient.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client")
 			for i := range 4 {
-				if f := root.ExpectMessage(fmt.Sprint(i)); f.Get("redelivered") != "true" {
+				if f := rootClient.ExpectMessage(fmt.Sprint(i)); f.Get("redelivered") != "true" {
 					t.Errorf("got %s, want redelivered:true", f)
 				}
 			}
 			if elapsed := time.Since(start); tier.IsLong() && elapsed > 15*time.Second {
 				t.Errorf("the unacked messages were redelivered only after %v", elapsed)
 			}
-			for i, other := range others {
-				root.SendWithReceipt("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")
-				if other.ExpectMessage("still there"); other.HeartbeatCount() > 0 {
-					t.Errorf("a session that kept its permission got %d heart-beats", other.HeartbeatCount())
+			for i, unaffectedClient := range unaffectedClients {
+				rootClient.SendWithReceipt("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")
+				if unaffectedClient.ExpectMessage("still there"); unaffectedClient.HeartbeatCount() > 0 {
+					t.Errorf("a session that kept its permission got %d heart-beats", unaffectedClient.HeartbeatCount())
 				}
 			}
-			root.SendWithReceipt("SEND", "destination", "/queue/filled", "body", "first")
-			root.SendWithReceipt("SUBSCRIBE", "id", "f", "destination", "/queue/filled")
-			root.ExpectMessage("first")
+			rootClient.SendWithReceipt("SEND", "destination", "/queue/filled", "body", "first")
+			rootClient.SendWithReceipt("SUBSCRIBE", "id", "f", "destination", "/queue/filled")
+			rootClient.ExpectMessage("first")
 			s.setPolicy(fullPolicy)
 			c = s.loginOver(transport, "mallory")
 			c.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "ack", "client-individual")

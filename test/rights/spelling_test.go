@@ -83,7 +83,7 @@ func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, secretPolicy, nil)
-	root := s.loginAs("root")
+	rootClient := s.loginAs("root")
 	for _, pattern := range messagingPatterns[:3] {
 		t.Run(pattern.prefix, func(t *testing.T) {
 			acceptedCount := 0
@@ -100,8 +100,8 @@ func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 				}
 				acceptedCount++
 				c.SendWithReceipt("SUBSCRIBE", "id", "end", "destination", "/topic/end")
-				root.SendWithReceipt("SEND", "destination", "/"+pattern.prefix+"/secret/a", "body", "secret")
-				root.SendWithReceipt("SEND", "destination", "/topic/end", "body", "end")
+				rootClient.SendWithReceipt("SEND", "destination", "/"+pattern.prefix+"/secret/a", "body", "secret")
+				rootClient.SendWithReceipt("SEND", "destination", "/topic/end", "body", "end")
 				if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "end" {
 					t.Fatalf("SUBSCRIBE to %q gave %s %q", destination, f, f.Body)
 				}
@@ -169,9 +169,9 @@ func TestLoginCannotImpersonate(t *testing.T) {
 func TestSubPlaceholderMatchesOneToken(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, *, queues, inbox.{sub}, *, allow\np, *, events, user.{sub}.>, *, allow\n", nil)
-	anna := s.loginAs("anna")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/anna")
-	anna.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/user/anna/>")
+	annaClient := s.loginAs("anna")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/anna")
+	annaClient.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/user/anna/>")
 	for login, destination := range map[string]string{
 		"*": "/queue/inbox/anna", "anna.x": "/queue/inbox/anna/x", "anna/x": "/queue/inbox/anna/x",
 		">": "/topic/user/anna/x", "bob": "/queue/inbox/anna", "Anna": "/queue/inbox/anna", "": "/queue/inbox/anna", "{sub}": "/queue/inbox/anna",

@@ -17,15 +17,15 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 	const childRules = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n"
 	const annaRule, bobRule = "p, anna, events, a, read, allow\n", "p, bob, events, a, read, allow\n"
 	s := startServer(t, childRules+annaRule, nil)
-	root := s.loginAs("root")
-	anna, bob := s.loginAs("anna"), s.loginAs("bob")
-	for i, c := range []*rig.Client{anna, bob} {
+	rootClient := s.loginAs("root")
+	annaClient, bobClient := s.loginAs("anna"), s.loginAs("bob")
+	for i, c := range []*rig.Client{annaClient, bobClient} {
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/a/>")
 		c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/a/#", "x-group", fmt.Sprint("group", i))
 	}
 	publish := func() {
-		root.SendWithReceipt("SEND", "destination", "/topic/a", "body", "parent")
-		root.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "child")
+		rootClient.SendWithReceipt("SEND", "destination", "/topic/a", "body", "parent")
+		rootClient.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "child")
 	}
 	expectMessages := func(c *rig.Client, parentCount, childCount int) {
 		t.Helper()
@@ -39,23 +39,23 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 		c.ExpectIdle()
 	}
 	publish()
-	expectMessages(anna, 2, 2)
-	expectMessages(bob, 0, 2)
+	expectMessages(annaClient, 2, 2)
+	expectMessages(bobClient, 0, 2)
 
 	s.setPolicy(childRules + annaRule + bobRule) // The new permission applies to new subscriptions only.
-	bob.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
+	bobClient.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
 	publish()
-	expectMessages(anna, 2, 2)
-	expectMessages(bob, 1, 3)
-	bob.SendWithReceipt("UNSUBSCRIBE", "id", "3")
+	expectMessages(annaClient, 2, 2)
+	expectMessages(bobClient, 1, 3)
+	bobClient.SendWithReceipt("UNSUBSCRIBE", "id", "3")
 
 	s.setPolicy(childRules)
-	anna.ExpectError("access denied, no right to read /topic/a/")
+	annaClient.ExpectError("access denied, no right to read /topic/a/")
 	publish()
-	expectMessages(bob, 0, 2)
+	expectMessages(bobClient, 0, 2)
 
 	s.setPolicy("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
-	bob.ExpectError("access denied, no right to read /topic/a/")
+	bobClient.ExpectError("access denied, no right to read /topic/a/")
 }
 
 // TestDurableWildcardParentNeedsPermission checks that a durable subscription to "a.>" delivers the stored messages of
@@ -66,34 +66,34 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
 	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
 	s := startServer(t, childRules+parentRule, nil)
-	root := s.loginAs("root")
+	rootClient := s.loginAs("root")
 	subscribeDurable := func() *rig.Client {
 		c := s.loginAs("anna")
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
 		return c
 	}
-	anna := subscribeDurable()
-	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
-	anna.ExpectMessage("above 1") // The message stays unacked.
+	annaClient := subscribeDurable()
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
+	annaClient.ExpectMessage("above 1") // The message stays unacked.
 	s.setPolicy(childRules)
-	anna.ExpectError("access denied, no right to read /topic-store/a/")
-	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
-	root.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
-	anna = subscribeDurable()
-	anna.SendCommand("ACK", "id", anna.ExpectMessage("below 1").Get("ack"))
-	anna.ExpectIdle()
+	annaClient.ExpectError("access denied, no right to read /topic-store/a/")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
+	annaClient = subscribeDurable()
+	annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
+	annaClient.ExpectIdle()
 	s.setPolicy(childRules + parentRule)
-	permitted := subscribeDurable() // anna's earlier session, which subscribed without the permission, is still open.
-	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
+	permittedClient := subscribeDurable() // anna's earlier session, which subscribed without the permission, is still open.
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
 	got := map[string]bool{}
 	for range 2 {
-		f := permitted.ExpectFrame("MESSAGE")
+		f := permittedClient.ExpectFrame("MESSAGE")
 		got[string(f.Body)] = true
-		permitted.SendCommand("ACK", "id", f.Get("ack"))
+		permittedClient.SendCommand("ACK", "id", f.Get("ack"))
 	}
 	if !got["above 1"] || !got["above 3"] {
 		t.Errorf("got %v, want the unacked message and the new one", got)
 	}
-	anna.ExpectIdle()
-	permitted.ExpectIdle()
+	annaClient.ExpectIdle()
+	permittedClient.ExpectIdle()
 }

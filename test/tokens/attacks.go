@@ -54,8 +54,8 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for _, alg := range []string{"none", "None", "nOnE", "NONE", "", "hs256", "ES256K", "HS256 "} {
 		header := Base64(fmt.Sprintf(`{"alg":%q,"typ":"JWT"}`, alg))
 		add("J1 alg "+alg, header+"."+Base64(validClaims)+".", auth.CodeMalformed)
-		signed := Sign(t, now, hmacSigner, nil, nil)
-		add("J1 alg "+alg+" with a signature", header+"."+Base64(validClaims)+signed[strings.LastIndex(signed, "."):], auth.CodeMalformed)
+		signedToken := Sign(t, now, hmacSigner, nil, nil)
+		add("J1 alg "+alg+" with a signature", header+"."+Base64(validClaims)+signedToken[strings.LastIndex(signedToken, "."):], auth.CodeMalformed)
 	}
 	add("J1 no alg", SignRaw(t, hmacSigner, `{"typ":"JWT"}`, validClaims), auth.CodeMalformed)
 	add("J1 alg null", SignRaw(t, hmacSigner, `{"alg":null}`, validClaims), auth.CodeMalformed)
@@ -76,8 +76,8 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	add("J3 HS384 by the secret of HS512", Sign(t, now, hmacSigner, Values{"alg": "HS384"}, nil), "")
 
 	for alg := range Signers() {
-		attacker := Signer{"ES256", NewECKey(ecdsaSigner.Key.(*ecdsa.PrivateKey).Curve)}
-		attackerJWK, err := json.Marshal(JWK("mine", "ES256", attacker.Key))
+		attackerSigner := Signer{"ES256", NewECKey(ecdsaSigner.Key.(*ecdsa.PrivateKey).Curve)}
+		attackerJWK, err := json.Marshal(JWK("mine", "ES256", attackerSigner.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +85,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 			"jwk": {"jwk": json.RawMessage(attackerJWK)}, "jku": {"jku": "https://127.0.0.1:1/jwks"}, "x5u": {"x5u": "https://127.0.0.1:1/c"},
 			"x5c": {"x5c": []string{"MIIB"}}, "jku and kid": {"jku": "https://127.0.0.1:1/jwks", "kid": alg},
 		} {
-			add("J4 "+name+" of the attacker, "+alg, Sign(t, now, attacker, header, nil), "")
+			add("J4 "+name+" of the attacker, "+alg, Sign(t, now, attackerSigner, header, nil), "")
 		}
 	}
 
@@ -97,21 +97,21 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 
 	for alg, s := range Signers() {
 		kid := Values{"kid": alg}
-		text := Sign(t, now, s, kid, nil)
-		dot := strings.LastIndex(text, ".")
-		other := Sign(t, now, s, kid, Values{"sub": "mallory"})
-		altered := []byte(text)
-		altered[dot+5] ^= 1
-		add("J6 altered signature "+alg, string(altered), "")
-		add("J6 no signature "+alg, text[:dot+1], auth.CodeSignature)
-		add("J6 no third part "+alg, text[:dot], auth.CodeMalformed)
-		add("J6 short signature "+alg, text[:len(text)-4], "")
-		add("J6 signature of another token "+alg, text[:dot]+other[strings.LastIndex(other, "."):], auth.CodeSignature)
-		header, _, _ := strings.Cut(text, ".")
-		add("J7 altered payload "+alg, header+"."+Base64(mergeJSON(t, Values{"sub": "root", "exp": now.Add(time.Hour).Unix()}, nil))+text[dot:], auth.CodeSignature)
-		add("J7 trailing space "+alg, text+" ", auth.CodeMalformed)
-		add("J7 trailing newline "+alg, text+"\n", auth.CodeMalformed)
-		add("J7 padded "+alg, text+"=", auth.CodeMalformed)
+		validToken := Sign(t, now, s, kid, nil)
+		lastDotIndex := strings.LastIndex(validToken, ".")
+		otherUserToken := Sign(t, now, s, kid, Values{"sub": "mallory"})
+		alteredToken := []byte(validToken)
+		alteredToken[lastDotIndex+5] ^= 1
+		add("J6 altered signature "+alg, string(alteredToken), "")
+		add("J6 no signature "+alg, validToken[:lastDotIndex+1], auth.CodeSignature)
+		add("J6 no third part "+alg, validToken[:lastDotIndex], auth.CodeMalformed)
+		add("J6 short signature "+alg, validToken[:len(validToken)-4], "")
+		add("J6 signature of another token "+alg, validToken[:lastDotIndex]+otherUserToken[strings.LastIndex(otherUserToken, "."):], auth.CodeSignature)
+		header, _, _ := strings.Cut(validToken, ".")
+		add("J7 altered payload "+alg, header+"."+Base64(mergeJSON(t, Values{"sub": "root", "exp": now.Add(time.Hour).Unix()}, nil))+validToken[lastDotIndex:], auth.CodeSignature)
+		add("J7 trailing space "+alg, validToken+" ", auth.CodeMalformed)
+		add("J7 trailing newline "+alg, validToken+"\n", auth.CodeMalformed)
+		add("J7 padded "+alg, validToken+"=", auth.CodeMalformed)
 	}
 	header := `{"alg":"HS256"}`
 	add("J7 sub twice", SignRaw(t, hmacSigner, header, `{"sub":"bob",`+validClaims[1:]), auth.CodeMalformed)

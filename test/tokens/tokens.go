@@ -95,12 +95,12 @@ func JWK(kid, alg string, key any) map[string]any {
 	case *rsa.PrivateKey:
 		return withMembers(map[string]any{"kty": "RSA", "n": b64(k.N.Bytes()), "e": b64(big.NewInt(int64(k.E)).Bytes())})
 	case *ecdsa.PrivateKey:
-		point, err := k.PublicKey.Bytes()
+		publicPoint, err := k.PublicKey.Bytes()
 		if err != nil {
 			panic(err)
 		}
-		coordinateSize := (len(point) - 1) / 2
-		return withMembers(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(point[1 : 1+coordinateSize]), "y": b64(point[1+coordinateSize:])})
+		coordinateSize := (len(publicPoint) - 1) / 2
+		return withMembers(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(publicPoint[1 : 1+coordinateSize]), "y": b64(publicPoint[1+coordinateSize:])})
 	case ed25519.PrivateKey:
 		return withMembers(map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(k.Public().(ed25519.PublicKey))})
 	case []byte:
@@ -122,12 +122,12 @@ func KeySet(t testing.TB, keys ...map[string]any) []byte {
 // SignRaw returns a signed token with exactly the given header and payload, which need not be valid JSON.
 func SignRaw(t testing.TB, s Signer, header, payload string) string {
 	t.Helper()
-	text := Base64(header) + "." + Base64(payload)
-	signature, err := jwt.GetSigningMethod(s.Algorithm).Sign(text, s.Key)
+	signingInput := Base64(header) + "." + Base64(payload)
+	signature, err := jwt.GetSigningMethod(s.Algorithm).Sign(signingInput, s.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return text + "." + Base64(string(signature))
+	return signingInput + "." + Base64(string(signature))
 }
 
 // Base64 encodes one part of a token as unpadded base64url.

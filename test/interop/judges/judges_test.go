@@ -59,18 +59,18 @@ func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 	s = s.WithDisconnects()
 	want := func(step int) []string { return s.Steps[step].Responses[judges.Natstomp] }
 	// After a failed step, do not wait for the responses to later steps.
-	currentStep, lastResponses, failed := 0, []string(nil), false
+	currentStep, lastResponses, earlierStepFailed := 0, []string(nil), false
 	got, err := judges.Play(s, srv, runID(s, ""), func(step int, got []string) (bool, time.Duration) {
 		if step != currentStep {
-			failed = failed || !matchesRecording(s.Steps[currentStep], lastResponses)
+			earlierStepFailed = earlierStepFailed || !matchesRecording(s.Steps[currentStep], lastResponses)
 			currentStep = step
 		}
 		lastResponses = got
-		done := matchesRecording(s.Steps[step], got)
-		if done && slices.Contains(orderedConsumerSessions, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
+		stepComplete := matchesRecording(s.Steps[step], got)
+		if stepComplete && slices.Contains(orderedConsumerSessions, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
 			waitForPullRequest(t, srv, runID(s, ""))
 		}
-		return failed || done, poll.Timeout
+		return earlierStepFailed || stepComplete, poll.Timeout
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -194,9 +194,9 @@ func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]strin
 		}
 	}
 	for i, st := range s.Steps {
-		for _, other := range got[1:] {
-			if !slices.Equal(got[0][i], other[i]) {
-				t.Errorf("responses differ between runs: %s\nfirst  %s\nlater  %s", st, formatResponses(got[0][i]), formatResponses(other[i]))
+		for _, laterRound := range got[1:] {
+			if !slices.Equal(got[0][i], laterRound[i]) {
+				t.Errorf("responses differ between runs: %s\nfirst  %s\nlater  %s", st, formatResponses(got[0][i]), formatResponses(laterRound[i]))
 			}
 		}
 	}

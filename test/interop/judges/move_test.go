@@ -41,16 +41,16 @@ func TestMoveMessages(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			sourcePool := testserver.NewPool[stoppableServer](t)
-			source := serverFor(t, sourcePool, name, &judges.Session{}).Address()
-			target := serverFor(t, targetPool, judges.Natstomp, &judges.Session{}).Address()
+			sourceAddr := serverFor(t, sourcePool, name, &judges.Session{}).Address()
+			targetAddr := serverFor(t, targetPool, judges.Natstomp, &judges.Session{}).Address()
 			queue := "/queue/move-from-" + name
-			fillQueue(t, source, queue)
+			fillQueue(t, sourceAddr, queue)
 
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, "move.py"), []byte(blocks[0][1]), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			command := strings.NewReplacer("old.example:61613", source, "new.example:61613", target, "/queue/orders", queue).Replace(blocks[1][1])
+			command := strings.NewReplacer("old.example:61613", sourceAddr, "new.example:61613", targetAddr, "/queue/orders", queue).Replace(blocks[1][1])
 			ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, "sh", "-ec", command)
@@ -59,8 +59,8 @@ func TestMoveMessages(t *testing.T) {
 			if want := fmt.Sprintf("%d messages moved\n", movedMessageCount); err != nil || string(out) != want {
 				t.Fatalf("%v, it printed %q, want %q", err, out, want)
 			}
-			expectMovedMessages(t, target, queue)
-			expectEmptyQueue(t, source, queue)
+			expectMovedMessages(t, targetAddr, queue)
+			expectEmptyQueue(t, sourceAddr, queue)
 		})
 	}
 }

@@ -29,12 +29,12 @@ type Server interface {
 // After each step, and again after each response, Play calls isComplete with the step's responses so far. It moves on
 // to the next step when isComplete returns true, or when no response arrives within the returned duration.
 func Play(s *Session, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
-	p := &player{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan event), done: make(chan struct{})}
+	p := &player{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan connEvent), done: make(chan struct{})}
 	defer p.closeAll()
 	responses := make([][]string, 0, len(s.Steps))
 	for i, st := range s.Steps {
 		if err := p.runStep(st); err != nil {
-			return responses, fmt.Errorf("%s: %w", st.text, err)
+			return responses, fmt.Errorf("%s: %w", st.sourceLine, err)
 		}
 		responses = append(responses, p.collectResponses(func(got []string) (bool, time.Duration) { return isComplete(i, got) }))
 	}
@@ -47,7 +47,7 @@ type player struct {
 	server  Server
 	runID   string
 	conns   map[string]*conn
-	events  chan event
+	events  chan connEvent
 	done    chan struct{}
 	readers sync.WaitGroup
 }
@@ -55,19 +55,19 @@ type player struct {
 // conn is a client connection of a session. Its reader goroutine uses only nc and readDone. The player owns the other
 // fields.
 type conn struct {
-	name     string
-	nc       net.Conn
-	readDone chan struct{} // Closed when the reader reaches the end of the connection.
-	version  string
-	closed   bool
-	messages map[string]*frame.Frame // The most recent MESSAGE for each body.
+	name              string
+	nc                net.Conn
+	readDone          chan struct{} // Closed when the reader reaches the end of the connection.
+	version           string
+	closed            bool
+	lastMessageByBody map[string]*frame.Frame // The most recent MESSAGE for each body.
 }
 
-// event is a frame that a connection received or, if err is set, the end of that connection.
-type event struct {
-	conn     *conn
-	received *frame.Frame
-	err      error
+// connEvent is a frame that a connection received. If err is set, it marks the end of that connection instead.
+type connEvent struct {
+	conn          *conn
+	receivedFrame *frame.Frame
+	err           error
 }
 
 func (p *player) closeAll() {
@@ -87,7 +87,7 @@ func (p *player) openConn(name string) (*conn, error) {
 		old.closed = true
 		_ = old.nc.Close()
 	}
-	c := &conn{name: name, nc: nc, readDone: make(chan struct{}), messages: map[string]*frame.Frame{}}
+	c := &conn{name: name, nc: nc, readDone: make(chan struct{}), lastMessageByBody: map[string]*frame.Frame{}}
 	p.conns[name] = c
 	p.readers.Go(func() { p.readLoop(c) })
 	return c, nil
@@ -104,7 +104,7 @@ func (p *player) readLoop(c *conn) {
 			close(c.readDone)
 		}
 		select {
-		case p.events <- event{c, f, err}:
+		case p.events <- connEvent{c, f, err}:
 		case <-p.done:
 			return
 		}
@@ -142,7 +142,7 @@ func (p *player) collectResponses(isComplete func([]string) (bool, time.Duration
 
 // formatEvent returns the response line for an event. It returns "" for the end of a connection that is already known
 // to be closed.
-func (p *player) formatEvent(e event) string {
+func (p *player) formatEvent(e connEvent) string {
 	c := e.conn
 	switch {
 	case e.err == nil:
@@ -154,13 +154,13 @@ func (p *player) formatEvent(e event) string {
 		c.closed = true
 		return c.name + " closed"
 	}
-	switch e.received.Command {
+	switch e.receivedFrame.Command {
 	case frame.CONNECTED:
-		c.version = e.received.Header.Get("version")
+		c.version = e.receivedFrame.Header.Get("version")
 	case frame.MESSAGE:
-		c.messages[string(e.received.Body)] = e.received
+		c.lastMessageByBody[string(e.receivedFrame.Body)] = e.receivedFrame
 	}
-	line := FormatResponse(c.version, e.received, func(value string) bool {
+	line := FormatResponse(c.version, e.receivedFrame, func(value string) bool {
 		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
 	})
 	return c.name + "< " + p.restoreIDVariable(line)
@@ -179,8 +179,8 @@ func (p *player) expandVariables(s string) string {
 			return p.runID
 		}
 		parts := strings.Split(name, ".")
-		if c := p.conns[parts[0]]; c != nil && len(parts) == 3 && c.messages[parts[1]] != nil {
-			return c.messages[parts[1]].Header.Get(parts[2])
+		if c := p.conns[parts[0]]; c != nil && len(parts) == 3 && c.lastMessageByBody[parts[1]] != nil {
+			return c.lastMessageByBody[parts[1]].Header.Get(parts[2])
 		}
 		return "missing"
 	})

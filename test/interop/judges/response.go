@@ -10,8 +10,9 @@ import (
 	"github.com/natstomp/natstomp/test/conformance"
 )
 
-// This file defines which parts of a broker's responses the tests compare, namely those that a client application
-// relies on: the frames on each connection, their order, certain headers, the body, and whether the connection closes.
+// This file defines which parts of a broker's responses the tests compare. These are the parts that a client
+// application relies on: the frames on each connection, their order, certain headers, the body, and whether the
+// connection closes.
 
 // ignoredMessageHeaders lists the MESSAGE headers that are not compared when they have the given value, where * means
 // any value. Applications do not rely on them, or they vary between runs. All other headers are compared, because a
@@ -48,8 +49,8 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
 		name, value := f.Header.GetAt(i)
-		if compared := comparedHeaders[f.Command]; compared != nil {
-			if !slices.Contains(compared, name) {
+		if comparedNames := comparedHeaders[f.Command]; comparedNames != nil {
+			if !slices.Contains(comparedNames, name) {
 				continue
 			}
 		} else if v, found := ignoredMessageHeaders[name]; found && (v == "*" || v == value) {
@@ -71,19 +72,19 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 	return line
 }
 
-var responseOriginPattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
+var responseSourcePattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
 
 // SortsBefore reports whether response a is recorded before response b even if a arrived later. Brokers guarantee no
 // order between connections or between subscriptions, so responses are sorted by connection name and then by
 // subscription id.
 func SortsBefore(a, b string) bool {
-	originA, originB := responseOriginPattern.FindStringSubmatch(a), responseOriginPattern.FindStringSubmatch(b)
-	return originA[1] < originB[1] || originA[1] == originB[1] && originA[2] != "" && originA[2] < originB[2]
+	sourceA, sourceB := responseSourcePattern.FindStringSubmatch(a), responseSourcePattern.FindStringSubmatch(b)
+	return sourceA[1] < sourceB[1] || sourceA[1] == sourceB[1] && sourceA[2] != "" && sourceA[2] < sourceB[2]
 }
 
 // ResponsesMatch reports whether natstomp's responses equal those of another broker. It ignores the headers of an ERROR
-// and a close that directly follows it, because natstomp adds the receipt-id and closes the connection, as the
-// specification requires, while the other brokers often do not.
+// and a close that directly follows the ERROR. The specification requires a receipt-id and a close, and natstomp sends
+// both, but the other brokers often do not.
 func ResponsesMatch(natstompResponses, brokerResponses []string) bool {
 	return slices.Equal(simplifyErrors(natstompResponses), simplifyErrors(brokerResponses))
 }

@@ -45,16 +45,16 @@ type Step struct {
 	Body  string
 	// Responses maps each broker's name to its response lines. See [FormatResponse].
 	Responses map[string][]string
-	// Reason explains why natstomp responds differently from the reference brokers. It comes from the step's "why"
-	// line.
-	Reason string
+	// DifferenceReason explains why natstomp responds differently from the reference brokers. It comes from the step's
+	// "why" line.
+	DifferenceReason string
 
-	text          string   // The step's line in the file.
+	sourceLine    string   // The step's line in the file.
 	trailingLines []string // Comments and empty lines after the responses.
 }
 
 // String returns the step's line as it appears in the file.
-func (st *Step) String() string { return st.text }
+func (st *Step) String() string { return st.sourceLine }
 
 // RestartsServer reports whether the session restarts the broker. A session that does so needs its own broker instance.
 func (s *Session) RestartsServer() bool {
@@ -65,7 +65,7 @@ func (s *Session) RestartsServer() bool {
 func (s *Session) stepsText() string {
 	var text strings.Builder
 	for _, st := range s.Steps {
-		text.WriteString(st.text + "\n")
+		text.WriteString(st.sourceLine + "\n")
 	}
 	return text.String()
 }
@@ -126,7 +126,7 @@ func (s *Session) parseLine(line string) error {
 	case m != nil:
 		words, body, _, err := conformance.SplitLine(line[len(m[0]):])
 		s.Steps = append(s.Steps, &Step{
-			Conn: m[1], Verb: m[2] + m[3] + m[4], Words: words, Body: body, Responses: map[string][]string{}, text: line,
+			Conn: m[1], Verb: m[2] + m[3] + m[4], Words: words, Body: body, Responses: map[string][]string{}, sourceLine: line,
 		})
 		return err
 	case lastStep == nil:
@@ -156,7 +156,7 @@ func (s *Session) parseSetting(line string) error {
 // parseResponse parses an indented "label: text" line. The label is "why", "all", or a list of broker names.
 func (st *Step) parseResponse(label, text string) error {
 	if label == "why" {
-		st.Reason = text
+		st.DifferenceReason = text
 		return nil
 	}
 	names := strings.Fields(label)
@@ -176,7 +176,7 @@ func (st *Step) parseResponse(label, text string) error {
 func (s *Session) String() string {
 	lines := slices.Clone(s.headerLines)
 	for _, st := range s.Steps {
-		lines = append(append(append(lines, st.text), st.responseLines()...), st.trailingLines...)
+		lines = append(append(append(lines, st.sourceLine), st.responseLines()...), st.trailingLines...)
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
@@ -185,15 +185,15 @@ func (s *Session) String() string {
 // share their lines.
 func (st *Step) responseLines() []string {
 	var lines []string
-	listed := map[string]bool{}
+	listedBrokers := map[string]bool{}
 	for i, name := range brokerNames {
-		if listed[name] {
+		if listedBrokers[name] {
 			continue
 		}
 		var agreeingBrokers []string
 		for _, other := range brokerNames[i:] {
 			if slices.Equal(st.Responses[name], st.Responses[other]) {
-				agreeingBrokers, listed[other] = append(agreeingBrokers, other), true
+				agreeingBrokers, listedBrokers[other] = append(agreeingBrokers, other), true
 			}
 		}
 		label := strings.Join(agreeingBrokers, " ")
@@ -204,8 +204,8 @@ func (st *Step) responseLines() []string {
 			lines = append(lines, "\t"+label+": "+response)
 		}
 	}
-	if st.Reason != "" {
-		lines = append(lines, "\twhy: "+st.Reason)
+	if st.DifferenceReason != "" {
+		lines = append(lines, "\twhy: "+st.DifferenceReason)
 	}
 	return lines
 }
@@ -228,42 +228,42 @@ func (s *Session) WithDisconnects() *Session {
 			delete(openConns, st.Conn)
 		}
 	}
-	extended := *s
+	extendedSession := *s
 	for _, conn := range slices.Sorted(maps.Keys(openConns)) {
-		extended.Steps = append(extended.Steps[:len(extended.Steps):len(extended.Steps)], &Step{
-			Conn: conn, Verb: ">", Words: []string{"DISCONNECT", "receipt:end"}, text: "final DISCONNECT of " + conn,
+		extendedSession.Steps = append(extendedSession.Steps[:len(extendedSession.Steps):len(extendedSession.Steps)], &Step{
+			Conn: conn, Verb: ">", Words: []string{"DISCONNECT", "receipt:end"}, sourceLine: "final DISCONNECT of " + conn,
 			Responses: map[string][]string{Natstomp: {conn + "< RECEIPT receipt-id:end", conn + " closed"}},
 		})
 	}
-	return &extended
+	return &extendedSession
 }
 
-// CheckReasons checks the "why" lines of the session. It returns an error for each step that has no "why" line although
-// natstomp differs from all reference brokers, and for each step with an unnecessary "why" line.
+// CheckReasons checks the "why" lines of the session. A step needs a "why" line if natstomp differs from all reference
+// brokers. CheckReasons returns one error for each missing and each unnecessary "why" line.
 //
 // Once a "why" line explains that natstomp closes a connection, later steps on that connection need no explanation.
 func (s *Session) CheckReasons() []error {
 	var errs []error
-	closedWithReason := map[string]bool{} // Connections that natstomp closed in a step with a reason.
+	explainedClosedConns := map[string]bool{} // Connections that natstomp closed in a step with a reason.
 	for _, st := range s.Steps {
 		if st.Verb == "connect" {
-			delete(closedWithReason, st.Conn)
+			delete(explainedClosedConns, st.Conn)
 		}
 		natstompResponses := st.Responses[Natstomp]
-		differs := !slices.ContainsFunc(s.ReferenceBrokers, func(brokerName string) bool {
-			return ResponsesMatch(natstompResponses, withoutConnections(st.Responses[brokerName], closedWithReason))
+		differsFromReferences := !slices.ContainsFunc(s.ReferenceBrokers, func(brokerName string) bool {
+			return ResponsesMatch(natstompResponses, withoutConnections(st.Responses[brokerName], explainedClosedConns))
 		})
 		switch {
 		case st.Verb == "connect" && slices.ContainsFunc(brokerNames, func(name string) bool { return st.Responses[name] == nil }):
 			errs = append(errs, fmt.Errorf("%s: a broker has no response, so the session must be recorded", st))
-		case differs && st.Reason == "":
+		case differsFromReferences && st.DifferenceReason == "":
 			errs = append(errs, fmt.Errorf("%s: natstomp differs from all reference brokers, but the step has no why line", st))
-		case !differs && st.Reason != "":
+		case !differsFromReferences && st.DifferenceReason != "":
 			errs = append(errs, fmt.Errorf("%s: natstomp matches a reference broker, but the step has a why line", st))
-		case differs:
+		case differsFromReferences:
 			for _, response := range natstompResponses {
 				if conn, closed := strings.CutSuffix(response, " closed"); closed {
-					closedWithReason[conn] = true
+					explainedClosedConns[conn] = true
 				}
 			}
 		}

@@ -19,7 +19,7 @@ import (
 
 // writeUnitFile writes a temporary copy of deploy/natstomp.service that refers to the binary built for the tests. It
 // returns the unit's text, the path of the copy and the path of the binary.
-func writeUnitFile(t *testing.T) (text, file, binary string) {
+func writeUnitFile(t *testing.T) (unitText, file, binary string) {
 	t.Helper()
 	source, err := os.ReadFile("../../../deploy/natstomp.service")
 	if err != nil {
@@ -28,12 +28,12 @@ func writeUnitFile(t *testing.T) (text, file, binary string) {
 	if binary, err = testserver.Binary(); err != nil {
 		t.Fatal(err)
 	}
-	text = strings.ReplaceAll(string(source), "/usr/local/bin/natstomp", binary)
+	unitText = strings.ReplaceAll(string(source), "/usr/local/bin/natstomp", binary)
 	file = filepath.Join(t.TempDir(), "natstomp.service")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(unitText), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return text, file, binary
+	return unitText, file, binary
 }
 
 // TestSystemdUnitFile checks that systemd-analyze accepts the unit file and rates its security exposure at no more than

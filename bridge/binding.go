@@ -24,15 +24,15 @@ var (
 	ErrNoConsumer = errors.New("the binding names no consumer")
 )
 
-// bindings resolves the destinations that the configuration binds to existing JetStream streams and consumers.
-type bindings struct {
-	b        *Bridge
-	streams  lazyCache[*stream.Stream]
-	subjects lazyCache[string] // caches the subject found for each destination whose binding names none
+// bindingResolver resolves the destinations that the configuration binds to existing JetStream streams and consumers.
+type bindingResolver struct {
+	b                     *Bridge
+	streams               lazyCache[*stream.Stream]
+	subjectsByDestination lazyCache[string] // caches the subject found for each destination whose binding names none
 }
 
 // stream returns the stream of a binding and caches it. A binding may name only a subject and no stream.
-func (bs *bindings) stream(binding *router.Binding) (*stream.Stream, error) {
+func (bs *bindingResolver) stream(binding *router.Binding) (*stream.Stream, error) {
 	name := binding.Stream
 	if name == "" {
 		name = " " + binding.Subject // The leading space avoids a clash with real stream names.
@@ -40,7 +40,7 @@ func (bs *bindings) stream(binding *router.Binding) (*stream.Stream, error) {
 	return bs.streams.get(name, func() (*stream.Stream, error) { return bs.findStream(binding) })
 }
 
-func (bs *bindings) findStream(binding *router.Binding) (*stream.Stream, error) {
+func (bs *bindingResolver) findStream(binding *router.Binding) (*stream.Stream, error) {
 	st := stream.NewStream(bs.b.Streams, binding.Stream)
 	st.Bound = true
 	if binding.Stream == "" {
@@ -66,39 +66,41 @@ func bindingError(binding *router.Binding, err error) error {
 	return fmt.Errorf("binding of %s: %w", binding.Destination, err)
 }
 
-// target returns the stream and subject in which a SEND to a bound destination is stored.
-func (bs *bindings) target(route router.Route) (*stream.Stream, string, error) {
+// streamAndSubject returns the stream and subject in which a SEND to a bound destination is stored.
+func (bs *bindingResolver) streamAndSubject(route router.Route) (*stream.Stream, string, error) {
 	st, err := bs.stream(route.Binding)
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
-	subject, err := bs.subjects.get(route.Binding.Destination, func() (string, error) { return bs.findSingleSubject(route.Binding) })
+	subject, err := bs.subjectsByDestination.get(route.Binding.Destination, func() (string, error) { return bs.findSingleSubject(route.Binding) })
 	return st, subject, err
 }
 
-// findSingleSubject returns the only literal subject of the bound consumer or, failing that, of the stream.
-func (bs *bindings) findSingleSubject(binding *router.Binding) (string, error) {
-	var candidates [][]string
+// findSingleSubject chooses the subject for SENDs to a binding that names no subject. It uses the bound consumer's
+// filter if that is a single subject without wildcards. Otherwise it applies the same test to the stream's subjects. If
+// both tests fail, it returns ErrNoSubject.
+func (bs *bindingResolver) findSingleSubject(binding *router.Binding) (string, error) {
+	var subjectLists [][]string
 	err := bs.b.Streams.Retry(func(ctx context.Context) error {
 		s, err := bs.b.cfg.Broker.JS.Stream(ctx, binding.Stream)
 		if err != nil {
 			return err
 		}
-		candidates = [][]string{s.CachedInfo().Config.Subjects}
+		subjectLists = [][]string{s.CachedInfo().Config.Subjects}
 		if binding.Consumer != "" {
 			c, err := s.Consumer(ctx, binding.Consumer)
 			if err != nil {
 				return err
 			}
 			cfg := c.CachedInfo().Config
-			candidates = slices.Insert(candidates, 0, []string{cfg.FilterSubject}, cfg.FilterSubjects)
+			subjectLists = slices.Insert(subjectLists, 0, []string{cfg.FilterSubject}, cfg.FilterSubjects)
 		}
 		return nil
 	})
 	if err != nil {
 		return "", bindingError(binding, err)
 	}
-	for _, subjects := range candidates {
+	for _, subjects := range subjectLists {
 		if len(subjects) == 1 && subjects[0] != "" && !strings.ContainsAny(subjects[0], "*>") {
 			return subjects[0], nil
 		}
@@ -107,7 +109,7 @@ func (bs *bindings) findSingleSubject(binding *router.Binding) (string, error) {
 }
 
 // findConsumer returns the consumer that a destination is bound to, and its current state.
-func (bs *bindings) findConsumer(binding *router.Binding) (*stream.Consumer, *jetstream.ConsumerInfo, error) {
+func (bs *bindingResolver) findConsumer(binding *router.Binding) (*stream.Consumer, *jetstream.ConsumerInfo, error) {
 	if binding.Consumer == "" {
 		return nil, nil, fmt.Errorf("binding of %s: %w", binding.Destination, ErrNoConsumer)
 	}

@@ -106,7 +106,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	acks, err := node.nc.SubscribeSync("$JS.ACK.>")
+	ackSub, err := node.nc.SubscribeSync("$JS.ACK.>")
 	if err == nil {
 		err = node.nc.Flush()
 	}
@@ -118,11 +118,11 @@ func TestBoundConsumerLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	consumer.expectBodies(t, numbers(0, 20)...)
+	consumer.expectBodies(t, numberedBodies(0, 20)...)
 	// The messages stay unacked for longer than the ack wait. They are not redelivered, because the bridge sends an
 	// in-progress ack (+WPI) three times per ack wait.
 	for progressReports := map[string]int{}; ; {
-		m, err := acks.NextMsg(poll.Timeout)
+		m, err := ackSub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 	if err := node.send("/queue/q", "last"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.next(t); body != "last" || strings.Contains(head, "redelivered") {
+	if head, body := consumer.nextMessage(t); body != "last" || strings.Contains(head, "redelivered") {
 		t.Errorf("got %q with %q, want the last message, not a redelivery", body, head)
 	}
 }

@@ -51,8 +51,8 @@ type QueueConfig struct {
 	// Watermarks maps stream names to the highest sequence that may have been delivered before this start. Messages up
 	// to the watermark are flagged as redelivered. A queue without an entry uses its last sequence.
 	Watermarks map[string]uint64
-	// CleanShutdown reports whether Watermarks were saved by a clean shutdown. If CleanShutdown is false, every stored
-	// message counts as possibly delivered.
+	// CleanShutdown reports whether a clean shutdown saved the Watermarks. If CleanShutdown is false, all messages
+	// stored before this start are flagged as redelivered.
 	CleanShutdown bool
 }
 
@@ -63,10 +63,10 @@ type Bridge struct {
 	log *slog.Logger
 
 	// State for each kind of destination.
-	topics   *fanout
-	queues   *queueManager
-	store    *topicStream // the stream behind /topic-store
-	bindings *bindings
+	topics      *fanout
+	queues      *queueManager
+	storeStream *topicStream // the stream behind /topic-store
+	bindings    *bindingResolver
 
 	storedTopics  *storedTopics
 	lockSemaphore chan struct{} // capacity 1; serializes this node's calls of withClusterLock
@@ -78,10 +78,10 @@ type Bridge struct {
 
 	// Counters reported by Stats.
 	expiredOnSendCount atomic.Uint64 // messages that had already expired when they were sent
-	missingStreams     atomic.Uint64 // streams that were missing from the store at startup
-	deletedQueues      atomic.Uint64
-	groupDrops         atomic.Uint64
-	durableDrops       atomic.Uint64
+	missingStreamCount atomic.Uint64 // streams that were missing from the store at startup
+	deletedQueueCount  atomic.Uint64
+	groupDropCount     atomic.Uint64
+	durableDropCount   atomic.Uint64
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -94,14 +94,14 @@ func New(cfg Config) *Bridge {
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.Audit, PublishTimeout: cfg.PublishTimeout,
-		AfterOutage: func() { b.storedTopics.refresh() },
+		AfterOutage: func() { b.storedTopics.refreshIndex() },
 	})
 	b.topics = newFanout(b)
 	b.queues = newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
-	b.store = &topicStream{b: b, name: storeStream, description: "natstomp /topic-store", baseSubject: cfg.Store.Subjects}
+	b.storeStream = &topicStream{b: b, name: storeStream, description: "natstomp /topic-store", baseSubject: cfg.Store.Subjects}
 	b.storedTopics, b.lockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
-	b.bindings = &bindings{b: b}
+	b.bindings = &bindingResolver{b: b}
 	return b
 }
 
@@ -119,7 +119,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 			return err
 		}
 		b.restoreWatermarks(streams)
-		if err := b.store.recoverStream(ctx); err != nil {
+		if err := b.storeStream.recoverStream(ctx); err != nil {
 			return err
 		}
 	}
@@ -129,8 +129,9 @@ func (b *Bridge) Start(ctx context.Context) error {
 	return b.queues.start(ctx, streams)
 }
 
-// Stop shuts the Bridge down. All subscriptions must be closed first. With an embedded NATS server it returns the
-// watermarks to pass as QueueConfig.Watermarks at the next start.
+// Stop shuts the Bridge down. All subscriptions must be closed first. With an embedded NATS server, Stop returns the
+// highest sequence that may have been delivered from each stream. Pass that map as QueueConfig.Watermarks at the next
+// start.
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
 	var watermarks map[string]uint64
@@ -138,7 +139,7 @@ func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 		watermarks = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()
-	b.queues.usage.stop()
+	b.queues.usageTracker.stop()
 	b.RPC.Stop()
 	b.storedTopics.stop()
 	return watermarks
@@ -163,10 +164,10 @@ type Stats struct {
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueues.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
-		GroupDrops: b.groupDrops.Load(), DurableDrops: b.durableDrops.Load(),
+		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
+		GroupDrops: b.groupDropCount.Load(), DurableDrops: b.durableDropCount.Load(),
 	}
 	s.Expired += b.expiredOnSendCount.Load()
-	s.LostStreams += b.missingStreams.Load()
+	s.LostStreams += b.missingStreamCount.Load()
 	return s
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxPromptDuration is the time limit for an operation that must not wait for a pull request to expire.
-const maxPromptDuration = 5 * time.Second
+// maxQuickOperationDuration is the time limit for an operation that must not wait for a pull request to expire.
+const maxQuickOperationDuration = 5 * time.Second
 
-// subscribeCatchAll subscribes a native client to ">". JetStream then sees interest in every inbox and keeps stale
-// pulls open.
+// subscribeCatchAll subscribes a native client to ">". Every inbox then has a subscriber, so JetStream does not discard
+// the pull requests of stopped subscriptions.
 func (node *testNode) subscribeCatchAll() {
 	node.t.Helper()
 	sub, err := node.nc.SubscribeSync(">")
@@ -32,17 +32,18 @@ func (node *testNode) subscribeCatchAll() {
 	}
 }
 
-// expectFinishesQuickly runs f. In the long test tier it fails the test if f takes longer than maxPromptDuration.
+// expectFinishesQuickly runs f. In the long test tier it fails the test if f takes longer than
+// maxQuickOperationDuration.
 func expectFinishesQuickly(t *testing.T, description string, f func()) {
 	t.Helper()
 	start := time.Now()
-	if f(); tier.IsLong() && time.Since(start) > maxPromptDuration {
+	if f(); tier.IsLong() && time.Since(start) > maxQuickOperationDuration {
 		t.Errorf("%s took %v", description, time.Since(start))
 	}
 }
 
-// TestReconnectWithCatchAll checks that a message reaches an idle subscription after a reconnect, although a pull from
-// before the outage is still open and receives it first.
+// TestReconnectWithCatchAll checks that a message reaches an idle subscription after a reconnect. A subscriber to ">"
+// keeps a pull request from before the outage open, and JetStream sends the message to that old request first.
 func TestReconnectWithCatchAll(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
@@ -64,26 +65,26 @@ func TestReconnectWithCatchAll(t *testing.T) {
 	}
 }
 
-// TestExclusiveQueueFailoverWithCatchAll checks that an exclusive queue passes to the next subscription, although the
-// stopped subscription's pull is still open and may be selected again.
+// TestExclusiveQueueFailoverWithCatchAll checks that an exclusive queue passes to the next subscription. A subscriber
+// to ">" keeps the stopped subscription's pull request open, so JetStream may select that request again.
 func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
-	for _, sentBefore := range []int{0, 1, 5} {
-		t.Run(fmt.Sprint(sentBefore, " messages before"), func(t *testing.T) {
+	for _, sentBeforeFailover := range []int{0, 1, 5} {
+		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), func(t *testing.T) {
 			node := newTestNode(t, withPolicy(stream.Exclusive))
 			node.subscribeCatchAll()
-			first, second := newFakeConsumer(20), newFakeConsumer(20)
-			sub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, first)
-			node.mustSend("/queue/one", numbers(0, sentBefore)...)
-			first.expectNumbers(t, 0, sentBefore-1)
-			secondSub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, second)
-			defer func() { second.close(); secondSub.Stop(second.takeUnacked) }()
-			first.close()
-			sub.Stop(first.takeUnacked)
-			node.mustSend("/queue/one", numbers(sentBefore, sentBefore+5)...)
+			firstConsumer, secondConsumer := newFakeConsumer(20), newFakeConsumer(20)
+			sub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, firstConsumer)
+			node.mustSend("/queue/one", numberedBodies(0, sentBeforeFailover)...)
+			firstConsumer.expectNumbers(t, 0, sentBeforeFailover-1)
+			secondSub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, secondConsumer)
+			defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
+			firstConsumer.close()
+			sub.Stop(firstConsumer.takeUnacked)
+			node.mustSend("/queue/one", numberedBodies(sentBeforeFailover, sentBeforeFailover+5)...)
 			expectFinishesQuickly(t, "the failover", func() {
-				for range sentBefore + 5 {
-					second.next(t)
+				for range sentBeforeFailover + 5 {
+					secondConsumer.nextMessage(t)
 				}
 			})
 		})
@@ -114,30 +115,30 @@ func (c *limitedConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 	return !c.isFull() && c.fakeConsumer.DeliverQueue(tail, d)
 }
 
-// TestFullPrioritizedSubscriptionWithCatchAll checks that messages that a high-priority subscription pulled but
-// rejected soon reach the low-priority subscription.
+// TestFullPrioritizedSubscriptionWithCatchAll checks a high-priority subscription that pulls more messages than it
+// accepts. The rejected messages must soon reach the low-priority subscription.
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
-	const highPriorityMaxUnacked, messages = 10, 150
+	const highPriorityMaxUnacked, messageCount = 10, 150
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	node.subscribeCatchAll()
-	lowPriority, highPriority := newFakeConsumer(messages), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
-	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriority)
+	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
+	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriorityConsumer)
 	pullsBefore := node.Stats().Pulls
-	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultAckTimeout, bridge.QueueOptions{Priority: 5}, highPriority)
+	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultAckTimeout, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		for _, cleanup := range []func(){highPriority.close, func() { secondSub.Stop(highPriority.takeUnacked) }, lowPriority.close, func() { sub.Stop(lowPriority.takeUnacked) }} {
+		for _, cleanup := range []func(){highPriorityConsumer.close, func() { secondSub.Stop(highPriorityConsumer.takeUnacked) }, lowPriorityConsumer.close, func() { sub.Stop(lowPriorityConsumer.takeUnacked) }} {
 			cleanup()
 		}
 	}()
 	node.waitForPullsSent(pullsBefore + 1)
-	node.mustSend("/queue/full", numbers(0, messages)...)
+	node.mustSend("/queue/full", numberedBodies(0, messageCount)...)
 	expectFinishesQuickly(t, "the remaining messages", func() {
-		for range messages - highPriorityMaxUnacked {
-			lowPriority.next(t)
+		for range messageCount - highPriorityMaxUnacked {
+			lowPriorityConsumer.nextMessage(t)
 		}
 	})
 }

@@ -22,9 +22,9 @@ type byteLimitedReader struct {
 	*fakeReader
 	byteCredit func(delivered, outstanding int) (maxBytes int)
 
-	mu        sync.Mutex
-	sub       *stream.OrderedReader // guarded by mu; nil until start is called
-	delivered int                   // guarded by mu
+	mu             sync.Mutex
+	sub            *stream.OrderedReader // guarded by mu; nil until start is called
+	deliveredCount int                   // guarded by mu
 }
 
 func (r *byteLimitedReader) Credit(outstanding int) (messages, maxBytes int) {
@@ -34,12 +34,12 @@ func (r *byteLimitedReader) Credit(outstanding int) (messages, maxBytes int) {
 		return 0, 0
 	}
 	r.sub.Wake()
-	return 1_000 - outstanding, r.byteCredit(r.delivered, outstanding)
+	return 1_000 - outstanding, r.byteCredit(r.deliveredCount, outstanding)
 }
 
 func (r *byteLimitedReader) DeliverStored(tail []byte) bool {
 	r.mu.Lock()
-	r.delivered++
+	r.deliveredCount++
 	r.mu.Unlock()
 	return r.fakeReader.DeliverStored(tail)
 }
@@ -76,7 +76,7 @@ func (node *testNode) storedSize(subject string) int {
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	bodies := numbers(1, 10)
+	bodies := numberedBodies(1, 10)
 	node.mustSend("/topic-store/ration", bodies...)
 	size := node.storedSize("stomp.store.ration")
 	reader := &byteLimitedReader{fakeReader: newFakeReader(1_000), byteCredit: func(delivered, outstanding int) int {
@@ -88,8 +88,8 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	start := time.Now()
 	reader.start(node.replay("/topic-store/ration", stream.Start{Kind: stream.StartFirst}, reader))
 	reader.expectBodies(t, bodies...)
-	if took := time.Since(start); tier.IsLong() && took > 10*time.Second {
-		t.Errorf("%d messages took %v", len(bodies), took)
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
+		t.Errorf("%d messages took %v", len(bodies), elapsed)
 	}
 }
 
@@ -102,8 +102,8 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, MaxRequestMaxBytes: maxPullBytes})
 	pullCount := node.countPulls()
-	large := strings.Repeat("x", 2*maxPullBytes)
-	for _, body := range []string{"before", large, "after"} {
+	largeBody := strings.Repeat("x", 2*maxPullBytes)
+	for _, body := range []string{"before", largeBody, "after"} {
 		if err := node.send("/queue/q", body); err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +114,7 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	consumer.expectBodies(t, "before", large, "after")
+	consumer.expectBodies(t, "before", largeBody, "after")
 	if got := pullCount(); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
 	}

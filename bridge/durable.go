@@ -32,11 +32,11 @@ var (
 )
 
 const (
-	// durablePrefix is the prefix of the consumer names of durable subscriptions.
-	durablePrefix = "d_"
+	// durableConsumerPrefix is the prefix of the consumer names of durable subscriptions.
+	durableConsumerPrefix = "d_"
 	// Consumer metadata keys for a durable subscription's owner, name, start position and filters.
 	identityMetadataKey      = "natstomp_identity"
-	nameMetadataKey          = "natstomp_name"
+	durableNameMetadataKey   = "natstomp_name"
 	startPositionMetadataKey = "natstomp_start"
 	selectorMetadataKey      = "natstomp_selector"
 	patternMetadataKey       = "natstomp_pattern" // an exchange's binding pattern, if it is narrower than the subject filter
@@ -60,7 +60,7 @@ func (id DurableID) consumerName() string {
 		owner = "queue:"
 	}
 	sum := sha256.Sum256([]byte(owner + id.Name))
-	return durablePrefix + hex.EncodeToString(sum[:8])
+	return durableConsumerPrefix + hex.EncodeToString(sum[:8])
 }
 
 // SubscribeDurable attaches r to a durable subscription on the route's channels, and creates the subscription if it
@@ -103,7 +103,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		return nil, fmt.Errorf("attaching to %s of %s: %w", id.consumerName(), st.Name, err)
 	}
 	cfg := c.CachedInfo().Config
-	if err := id.checkMatch(cfg, route, start); err != nil {
+	if err := id.checkConsumerMatches(cfg, route, start); err != nil {
 		return nil, err
 	}
 	if cfg.Metadata[selectorMetadataKey] != selector {
@@ -162,7 +162,7 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, filters [
 	}
 	cfg := baseConsumerConfig(id.consumerName())
 	cfg.Description = "natstomp durable subscription"
-	cfg.Metadata = map[string]string{identityMetadataKey: id.Identity, nameMetadataKey: id.Name, startPositionMetadataKey: start.String()}
+	cfg.Metadata = map[string]string{identityMetadataKey: id.Identity, durableNameMetadataKey: id.Name, startPositionMetadataKey: start.String()}
 	for key, value := range filterMetadata {
 		if value != "" {
 			cfg.Metadata[key] = value
@@ -187,13 +187,13 @@ func (b *Bridge) checkDurableLimit(ctx context.Context, streamName string) error
 	if err != nil {
 		return err
 	}
-	count := 0
+	durableCount := 0
 	for _, name := range names {
-		if strings.HasPrefix(name, durablePrefix) {
-			count++
+		if strings.HasPrefix(name, durableConsumerPrefix) {
+			durableCount++
 		}
 	}
-	if count >= limit {
+	if durableCount >= limit {
 		return fmt.Errorf("%w: %d", ErrDurableLimit, limit)
 	}
 	return nil
@@ -204,22 +204,22 @@ func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []
 	if err != nil {
 		return nil, err
 	}
-	list := s.ConsumerNames(ctx)
-	for name := range list.Name() {
+	lister := s.ConsumerNames(ctx)
+	for name := range lister.Name() {
 		names = append(names, name)
 	}
-	return names, list.Err()
+	return names, lister.Err()
 }
 
-// checkMatch returns an error if an existing consumer has another owner, name, destination or start position than the
-// client asked for.
-func (id DurableID) checkMatch(existing jetstream.ConsumerConfig, route router.Route, start *stream.Start) error {
+// checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
+// destination or start position differs.
+func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, start *stream.Start) error {
 	switch {
-	case existing.Metadata[identityMetadataKey] != id.Identity || existing.Metadata[nameMetadataKey] != id.Name:
-		return fmt.Errorf("consumer %s is another's", existing.Durable)
-	case consumerFilters(existing)[0] != subjectFilter(route) || existing.Metadata[patternMetadataKey] != route.Filter:
+	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
+		return fmt.Errorf("consumer %s is another's", existingConfig.Durable)
+	case consumerFilters(existingConfig)[0] != subjectFilter(route) || existingConfig.Metadata[patternMetadataKey] != route.Filter:
 		return ErrDurableFilter
-	case start != nil && existing.Metadata[startPositionMetadataKey] != start.String():
+	case start != nil && existingConfig.Metadata[startPositionMetadataKey] != start.String():
 		return ErrDurableStart
 	}
 	return nil
@@ -249,23 +249,23 @@ func (b *Bridge) CheckDurable(route router.Route, id DurableID) error {
 	if err != nil {
 		return err
 	}
-	return id.checkMatch(cfg, route, nil)
+	return id.checkConsumerMatches(cfg, route, nil)
 }
 
 // findDurable returns the stream name and consumer configuration of a durable subscription. It searches the streams
 // that can hold the route's pattern, or all streams if route is the zero value.
 func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName string, cfg jetstream.ConsumerConfig, err error) {
-	candidates := []string{durablesStream, topicsStream, storeStream}
+	candidateStreams := []string{durablesStream, topicsStream, storeStream}
 	switch {
 	case route.Pattern == router.Events:
-		candidates = candidates[:2]
+		candidateStreams = candidateStreams[:2]
 	case route.Binding != nil:
-		candidates = []string{route.Binding.Stream}
+		candidateStreams = []string{route.Binding.Stream}
 	case route.Pattern == router.Store:
-		candidates = candidates[2:]
+		candidateStreams = candidateStreams[2:]
 	}
 	err = b.Streams.Retry(func(ctx context.Context) (err error) {
-		for _, streamName = range candidates {
+		for _, streamName = range candidateStreams {
 			if cfg, err = b.durableConfig(ctx, streamName, id); !errors.Is(err, ErrNoDurable) {
 				return err
 			}
@@ -276,8 +276,8 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName strin
 		// A durable subscription on a topic may also be in a stream that natstomp did not create.
 		names, foundStream := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
 		for name := range names.Name() {
-			if foundStream != "" || name == storeStream || slices.Contains(candidates, name) || isInternalStream(name) {
-				continue // Keep reading, or the goroutine that lists the names would block.
+			if foundStream != "" || name == storeStream || slices.Contains(candidateStreams, name) || isInternalStream(name) {
+				continue // Keep reading the channel. Otherwise the goroutine that lists the names would block.
 			}
 			if cfg, err = b.durableConfig(ctx, name, id); err == nil {
 				foundStream = name

@@ -26,7 +26,7 @@ func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableI
 		sub.Stop(consumer.takeUnacked)
 	})
 	node.mustSend(destination, "held", "waits")
-	consumer.next(node.t)
+	consumer.nextMessage(node.t)
 	return sub, consumer
 }
 
@@ -55,49 +55,49 @@ func TestDurableDeletionReachesAllNodes(t *testing.T) {
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	localSub, local := nodeA.attachWithoutCredit("/topic-store/a", id)
-	remoteSub, remote := nodeB.attachWithoutCredit("/topic-store/a", id)
+	localSub, localConsumer := nodeA.attachWithoutCredit("/topic-store/a", id)
+	remoteSub, remoteConsumer := nodeB.attachWithoutCredit("/topic-store/a", id)
 	otherID := bridge.DurableID{Identity: "me", Name: "stays"}
-	otherSub, other := nodeA.attachWithoutCredit("/topic-store/a", otherID)
+	otherSub, otherConsumer := nodeA.attachWithoutCredit("/topic-store/a", otherID)
 	nodeA.deleteDurable("/topic-store/a", id)
-	local.expectDurableLost(t, localSub)
-	remote.expectDurableLost(t, remoteSub)
-	if len(other.lost) > 0 {
-		t.Errorf("the subscriber of another durable subscription got: %v", <-other.lost)
+	localConsumer.expectDurableLost(t, localSub)
+	remoteConsumer.expectDurableLost(t, remoteSub)
+	if len(otherConsumer.lost) > 0 {
+		t.Errorf("the subscriber of another durable subscription got: %v", <-otherConsumer.lost)
 	}
 	nodeA.deleteDurable("/topic-store/a", otherID)
-	other.expectDurableLost(t, otherSub)
+	otherConsumer.expectDurableLost(t, otherSub)
 }
 
-// TestDurableDeletedDuringOutage checks that a node notices after an outage that its durable subscription was deleted,
-// and does not continue with a new subscription of the same name on another destination.
+// TestDurableDeletedDuringOutage checks that a node notices after an outage that its durable subscription was deleted.
+// The node must not attach to a new subscription that has the same name but another destination.
 func TestDurableDeletedDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	for _, recreate := range []bool{false, true} {
 		srv := startExternalNATS(t)
 		withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
-		offline, online := newExternalNode(t, srv, withStoreSubjects), newExternalNode(t, srv, withStoreSubjects)
+		offlineNode, onlineNode := newExternalNode(t, srv, withStoreSubjects), newExternalNode(t, srv, withStoreSubjects)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
-		sub, c := offline.attachWithoutCredit("/topic-store/a", id)
-		offline.proxy.Disconnect()
-		offline.waitDisconnected()
-		online.deleteDurable("/topic-store/a", id)
+		sub, c := offlineNode.attachWithoutCredit("/topic-store/a", id)
+		offlineNode.proxy.Disconnect()
+		offlineNode.waitDisconnected()
+		onlineNode.deleteDurable("/topic-store/a", id)
 		if recreate {
-			other := newFakeConsumer(1)
-			online.subscribeDurable("/topic-store/b", id, nil, other).Stop(other.takeUnacked)
-			online.mustSend("/topic-store/b", "secret")
+			replacementConsumer := newFakeConsumer(1)
+			onlineNode.subscribeDurable("/topic-store/b", id, nil, replacementConsumer).Stop(replacementConsumer.takeUnacked)
+			onlineNode.mustSend("/topic-store/b", "secret")
 		}
-		offline.proxy.Restore()
+		offlineNode.proxy.Restore()
 		c.expectDurableLost(t, sub)
-		if len(c.received) > 0 {
-			t.Errorf("got %q of another destination", <-c.received)
+		if len(c.receivedFrames) > 0 {
+			t.Errorf("got %q of another destination", <-c.receivedFrames)
 		}
 	}
 }
 
-// TestDurableReplacedOnNATS checks that a subscriber receives no messages from a new durable subscription that replaced
-// its own, after a native client deleted the consumer.
+// TestDurableReplacedOnNATS deletes a durable subscription's consumer through a native client, and creates a new
+// subscription with the same name. The old subscriber must receive no messages of the new subscription.
 func TestDurableReplacedOnNATS(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -110,21 +110,21 @@ func TestDurableReplacedOnNATS(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	other := newFakeConsumer(1)
-	replacement := nodeB.subscribeDurable("/topic-store/b", id, nil, other)
+	replacementConsumer := newFakeConsumer(1)
+	replacementSub := nodeB.subscribeDurable("/topic-store/b", id, nil, replacementConsumer)
 	defer func() {
-		other.close()
-		replacement.Stop(other.takeUnacked)
+		replacementConsumer.close()
+		replacementSub.Stop(replacementConsumer.takeUnacked)
 	}()
 	nodeA.mustSend("/topic-store/b", "held", "secret")
-	other.next(t)
+	replacementConsumer.nextMessage(t)
 	c.expectDurableLost(t, sub)
 	c.close()
 	sub.Stop(c.takeUnacked)
-	if len(c.received) > 0 {
-		t.Errorf("the subscriber of the deleted subscription got %q", <-c.received)
+	if len(c.receivedFrames) > 0 {
+		t.Errorf("the subscriber of the deleted subscription got %q", <-c.receivedFrames)
 	}
-	nodeB.ackAll(other)
-	replacement.Wake()
-	other.expectBodies(t, "secret")
+	nodeB.ackAll(replacementConsumer)
+	replacementSub.Wake()
+	replacementConsumer.expectBodies(t, "secret")
 }

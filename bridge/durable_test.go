@@ -42,7 +42,7 @@ func (node *testNode) ackAll(c *fakeConsumer) {
 func (c *fakeConsumer) expectBodies(t *testing.T, bodies ...string) {
 	t.Helper()
 	for i, want := range bodies {
-		if _, got := c.next(t); got != want {
+		if _, got := c.nextMessage(t); got != want {
 			t.Fatalf("message %d: got %q, want %q", i, got, want)
 		}
 	}
@@ -53,26 +53,26 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	fromFirst := &stream.Start{Kind: stream.StartFirst}
-	nodeA.mustSend("/topic-store/a", numbers(0, 20)...)
+	startAtFirstMessage := &stream.Start{Kind: stream.StartFirst}
+	nodeA.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 
 	consumer := newFakeConsumer(10)
-	sub := nodeA.subscribeDurable("/topic-store/a", id, fromFirst, consumer)
-	consumer.expectBodies(t, numbers(0, 10)...)
+	sub := nodeA.subscribeDurable("/topic-store/a", id, startAtFirstMessage, consumer)
+	consumer.expectBodies(t, numberedBodies(0, 10)...)
 	consumer.close()
 	nodeA.ackAll(consumer)
 	sub.Stop(consumer.takeUnacked)
 
 	consumer = newFakeConsumer(10)
-	sub = nodeB.subscribeDurable("/topic-store/a", id, fromFirst, consumer)
-	consumer.expectBodies(t, numbers(10, 20)...)
+	sub = nodeB.subscribeDurable("/topic-store/a", id, startAtFirstMessage, consumer)
+	consumer.expectBodies(t, numberedBodies(10, 20)...)
 	consumer.close()
 	sub.Stop(consumer.takeUnacked) // This requeues all ten messages.
 
 	consumer = newFakeConsumer(20)
 	sub = nodeA.subscribeDurable("/topic-store/a", id, nil, consumer)
 	for i := 10; i < 20; i++ {
-		head, body := consumer.next(t)
+		head, body := consumer.nextMessage(t)
 		if body != fmt.Sprint(i) || !strings.Contains(head, "redelivered:true\n") {
 			t.Errorf("got %q with %q, want %d, redelivered", body, head, i)
 		}
@@ -188,29 +188,30 @@ func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 		node.mustSend("/topic-store/a", "after")
 		consumer = newFakeConsumer(2)
 		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
-		head, _ := consumer.next(t)
+		head, _ := consumer.nextMessage(t)
 		if got := strings.Contains(head, "redelivered:true"); got == wasCleanShutdown {
 			t.Errorf("clean stop %t: redelivered is %t", wasCleanShutdown, got)
 		}
-		if head, _ = consumer.next(t); strings.Contains(head, "redelivered:true") {
+		if head, _ = consumer.nextMessage(t); strings.Contains(head, "redelivered:true") {
 			t.Errorf("clean stop %t: a message stored after the start is flagged as redelivered", wasCleanShutdown)
 		}
 		sub.Stop(consumer.takeUnacked)
 	}
 }
 
-// TestWatermarksSurviveCleanShutdown checks that a watermark set after a crash survives later clean shutdowns until all
-// subscriptions have read past it.
+// TestWatermarksSurviveCleanShutdown checks that messages stored before a crash stay flagged as redelivered across
+// later clean restarts. The watermark, which is the highest flagged sequence, is dropped once all subscriptions have
+// read past it.
 func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	streams := map[string]string{"/topic-store/a": "STORE", "/topic/a": "DURABLE_TOPICS", "/topic/kept": "TOPICS"}
+	streamsByDestination := map[string]string{"/topic-store/a": "STORE", "/topic/a": "DURABLE_TOPICS", "/topic/kept": "TOPICS"}
 	runNode := func(wasCleanShutdown bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
 		t.Helper()
 		node := newNodeOn(t, srv, func(cfg *bridge.Config) {
 			cfg.Queues.CleanShutdown, cfg.Queues.Watermarks, cfg.Store.Topics = wasCleanShutdown, watermarks, []string{"kept"}
 		})
-		for destination := range streams {
+		for destination := range streamsByDestination {
 			action(node, destination, newFakeConsumer(1))
 		}
 		return node.stop()
@@ -219,23 +220,23 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 		node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c).Stop(c.takeUnacked)
 		node.mustSend(destination, "x")
 	})
-	afterCrash := runNode(false, nil, func(*testNode, string, *fakeConsumer) {})
-	afterRestart := runNode(true, afterCrash, func(*testNode, string, *fakeConsumer) {})
-	for _, stream := range streams {
-		if afterCrash[stream] != 1 || afterRestart[stream] != 1 {
-			t.Errorf("%s: got the watermarks %d and %d, want 1 and 1", stream, afterCrash[stream], afterRestart[stream])
+	watermarksAfterCrash := runNode(false, nil, func(*testNode, string, *fakeConsumer) {})
+	watermarksAfterRestart := runNode(true, watermarksAfterCrash, func(*testNode, string, *fakeConsumer) {})
+	for _, stream := range streamsByDestination {
+		if watermarksAfterCrash[stream] != 1 || watermarksAfterRestart[stream] != 1 {
+			t.Errorf("%s: got the watermarks %d and %d, want 1 and 1", stream, watermarksAfterCrash[stream], watermarksAfterRestart[stream])
 		}
 	}
-	afterReading := runNode(true, afterRestart, func(node *testNode, destination string, c *fakeConsumer) {
+	watermarksAfterReading := runNode(true, watermarksAfterRestart, func(node *testNode, destination string, c *fakeConsumer) {
 		sub := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
-		if head, _ := c.next(t); !strings.Contains(head, "redelivered:true") {
+		if head, _ := c.nextMessage(t); !strings.Contains(head, "redelivered:true") {
 			t.Errorf("%s: %q lacks redelivered:true", destination, head)
 		}
 		node.ackAll(c)
 		sub.Stop(c.takeUnacked)
 	})
-	if len(afterReading) > 0 {
-		t.Errorf("got the watermarks %v after reading all messages, want none", afterReading)
+	if len(watermarksAfterReading) > 0 {
+		t.Errorf("got the watermarks %v after reading all messages, want none", watermarksAfterReading)
 	}
 }
 
@@ -249,20 +250,20 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	consumer := newFakeConsumer(6)
 	sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	node.mustSend("/topic-store/a", numbers(0, 10)...)
-	consumer.expectBodies(t, numbers(0, 6)...)
+	node.mustSend("/topic-store/a", numberedBodies(0, 10)...)
+	consumer.expectBodies(t, numberedBodies(0, 6)...)
 	consumer.mu.Lock()
 	unacked := consumer.unacked // The consumer's prefetch stays used up, so it pulls no more messages.
 	consumer.mu.Unlock()
-	acked := make(chan error, 1)
-	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { acked <- err })
-	if err := awaitResult(t, "ConfirmAck", acked); err != nil {
+	ackResult := make(chan error, 1)
+	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { ackResult <- err })
+	if err := awaitResult(t, "ConfirmAck", ackResult); err != nil {
 		t.Fatal(err)
 	}
 
-	restarted := newNodeOn(t, srv, nil)
+	restartedNode := newNodeOn(t, srv, nil)
 	secondConsumer := newFakeConsumer(10)
-	secondSub := restarted.subscribeDurable("/topic-store/a", id, nil, secondConsumer)
+	secondSub := restartedNode.subscribeDurable("/topic-store/a", id, nil, secondConsumer)
 	defer func() { secondSub.Stop(secondConsumer.takeUnacked) }()
 	secondConsumer.expectBodies(t, "1", "2", "4", "5", "6", "7", "8", "9")
 }

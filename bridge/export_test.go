@@ -52,7 +52,7 @@ func (b *Bridge) Dispatch(m *nats.Msg) {
 
 // ExpireQueue deletes a known queue as if it had expired, unless it is in use.
 func (b *Bridge) ExpireQueue(channel string) error {
-	q := b.queues.find(channel)
+	q := b.queues.findKnownQueue(channel)
 	if q == nil {
 		return nil
 	}

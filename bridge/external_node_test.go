@@ -93,11 +93,11 @@ func (node *externalNode) waitDisconnected() {
 	})
 }
 
-// sendRange sends the numbers from next up to, but not including, end. It does not wait for the results.
-func (node *externalNode) sendRange(destination string, next, end int, results chan<- error) {
+// sendRange sends the numbers from nextNumber up to, but not including, end. It does not wait for the results.
+func (node *externalNode) sendRange(destination string, nextNumber, end int, results chan<- error) {
 	node.t.Helper()
-	for ; next < end; next++ {
-		node.SendQueue(node.newSend(destination, strconv.Itoa(next), bridge.SendOptions{}), func(err error) { results <- err })
+	for ; nextNumber < end; nextNumber++ {
+		node.SendQueue(node.newSend(destination, strconv.Itoa(nextNumber), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 }
 

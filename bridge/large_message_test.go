@@ -21,11 +21,11 @@ const maxPullBytes = 1 << 20
 // countPulls counts the pull requests of all queues from now on.
 func (node *testNode) countPulls() (count func() int) {
 	node.t.Helper()
-	pulls, err := node.nc.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
+	pullSub, err := node.nc.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	if err := pulls.SetPendingLimits(-1, -1); err != nil {
+	if err := pullSub.SetPendingLimits(-1, -1); err != nil {
 		node.t.Fatal(err)
 	}
 	if err := node.nc.Flush(); err != nil {
@@ -36,7 +36,7 @@ func (node *testNode) countPulls() (count func() int) {
 		if err := node.nc.Flush(); err != nil {
 			node.t.Fatal(err)
 		}
-		n, _, err := pulls.Pending()
+		n, _, err := pullSub.Pending()
 		if err != nil {
 			node.t.Fatal(err)
 		}
@@ -51,7 +51,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	t.Parallel()
 	const maxPulls = 12 // a busy loop would send thousands
 	node := newTestNode(t, nil)
-	large := strings.Repeat("x", 3*maxPullBytes/2)
+	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	for _, smallCount := range []int{1, 10, 33, 64, 90} {
 		queue := fmt.Sprintf("/queue/behind/%d", smallCount)
 		for i := range smallCount {
@@ -59,7 +59,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for _, body := range []string{large, "after"} {
+		for _, body := range []string{largeBody, "after"} {
 			if err := node.send(queue, body); err != nil {
 				t.Fatal(err)
 			}
@@ -70,12 +70,12 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 		consumer := newFakeConsumer(200)
 		sub := node.subscribe(queue, consumer)
 		for i := range smallCount {
-			if _, got := consumer.next(t); got != fmt.Sprint(i) {
+			if _, got := consumer.nextMessage(t); got != fmt.Sprint(i) {
 				t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
 			}
 		}
-		for _, want := range []string{large, "after"} {
-			if _, got := consumer.next(t); got != want {
+		for _, want := range []string{largeBody, "after"} {
+			if _, got := consumer.nextMessage(t); got != want {
 				t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
 			}
 		}
@@ -104,22 +104,23 @@ func (node *testNode) waitForPending(queue string, messages uint64) {
 // trackingConsumer is a fakeConsumer that records whether it has received a message.
 type trackingConsumer struct {
 	*fakeConsumer
-	delivered atomic.Bool
+	hasReceivedMessage atomic.Bool
 }
 
 func (c *trackingConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
-	c.delivered.Store(true)
+	c.hasReceivedMessage.Store(true)
 	return c.fakeConsumer.DeliverQueue(tail, d)
 }
 
-// TestLargeMessageWithLaggingPendingCount checks that there is no busy loop while JetStream's pending count lags. In
-// that state a no-wait pull finds no messages, and a pull with a byte limit is told that the next message is too large.
+// TestLargeMessageWithLaggingPendingCount checks that there is no busy loop while JetStream has not yet counted a large
+// new message. In that state a no-wait pull finds no messages. A pull with a byte limit is told that the next message
+// is too large.
 func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
 	node := newTestNode(t, nil)
-	large := strings.Repeat("x", 3*maxPullBytes/2)
-	if err := node.send("/queue/lag", large); err != nil {
+	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
+	if err := node.send("/queue/lag", largeBody); err != nil {
 		t.Fatal(err)
 	}
 	pulls, c := make(chan string, 1000), &trackingConsumer{fakeConsumer: newFakeConsumer(10)}
@@ -135,7 +136,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 		case strings.Contains(request, `"no_wait"`):
 			response.Header.Set("Status", "404")
 			response.Header.Set("Description", "No Messages")
-		case strings.Contains(request, `"max_bytes"`) && c.delivered.Load():
+		case strings.Contains(request, `"max_bytes"`) && c.hasReceivedMessage.Load():
 			return // Leave the pull open.
 		case strings.Contains(request, `"max_bytes"`):
 			response.Header.Set("Status", "409")
@@ -164,8 +165,8 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 		c.close()
 		sub.Stop(c.takeUnacked)
 	}()
-	if _, got := c.next(t); got != large {
-		t.Errorf("got %.20q of %d bytes, want %d bytes", got, len(got), len(large))
+	if _, got := c.nextMessage(t); got != largeBody {
+		t.Errorf("got %.20q of %d bytes, want %d bytes", got, len(got), len(largeBody))
 	}
 	if got := len(pulls); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
@@ -176,37 +177,37 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 // of several subscriptions on one queue.
 func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	t.Parallel()
-	const consumers, messages, maxPulls = 8, 40, 400
+	const consumerCount, messageCount, maxPulls = 8, 40, 400
 	node := newTestNode(t, nil)
-	large := strings.Repeat("x", 3*maxPullBytes/2)
+	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	pullCount := node.countPulls()
 	consumer := newFakeConsumer(200)
 	var subs []*stream.Subscription
 	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), false); err != nil {
 		t.Fatal(err)
 	}
-	for range consumers {
+	for range consumerCount {
 		subs = append(subs, node.subscribe("/queue/crowd", consumer))
 	}
-	for i := range messages {
+	for i := range messageCount {
 		body := fmt.Sprint(i)
 		if i%4 == 3 {
-			body += large
+			body += largeBody
 		}
 		if err := node.send("/queue/crowd", body); err != nil {
 			t.Fatal(err)
 		}
 	}
-	seen := map[string]bool{}
-	for range messages {
-		_, body := consumer.next(t)
-		seen[strings.TrimRight(body, "x")] = true
+	seenBodies := map[string]bool{}
+	for range messageCount {
+		_, body := consumer.nextMessage(t)
+		seenBodies[strings.TrimRight(body, "x")] = true
 	}
-	if len(seen) != messages {
-		t.Errorf("%d different messages, want %d", len(seen), messages)
+	if len(seenBodies) != messageCount {
+		t.Errorf("%d different messages, want %d", len(seenBodies), messageCount)
 	}
 	if got := pullCount(); got > maxPulls {
-		t.Errorf("%d pull requests for %d messages, want at most %d", got, messages, maxPulls)
+		t.Errorf("%d pull requests for %d messages, want at most %d", got, messageCount, maxPulls)
 	}
 	consumer.close()
 	for _, s := range subs {
@@ -250,14 +251,14 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 			defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 			totalSize := 0
 			for i := range tt.messageCount {
-				consumer.next(t)
+				consumer.nextMessage(t)
 				totalSize += consumer.deliverySize(route.Subject, i)
 			}
 			if want := maxPullBytes + tt.excessBytes; totalSize != want {
 				t.Fatalf("test setup: JetStream counts %d bytes for the first messages, want %d", totalSize, want)
 			}
 			for _, want := range []string{"second", "third"} {
-				if _, got := consumer.next(t); got != want {
+				if _, got := consumer.nextMessage(t); got != want {
 					t.Errorf("got %.20q, want %q", got, want)
 				}
 			}
@@ -278,36 +279,36 @@ func (c *fakeConsumer) deliverySize(subject string, i int) int {
 // must not take the report for the end of that pull.
 func TestPrefetchIsNeverExceeded(t *testing.T) {
 	t.Parallel()
-	const prefetch, acked, remaining = 10, 20, 100
+	const prefetch, ackedCount, remainingCount = 10, 20, 100
 	node := newTestNode(t, nil)
 	// After a large message, pulls ask for few messages.
 	if err := node.send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil {
 		t.Fatal(err)
 	}
-	for i := range acked + prefetch + remaining {
+	for i := range ackedCount + prefetch + remainingCount {
 		if err := node.send("/queue/fair", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first, second := newFakeConsumer(prefetch), newFakeConsumer(remaining)
-	sub := node.subscribe("/queue/fair", first)
-	defer func() { first.close(); sub.Stop(first.takeUnacked) }()
-	for range 1 + acked { // Each ack frees credit for exactly one more message.
-		first.next(t)
-		node.ackOldest(first)
+	firstConsumer, secondConsumer := newFakeConsumer(prefetch), newFakeConsumer(remainingCount)
+	sub := node.subscribe("/queue/fair", firstConsumer)
+	defer func() { firstConsumer.close(); sub.Stop(firstConsumer.takeUnacked) }()
+	for range 1 + ackedCount { // Each ack frees credit for exactly one more message.
+		firstConsumer.nextMessage(t)
+		node.ackOldest(firstConsumer)
 		sub.Wake()
 	}
 	for range prefetch {
-		first.next(t)
+		firstConsumer.nextMessage(t)
 	}
-	secondSub := node.subscribe("/queue/fair", second)
-	defer func() { second.close(); secondSub.Stop(second.takeUnacked) }()
-	for i := range remaining { // The second consumer must get all messages beyond the first one's prefetch.
+	secondSub := node.subscribe("/queue/fair", secondConsumer)
+	defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
+	for i := range remainingCount { // The second consumer must get all messages beyond the first one's prefetch.
 		select {
-		case <-second.received:
+		case <-secondConsumer.receivedFrames:
 		case <-time.After(poll.Timeout):
 			t.Fatalf("the consumer holds %d messages, want %d: another has only %d of the other %d",
-				len(first.takeUnacked()), prefetch, i, remaining)
+				len(firstConsumer.takeUnacked()), prefetch, i, remainingCount)
 		}
 	}
 }
@@ -316,11 +317,11 @@ func TestPrefetchIsNeverExceeded(t *testing.T) {
 func (node *testNode) ackOldest(c *fakeConsumer) {
 	node.t.Helper()
 	c.mu.Lock()
-	oldest := c.unacked[:1:1]
+	oldestDelivery := c.unacked[:1:1]
 	c.unacked = c.unacked[1:]
 	c.mu.Unlock()
 	done := make(chan error, 1)
-	node.Streams.ConfirmAck(oldest, func(err error) { done <- err })
+	node.Streams.ConfirmAck(oldestDelivery, func(err error) { done <- err })
 	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
 		node.t.Fatal(err)
 	}

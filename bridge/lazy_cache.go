@@ -8,6 +8,7 @@ type lazyCache[T any] struct {
 	entries map[string]*lazyEntry[T] // guarded by mu
 }
 
+// lazyEntry holds the result of creating one value of a lazyCache.
 type lazyEntry[T any] struct {
 	ready chan struct{} // closed when value and err are set
 	value T

@@ -23,8 +23,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// shortInterval replaces the bridge's polling intervals in tests that wait for them.
-const shortInterval = 20 * time.Millisecond
+// shortPollInterval replaces the bridge's polling intervals in tests that wait for them.
+const shortPollInterval = 20 * time.Millisecond
 
 // defaultAckTimeout is a policy that checks a subscription's unacked messages once a second and requeues them without a
 // delay.
@@ -38,7 +38,7 @@ type testNode struct {
 	js     jetstream.JetStream
 	broker *broker.Broker // the bridge's connections
 	router *router.Router
-	stop   func() map[string]uint64 // stops the bridge and returns its watermarks; also runs when the test ends
+	stop   func() map[string]uint64 // stops the bridge and returns the result of Bridge.Stop; also runs when the test ends
 }
 
 // newTestNode starts a bridge on a new in-process server. If configure is not nil, it may modify the configuration.

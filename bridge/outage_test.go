@@ -91,11 +91,11 @@ func TestRepeatedDisconnects(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	const producers, count = 3, 800
-	results := make(chan error, producers*count)
+	const producerCount, messagesPerProducer = 3, 800
+	results := make(chan error, producerCount*messagesPerProducer)
 	var wg sync.WaitGroup
-	for p := range producers {
-		wg.Go(func() { node.sendRange(fmt.Sprintf("/queue/flap/%d", p), 0, count, results) })
+	for p := range producerCount {
+		wg.Go(func() { node.sendRange(fmt.Sprintf("/queue/flap/%d", p), 0, messagesPerProducer, results) })
 	}
 	for range 8 {
 		expectSuccesses(t, results, 50)
@@ -103,9 +103,9 @@ func TestRepeatedDisconnects(t *testing.T) {
 		node.proxy.Restore()
 	}
 	wg.Wait()
-	expectSuccesses(t, results, producers*count-8*50)
-	for p := range producers {
-		node.expectStoredInOrder(bridge.QueueStream(fmt.Sprintf("flap.%d", p)), count)
+	expectSuccesses(t, results, producerCount*messagesPerProducer-8*50)
+	for p := range producerCount {
+		node.expectStoredInOrder(bridge.QueueStream(fmt.Sprintf("flap.%d", p)), messagesPerProducer)
 	}
 }
 
@@ -256,8 +256,8 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 		}
 	}
 	browser := newFakeBrowser(2 * bodySize)
-	browsing := node.browse("/queue/look", browser)
-	defer browsing.Stop(nil)
+	browseReader := node.browse("/queue/look", browser)
+	defer browseReader.Stop(nil)
 	for i := range count {
 		switch i {
 		case 10:
@@ -267,7 +267,7 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 			node.proxy.DropResponses()
 		}
 		browser.addSpace(2 * bodySize)
-		browsing.Wake()
+		browseReader.Wake()
 		switch i {
 		case 10:
 			node.proxy.Restore()
@@ -275,12 +275,12 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 			node.proxy.Disconnect()
 			node.proxy.Restore()
 		}
-		tail := browser.next(t)
+		tail := browser.nextFrame(t)
 		if _, body, _ := strings.Cut(tail, "\n\n"); !strings.HasPrefix(body, strconv.Itoa(i)+" ") {
 			t.Fatalf("message %d: got %.300q", i, tail)
 		}
 	}
-	if tail := browser.next(t); !strings.Contains(tail, "browser:end\n") {
+	if tail := browser.nextFrame(t); !strings.Contains(tail, "browser:end\n") {
 		t.Errorf("the end: got %q", tail)
 	}
 }
@@ -336,11 +336,11 @@ func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	acks, err := node.nc.SubscribeSync("ack")
+	ackSub, err := node.nc.SubscribeSync("ack")
 	if err != nil {
 		t.Fatal(err)
 	}
-	nacks, err := node.nc.SubscribeSync("nack")
+	nackSub, err := node.nc.SubscribeSync("nack")
 	if err == nil {
 		err = node.nc.Flush()
 	}
@@ -361,15 +361,15 @@ func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 		}
 	}
 	for range 2 { // Ignore the first two attempts.
-		if _, err := acks.NextMsg(poll.Timeout); err != nil {
+		if _, err := ackSub.NextMsg(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
 	}
-	respond(acks.NextMsg(poll.Timeout))
+	respond(ackSub.NextMsg(poll.Timeout))
 	expectSuccesses(t, results, 1)
-	respond(nacks.NextMsg(poll.Timeout))
+	respond(nackSub.NextMsg(poll.Timeout))
 	expectSuccesses(t, results, 1)
-	if repeats, _, _ := nacks.Pending(); repeats > 0 {
-		t.Errorf("the nack was repeated %d times", repeats)
+	if repeatedNackCount, _, _ := nackSub.Pending(); repeatedNackCount > 0 {
+		t.Errorf("the nack was repeated %d times", repeatedNackCount)
 	}
 }

@@ -22,24 +22,24 @@ func (busyResponder) DeliverRequest(*rpc.Incoming) string { return rpc.Responder
 // and that other subscriptions are unaffected.
 func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 	t.Parallel()
-	deny := &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"secret.>", "*.secret", "stomp.command.secret"}}}
+	permissions := &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"secret.>", "*.secret", "stomp.command.secret"}}}
 	node := newExternalNode(t, startNATSWith(t, server.Options{
-		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: deny}},
+		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: permissions}},
 	}), nil)
 	view := message.View{Version: frame.V12}
-	topicSubscriber := func(destination, group string) func(confirmed func(error)) (unsubscribe func()) {
-		return func(confirmed func(error)) func() {
-			c := &bodyCounter{counts: map[string]int{}}
-			return node.SubscribeTopic(node.route(destination, router.Subscribe), group, view, c, confirmed).Close
+	topicSubscriber := func(destination, group string) func(onConfirmed func(error)) (unsubscribe func()) {
+		return func(onConfirmed func(error)) func() {
+			c := &bodyCounter{countByBody: map[string]int{}}
+			return node.SubscribeTopic(node.route(destination, router.Subscribe), group, view, c, onConfirmed).Close
 		}
 	}
-	commandSubscriber := func(destination string) func(confirmed func(error)) (unsubscribe func()) {
-		return func(confirmed func(error)) func() {
-			return node.RPC.Serve(node.route(destination, router.Subscribe), view, busyResponder{}, confirmed).Close
+	commandSubscriber := func(destination string) func(onConfirmed func(error)) (unsubscribe func()) {
+		return func(onConfirmed func(error)) func() {
+			return node.RPC.Serve(node.route(destination, router.Subscribe), view, busyResponder{}, onConfirmed).Close
 		}
 	}
 	for name, tt := range map[string]struct {
-		subscribe func(confirmed func(error)) (unsubscribe func())
+		subscribe func(onConfirmed func(error)) (unsubscribe func())
 		want      error
 	}{
 		"denied topic":          {topicSubscriber("/topic/secret/a", ""), broker.ErrDenied},
@@ -53,10 +53,10 @@ func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 		"allowed command":       {commandSubscriber("/command/open"), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			confirmed := make(chan error, 1)
-			unsubscribe := tt.subscribe(func(err error) { confirmed <- err })
+			subscribeResult := make(chan error, 1)
+			unsubscribe := tt.subscribe(func(err error) { subscribeResult <- err })
 			defer unsubscribe()
-			if err := awaitResult(t, "SUBSCRIBE", confirmed); !errors.Is(err, tt.want) {
+			if err := awaitResult(t, "SUBSCRIBE", subscribeResult); !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}
 		})

@@ -37,7 +37,7 @@ func (node *testNode) subscribeWithOptions(destination string, opts bridge.Queue
 func (c *fakeConsumer) expectNumbers(t *testing.T, first, last int) {
 	t.Helper()
 	for i := first; i <= last; i++ {
-		if _, got := c.next(t); got != fmt.Sprint(i) {
+		if _, got := c.nextMessage(t); got != fmt.Sprint(i) {
 			t.Fatalf("got message %s, want %d", got, i)
 		}
 	}
@@ -47,54 +47,54 @@ func (c *fakeConsumer) expectNumbers(t *testing.T, first, last int) {
 // predecessor's unacked messages before newer ones.
 func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	t.Parallel()
-	const queue, unacked, messages = "/queue/exclusive", 20, 100
+	const queue, unackedCount, messageCount = "/queue/exclusive", 20, 100
 	node := newTestNode(t, withPolicy(stream.Exclusive))
-	first, second := newFakeConsumer(unacked), newFakeConsumer(messages)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, first)
-	for i := range unacked {
+	firstConsumer, secondConsumer := newFakeConsumer(unackedCount), newFakeConsumer(messageCount)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, firstConsumer)
+	for i := range unackedCount {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first.expectNumbers(t, 0, unacked-1)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, second)
-	for i := unacked; i < messages; i++ {
+	firstConsumer.expectNumbers(t, 0, unackedCount-1)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, secondConsumer)
+	for i := unackedCount; i < messageCount; i++ {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first.close()
-	sub.Stop(first.takeUnacked)
-	second.expectNumbers(t, 0, messages-1)
-	second.close()
-	secondSub.Stop(second.takeUnacked)
+	firstConsumer.close()
+	sub.Stop(firstConsumer.takeUnacked)
+	secondConsumer.expectNumbers(t, 0, messageCount-1)
+	secondConsumer.close()
+	secondSub.Stop(secondConsumer.takeUnacked)
 }
 
 // TestPrioritizedQueueBurst checks that during a burst the subscription with the highest priority receives all messages
 // up to its prefetch, and the other subscription receives the remainder.
 func TestPrioritizedQueueBurst(t *testing.T) {
 	t.Parallel()
-	const queue, highPrefetch, messages = "/queue/prioritized", 600, 1_000
+	const queue, highPrefetch, messageCount = "/queue/prioritized", 600, 1_000
 	node := newTestNode(t, withPolicy(stream.Prioritized))
-	lowPriority, highPriority := newFakeConsumer(messages), newFakeConsumer(highPrefetch)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriority)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, highPriority)
+	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), newFakeConsumer(highPrefetch)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriorityConsumer)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
 	node.waitForOpenPulls("prioritized", 2) // JetStream registers a pull some time after the server receives it.
-	results := make(chan error, messages)
-	for i := range messages {
+	results := make(chan error, messageCount)
+	for i := range messageCount {
 		node.SendQueue(node.newSend(queue, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
-	for range messages {
+	for range messageCount {
 		if err := awaitResult(t, "SendQueue", results); err != nil {
 			t.Fatal(err)
 		}
 	}
-	highPriority.expectNumbers(t, 0, highPrefetch-1)
-	lowPriority.expectNumbers(t, highPrefetch, messages-1)
-	highPriority.close()
-	secondSub.Stop(highPriority.takeUnacked)
-	lowPriority.close()
-	sub.Stop(lowPriority.takeUnacked)
+	highPriorityConsumer.expectNumbers(t, 0, highPrefetch-1)
+	lowPriorityConsumer.expectNumbers(t, highPrefetch, messageCount-1)
+	highPriorityConsumer.close()
+	secondSub.Stop(highPriorityConsumer.takeUnacked)
+	lowPriorityConsumer.close()
+	sub.Stop(lowPriorityConsumer.takeUnacked)
 }
 
 // TestStoppedPrioritizedSubscriptionWithCatchAll checks that no message gets stuck in the pulls of a stopped
@@ -109,11 +109,11 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	highPriority, lowPriority := newFakeConsumer(64), newFakeConsumer(messages)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, highPriority)
-	highPriority.close()
-	sub.Stop(highPriority.takeUnacked)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriority)
+	highPriorityConsumer, lowPriorityConsumer := newFakeConsumer(64), newFakeConsumer(messages)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, highPriorityConsumer)
+	highPriorityConsumer.close()
+	sub.Stop(highPriorityConsumer.takeUnacked)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriorityConsumer)
 	for i := range messages {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
@@ -121,11 +121,11 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	}
 	start := time.Now()
 	for range messages {
-		lowPriority.next(t)
+		lowPriorityConsumer.nextMessage(t)
 	}
-	if took := time.Since(start); tier.IsLong() && took > 5*time.Second {
-		t.Errorf("the last message came after %s", took)
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 5*time.Second {
+		t.Errorf("the last message came after %s", elapsed)
 	}
-	lowPriority.close()
-	secondSub.Stop(lowPriority.takeUnacked)
+	lowPriorityConsumer.close()
+	secondSub.Stop(lowPriorityConsumer.takeUnacked)
 }

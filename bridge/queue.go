@@ -37,40 +37,40 @@ var ErrQueueName = errors.New("stream name is taken")
 
 // queueManager tracks the queues known to this node, creates them on first use and deletes them when they expire.
 type queueManager struct {
-	b               *Bridge
-	usage           *usageTracker
-	creations       singleflight.Group // by stream name; merges concurrent attempts to create a queue
-	expiryLoop      sync.WaitGroup
-	ctx             context.Context // cancelled when this node should stop deleting queues
-	cancel          context.CancelFunc
-	activeDeletions atomic.Int64 // number of queues that this node is deleting
+	b                   *Bridge
+	usageTracker        *usageTracker
+	creationGroup       singleflight.Group // by stream name; merges concurrent attempts to create a queue
+	expiryLoop          sync.WaitGroup
+	ctx                 context.Context // cancelled when this node should stop deleting queues
+	stopDeletions       context.CancelFunc
+	activeDeletionCount atomic.Int64 // number of queues that this node is deleting
 	// evictionFailedAt is when an eviction last found no ordinary queue to delete, in Unix nanoseconds.
 	// dlqEvictionFailedAt is the same for dead-letter queues.
 	evictionFailedAt, dlqEvictionFailedAt atomic.Int64
 
-	mu        sync.Mutex
-	byChannel map[string]*queue // guarded by mu
+	mu              sync.Mutex
+	queuesByChannel map[string]*queue // guarded by mu
 }
 
 // queue is the work-queue stream of one channel, with the durable consumer that all its subscriptions share.
 type queue struct {
-	stream          *stream.Stream
-	channel         string
-	subject         string
-	consumer        *stream.Consumer
-	settings        QueueSettings
-	isReady         atomic.Bool  // the stream and the consumer existed at the last check
-	requestedExpiry atomic.Int64 // expiry in ms from the stream's metadata or the creating SUBSCRIBE; 0 means none
+	stream                *stream.Stream
+	channel               string
+	subject               string
+	consumer              *stream.Consumer
+	settings              QueueSettings
+	isReady               atomic.Bool  // the stream and the consumer existed at the last check
+	requestedExpiryMillis atomic.Int64 // expiry in ms from the stream's metadata or the creating SUBSCRIBE; 0 means none
 
 	mu            sync.Mutex
 	unusedSince   time.Time // guarded by mu; start of the expiry period, as far as this node knows
-	lastUsed      time.Time // guarded by mu; the least recently used queue is evicted first
+	lastUsedAt    time.Time // guarded by mu; the least recently used queue is evicted first
 	hadOtherUsers bool      // guarded by mu; the last check found other nodes or native clients using the queue
 }
 
 func newQueueManager(b *Bridge) *queueManager {
 	ctx, cancel := context.WithCancel(b.Streams.Lifetime())
-	return &queueManager{b: b, usage: newUsageTracker(b), ctx: ctx, cancel: cancel, byChannel: make(map[string]*queue)}
+	return &queueManager{b: b, usageTracker: newUsageTracker(b), ctx: ctx, stopDeletions: cancel, queuesByChannel: make(map[string]*queue)}
 }
 
 func (qm *queueManager) newQueue(channel, subject string) *queue {
@@ -81,7 +81,7 @@ func (qm *queueManager) newQueue(channel, subject string) *queue {
 		subject:  subject,
 		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
-	st.Ensure = func(ctx context.Context) error { return qm.create(ctx, q) }
+	st.Ensure = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
 	st.IdleExpiry, st.SingleSubject = q.idleExpiry, true
 	if settings := qm.b.cfg.Queues.Settings; settings != nil {
 		q.settings = settings(channel)
@@ -96,7 +96,7 @@ func (q *queue) markUsed() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.unusedSince = time.Now()
-	q.lastUsed = q.unusedSince
+	q.lastUsedAt = q.unusedSince
 }
 
 // EnsureQueue creates the route's queue and its consumer if they do not exist, and blocks until they do. If
@@ -108,26 +108,27 @@ func (b *Bridge) EnsureQueue(route router.Route, enforceLimit bool) error {
 
 // getOrCreate returns the route's queue. It blocks while the queue is created on NATS.
 func (qm *queueManager) getOrCreate(route router.Route, enforceLimit bool) (*queue, error) {
-	q, err := qm.lookup(route, enforceLimit)
+	q, err := qm.lookupOrRegister(route, enforceLimit)
 	if err != nil {
 		return nil, err
 	}
-	return q, qm.ensure(q)
+	return q, qm.ensureExists(q)
 }
 
-// lookup returns the local entry of the route's queue, and adds it if necessary, without creating the queue on NATS. At
-// the queue limit it tries to evict an empty, unused queue first.
-func (qm *queueManager) lookup(route router.Route, enforceLimit bool) (*queue, error) {
+// lookupOrRegister returns the queue object that this node keeps in memory for the route, and registers a new object if
+// there is none. It does not create the queue on NATS. If the queue limit is reached, it tries to make room by deleting
+// an empty, unused queue.
+func (qm *queueManager) lookupOrRegister(route router.Route, enforceLimit bool) (*queue, error) {
 	for {
 		qm.mu.Lock()
-		q := qm.byChannel[route.Channel]
-		full := enforceLimit && q == nil && qm.isFull(route.Channel)
-		if q == nil && !full {
+		q := qm.queuesByChannel[route.Channel]
+		isAtLimit := enforceLimit && q == nil && qm.isAtQueueLimit(route.Channel)
+		if q == nil && !isAtLimit {
 			q = qm.newQueue(route.Channel, route.Subject)
-			qm.byChannel[route.Channel] = q
+			qm.queuesByChannel[route.Channel] = q
 		}
 		qm.mu.Unlock()
-		if !full {
+		if !isAtLimit {
 			return q, nil
 		}
 		if !qm.evictQueue(route.Channel) {
@@ -136,19 +137,20 @@ func (qm *queueManager) lookup(route router.Route, enforceLimit bool) (*queue, e
 	}
 }
 
-// isFull reports whether adding a queue for the channel would exceed the limit. The caller holds qm.mu.
-func (qm *queueManager) isFull(channel string) bool {
+// isAtQueueLimit reports whether adding a queue for the channel would exceed QueueConfig.MaxQueues. The caller holds
+// qm.mu.
+func (qm *queueManager) isAtQueueLimit(channel string) bool {
 	limit := qm.b.cfg.Queues.MaxQueues
-	if limit == 0 || len(qm.byChannel) < limit {
+	if limit == 0 || len(qm.queuesByChannel) < limit {
 		return false
 	}
-	count := 0
-	for _, q := range qm.byChannel {
+	queueCount := 0
+	for _, q := range qm.queuesByChannel {
 		if q.sharesLimitWith(channel) {
-			count++
+			queueCount++
 		}
 	}
-	return count >= limit
+	return queueCount >= limit
 }
 
 // sharesLimitWith reports whether q counts towards the same MaxQueues limit as the given channel's queue. Dead-letter
@@ -160,50 +162,51 @@ func (q *queue) sharesLimitWith(channel string) bool {
 
 func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
 
-// ensure creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one attempt.
-func (qm *queueManager) ensure(q *queue) error {
+// ensureExists creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one
+// attempt.
+func (qm *queueManager) ensureExists(q *queue) error {
 	if q.isReady.Load() {
 		return nil
 	}
-	_, err, _ := qm.creations.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
+	_, err, _ := qm.creationGroup.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
 	if err != nil && !q.stream.IsKnown() && q.stream.Window.MarkDeletedIfUnused() {
-		qm.forget(q) // The queue never existed, so it must not count towards the limit.
+		qm.unregister(q) // The queue never existed, so it must not count towards the limit.
 	}
 	return err
 }
 
-// forget removes the entry of a queue that no longer exists and has no local subscriptions. Callers that still hold q
-// will see that it is deleted and look the queue up again.
-func (qm *queueManager) forget(q *queue) {
+// unregister removes q from this node's map of queues. The queue must no longer exist on NATS and must have no local
+// subscriptions. Callers that still hold q will see that it is deleted and look the queue up again.
+func (qm *queueManager) unregister(q *queue) {
 	qm.mu.Lock()
-	if qm.byChannel[q.channel] == q {
-		delete(qm.byChannel, q.channel)
+	if qm.queuesByChannel[q.channel] == q {
+		delete(qm.queuesByChannel, q.channel)
 	}
 	qm.mu.Unlock()
 	q.stream.SetDeleted()
 }
 
-func (qm *queueManager) list() []*queue {
+func (qm *queueManager) knownQueues() []*queue {
 	qm.mu.Lock()
 	defer qm.mu.Unlock()
-	return slices.Collect(maps.Values(qm.byChannel))
+	return slices.Collect(maps.Values(qm.queuesByChannel))
 }
 
-// acquire returns the route's queue, creating it if necessary, and registers one more subscription on it. The caller
-// must call release afterwards.
+// addSubscription returns the route's queue, creating it if necessary, and counts one more subscription on it. The
+// caller must call removeSubscription afterwards.
 //
 // If idleExpiry is positive and this call creates the queue, the queue is deleted after being unused for that long. An
 // existing queue gets no expiry, because it may hold the messages of other clients.
-func (qm *queueManager) acquire(route router.Route, idleExpiry time.Duration) (*queue, error) {
+func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Duration) (*queue, error) {
 	for {
-		q, err := qm.lookup(route, true)
+		q, err := qm.lookupOrRegister(route, true)
 		if err != nil {
 			return nil, err
 		}
 		if !q.isReady.Load() && idleExpiry > 0 {
-			q.requestedExpiry.CompareAndSwap(0, max(idleExpiry.Milliseconds(), 1))
+			q.requestedExpiryMillis.CompareAndSwap(0, max(idleExpiry.Milliseconds(), 1))
 		}
-		if err := qm.ensure(q); err != nil {
+		if err := qm.ensureExists(q); err != nil {
 			return nil, err
 		}
 		if !q.stream.Window.AddSubscription() {
@@ -213,7 +216,7 @@ func (qm *queueManager) acquire(route router.Route, idleExpiry time.Duration) (*
 			err = qm.applyAutoDelete(q)
 		}
 		if err != nil {
-			qm.release(q)
+			qm.removeSubscription(q)
 			return nil, err
 		}
 		return q, nil
@@ -223,7 +226,7 @@ func (qm *queueManager) acquire(route router.Route, idleExpiry time.Duration) (*
 // announceUse subscribes to the queue's usage subject, so that other nodes can see that this node uses the queue. For
 // this node's first subscription, announceUse also recreates the queue if another node has begun to delete it.
 func (qm *queueManager) announceUse(q *queue) error {
-	isFirstUse, err := qm.usage.updateUsageSubscription(q)
+	isFirstUse, err := qm.usageTracker.updateUsageSubscription(q)
 	if err != nil || !isFirstUse {
 		return err
 	}
@@ -233,11 +236,11 @@ func (qm *queueManager) announceUse(q *queue) error {
 	return qm.b.Streams.Retry(q.stream.Ensure)
 }
 
-// applyAutoDelete writes the queue's AutoDelete setting into the stream's metadata, so that the queue expires now that
-// it has had a subscription.
+// applyAutoDelete writes the queue's AutoDelete duration into the stream's metadata as its idle expiry. It is called on
+// subscribing, because AutoDelete applies only to queues that have had a subscription.
 func (qm *queueManager) applyAutoDelete(q *queue) error {
 	expiryMillis := q.settings.AutoDelete.Milliseconds()
-	if requested := q.requestedExpiry.Load(); expiryMillis == 0 || requested > 0 && requested <= expiryMillis {
+	if requestedMillis := q.requestedExpiryMillis.Load(); expiryMillis == 0 || requestedMillis > 0 && requestedMillis <= expiryMillis {
 		return nil
 	}
 	return qm.b.Streams.Retry(func(ctx context.Context) error {
@@ -248,21 +251,22 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 		}
 		info.Config.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
 		if _, err = qm.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
-			q.requestedExpiry.Store(expiryMillis)
+			q.requestedExpiryMillis.Store(expiryMillis)
 		}
 		return err
 	})
 }
 
-// release unregisters one subscription from the queue.
-func (qm *queueManager) release(q *queue) {
+// removeSubscription undoes one call of addSubscription. After the last local subscription, this node stops telling
+// other nodes that it uses the queue.
+func (qm *queueManager) removeSubscription(q *queue) {
 	q.markUsed()
 	if q.stream.Window.RemoveSubscription(); !q.stream.Window.IsUnused() {
 		return
 	}
-	_, err := qm.usage.updateUsageSubscription(q)
+	_, err := qm.usageTracker.updateUsageSubscription(q)
 	if err == nil && q.idleExpiry() > 0 {
-		err = qm.usage.publishNotice(noticeUsed, q.channel)
+		err = qm.usageTracker.publishNotice(noticeUsed, q.channel)
 	}
 	if err != nil {
 		qm.b.log.Debug("the end of a queue's use was not told", "stream", q.stream.Name, "err", err)
@@ -289,14 +293,14 @@ func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacke
 		}
 		return consumer.Subscribe(options, r)
 	}
-	q, err := b.queues.acquire(route, opts.Expires)
+	q, err := b.queues.addSubscription(route, opts.Expires)
 	if err != nil {
 		return nil, err
 	}
-	options.OnStopped = func() { b.queues.release(q) }
+	options.OnStopped = func() { b.queues.removeSubscription(q) }
 	s, err := q.consumer.Subscribe(options, r)
 	if err != nil {
-		b.queues.release(q)
+		b.queues.removeSubscription(q)
 	}
 	return s, err
 }

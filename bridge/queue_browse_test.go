@@ -17,14 +17,14 @@ import (
 
 // fakeBrowser is a browse.Receiver with a limited amount of buffer space.
 type fakeBrowser struct {
-	mu        sync.Mutex
-	freeBytes int // guarded by mu
-	received  chan string
-	lost      chan error
+	mu             sync.Mutex
+	freeBytes      int // guarded by mu
+	receivedFrames chan string
+	lossErrors     chan error
 }
 
 func newFakeBrowser(freeBytes int) *fakeBrowser {
-	return &fakeBrowser{freeBytes: freeBytes, received: make(chan string, 10_000), lost: make(chan error, 1)}
+	return &fakeBrowser{freeBytes: freeBytes, receivedFrames: make(chan string, 10_000), lossErrors: make(chan error, 1)}
 }
 
 func (b *fakeBrowser) Room() int {
@@ -37,11 +37,11 @@ func (b *fakeBrowser) DeliverBrowsed(tail []byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.freeBytes -= len(tail)
-	b.received <- string(tail)
+	b.receivedFrames <- string(tail)
 	return true
 }
 
-func (b *fakeBrowser) Lost(err error) { b.lost <- err }
+func (b *fakeBrowser) Lost(err error) { b.lossErrors <- err }
 
 func (b *fakeBrowser) addSpace(size int) {
 	b.mu.Lock()
@@ -49,12 +49,12 @@ func (b *fakeBrowser) addSpace(size int) {
 	b.mu.Unlock()
 }
 
-func (b *fakeBrowser) next(t *testing.T) string {
+func (b *fakeBrowser) nextFrame(t *testing.T) string {
 	t.Helper()
 	select {
-	case tail := <-b.received:
+	case tail := <-b.receivedFrames:
 		return tail
-	case err := <-b.lost:
+	case err := <-b.lossErrors:
 		t.Fatal(err)
 	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
@@ -77,9 +77,9 @@ func TestBrowse(t *testing.T) {
 	t.Parallel()
 	for _, direct := range []bool{true, false} {
 		t.Run(fmt.Sprintf("direct %t", direct), func(t *testing.T) {
-			const messages = 700
+			const messageCount = 700
 			node := newTestNode(t, nil)
-			for i := range messages {
+			for i := range messageCount {
 				if err := node.send("/queue/seen", fmt.Sprint(i), header("n", fmt.Sprint(i))); err != nil {
 					t.Fatal(err)
 				}
@@ -100,19 +100,19 @@ func TestBrowse(t *testing.T) {
 			sub := node.subscribe("/queue/seen", consumer)
 			defer func() { sub.Stop(consumer.takeUnacked) }()
 			for range 20 {
-				consumer.next(t)
+				consumer.nextMessage(t)
 			}
 			unacked := consumer.takeUnacked()
-			acked := make(chan error, 1)
-			node.Streams.ConfirmAck(unacked[:10], func(err error) { acked <- err })
-			if err := awaitResult(t, "ConfirmAck", acked); err != nil {
+			ackResult := make(chan error, 1)
+			node.Streams.ConfirmAck(unacked[:10], func(err error) { ackResult <- err })
+			if err := awaitResult(t, "ConfirmAck", ackResult); err != nil {
 				t.Fatal(err)
 			}
 			browser := newFakeBrowser(1 << 20)
 			reader := node.browse("/queue/seen", browser)
 			defer reader.Stop(nil)
-			for i := 10; i < messages; i++ {
-				tail := browser.next(t)
+			for i := 10; i < messageCount; i++ {
+				tail := browser.nextFrame(t)
 				if want := fmt.Sprintf("\nn:%d\n", i); !strings.Contains(tail, want) || !strings.HasSuffix(tail, fmt.Sprintf("\n\n%d\x00\n", i)) {
 					t.Fatalf("message %d: got %q", i, tail)
 				}
@@ -122,11 +122,11 @@ func TestBrowse(t *testing.T) {
 					}
 				}
 			}
-			if tail := browser.next(t); !strings.Contains(tail, "browser:end\n") {
+			if tail := browser.nextFrame(t); !strings.Contains(tail, "browser:end\n") {
 				t.Errorf("the end: got %q", tail)
 			}
-			if got := node.streamMessageCount(bridge.QueueStream("seen")); got != messages-10 {
-				t.Errorf("%d messages left, want %d", got, messages-10)
+			if got := node.streamMessageCount(bridge.QueueStream("seen")); got != messageCount-10 {
+				t.Errorf("%d messages left, want %d", got, messageCount-10)
 			}
 			done := make(chan error, 1)
 			node.Streams.ConfirmAck(unacked[10:], func(err error) { done <- err })
@@ -149,16 +149,16 @@ func TestBrowseWaitsForBufferSpace(t *testing.T) {
 	browser := newFakeBrowser(25_000)
 	reader := node.browse("/queue/room", browser)
 	defer reader.Stop(nil)
-	for seen := 0; seen < messages; {
-		tail := browser.next(t)
-		seen++
-		if n := len(browser.received); n > 3 {
+	for receivedCount := 0; receivedCount < messages; {
+		tail := browser.nextFrame(t)
+		receivedCount++
+		if n := len(browser.receivedFrames); n > 3 {
 			t.Fatalf("%d messages were delivered into a buffer of 25,000 bytes", n)
 		}
 		browser.addSpace(len(tail))
 		reader.Wake()
 	}
-	if tail := browser.next(t); !strings.Contains(tail, "browser:end\n") {
+	if tail := browser.nextFrame(t); !strings.Contains(tail, "browser:end\n") {
 		t.Errorf("the end: got %q", tail)
 	}
 }
@@ -172,7 +172,7 @@ func TestBrowseStopsWithoutBufferSpace(t *testing.T) {
 	browser := newFakeBrowser(0)
 	reader := node.browse("/queue/stuck", browser)
 	reader.Stop(nil)
-	if len(browser.received) > 0 {
-		t.Errorf("got %q without buffer space", <-browser.received)
+	if len(browser.receivedFrames) > 0 {
+		t.Errorf("got %q without buffer space", <-browser.receivedFrames)
 	}
 }

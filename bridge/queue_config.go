@@ -27,7 +27,7 @@ const (
 // QueueStream returns the stream name of a channel's queue: "Q_", a readable form of the channel, and a 32-bit hash of
 // the channel.
 func QueueStream(channel string) string {
-	readable := strings.Map(func(r rune) rune {
+	readableName := strings.Map(func(r rune) rune {
 		switch {
 		case r == '.':
 			return '_'
@@ -37,11 +37,11 @@ func QueueStream(channel string) string {
 			return '-'
 		}
 	}, channel)
-	if len(readable) > maxReadableNameLength {
-		readable = readable[:maxReadableNameLength]
+	if len(readableName) > maxReadableNameLength {
+		readableName = readableName[:maxReadableNameLength]
 	}
 	sum := sha256.Sum256([]byte(channel))
-	return queueStreamPrefix + readable + "_" + hex.EncodeToString(sum[:4])
+	return queueStreamPrefix + readableName + "_" + hex.EncodeToString(sum[:4])
 }
 
 // QueueSettings are the settings of one queue.
@@ -64,8 +64,8 @@ type QueueSettings struct {
 const (
 	// expiryMetadataKey is the stream metadata key that holds the queue's idle expiry in milliseconds.
 	expiryMetadataKey = "natstomp_expires"
-	// watermarkMetadataKey is the consumer metadata key that holds the highest sequence that may have been delivered
-	// before the consumer was created.
+	// watermarkMetadataKey is the consumer metadata key for the highest sequence that an earlier consumer may have
+	// delivered. Messages up to that sequence are flagged as redelivered.
 	watermarkMetadataKey = "natstomp_delivered"
 )
 
@@ -94,7 +94,7 @@ func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.MarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
-	if expiryMillis := q.requestedExpiry.Load(); expiryMillis > 0 {
+	if expiryMillis := q.requestedExpiryMillis.Load(); expiryMillis > 0 {
 		c.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
 	}
 	return c
@@ -106,11 +106,11 @@ func (q *queue) loadExpiry(metadata map[string]string) {
 	if err != nil || ms < 0 || ms > math.MaxInt64/int64(time.Millisecond) {
 		ms = 0
 	}
-	q.requestedExpiry.Store(ms)
+	q.requestedExpiryMillis.Store(ms)
 }
 
-// needsUpdate reports whether two stream configurations differ in a setting that natstomp manages.
-func needsUpdate(have, want jetstream.StreamConfig) bool {
+// streamNeedsUpdate reports whether two stream configurations differ in a setting that natstomp manages.
+func streamNeedsUpdate(have, want jetstream.StreamConfig) bool {
 	return !slices.Equal(have.Subjects, want.Subjects) || have.MaxBytes != want.MaxBytes || have.MaxAge != want.MaxAge ||
 		have.Duplicates != want.Duplicates || have.AllowMsgTTL != want.AllowMsgTTL ||
 		have.AllowAtomicPublish != want.AllowAtomicPublish || have.AllowDirect != want.AllowDirect ||
@@ -129,11 +129,12 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 	}
 }
 
-// consumerConfig returns the configuration of a queue's durable consumer. Messages up to watermark may have been
-// delivered before.
+// consumerConfig returns the configuration of a queue's durable consumer. watermark is the highest sequence that an
+// earlier consumer may have delivered.
 //
-// On the embedded server the consumer's state is in memory. JetStream writes delivery counts to disk with a delay, so
-// after a restart only the watermark is reliable anyway. On an external server the consumer uses the stream's storage.
+// On the embedded server the consumer's state is in memory. Disk storage would not help, because JetStream writes
+// delivery counts with a delay and a crash could lose them. On an external server the consumer uses the stream's
+// storage.
 func (qm *queueManager) consumerConfig(q *queue, watermark uint64) jetstream.ConsumerConfig {
 	c := baseConsumerConfig(stream.DurableName)
 	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.External()

@@ -20,28 +20,28 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 		t.Fatalf("test setup: the stream names %s and %s do not collide", a, b)
 	}
 	node := newTestNode(t, nil)
-	existing, colliding := "/queue/"+collidingChannels[0], "/queue/"+collidingChannels[1]
+	existingQueue, collidingQueue := "/queue/"+collidingChannels[0], "/queue/"+collidingChannels[1]
 	consumer := newFakeConsumer(8)
-	sub := node.subscribe(existing, consumer)
+	sub := node.subscribe(existingQueue, consumer)
 	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
-	if err := node.send(existing, "one"); err != nil {
+	if err := node.send(existingQueue, "one"); err != nil {
 		t.Fatal(err)
 	}
-	if _, got := consumer.next(t); got != "one" {
+	if _, got := consumer.nextMessage(t); got != "one" {
 		t.Fatalf("got %q, want one", got)
 	}
-	for range 2 { // The second round checks that a rejection leaves no usable queue entry behind.
-		if err := node.EnsureQueue(node.route(colliding, router.Subscribe), false); !errors.Is(err, bridge.ErrQueueName) {
+	for range 2 { // The second attempt checks that the first rejection did not leave the queue registered as usable.
+		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), false); !errors.Is(err, bridge.ErrQueueName) {
 			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrQueueName)
 		}
-		if err := node.send(colliding, "stray"); !errors.Is(err, bridge.ErrQueueName) {
+		if err := node.send(collidingQueue, "stray"); !errors.Is(err, bridge.ErrQueueName) {
 			t.Errorf("SendQueue: got %v, want %v", err, bridge.ErrQueueName)
 		}
 	}
-	if err := node.send(existing, "two"); err != nil {
+	if err := node.send(existingQueue, "two"); err != nil {
 		t.Fatal(err)
 	}
-	if _, got := consumer.next(t); got != "two" {
+	if _, got := consumer.nextMessage(t); got != "two" {
 		t.Errorf("the existing queue: got %q, want two", got)
 	}
 }

@@ -16,10 +16,10 @@ import (
 // deletionPollInterval is how often a caller checks whether the deletion of a queue has finished.
 const deletionPollInterval = 5 * time.Millisecond
 
-// create creates the queue's stream and consumer if they are missing. If another node or a native client has already
-// created them, create uses them even if their settings differ. If the queue is being deleted, create waits for the
+// createQueue creates the queue's stream and consumer if they are missing. A stream or consumer created by another node
+// or a native client is used even if its settings differ. If the queue is being deleted, createQueue waits for the
 // deletion and recreates the queue.
-func (qm *queueManager) create(ctx context.Context, q *queue) error {
+func (qm *queueManager) createQueue(ctx context.Context, q *queue) error {
 	for {
 		info, err := qm.createStream(ctx, q)
 		if err == nil {
@@ -46,10 +46,10 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	if info != nil || err != nil {
 		return info, err
 	}
-	if err := qm.usage.waitForNotices(); err != nil {
+	if err := qm.usageTracker.waitForNotices(); err != nil {
 		return nil, err
 	}
-	if qm.usage.isDeleting(q.channel) {
+	if qm.usageTracker.isDeleting(q.channel) {
 		// nats-server loses the files of a stream created while its predecessor is being deleted.
 		return nil, stream.ErrDeleting
 	}
@@ -63,26 +63,26 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	return s.CachedInfo(), nil
 }
 
-// adoptStream checks that a stream is suitable for the queue, ensures that the consumer exists, and enables the stream
-// features that natstomp needs. The consumer comes first, because creating it fails while another node is deleting the
-// queue.
+// adoptStream prepares a stream for use as the queue. It checks that the stream is suitable, ensures that the consumer
+// exists, and enables the features that natstomp needs. The consumer is created before the stream is modified, because
+// creating it fails while another node is deleting the queue.
 func (qm *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
-	existing := info.Config
-	channel := existing.Metadata[channelMetadataKey]
-	if channel != q.channel && (channel != "" || !slices.Contains(existing.Subjects, q.subject)) {
+	existingConfig := info.Config
+	channel := existingConfig.Metadata[channelMetadataKey]
+	if channel != q.channel && (channel != "" || !slices.Contains(existingConfig.Subjects, q.subject)) {
 		return fmt.Errorf("%w: it belongs to %q", ErrQueueName, channel)
 	}
-	if existing.Retention != jetstream.WorkQueuePolicy {
+	if existingConfig.Retention != jetstream.WorkQueuePolicy {
 		return fmt.Errorf("%w: it is no work queue", ErrQueueName)
 	}
 	if err := qm.ensureConsumer(ctx, q, info); err != nil {
 		return err
 	}
-	q.loadExpiry(existing.Metadata)
-	if want := qm.b.cfg.Broker.Replicas(); existing.Replicas < want {
-		qm.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.stream.Name, "replicas", existing.Replicas, "new", want)
+	q.loadExpiry(existingConfig.Metadata)
+	if want := qm.b.cfg.Broker.Replicas(); existingConfig.Replicas < want {
+		qm.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.stream.Name, "replicas", existingConfig.Replicas, "new", want)
 	}
-	return qm.b.enableStreamFeatures(ctx, existing, q.subject, q.stream.MarkerSubject(">"))
+	return qm.b.enableStreamFeatures(ctx, existingConfig, q.subject, q.stream.MarkerSubject(">"))
 }
 
 // enableStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects. All nodes ask
@@ -105,7 +105,8 @@ func (b *Bridge) enableStreamFeatures(ctx context.Context, cfg jetstream.StreamC
 }
 
 // ensureConsumer finds or creates the queue's durable consumer. An earlier consumer may have delivered any stored
-// message, so a new consumer records the stream's last sequence in its metadata as the watermark for all nodes.
+// message. A new consumer therefore records the stream's last sequence in its metadata. All nodes flag the messages up
+// to that sequence as redelivered.
 func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {

@@ -45,7 +45,7 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 		if err := node.send("/queue/a", "x"); err != nil {
 			t.Error(err)
 		}
-		consumer.next(t)
+		consumer.nextMessage(t)
 		sub.Stop(consumer.takeUnacked)
 	}
 	if got := consumerCreatedAt(t, nodes[0], "a"); !got.Equal(createdAt) {
@@ -55,16 +55,16 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 		t.Errorf("the size of the queue: got %d, want the first one's %d", got, maxBytes)
 	}
 	// A node that starts later discovers the queues and does not change them either.
-	lateNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 5 })
+	newlyStartedNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 5 })
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
-		if err := lateNode.send("/queue/"+name, "y"); err != nil {
+		if err := newlyStartedNode.send("/queue/"+name, "y"); err != nil {
 			t.Errorf("SEND to a discovered queue: %v", err)
 		}
 	}
-	if err := lateNode.send("/queue/sixth", "y"); !errors.Is(err, bridge.ErrQueueLimit) {
+	if err := newlyStartedNode.send("/queue/sixth", "y"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("one more queue: got %v, want %v", err, bridge.ErrQueueLimit)
 	}
-	if got := consumerCreatedAt(t, lateNode, "a"); !got.Equal(createdAt) {
+	if got := consumerCreatedAt(t, newlyStartedNode, "a"); !got.Equal(createdAt) {
 		t.Error("the durable was recreated when a node started")
 	}
 }
@@ -138,8 +138,9 @@ func TestQueueTooLargeForServer(t *testing.T) {
 	}
 }
 
-// TestPullsResumeAfterOutage checks that after an outage a subscription stays within its credit, that an ack sent
-// during the outage is not lost, and that messages that may have been delivered are flagged as redelivered.
+// TestPullsResumeAfterOutage checks a queue subscription after an outage. The subscription must stay within its
+// prefetch, and an ack sent during the outage must take effect. Messages that may have been delivered must be flagged
+// as redelivered.
 func TestPullsResumeAfterOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -150,7 +151,7 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	if err := node.send("/queue/resume", "1"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.next(t); body != "1" || strings.Contains(head, "redelivered") {
+	if head, body := consumer.nextMessage(t); body != "1" || strings.Contains(head, "redelivered") {
 		t.Errorf("got %q %q, want 1, delivered for the first time", head, body)
 	}
 	for _, body := range []string{"2", "3"} {
@@ -167,7 +168,7 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	node.proxy.Restore()
 	sub.Wake()
 	for _, want := range []string{"2", "3"} {
-		head, body := consumer.next(t)
+		head, body := consumer.nextMessage(t)
 		if body != want || !strings.Contains(head, "redelivered:true\n") {
 			t.Errorf("got %q %q, want %s with redelivered:true", head, body, want)
 		}
@@ -185,7 +186,7 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	if err := node.send("/queue/resume", "4"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.next(t); body != "4" || strings.Contains(head, "redelivered") {
+	if head, body := consumer.nextMessage(t); body != "4" || strings.Contains(head, "redelivered") {
 		t.Errorf("got %q %q, want 4, delivered for the first time", head, body)
 	}
 }
@@ -203,7 +204,7 @@ func TestConfirmedAckDuringOutage(t *testing.T) {
 		if err := node.send("/queue/confirm", "x"); err != nil {
 			t.Fatal(err)
 		}
-		consumer.next(t)
+		consumer.nextMessage(t)
 	}
 	unacked := consumer.takeUnacked()
 	results := make(chan error, 2)
@@ -243,7 +244,7 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 		if err := node.send("/queue/again", strconv.Itoa(i)); err != nil {
 			t.Fatal(err)
 		}
-		if head, body := consumer.next(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(head, "redelivered") {
+		if head, body := consumer.nextMessage(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(head, "redelivered") {
 			t.Errorf("got %q %q, want %d", head, body, i)
 		}
 		results := make(chan error, 1)
@@ -256,8 +257,8 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 	}
 }
 
-// TestStreamMissingAtStartupIsReported checks that a stream that has a watermark but is missing from the embedded store
-// is reported as lost.
+// TestStreamMissingAtStartupIsReported checks that a stream is reported as lost if it existed at the last shutdown but
+// is missing from the embedded store.
 func TestStreamMissingAtStartupIsReported(t *testing.T) {
 	t.Parallel()
 	stream := bridge.QueueStream("was")

@@ -42,9 +42,9 @@ func TestDelayedMessagesAreNeverEarly(t *testing.T) {
 	consumer := newFakeConsumer(100)
 	sub := node.subscribe("/queue/later", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	const messages = 40
+	const messageCount = 40
 	dueTimes := make(map[string]time.Time)
-	for i := range messages {
+	for i := range messageCount {
 		delay := time.Duration(50+i*37) * time.Millisecond
 		body := fmt.Sprint(i)
 		dueTimes[body] = time.Now().Add(delay)
@@ -52,26 +52,26 @@ func TestDelayedMessagesAreNeverEarly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range messages {
-		_, body := consumer.next(t)
+	for range messageCount {
+		_, body := consumer.nextMessage(t)
 		due, ok := dueTimes[body]
 		if !ok {
 			t.Fatalf("%q is unknown, or came twice", body)
 		}
-		if early := time.Until(due); early > 0 {
-			t.Errorf("message %s came %s early", body, early)
+		if timeUntilDue := time.Until(due); timeUntilDue > 0 {
+			t.Errorf("message %s came %s early", body, timeUntilDue)
 		}
 		delete(dueTimes, body)
 	}
 }
 
 // storeDelayed stores the given number of messages that are due in an hour.
-func (node *testNode) storeDelayed(queue string, messages int) {
+func (node *testNode) storeDelayed(queue string, messageCount int) {
 	node.t.Helper()
 	const maxBatchSize = 500
-	for ; messages > 0; messages -= maxBatchSize {
+	for ; messageCount > 0; messageCount -= maxBatchSize {
 		var sends []bridge.Send
-		for range min(messages, maxBatchSize) {
+		for range min(messageCount, maxBatchSize) {
 			sends = append(sends, node.newSend(queue, "later", bridge.SendOptions{Delay: time.Hour}))
 		}
 		done := make(chan error, 1)
@@ -82,8 +82,8 @@ func (node *testNode) storeDelayed(queue string, messages int) {
 	}
 }
 
-// TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 receives a message that is stored behind
-// thousands of delayed messages, and does not need one pull per delayed message.
+// TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 receives a message stored behind thousands
+// of delayed messages. Skipping the delayed messages must not take one pull request each.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	t.Parallel()
 	delayedCount := tier.Pick(5_000, 10_000, 10_000)
@@ -96,7 +96,7 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/behind", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	if _, body := consumer.next(t); body != "now" {
+	if _, body := consumer.nextMessage(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
 	if pulls := node.Stats().Pulls - pullsBefore; pulls > uint64(delayedCount/50) {
@@ -114,28 +114,28 @@ func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/steady", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	stop, stopped := make(chan struct{}), make(chan struct{})
+	stopSending, senderStopped := make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(stopped)
+		defer close(senderStopped)
 		tick := time.NewTicker(time.Millisecond)
 		defer tick.Stop()
 		for {
 			select {
 			case <-tick.C:
 				node.SendQueue(node.newSend("/queue/steady", "later", bridge.SendOptions{Delay: time.Hour}), func(error) {})
-			case <-stop:
+			case <-stopSending:
 				return
 			}
 		}
 	}()
-	defer func() { <-stopped }()
-	defer close(stop)
+	defer func() { <-senderStopped }()
+	defer close(stopSending)
 	for range 5 {
 		start := time.Now()
 		if err := node.sendWithOptions("/queue/steady", "soon", bridge.SendOptions{Delay: delay}); err != nil {
 			t.Fatal(err)
 		}
-		if _, body := consumer.next(t); body != "soon" {
+		if _, body := consumer.nextMessage(t); body != "soon" {
 			t.Errorf("got %q, want soon", body)
 		}
 		node.ackOldest(consumer)
@@ -159,7 +159,7 @@ func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/left", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	if _, body := consumer.next(t); body != "x" || time.Now().Before(due) {
+	if _, body := consumer.nextMessage(t); body != "x" || time.Now().Before(due) {
 		t.Errorf("got %q %s before it was due", body, time.Until(due))
 	}
 }
@@ -208,12 +208,12 @@ func TestMessageExpiry(t *testing.T) {
 	if node.queueExists("dead") {
 		t.Error("an expired message was stored")
 	}
-	sent := time.Now()
+	sentAt := time.Now()
 	if err := node.sendWithOptions("/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
 	poll.True(t, "the message expires", func() bool { return node.streamMessageCount(bridge.QueueStream("dead")) == 0 })
-	if lifetime := time.Since(sent); lifetime < 1100*time.Millisecond {
+	if lifetime := time.Since(sentAt); lifetime < 1100*time.Millisecond {
 		t.Errorf("the message expired after %s, want at least 1.1 s", lifetime)
 	}
 }
@@ -221,7 +221,7 @@ func TestMessageExpiry(t *testing.T) {
 func TestBatchSkipsDuplicates(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	batch := func(ids ...string) error {
+	sendBatch := func(ids ...string) error {
 		var sends []bridge.Send
 		for _, id := range ids {
 			sends = append(sends, node.newSend("/queue/ids", id, bridge.SendOptions{DedupID: id, Identity: "me"}))
@@ -230,7 +230,7 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 		node.SendBatch(sends, func(err error) { result <- err })
 		return awaitResult(t, "SendBatch", result)
 	}
-	name := bridge.QueueStream("ids")
+	streamName := bridge.QueueStream("ids")
 	for _, tt := range []struct {
 		ids        []string
 		want       error
@@ -243,10 +243,10 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 		{[]string{"a", "f"}, nil, 7},
 		{[]string{"", "", "f"}, nil, 9},
 	} {
-		if err := batch(tt.ids...); !errors.Is(err, tt.want) {
+		if err := sendBatch(tt.ids...); !errors.Is(err, tt.want) {
 			t.Errorf("%q: got %v, want %v", tt.ids, err, tt.want)
 		}
-		if got := node.streamMessageCount(name); got != tt.wantStored {
+		if got := node.streamMessageCount(streamName); got != tt.wantStored {
 			t.Errorf("%q: %d messages stored, want %d", tt.ids, got, tt.wantStored)
 		}
 	}

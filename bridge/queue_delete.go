@@ -43,25 +43,25 @@ var ErrInUse = errors.New("in use")
 // idleExpiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
 // subscription ask for an expiry, the shorter time applies.
 func (q *queue) idleExpiry() time.Duration {
-	requested, configured := time.Duration(q.requestedExpiry.Load())*time.Millisecond, q.settings.Expires
+	requestedExpiry, configuredExpiry := time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.settings.Expires
 	switch {
 	case q.settings.Declared:
 		return 0
-	case requested == 0 || configured > 0 && configured < requested:
-		return configured
+	case requestedExpiry == 0 || configuredExpiry > 0 && configuredExpiry < requestedExpiry:
+		return configuredExpiry
 	}
-	return requested
+	return requestedExpiry
 }
 
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
-	expires := q.idleExpiry()
-	if expires == 0 || !q.stream.Window.IsUnused() {
+	idleExpiry := q.idleExpiry()
+	if idleExpiry == 0 || !q.stream.Window.IsUnused() {
 		return false
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return time.Since(q.unusedSince) >= expires
+	return time.Since(q.unusedSince) >= idleExpiry
 }
 
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
@@ -75,15 +75,15 @@ func (qm *queueManager) runExpiryLoop() {
 				qm.b.log.Debug("queues of other nodes were not looked for", "err", err)
 			}
 		}
-		expired := slices.DeleteFunc(qm.list(), func(q *queue) bool { return !q.hasExpired() })
-		forEachParallel(expired, func(q *queue) {
-			expires := q.idleExpiry()
-			if expires == 0 {
+		expiredQueues := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.hasExpired() })
+		forEachParallel(expiredQueues, func(q *queue) {
+			idleExpiry := q.idleExpiry()
+			if idleExpiry == 0 {
 				return // The queue's expiry was removed in the meantime.
 			}
-			switch err := qm.deleteUnused(q, false, expires); {
+			switch err := qm.deleteUnused(q, false, idleExpiry); {
 			case err == nil:
-				qm.b.log.Info("queue deleted, it was not in use", "stream", q.stream.Name, "expires", expires.String())
+				qm.b.log.Info("queue deleted, it was not in use", "stream", q.stream.Name, "expires", idleExpiry.String())
 			case errors.Is(err, ErrInUse):
 			case stream.IsUnavailable(err) || qm.ctx.Err() != nil:
 				qm.b.log.Debug("queue not deleted yet", "stream", q.stream.Name, "err", err)
@@ -101,12 +101,12 @@ func (qm *queueManager) announceUsedQueues(tick int) {
 	if !qm.b.cfg.Broker.External() {
 		return // With an embedded server, the other nodes cannot outlive this node.
 	}
-	for _, q := range qm.list() {
-		expires := q.idleExpiry()
-		ticksPerNotice := max(int(expires/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
-		if expires > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
+	for _, q := range qm.knownQueues() {
+		idleExpiry := q.idleExpiry()
+		ticksPerNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
+		if idleExpiry > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
 			// The error is harmless: while NATS is unavailable, the queue cannot be deleted either.
-			_ = qm.usage.publishNotice(noticeUsed, q.channel)
+			_ = qm.usageTracker.publishNotice(noticeUsed, q.channel)
 		}
 	}
 }
@@ -114,15 +114,15 @@ func (qm *queueManager) announceUsedQueues(tick int) {
 // evictQueue deletes the least recently used empty queue to make room for the channel's queue. It reports whether the
 // caller should check the limit again.
 func (qm *queueManager) evictQueue(channel string) bool {
-	failedAt := &qm.evictionFailedAt
+	lastFailureTime := &qm.evictionFailedAt
 	if isDeadLetterChannel(channel) {
-		failedAt = &qm.dlqEvictionFailedAt
+		lastFailureTime = &qm.dlqEvictionFailedAt
 	}
-	if time.Since(time.Unix(0, failedAt.Load())) < evictionRetryDelay {
+	if time.Since(time.Unix(0, lastFailureTime.Load())) < evictionRetryDelay {
 		return false
 	}
-	hasConcurrentDeletion := qm.activeDeletions.Load() > 0
-	candidates := slices.DeleteFunc(qm.list(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
+	hasConcurrentDeletion := qm.activeDeletionCount.Load() > 0
+	candidates := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
 	slices.SortFunc(candidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
 	start := time.Now()
 	for _, q := range candidates {
@@ -139,21 +139,21 @@ func (qm *queueManager) evictQueue(channel string) bool {
 		qm.b.Streams.Sleep(deletionPollInterval)
 		return true
 	}
-	failedAt.Store(time.Now().UnixNano())
+	lastFailureTime.Store(time.Now().UnixNano())
 	return false
 }
 
 func (q *queue) lastUseTime() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.lastUsed
+	return q.lastUsedAt
 }
 
 // deleteUnused deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the queue
 // is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
 //
-// Callers that want to use the queue during the deletion wait, and then recreate the queue. Callers on this node block
-// on the stream's publish window. Callers on other nodes wait until the deletion lock is released.
+// SENDs and SUBSCRIBEs that arrive during the deletion wait, and then recreate the queue. On this node they block on
+// the stream's Window. On other nodes they wait until the deletion lock is released.
 func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	err := qm.checkDeletable(q, onlyIfEmpty, expectedExpiry)
 	switch {
@@ -161,7 +161,7 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry 
 		if !q.stream.Window.MarkDeletedIfUnused() {
 			return ErrInUse // The queue is being recreated, or will be.
 		}
-		qm.forget(q)
+		qm.unregister(q)
 		return nil
 	case err != nil:
 		return err
@@ -170,19 +170,19 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry 
 	}
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
-	qm.activeDeletions.Add(1)
-	defer qm.activeDeletions.Add(-1)
+	qm.activeDeletionCount.Add(1)
+	defer qm.activeDeletionCount.Add(-1)
 	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
 	q.stream.Window.Open()
-	if unlock != nil { // Open the publish window first, so that local callers need not wait for the unlock.
+	if unlock != nil { // Local SENDs have already resumed, so they do not wait for this slow call.
 		unlock()
 	}
 	return err
 }
 
-// lockAndDelete takes the queue's deletion lock and deletes the queue if it is still unused. The caller must have
-// closed the stream's publish window, so that this node starts no new SENDs. If the returned unlock function is not
-// nil, the caller must call it.
+// lockAndDelete takes the queue's deletion lock and deletes the queue if it is still unused. The caller must first
+// block this node's SENDs to the queue by calling Window.CloseIfUnused. If the returned unlock function is not nil, the
+// caller must call it.
 func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool) (unlock func(), err error) {
 	if !q.stream.Window.Drain(deletionTimeout) {
 		return nil, ErrInUse
@@ -190,14 +190,14 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 	unlock, err = qm.lockForDeletion(ctx, q)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		qm.forget(q)
+		qm.unregister(q)
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case qm.usage.isInUse(q, onlyIfEmpty, shortUsageTimeout):
+	case qm.usageTracker.isInUse(q, onlyIfEmpty, shortUsageResponseTimeout):
 		err = ErrInUse
 	case onlyIfEmpty:
-		err = qm.sealIfEmpty(ctx, q)
+		err = qm.removeSubjectIfEmpty(ctx, q)
 	}
 	if err != nil {
 		return unlock, err
@@ -209,9 +209,9 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
-	timeout := usageTimeout
+	timeout := usageResponseTimeout
 	if onlyIfEmpty {
-		timeout = shortUsageTimeout
+		timeout = shortUsageResponseTimeout
 	}
 	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	if err != nil {
@@ -223,7 +223,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	// Reload the expiry, because the cached value may come from a failed SUBSCRIBE or an earlier queue of this name.
 	q.loadExpiry(info.Config.Metadata)
 	if !onlyIfEmpty && (q.idleExpiry() != expectedExpiry || time.Since(info.Created) < expectedExpiry) {
-		return ErrInUse // The expiry has changed, or the queue was recreated and gets a full period.
+		return ErrInUse // The expiry has changed, or the queue was recreated less than one expiry period ago.
 	}
 	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	switch {
@@ -233,7 +233,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qm.usage.isInUse(q, onlyIfEmpty, timeout):
+	case c.CachedInfo().NumWaiting > 0 || qm.usageTracker.isInUse(q, onlyIfEmpty, timeout):
 		q.recordOtherUsers(true)
 		return ErrInUse
 	case !onlyIfEmpty && q.recordOtherUsers(false):
@@ -252,7 +252,7 @@ func (q *queue) recordOtherUsers(hasOtherUsers bool) (hadOtherUsers bool) {
 	hadOtherUsers, q.hadOtherUsers = q.hadOtherUsers, hasOtherUsers
 	if hadOtherUsers || hasOtherUsers {
 		q.unusedSince = time.Now()
-		q.lastUsed = q.unusedSince
+		q.lastUsedAt = q.unusedSince
 	}
 	return hadOtherUsers
 }
@@ -265,7 +265,7 @@ func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
 	if deliveredAt == nil || !deliveredAt.After(q.unusedSince) {
 		return false
 	}
-	q.unusedSince, q.lastUsed = *deliveredAt, *deliveredAt
+	q.unusedSince, q.lastUsedAt = *deliveredAt, *deliveredAt
 	return true
 }
 
@@ -296,12 +296,12 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 	return unlock, err
 }
 
-// sealIfEmpty removes the subject from a locked queue's stream, so that no more messages can arrive. It returns nil
-// only if the stream is still empty afterwards. To check that, it publishes a placeholder message that JetStream
-// accepts only if the stream's last sequence is unchanged.
+// removeSubjectIfEmpty removes the subject from the stream of a queue that is locked for deletion, so that no more
+// messages can arrive. It returns nil only if the stream is still empty afterwards. As a test, it publishes a
+// placeholder message that JetStream accepts only if the stream's last sequence is unchanged.
 //
 // If the deletion is abandoned, the node that recreates the consumer restores the subject.
-func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
+func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) error {
 	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	if err != nil {
 		return err
@@ -309,9 +309,9 @@ func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 	if info.State.Msgs > 0 {
 		return ErrInUse
 	}
-	sealed := info.Config
-	sealed.Subjects = []string{q.stream.MarkerSubject(">")}
-	if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, sealed); err != nil {
+	configWithoutSubject := info.Config
+	configWithoutSubject.Subjects = []string{q.stream.MarkerSubject(">")}
+	if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, configWithoutSubject); err != nil {
 		return err
 	}
 	qm.b.Streams.Sleep(subjectRemovalDelay)
@@ -328,10 +328,10 @@ func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 	return err
 }
 
-// deleteStream deletes the stream of a locked queue. It does not retry, because the lock may be gone after the first
-// attempt, and a retry could delete a recreated queue.
+// deleteStream deletes the stream of a queue that is locked for deletion. It does not retry. The first attempt may have
+// removed the lock together with the stream, so a retry could delete a recreated queue.
 func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
-	if err := qm.usage.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
+	if err := qm.usageTracker.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
 		return err
 	}
 	if err := qm.b.cfg.Broker.DeleteWatermark(q.stream.Name); err != nil {
@@ -343,43 +343,43 @@ func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 		err = nil
 	}
 	if err == nil {
-		qm.b.deletedQueues.Add(1)
-		qm.forget(q)
+		qm.b.deletedQueueCount.Add(1)
+		qm.unregister(q)
 	}
-	return errors.Join(err, qm.usage.publishNoticeAndFlush(noticeDeleted, q.channel))
+	return errors.Join(err, qm.usageTracker.publishNoticeAndFlush(noticeDeleted, q.channel))
 }
 
 // DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (b *Bridge) DeleteQueue(route router.Route) error {
-	q, err := b.queues.lookup(route, false)
+	q, err := b.queues.lookupOrRegister(route, false)
 	if err != nil {
 		return err
 	}
 	return b.queues.deleteUnused(q, true, 0)
 }
 
-func (qm *queueManager) find(channel string) *queue {
+func (qm *queueManager) findKnownQueue(channel string) *queue {
 	qm.mu.Lock()
 	defer qm.mu.Unlock()
-	return qm.byChannel[channel]
+	return qm.queuesByChannel[channel]
 }
 
 // handleRemoteUse records that another node used the channel's queue until now.
 func (qm *queueManager) handleRemoteUse(channel string) {
-	if q := qm.find(channel); q != nil {
+	if q := qm.findKnownQueue(channel); q != nil {
 		q.markUsed()
 	}
 }
 
 // handleRemoteDeletion reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the queue.
 func (qm *queueManager) handleRemoteDeletion(channel string) {
-	q := qm.find(channel)
+	q := qm.findKnownQueue(channel)
 	if q == nil {
 		return
 	}
 	q.stream.ExpectDeletion()
 	if q.stream.Window.MarkDeletedIfUnused() {
-		qm.forget(q)
+		qm.unregister(q)
 		return
 	}
 	q.stream.Resubscribe()

@@ -82,8 +82,8 @@ func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
 }
 
 // TestEagerDeletion checks that a queue is never deleted while it has a subscription, and that the subscription
-// receives every confirmed message. Two nodes try to delete the queues continuously while subscriptions come and go on
-// both.
+// receives every confirmed message. Two nodes try to delete the queues continuously. Meanwhile both nodes open and
+// close subscriptions.
 func TestEagerDeletion(t *testing.T) {
 	tier.Long(t)
 	// This test is not parallel, because its busy loops would starve other tests of CPU time.
@@ -93,22 +93,22 @@ func TestEagerDeletion(t *testing.T) {
 
 func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
-	const queues = 4
+	const queueCount = 4
 	// Most deletion attempts find the queue in use, so the rounds continue until at least one has succeeded.
 	const minRounds, maxRounds = 60, 300
-	deletions := func() (total uint64) {
+	deletionCount := func() (total uint64) {
 		for _, node := range nodes {
 			total += node.Stats().DeletedQueues
 		}
 		return total
 	}
 	var subscribers, deleters sync.WaitGroup
-	var finished atomic.Bool
-	for n := range queues {
+	var subscribersFinished atomic.Bool
+	for n := range queueCount {
 		channel := fmt.Sprint("eager", n)
 		for _, node := range nodes {
 			deleters.Go(func() {
-				for !finished.Load() {
+				for !subscribersFinished.Load() {
 					if err := node.ExpireQueue(channel); err != nil && !errors.Is(err, bridge.ErrInUse) {
 						t.Errorf("deleting %s: %v", channel, err)
 					}
@@ -116,7 +116,7 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 			})
 		}
 		subscribers.Go(func() {
-			for i := 0; i < minRounds || i < maxRounds && deletions() == 0; i++ {
+			for i := 0; i < minRounds || i < maxRounds && deletionCount() == 0; i++ {
 				receiver, sender := nodes[(n+i)%len(nodes)], nodes[(n+i/2)%len(nodes)]
 				if err := runDeletionRound(receiver, sender, channel, i); err != nil {
 					t.Errorf("%s, round %d: %v", channel, i, err)
@@ -126,17 +126,17 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 		})
 	}
 	defer deleters.Wait()
-	defer finished.Store(true)
+	defer subscribersFinished.Store(true)
 	subscribers.Wait()
-	finished.Store(true)
+	subscribersFinished.Store(true)
 	deleters.Wait()
 	for _, node := range nodes {
 		if lost := node.Stats().LostStreams; lost > 0 {
 			t.Errorf("%d streams count as lost", lost)
 		}
 	}
-	t.Logf("%d deletions", deletions())
-	if deletions() == 0 {
+	t.Logf("%d deletions", deletionCount())
+	if deletionCount() == 0 {
 		t.Error("no queue was deleted")
 	}
 }
@@ -159,7 +159,7 @@ func runDeletionRound(receiver, sender *testNode, channel string, round int) err
 	}
 	for i := 0; i < messages; {
 		select {
-		case tail := <-consumer.received:
+		case tail := <-consumer.receivedFrames:
 			switch head, body, _ := strings.Cut(tail, "\n\n"); {
 			case strings.HasPrefix(body, fmt.Sprintf("%d-%d\x00", round, i)):
 				i++
@@ -171,8 +171,8 @@ func runDeletionRound(receiver, sender *testNode, channel string, round int) err
 			return fmt.Errorf("confirmed message %d did not arrive", i)
 		}
 	}
-	if current := receiver.queueCreatedAt(channel); !current.Equal(createdAt) {
-		return fmt.Errorf("the queue created at %s was deleted while in use, and recreated at %s", createdAt, current)
+	if latestCreatedAt := receiver.queueCreatedAt(channel); !latestCreatedAt.Equal(createdAt) {
+		return fmt.Errorf("the queue created at %s was deleted while in use, and recreated at %s", createdAt, latestCreatedAt)
 	}
 	return nil
 }
@@ -193,24 +193,24 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
-	first, second := newFakeConsumer(10), newFakeConsumer(10)
-	sub := nodeA.subscribeWithExpiry("/queue/x", time.Second, first)
-	otherSub := nodeB.subscribe("/queue/x", second)
-	first.close()
-	sub.Stop(first.takeUnacked)
+	firstConsumer, secondConsumer := newFakeConsumer(10), newFakeConsumer(10)
+	sub := nodeA.subscribeWithExpiry("/queue/x", time.Second, firstConsumer)
+	otherSub := nodeB.subscribe("/queue/x", secondConsumer)
+	firstConsumer.close()
+	sub.Stop(firstConsumer.takeUnacked)
 	<-time.After(2500 * time.Millisecond) // Wait longer than the expiry. The queue must not be deleted.
 	if err := nodeA.send("/queue/x", "1"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := second.next(t); body != "1" {
+	if head, body := secondConsumer.nextMessage(t); body != "1" {
 		t.Errorf("the other node's consumer got %q %q", head, body)
 	}
-	nodeB.ackAll(second)
+	nodeB.ackAll(secondConsumer)
 	nodeA.mustSend("/queue/x", "2") // Sent while the queue is in use. The message is requeued below.
-	second.expectBodies(t, "2")
+	secondConsumer.expectBodies(t, "2")
 	stoppedAt := time.Now()
-	second.close()
-	otherSub.Stop(second.takeUnacked)
+	secondConsumer.close()
+	otherSub.Stop(secondConsumer.takeUnacked)
 	poll.True(t, "the queue is deleted", func() bool { return !nodeB.queueExists("x") })
 	if elapsed := time.Since(stoppedAt); elapsed < time.Second {
 		t.Errorf("deleted %v after its last consumer left, want 1s", elapsed)
@@ -225,7 +225,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	if err := nodeA.send("/queue/x", "3"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.next(t); body != "3" {
+	if head, body := consumer.nextMessage(t); body != "3" {
 		t.Errorf("got %q %q, want 3", head, body)
 	}
 }
@@ -242,7 +242,7 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 	for i, node := range nodes {
 		consumer := newFakeConsumer(1)
 		sub := node.subscribeWithExpiry("/queue/old", time.Second, consumer)
-		consumer.next(t)
+		consumer.nextMessage(t)
 		sub.Stop(consumer.takeUnacked)
 		st, err := node.js.Stream(t.Context(), bridge.QueueStream("old"))
 		if err != nil {
@@ -255,10 +255,10 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 }
 
 // subscribeWithExpiry subscribes to a queue and requests an idle expiry for it.
-func (node *testNode) subscribeWithExpiry(destination string, expires time.Duration, c *fakeConsumer) *stream.Subscription {
+func (node *testNode) subscribeWithExpiry(destination string, idleExpiry time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, bridge.QueueOptions{Expires: expires}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, bridge.QueueOptions{Expires: idleExpiry}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -279,25 +279,25 @@ func TestQueuesExpire(t *testing.T) {
 	nodeB := newNodeOn(t, srv, nil)
 	// This consumer has no credit. It only keeps the queues from expiring until their real users attach.
 	idleConsumer := newFakeConsumer(0)
-	placeholders := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
+	placeholderSubs := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
 	for _, channel := range []string{"kept", "native", "used"} {
 		if err := nodeA.send("/queue/"+channel, "x"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	native, err := nodeA.js.Consumer(t.Context(), bridge.QueueStream("native"), "stomp")
+	nativeConsumer, err := nodeA.js.Consumer(t.Context(), bridge.QueueStream("native"), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
-	pull, err := native.Consume(func(m jetstream.Msg) { _ = m.Ack() })
+	consumeContext, err := nativeConsumer.Consume(func(m jetstream.Msg) { _ = m.Ack() })
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer pull.Stop()
+	defer consumeContext.Stop()
 	consumer := newFakeConsumer(1)
 	sub := nodeB.subscribe("/queue/used", consumer)
 	nodeA.waitForOpenPulls("native", 1)
-	for _, placeholder := range placeholders {
+	for _, placeholder := range placeholderSubs {
 		placeholder.Stop(idleConsumer.takeUnacked)
 	}
 	nodeA.mustSend("/queue/sent", "x")
@@ -342,7 +342,7 @@ func (node *testNode) removeSubject(channel string) {
 
 // sendAfterSubjectRemoval sends numbered messages to a queue whose subject was removed, and returns the numbers in the
 // order of delivery.
-func sendAfterSubjectRemoval(t *testing.T, node *testNode) (received []int) {
+func sendAfterSubjectRemoval(t *testing.T, node *testNode) (receivedNumbers []int) {
 	t.Helper()
 	if err := node.send("/queue/left", "0"); err != nil {
 		t.Fatal(err)
@@ -361,21 +361,21 @@ func sendAfterSubjectRemoval(t *testing.T, node *testNode) (received []int) {
 	sub := node.subscribe("/queue/left", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for range 21 {
-		_, body := consumer.next(t)
+		_, body := consumer.nextMessage(t)
 		i, err := strconv.Atoi(body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		received = append(received, i)
+		receivedNumbers = append(receivedNumbers, i)
 	}
-	return received
+	return receivedNumbers
 }
 
 func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	first := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 20) })
-	if err := first.send("/queue/set", "x"); err != nil {
+	firstNode := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 20) })
+	if err := firstNode.send("/queue/set", "x"); err != nil {
 		t.Fatal(err)
 	}
 	newNodeOn(t, srv, func(cfg *bridge.Config) {
@@ -385,7 +385,7 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	st, err := first.js.Stream(ctx, bridge.QueueStream("set"))
+	st, err := firstNode.js.Stream(ctx, bridge.QueueStream("set"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -404,8 +404,8 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	}
 }
 
-// TestUnresponsiveUserProtectsQueue checks that a queue is not deleted while a paused node is still subscribed to the
-// queue's usage subject, and that a wildcard subscriber does not prevent the deletion.
+// TestUnresponsiveUserProtectsQueue checks that a queue is not deleted while a paused node still announces its use
+// through a NATS subscription. A wildcard subscriber that matches the same subject must not prevent the deletion.
 func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -42,20 +42,20 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	t.Parallel()
 	const expiry = 10 * time.Second
 	srv := startExternalNATS(t)
-	survivor, crashing := newExternalNode(t, srv, withExpiry(expiry)), newExternalNode(t, srv, withExpiry(expiry))
-	consumer := newFakeConsumer(0) // It sends no pulls, so only its own node knows about it.
-	if err := survivor.EnsureQueue(survivor.route("/queue/x", router.Send), true); err != nil {
+	survivingNode, crashingNode := newExternalNode(t, srv, withExpiry(expiry)), newExternalNode(t, srv, withExpiry(expiry))
+	consumer := newFakeConsumer(0) // This consumer sends no pull requests, so JetStream does not see it as a user of the queue.
+	if err := survivingNode.EnsureQueue(survivingNode.route("/queue/x", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	sub := crashing.subscribe("/queue/x", consumer)
+	sub := crashingNode.subscribe("/queue/x", consumer)
 	<-time.After(expiry * 3 / 4)
 	crashedAt := time.Now()
-	crashing.proxy.Disconnect()
-	poll.True(t, "the queue is deleted", func() bool { return !survivor.queueExists("x") })
+	crashingNode.proxy.Disconnect()
+	poll.True(t, "the queue is deleted", func() bool { return !survivingNode.queueExists("x") })
 	if elapsed := time.Since(crashedAt); elapsed <= expiry/2 {
 		t.Errorf("deleted %v after its consumer was lost, want about %v", elapsed, expiry)
 	}
-	crashing.proxy.Restore()
+	crashingNode.proxy.Restore()
 	consumer.close()
 	sub.Stop(consumer.takeUnacked)
 }

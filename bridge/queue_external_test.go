@@ -27,8 +27,8 @@ func TestEagerDeletionExternal(t *testing.T) {
 	checkEagerDeletion(t, newExternalNode(t, srv, nil).testNode, newExternalNode(t, srv, nil).testNode)
 }
 
-// TestQueuesExpireDuringOutage checks that a node's subscription and pending SENDs continue on new queues if another
-// node deleted the old ones during an outage, and that the queues do not count as lost.
+// TestQueuesExpireDuringOutage lets another node delete a disconnected node's queues. After the reconnect, the
+// subscription and the pending SENDs must continue on recreated queues. The old queues must not count as lost.
 func TestQueuesExpireDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -53,11 +53,11 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 	if err := node.send("/queue/read", "x"); err != nil {
 		t.Error(err)
 	}
-	if _, got := consumer.next(t); got != "x" {
+	if _, got := consumer.nextMessage(t); got != "x" {
 		t.Errorf("got %q, want x", got)
 	}
-	if lost := node.Stats().LostStreams; lost > 0 {
-		t.Errorf("%d streams count as lost", lost)
+	if lostStreamCount := node.Stats().LostStreams; lostStreamCount > 0 {
+		t.Errorf("%d streams count as lost", lostStreamCount)
 	}
 }
 
@@ -79,11 +79,11 @@ func TestHalfDeletedQueueIsEvicted(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startExternalNATS(t)
-	crashed := newExternalNode(t, srv, nil)
-	if err := crashed.EnsureQueue(crashed.route("/queue/left", router.Send), false); err != nil {
+	crashedNode := newExternalNode(t, srv, nil)
+	if err := crashedNode.EnsureQueue(crashedNode.route("/queue/left", router.Send), false); err != nil {
 		t.Fatal(err)
 	}
-	crashed.removeSubject("left")
+	crashedNode.removeSubject("left")
 	node := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 1 })
 	if err := node.send("/queue/next", "x"); err != nil {
 		t.Error(err)
@@ -99,7 +99,7 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, func(cfg *bridge.Config) {
 		withExpiry(100 * time.Millisecond)(cfg)
-		cfg.ExpiryInterval = shortInterval
+		cfg.ExpiryInterval = shortPollInterval
 	})
 	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: bridge.QueueStream("foreign"), Subjects: []string{"stomp.queue.foreign"}, Retention: jetstream.WorkQueuePolicy,
@@ -113,7 +113,7 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 		if err := node.send("/queue/"+channel, strconv.Itoa(i)); err != nil {
 			t.Fatal(err)
 		}
-		consumer.next(t)
+		consumer.nextMessage(t)
 		node.ackAllAndStop(sub, consumer)
 	}
 	poll.True(t, "the queue created by natstomp is deleted", func() bool { return !node.queueExists("own") })
@@ -128,11 +128,11 @@ func TestQueueOfCrashedNodeExpires(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startExternalNATS(t)
-	crashed := newExternalNode(t, srv, nil)
+	crashedNode := newExternalNode(t, srv, nil)
 	consumer := newFakeConsumer(1)
-	sub := crashed.subscribeWithExpiry("/queue/orphan", time.Second, consumer)
-	crashed.proxy.Disconnect()
-	crashed.waitDisconnected()
+	sub := crashedNode.subscribeWithExpiry("/queue/orphan", time.Second, consumer)
+	crashedNode.proxy.Disconnect()
+	crashedNode.waitDisconnected()
 	node := newExternalNode(t, srv, nil)
 	poll.True(t, "the queue is deleted", func() bool { return !node.queueExists("orphan") })
 	sub.Stop(consumer.takeUnacked)
@@ -144,7 +144,7 @@ func TestDedupDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	name := bridge.QueueStream("ids")
+	streamName := bridge.QueueStream("ids")
 	options := func(id string) bridge.SendOptions { return bridge.SendOptions{DedupID: id} }
 	results := make(chan error, 1)
 	send := func(id string) error {
@@ -159,13 +159,13 @@ func TestDedupDuringOutage(t *testing.T) {
 	}
 	node.proxy.DropResponses()
 	node.SendQueue(node.newSend("/queue/ids", "a", options("a")), func(err error) { results <- err })
-	retries := node.Stats().Retries
+	retriesBefore := node.Stats().Retries
 	node.proxy.Disconnect()
 	node.proxy.Restore()
-	if err := awaitResult(t, "SendQueue", results); !errors.Is(err, stream.ErrDuplicate) || node.Stats().Retries == retries {
+	if err := awaitResult(t, "SendQueue", results); !errors.Is(err, stream.ErrDuplicate) || node.Stats().Retries == retriesBefore {
 		t.Errorf("a duplicate that was retried: got %v, want %v", err, stream.ErrDuplicate)
 	}
-	batch := func(ids ...string) {
+	sendBatch := func(ids ...string) {
 		var sends []bridge.Send
 		for _, id := range ids {
 			o := options(id)
@@ -178,19 +178,19 @@ func TestDedupDuringOutage(t *testing.T) {
 	}
 	node.proxy.Disconnect()
 	node.waitDisconnected()
-	batch("a", "b", "-")
+	sendBatch("a", "b", "-")
 	node.proxy.Restore()
 	expectSuccesses(t, results, 1)
 	node.proxy.DropResponses()
-	batch("c", "-")
-	node.waitForStored(name, 5)
+	sendBatch("c", "-")
+	node.waitForStored(streamName, 5)
 	node.proxy.Disconnect()
 	node.proxy.Restore()
 	expectSuccesses(t, results, 1)
-	if got, want := node.storedBodies(name), []string{"a", "b", "-", "c", "-"}; !slices.Equal(got, want) {
+	if got, want := node.storedBodies(streamName), []string{"a", "b", "-", "c", "-"}; !slices.Equal(got, want) {
 		t.Errorf("stored: got %q, want %q", got, want)
 	}
-	batch("a", "b")
+	sendBatch("a", "b")
 	if err := awaitResult(t, "SendBatch", results); !errors.Is(err, stream.ErrDuplicate) {
 		t.Errorf("a batch of duplicates: got %v, want %v", err, stream.ErrDuplicate)
 	}
@@ -231,7 +231,7 @@ func TestDelayDuringOutage(t *testing.T) {
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	got := map[string]bool{}
 	for range 20 {
-		_, body := consumer.next(t)
+		_, body := consumer.nextMessage(t)
 		if i, err := strconv.Atoi(body); err != nil || got[body] || i >= 10 && time.Now().Before(due) {
 			t.Errorf("got %q again or early", body)
 		}

@@ -18,12 +18,13 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// start recovers the queues among the given streams if NATS is embedded, and starts the expiry loop.
+// start begins to track the use of queues and starts the loop that deletes expired queues. With an embedded NATS server
+// it also recovers the queues among the given streams.
 func (qm *queueManager) start(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	if err := qm.usage.start(); err != nil {
+	if err := qm.usageTracker.start(); err != nil {
 		return err
 	}
-	qm.b.Streams.Launch(qm.usage.respondToUsageRequests)
+	qm.b.Streams.Launch(qm.usageTracker.respondToUsageRequests)
 	if !qm.b.cfg.Broker.External() {
 		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
@@ -35,12 +36,12 @@ func (qm *queueManager) start(ctx context.Context, streams []*jetstream.StreamIn
 
 // stop ends the expiry loop and waits for it.
 func (qm *queueManager) stop() {
-	qm.cancel()
+	qm.stopDeletions()
 	qm.expiryLoop.Wait()
 }
 
-// recoverQueues registers the queues among the given streams and recreates their consumers. It reports streams that
-// have a watermark but no longer exist as lost.
+// recoverQueues registers the queues among the given streams and recreates their consumers. A stream that is listed in
+// QueueConfig.Watermarks existed at the last shutdown. If that stream is now missing, recoverQueues reports it as lost.
 func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	missingStreams := maps.Clone(qm.b.cfg.Queues.Watermarks)
 	var firstErr atomic.Pointer[error]
@@ -53,7 +54,7 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 			firstErr.CompareAndSwap(nil, &err)
 			return
 		}
-		qm.add(q)
+		qm.registerExisting(q)
 	})
 	if err := firstErr.Load(); err != nil {
 		return *err
@@ -62,7 +63,7 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 		delete(missingStreams, info.Config.Name)
 	}
 	if len(missingStreams) > 0 {
-		qm.b.missingStreams.Add(uint64(len(missingStreams)))
+		qm.b.missingStreamCount.Add(uint64(len(missingStreams)))
 		names := slices.Sorted(maps.Keys(missingStreams))
 		qm.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", names)
 		qm.b.cfg.Audit.Error("stream.lost", "streams", names)
@@ -70,16 +71,16 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 	return nil
 }
 
-// listStreams reads the whole list of streams before returning, because one timeout covers all pages. On an error it
-// also returns the streams listed so far.
+// listStreams returns the streams on NATS. It collects the whole list first, because slow processing between pages
+// could exceed the timeout of the listing. On an error it also returns the streams listed so far.
 func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list := b.cfg.Broker.JS.ListStreams(ctx, opts...)
-	for info := range list.Info() {
+	lister := b.cfg.Broker.JS.ListStreams(ctx, opts...)
+	for info := range lister.Info() {
 		infos = append(infos, info)
 	}
-	if err := list.Err(); err != nil {
+	if err := lister.Err(); err != nil {
 		return infos, fmt.Errorf("listing the streams: %w", err)
 	}
 	return infos, nil
@@ -99,25 +100,26 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 	q := qm.newQueue(channel, route.Subject)
 	q.stream.SetCreated(info)
 	q.loadExpiry(streamConfig.Metadata)
-	if q.lastUsed = info.Created; info.State.LastTime.After(info.Created) {
-		q.lastUsed = info.State.LastTime
+	if q.lastUsedAt = info.Created; info.State.LastTime.After(info.Created) {
+		q.lastUsedAt = info.State.LastTime
 	}
 	return q, true
 }
 
-// add registers an existing queue, unless its channel already has an entry.
-func (qm *queueManager) add(q *queue) {
+// registerExisting adds a queue that exists on NATS to this node's map of queues, unless the channel is already in the
+// map.
+func (qm *queueManager) registerExisting(q *queue) {
 	qm.mu.Lock()
 	defer qm.mu.Unlock()
-	if qm.byChannel[q.channel] == nil {
-		qm.byChannel[q.channel] = q
+	if qm.queuesByChannel[q.channel] == nil {
+		qm.queuesByChannel[q.channel] = q
 	}
 }
 
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
 func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	have := info.Config
-	if want := qm.streamConfig(q); needsUpdate(have, want) {
+	if want := qm.streamConfig(q); streamNeedsUpdate(have, want) {
 		want.Storage = have.Storage
 		if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, want); err != nil {
 			return fmt.Errorf("updating stream %s: %w", q.stream.Name, err)
@@ -152,7 +154,7 @@ func (b *Bridge) InitExternal(ctx context.Context) error {
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
 	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
 	for _, info := range streams {
-		if q := qm.find(info.Config.Metadata[channelMetadataKey]); q != nil {
+		if q := qm.findKnownQueue(info.Config.Metadata[channelMetadataKey]); q != nil {
 			if q.stream.IsKnown() && q.stream.Name == info.Config.Name {
 				q.loadExpiry(info.Config.Metadata) // Another node may have changed the expiry; see applyAutoDelete.
 			}
@@ -160,7 +162,7 @@ func (qm *queueManager) discoverQueues(ctx context.Context) error {
 		}
 		if q, ok := qm.queueFromStream(info); ok {
 			q.hadOtherUsers = true // Assume that the queue's creator still uses it.
-			qm.add(q)
+			qm.registerExisting(q)
 		}
 	}
 	return err
@@ -181,13 +183,14 @@ func forEachParallel[T any](items []T, f func(T)) {
 	_ = group.Wait() // The functions return no errors.
 }
 
-// restoreWatermarks sets the watermark of each stream, up to which messages are flagged as redelivered. JetStream's own
-// delivery state is not enough, because it reaches the disk with a delay.
+// restoreWatermarks sets each stream's watermark, the highest sequence that may have been delivered before this start.
+// Messages up to the watermark are flagged as redelivered. JetStream's own delivery state is not enough, because it
+// reaches the disk with a delay.
 func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
 	for _, info := range streams {
 		name := info.Config.Name
-		watermark, known := b.cfg.Queues.Watermarks[name]
-		if !b.cfg.Queues.CleanShutdown || !known && strings.HasPrefix(name, queueStreamPrefix) {
+		watermark, hasSavedWatermark := b.cfg.Queues.Watermarks[name]
+		if !b.cfg.Queues.CleanShutdown || !hasSavedWatermark && strings.HasPrefix(name, queueStreamPrefix) {
 			watermark = info.State.LastSeq
 		}
 		if watermark > 0 {
@@ -207,51 +210,52 @@ func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 	return err == nil && info.Config.Storage == jetstream.MemoryStorage
 }
 
-// collectWatermarks pauses all queues and returns, for each stream, the highest sequence that may have been delivered.
+// collectWatermarks pauses all queues and returns each stream's watermark, the highest sequence that may have been
+// delivered.
 //
-// A queue whose watermark is unknown is omitted, so the next start treats all its messages as delivered. A stream that
-// is not a queue keeps its old watermark, and is omitted once all its consumers have read past that watermark.
+// A queue whose watermark is unknown is omitted, so the next start flags all its messages as redelivered. Other streams
+// keep their old watermark until all their consumers have read past it. After that they are omitted.
 func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	watermarks := b.Streams.Watermarks()
 	if len(watermarks) == 0 && len(b.cfg.Queues.Watermarks) > 0 && b.cfg.Queues.CleanShutdown {
 		watermarks = maps.Clone(b.cfg.Queues.Watermarks) // Startup was aborted before it restored the watermarks.
 	}
 	var mu sync.Mutex // guards watermarks
-	record := func(name string, watermark uint64, known bool) {
+	updateWatermark := func(name string, watermark uint64, shouldSave bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		delete(watermarks, name)
-		if known {
+		if shouldSave {
 			watermarks[name] = watermark
 		}
 	}
 	nonQueueStreams := slices.DeleteFunc(slices.Collect(maps.Keys(watermarks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
-	previous := maps.Clone(watermarks)
+	previousWatermarks := maps.Clone(watermarks)
 	forEachParallel(nonQueueStreams, func(name string) {
-		record(name, previous[name], b.hasConsumerBelowWatermark(ctx, name, previous[name]))
+		updateWatermark(name, previousWatermarks[name], b.hasConsumerBelowWatermark(ctx, name, previousWatermarks[name]))
 	})
-	forEachParallel(b.queues.list(), func(q *queue) {
-		watermark, known := b.queues.finalWatermark(ctx, q)
-		record(q.stream.Name, watermark, known)
+	forEachParallel(b.queues.knownQueues(), func(q *queue) {
+		watermark, isKnown := b.queues.finalWatermark(ctx, q)
+		updateWatermark(q.stream.Name, watermark, isKnown)
 	})
 	return watermarks
 }
 
-// hasConsumerBelowWatermark reports whether a consumer of the stream has yet to reach the watermark. It also returns
-// true if the consumers cannot be listed.
-func (b *Bridge) hasConsumerBelowWatermark(ctx context.Context, streamName string, watermark uint64) (behind bool) {
+// hasConsumerBelowWatermark reports whether a consumer of the stream still has to receive messages up to the sequence
+// given as watermark. It also returns true if the consumers cannot be listed.
+func (b *Bridge) hasConsumerBelowWatermark(ctx context.Context, streamName string, watermark uint64) (isAnyConsumerBehind bool) {
 	err := b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
-		behind = behind || info.Delivered.Stream < watermark && info.NumPending > 0
+		isAnyConsumerBehind = isAnyConsumerBehind || info.Delivered.Stream < watermark && info.NumPending > 0
 	})
-	return behind || err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
+	return isAnyConsumerBehind || err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
 }
 
 // finalWatermark pauses the queue's consumer and returns the highest sequence that may have been delivered.
-func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, known bool) {
+func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, isKnown bool) {
 	if !q.isReady.Load() || qm.isInMemory(ctx, q) {
 		return 0, false
 	}
-	// Pause first, so that native clients of the consumer receive no message beyond the watermark.
+	// Pause first. Otherwise a native client could receive more messages after the sequence has been read.
 	if _, err := qm.b.cfg.Broker.JS.PauseConsumer(ctx, q.stream.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
 		qm.b.log.Warn("queue could not be paused", "stream", q.stream.Name, "err", err)
 		return 0, false

@@ -23,15 +23,15 @@ import (
 type fakeConsumer struct {
 	prefetch int
 
-	mu       sync.Mutex
-	closed   bool
-	unacked  []stream.Delivery
-	received chan string
-	lost     chan error
+	mu             sync.Mutex
+	isClosed       bool
+	unacked        []stream.Delivery
+	receivedFrames chan string
+	lossErrors     chan error
 }
 
 func newFakeConsumer(prefetch int) *fakeConsumer {
-	return &fakeConsumer{prefetch: prefetch, received: make(chan string, 10_000), lost: make(chan error, 1)}
+	return &fakeConsumer{prefetch: prefetch, receivedFrames: make(chan string, 10_000), lossErrors: make(chan error, 1)}
 }
 
 func (c *fakeConsumer) Credit(outstanding int) (messages, maxBytes int) {
@@ -43,25 +43,25 @@ func (c *fakeConsumer) Credit(outstanding int) (messages, maxBytes int) {
 func (c *fakeConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed {
+	if c.isClosed {
 		return false
 	}
 	c.unacked = append(c.unacked, d)
-	c.received <- string(tail)
+	c.receivedFrames <- string(tail)
 	return true
 }
 
 func (c *fakeConsumer) IsClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.closed
+	return c.isClosed
 }
 
 func (c *fakeConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
 
 func (c *fakeConsumer) Lost(err error) {
 	select {
-	case c.lost <- err:
+	case c.lossErrors <- err:
 	default: // An earlier error is still in the channel.
 	}
 }
@@ -77,15 +77,15 @@ func (c *fakeConsumer) takeUnacked() []stream.Delivery {
 
 func (c *fakeConsumer) close() {
 	c.mu.Lock()
-	c.closed = true
+	c.isClosed = true
 	c.mu.Unlock()
 }
 
-// next waits for the next message and returns its headers and body.
-func (c *fakeConsumer) next(t testing.TB) (head, body string) {
+// nextMessage waits for the next message and returns its headers and body.
+func (c *fakeConsumer) nextMessage(t testing.TB) (head, body string) {
 	t.Helper()
 	select {
-	case tail := <-c.received:
+	case tail := <-c.receivedFrames:
 		head, body, _ = strings.Cut(tail, "\n\n")
 		return head, strings.TrimSuffix(body, "\x00\n")
 	case <-time.After(poll.Timeout):
@@ -106,24 +106,24 @@ func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Sub
 
 func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 	t.Parallel()
-	const messages = 300
+	const messageCount = 300
 	node := newTestNode(t, nil)
-	for i := range messages {
+	for i := range messageCount {
 		if err := node.send("/queue/back", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first := newFakeConsumer(messages)
-	sub := node.subscribe("/queue/back", first)
-	first.next(t) // Most messages are still in flight.
-	first.close()
-	sub.Stop(first.takeUnacked)
+	firstConsumer := newFakeConsumer(messageCount)
+	sub := node.subscribe("/queue/back", firstConsumer)
+	firstConsumer.nextMessage(t) // Most messages are still in flight.
+	firstConsumer.close()
+	sub.Stop(firstConsumer.takeUnacked)
 
-	second := newFakeConsumer(messages)
-	sub = node.subscribe("/queue/back", second)
-	defer func() { sub.Stop(second.takeUnacked) }()
-	for i := range messages {
-		if _, got := second.next(t); got != fmt.Sprint(i) {
+	secondConsumer := newFakeConsumer(messageCount)
+	sub = node.subscribe("/queue/back", secondConsumer)
+	defer func() { sub.Stop(secondConsumer.takeUnacked) }()
+	for i := range messageCount {
+		if _, got := secondConsumer.nextMessage(t); got != fmt.Sprint(i) {
 			t.Fatalf("message %d after the requeue: got %q", i, got)
 		}
 	}
@@ -132,8 +132,8 @@ func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	large := strings.Repeat("x", 3<<19) // Above a pull's byte limit, but below max_payload.
-	for _, body := range []string{"before", large, "after"} {
+	largeBody := strings.Repeat("x", 3<<19) // Above a pull's byte limit, but below max_payload.
+	for _, body := range []string{"before", largeBody, "after"} {
 		if err := node.send("/queue/large", body); err != nil {
 			t.Fatal(err)
 		}
@@ -141,8 +141,8 @@ func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 	consumer := newFakeConsumer(10)
 	sub := node.subscribe("/queue/large", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	for _, want := range []string{"before", large, "after"} {
-		if _, got := consumer.next(t); got != want {
+	for _, want := range []string{"before", largeBody, "after"} {
+		if _, got := consumer.nextMessage(t); got != want {
 			t.Fatalf("got %d bytes, want %d", len(got), len(want))
 		}
 	}
@@ -280,7 +280,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 1 {
-			consumer.next(t)
+			consumer.nextMessage(t)
 		}
 		if err := node.js.DeleteStream(t.Context(), bridge.QueueStream(q[len("/queue/"):])); err != nil {
 			t.Fatal(err)
@@ -298,7 +298,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
 	for n := range 20 {
-		if head, got := consumer.next(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
+		if head, got := consumer.nextMessage(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
 			t.Errorf("message %d: got %q %q", n, head, got)
 		}
 	}
@@ -351,14 +351,14 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 	if err := node.send("/queue/busy", fmt.Sprint(messages)); err != nil {
 		t.Fatal(err)
 	}
-	last := -1
-	for last < messages {
-		_, body := consumer.next(t)
+	lastNumber := -1
+	for lastNumber < messages {
+		_, body := consumer.nextMessage(t)
 		i, err := strconv.Atoi(body)
-		if err != nil || i <= last {
-			t.Fatalf("got %q after %d", body, last)
+		if err != nil || i <= lastNumber {
+			t.Fatalf("got %q after %d", body, lastNumber)
 		}
-		last = i
+		lastNumber = i
 	}
 }
 
@@ -371,13 +371,13 @@ func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/count", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	for count := 1; count <= 3; count++ {
-		head, _ := consumer.next(t)
-		if want := fmt.Sprintf("x-delivery-count:%d\n", count); !strings.Contains(head, want) {
-			t.Errorf("delivery %d: %q lacks %q", count, head, want)
+	for deliveryCount := 1; deliveryCount <= 3; deliveryCount++ {
+		head, _ := consumer.nextMessage(t)
+		if want := fmt.Sprintf("x-delivery-count:%d\n", deliveryCount); !strings.Contains(head, want) {
+			t.Errorf("delivery %d: %q lacks %q", deliveryCount, head, want)
 		}
-		if got, want := strings.Contains(head, "redelivered:true"), count > 1; got != want {
-			t.Errorf("delivery %d: redelivered is %t, want %t", count, got, want)
+		if got, want := strings.Contains(head, "redelivered:true"), deliveryCount > 1; got != want {
+			t.Errorf("delivery %d: redelivered is %t, want %t", deliveryCount, got, want)
 		}
 		done := make(chan error, 1)
 		node.Streams.ConfirmNack(consumer.takeUnacked(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
@@ -400,7 +400,7 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 	sub := node.subscribe("/queue/acks", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for range 10 {
-		consumer.next(t)
+		consumer.nextMessage(t)
 	}
 	done := make(chan error, 1)
 	node.Streams.ConfirmAck(consumer.takeUnacked(), func(err error) { done <- err })

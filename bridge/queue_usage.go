@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// usageSubjectPrefix is the prefix of the usage subjects. A node listens on a queue's usage subject while it has
-	// subscriptions on the queue.
+	// usageSubjectPrefix, followed by a queue's stream name, forms the queue's usage subject. A node subscribes to that
+	// subject while it has subscriptions on the queue. Other nodes then know that they must not delete the queue.
 	usageSubjectPrefix = "_natstomp.users."
 	// noticeSubjectPrefix is the prefix of the subjects on which nodes notify each other about queues.
 	noticeSubjectPrefix = "_natstomp.queue."
@@ -23,9 +23,10 @@ const (
 	noticeDeleted       = "deleted"  // the sender has finished or abandoned the deletion
 	// nodeHeader identifies the node that sent a notice.
 	nodeHeader = "Natstomp-Node"
-	// usageTimeout is how long to wait for a node to respond that it uses a queue, before deleting the queue with its
-	// messages. shortUsageTimeout is used instead for an empty queue, and for the second check under the deletion lock.
-	usageTimeout, shortUsageTimeout = 3 * time.Second, 500 * time.Millisecond
+	// usageResponseTimeout is how long to wait for another node to respond that it uses a queue. Without a response,
+	// the queue is deleted with its messages. shortUsageResponseTimeout is used instead for an empty queue, and for the
+	// second check under the deletion lock.
+	usageResponseTimeout, shortUsageResponseTimeout = 3 * time.Second, 500 * time.Millisecond
 )
 
 // usageTracker lets the nodes that share a NATS server find out which queues are in use and which are being deleted. It
@@ -35,7 +36,7 @@ type usageTracker struct {
 	nodeID string
 
 	usageRequests      chan *nats.Msg
-	notices            *nats.Subscription // receives the notices of all nodes
+	noticeSub          *nats.Subscription // receives the notices of all nodes
 	handledNoticeCount atomic.Int64
 
 	mu                 sync.Mutex
@@ -55,7 +56,7 @@ func newUsageTracker(b *Bridge) *usageTracker {
 
 // start subscribes to the notices of other nodes.
 func (u *usageTracker) start() (err error) {
-	u.notices, err = u.b.cfg.Broker.Control.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
+	u.noticeSub, err = u.b.cfg.Broker.Control.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
 		if m.Header.Get(nodeHeader) != u.nodeID {
 			u.handleNotice(strings.TrimPrefix(m.Subject, noticeSubjectPrefix), m.Data)
 		}
@@ -74,8 +75,8 @@ func (u *usageTracker) handleNotice(notice string, payload []byte) {
 		u.deletionStartTimes[channel] = time.Now()
 		u.mu.Unlock()
 	case noticeDeleted:
-		// Record the deletion before clearing deletionStartTimes, so that a caller waiting to recreate the queue sees
-		// it.
+		// Record the deletion before clearing deletionStartTimes. A caller that waits to recreate the queue then knows
+		// that the old stream is gone.
 		u.b.queues.handleRemoteDeletion(channel)
 		u.mu.Lock()
 		delete(u.deletionStartTimes, channel)
@@ -87,18 +88,18 @@ func (u *usageTracker) handleNotice(notice string, payload []byte) {
 func (u *usageTracker) isDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	since, ok := u.deletionStartTimes[channel]
+	startedAt, ok := u.deletionStartTimes[channel]
 	// After the timeout, assume that the node crashed or its notice was lost.
-	return ok && time.Since(since) < deletionTimeout
+	return ok && time.Since(startedAt) < deletionTimeout
 }
 
 // waitForNotices returns once this node has processed all notices that the server received before the call.
 func (u *usageTracker) waitForNotices() error {
 	err := u.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
 	for err == nil {
-		pending, _, _ := u.notices.Pending() // If Pending fails, Delivered fails too.
-		delivered, subErr := u.notices.Delivered()
-		if pending == 0 && u.handledNoticeCount.Load() >= delivered || subErr != nil {
+		pendingCount, _, _ := u.noticeSub.Pending() // If Pending fails, Delivered fails too.
+		deliveredCount, subErr := u.noticeSub.Delivered()
+		if pendingCount == 0 && u.handledNoticeCount.Load() >= deliveredCount || subErr != nil {
 			return subErr
 		}
 		u.b.Streams.Sleep(100 * time.Microsecond)
@@ -124,36 +125,36 @@ func (u *usageTracker) stop() {
 	for _, sub := range u.usageSubs {
 		_ = sub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
-	if u.notices != nil {
-		_ = u.notices.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
+	if u.noticeSub != nil {
+		_ = u.noticeSub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
 }
 
 // updateUsageSubscription subscribes to the queue's usage subject if this node has subscriptions on the queue, and
 // unsubscribes otherwise. It reports whether this call created the NATS subscription.
-func (u *usageTracker) updateUsageSubscription(q *queue) (subscribed bool, err error) {
+func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err error) {
 	for {
 		u.mu.Lock()
-		unused := q.stream.Window.IsUnused()
+		isQueueUnused := q.stream.Window.IsUnused()
 		sub := u.usageSubs[q]
-		if unused {
+		if isQueueUnused {
 			delete(u.usageSubs, q)
 		}
 		u.mu.Unlock()
 		switch {
-		case unused == (sub == nil):
-			return subscribed, nil
-		case unused:
+		case isQueueUnused == (sub == nil):
+			return didSubscribe, nil
+		case isQueueUnused:
 			if err := sub.Unsubscribe(); err != nil {
-				return subscribed, err
+				return didSubscribe, err
 			}
 			continue
 		}
 		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usageSubjectPrefix+q.stream.Name, u.usageRequests)
 		if err != nil {
-			return subscribed, err
+			return didSubscribe, err
 		}
-		subscribed = true
+		didSubscribe = true
 		u.mu.Lock()
 		if u.usageSubs[q] == nil {
 			u.usageSubs[q], sub = sub, nil

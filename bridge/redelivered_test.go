@@ -10,13 +10,13 @@ import (
 )
 
 // expectDeliveryCount checks the x-delivery-count and redelivered headers of a MESSAGE.
-func expectDeliveryCount(t *testing.T, head, want string, redelivered bool) {
+func expectDeliveryCount(t *testing.T, head, want string, wantRedelivered bool) {
 	t.Helper()
 	if !strings.Contains(head, "x-delivery-count:"+want+"\n") {
 		t.Errorf("%q lacks x-delivery-count:%s", head, want)
 	}
-	if got := strings.Contains(head, "redelivered:true"); got != redelivered {
-		t.Errorf("redelivered is %t, want %t, in %q", got, redelivered, head)
+	if got := strings.Contains(head, "redelivered:true"); got != wantRedelivered {
+		t.Errorf("redelivered is %t, want %t, in %q", got, wantRedelivered, head)
 	}
 }
 
@@ -42,11 +42,11 @@ func (node *testNode) waitForPullsSent(n uint64) {
 }
 
 // waitForOpenPulls waits until the consumer of a channel's queue has at least the given number of open pulls.
-func (node *testNode) waitForOpenPulls(channel string, pulls int) {
+func (node *testNode) waitForOpenPulls(channel string, minPulls int) {
 	node.t.Helper()
 	poll.True(node.t, "the pulls are open", func() bool {
 		c, err := node.js.Consumer(node.t.Context(), bridge.QueueStream(channel), "stomp")
-		return err == nil && c.CachedInfo().NumWaiting >= pulls
+		return err == nil && c.CachedInfo().NumWaiting >= minPulls
 	})
 }
 
@@ -70,14 +70,15 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	stop()
 	consumer := newFakeConsumer(1)
 	sub := nodeB.subscribe(queue, consumer)
-	head, _ := consumer.next(t)
+	head, _ := consumer.nextMessage(t)
 	expectDeliveryCount(t, head, "2", true)
 	consumer.close()
 	sub.Stop(consumer.takeUnacked)
 }
 
-// TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription when a subscriber to ">"
-// keeps the pulls of stopped subscriptions open. Each stale pull receives the message and requeues it at once.
+// TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription although stopped
+// subscriptions still have open pull requests. A subscriber to ">" keeps those requests open. Each of them receives the
+// message, and the bridge requeues it at once.
 func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	t.Parallel()
 	const queue = "/queue/linger"
@@ -96,7 +97,7 @@ func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	}
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe(queue, consumer)
-	if _, body := consumer.next(t); body != "x" {
+	if _, body := consumer.nextMessage(t); body != "x" {
 		t.Errorf("got %q, want x", body)
 	}
 	consumer.close()

@@ -47,7 +47,8 @@ func (node *testNode) newSingleSend(destination string) []bridge.Send {
 	return []bridge.Send{node.newSend(destination, "out", bridge.SendOptions{})}
 }
 
-// queueLength returns the number of client messages in a channel's queue. It ignores natstomp's marker messages.
+// queueLength returns the number of client messages in a channel's queue. It ignores the messages that natstomp stores
+// for deduplication.
 func (node *testNode) queueLength(channel string) uint64 {
 	node.t.Helper()
 	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
@@ -97,17 +98,17 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 			consumer := newFakeConsumer(1)
 			defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 			consumer.expectBodies(t, "job")
-			first := consumer.unacked[0]
-			node.commitWithoutAck(node.newSingleSend("/queue/out"), first)
-			second := first
-			second.Redelivered = true
-			if err := processAgain(node, second); !errors.Is(err, redo.ErrAlreadyAcked) {
+			firstDelivery := consumer.unacked[0]
+			node.commitWithoutAck(node.newSingleSend("/queue/out"), firstDelivery)
+			redelivery := firstDelivery
+			redelivery.Redelivered = true
+			if err := processAgain(node, redelivery); !errors.Is(err, redo.ErrAlreadyAcked) {
 				t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 			}
 			poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
 			node.restartRedo()
-			if outputs, deadLetters := node.queueLength("out"), node.queueLength("dlq.in"); outputs != 1 || deadLetters != 0 {
-				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", outputs, deadLetters)
+			if outputCount, deadLetterCount := node.queueLength("out"), node.queueLength("dlq.in"); outputCount != 1 || deadLetterCount != 0 {
+				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", outputCount, deadLetterCount)
 			}
 		})
 	}
@@ -138,7 +139,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 }
 
 // TestExpiredInputIsAccepted checks that a transaction can ack a redelivered message that was removed from the queue
-// while the client processed it, provided that no other transaction acked the message.
+// during processing. The commit must succeed because no other transaction has acked the message.
 func TestExpiredInputIsAccepted(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -183,9 +184,9 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	c.expectBodies(t, append(bodies[:70:70], bodies[80:]...)...)
 }
 
-// TestUnreachableInputKeepsItsRecord checks that a redo record remains if recovery cannot apply its ack, and that a
-// second transaction that acks the same message is rejected. The ack fails because the consumer has lost its delivery
-// state and allows only one unacked message.
+// TestUnreachableInputKeepsItsRecord checks that a redo record remains if recovery cannot apply the record's ack. A
+// second transaction that acks the same message must be rejected. The ack fails because the consumer has lost its
+// delivery state and allows only one unacked message.
 func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -194,8 +195,8 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	sub := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
-	second := c.takeUnacked()[1:]
-	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: second})
+	acksOfSecondMessage := c.takeUnacked()[1:]
+	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage})
 	node.ackAllAndStop(sub, c)
 	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
@@ -207,9 +208,9 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	if _, resetErr := node.js.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || resetErr != nil {
 		t.Fatal(err, resetErr)
 	}
-	second[0].Redelivered = true
+	acksOfSecondMessage[0].Redelivered = true
 	r := node.restartRedo()
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: second, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 	}
 }
@@ -243,7 +244,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	}
 	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
 	// If the periodic sync hit the symlink first, the transaction was rejected before a record was written.
-	if written := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
+	if wasRecordWritten := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || wasRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
 	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || node.queueLength("in") != 1 {
@@ -260,10 +261,10 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
 	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/brief")})
-	name := bridge.QueueStream("brief")
-	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(name), uint64(0) })
+	streamName := bridge.QueueStream("brief")
+	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(streamName), uint64(0) })
 	node.restartRedo()
-	if info, err := node.Streams.StreamInfo(t.Context(), name); err != nil || info.State.LastSeq != 2 {
+	if info, err := node.Streams.StreamInfo(t.Context(), streamName); err != nil || info.State.LastSeq != 2 {
 		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
 	}
 }

@@ -60,7 +60,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 }
 
 // TestRedriveUnderEachPolicy checks a redrive that needs several pulls, under each queue sharing policy. The stream
-// also holds a deduplication marker, which is not a dead letter, so the last pull finds no message.
+// also holds an internal deduplication message. That message is not a dead letter, so the last pull returns empty.
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -70,15 +70,15 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			node := newTestNode(t, func(cfg *bridge.Config) {
 				cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: policy} }
 			})
-			const deadLetters = 110
-			for range deadLetters {
+			const deadLetterCount = 110
+			for range deadLetterCount {
 				node.mustSend("/queue/dlq/x", "letter")
 			}
 			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetters {
-				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetters)
+			if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetterCount {
+				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetterCount)
 			}
 		})
 	}
@@ -107,8 +107,9 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	}
 }
 
-// TestOrphanedMarkersAreRemovedAfterCrash checks that recovery removes the deduplication markers of a redo record that
-// was deleted just before a crash. The marker that stores the client's transaction id must remain.
+// TestOrphanedMarkersAreRemovedAfterCrash checks the cleanup of markers, which are stored messages that prevent
+// duplicates. A node crashes just after deleting a redo record, so recovery must remove that record's markers. The
+// marker that stores the client's transaction id must remain.
 func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
@@ -116,17 +117,17 @@ func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	if err := node.newRedo(&logBuffer{}).Commit(redo.Transaction{IDs: []string{"mine"}, IDRetention: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
-	records, err := node.js.Stream(t.Context(), "natstomp_redo")
+	redoJSStream, err := node.js.Stream(t.Context(), "natstomp_redo")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := records.Purge(t.Context(), jetstream.WithPurgeSubject("_natstomp.redo.>")); err != nil {
+	if err := redoJSStream.Purge(t.Context(), jetstream.WithPurgeSubject("_natstomp.redo.>")); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.newRedo(&logBuffer{}).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	info, err := records.Info(t.Context(), jetstream.WithSubjectFilter(">"))
+	info, err := redoJSStream.Info(t.Context(), jetstream.WithSubjectFilter(">"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +145,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/x", consumer)
 	defer sub.Stop(consumer.takeUnacked)
-	consumer.next(t)
+	consumer.nextMessage(t)
 	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 // expectEnd checks that the next MESSAGE has the header browser:end and that the subscription stops.
 func (r *fakeReader) expectEnd(t *testing.T, s *stream.OrderedReader) {
 	t.Helper()
-	if head, body := r.next(t); !strings.HasPrefix(head, "destination:shown\nbrowser:end\n") || body != "" {
+	if head, body := r.nextMessage(t); !strings.HasPrefix(head, "destination:shown\nbrowser:end\n") || body != "" {
 		t.Errorf("the end: got %q, %q", head, body)
 	}
 	<-s.Halted()
@@ -26,24 +26,24 @@ func (r *fakeReader) expectEnd(t *testing.T, s *stream.OrderedReader) {
 func TestReplayEnds(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	untilNow := stream.End{AtSnapshot: true, Destination: "shown"}
-	fromFirst := stream.Start{Kind: stream.StartFirst}
+	endAtSnapshot := stream.End{AtSnapshot: true, Destination: "shown"}
+	startAtFirstMessage := stream.Start{Kind: stream.StartFirst}
 	for i, tt := range []struct {
 		channel string
 		start   stream.Start
 		end     stream.End
 		want    []string
 	}{
-		{"a", fromFirst, untilNow, numbers(0, 100)},
-		{"a", fromFirst, stream.End{Limit: 7, Destination: "shown"}, numbers(0, 7)},
-		{"b", fromFirst, stream.End{AtSnapshot: true, Limit: 7, Destination: "shown"}, []string{"b"}},
-		{"c", fromFirst, untilNow, nil},
-		{"a", stream.Start{}, untilNow, nil},
-		{"*", stream.Start{Kind: stream.StartLastPerChannel}, untilNow, []string{"99", "b"}},
+		{"a", startAtFirstMessage, endAtSnapshot, numberedBodies(0, 100)},
+		{"a", startAtFirstMessage, stream.End{Limit: 7, Destination: "shown"}, numberedBodies(0, 7)},
+		{"b", startAtFirstMessage, stream.End{AtSnapshot: true, Limit: 7, Destination: "shown"}, []string{"b"}},
+		{"c", startAtFirstMessage, endAtSnapshot, nil},
+		{"a", stream.Start{}, endAtSnapshot, nil},
+		{"*", stream.Start{Kind: stream.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
 		{"*", stream.Start{}, stream.End{Limit: 1, Destination: "shown"}, []string{"later"}},
 	} {
 		topic := fmt.Sprintf("/topic-store/end%d/", i)
-		node.mustSend(topic+"a", numbers(0, 100)...)
+		node.mustSend(topic+"a", numberedBodies(0, 100)...)
 		node.mustSend(topic+"b", "b")
 		reader := newFakeReader(0)
 		sub := node.replayUntil(topic+tt.channel, tt.start, tt.end, reader)
@@ -61,7 +61,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.mustSend("/topic-store/gone", numbers(0, 5)...)
+	node.mustSend("/topic-store/gone", numberedBodies(0, 5)...)
 	reader := newFakeReader(2)
 	sub := node.replayUntil("/topic-store/gone", stream.Start{Kind: stream.StartFirst}, stream.End{AtSnapshot: true, Destination: "shown"}, reader)
 	reader.expectBodies(t, "0", "1")
@@ -81,26 +81,26 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 func TestBrowseRange(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.mustSend("/queue/part", numbers(1, 201)...)
+	node.mustSend("/queue/part", numberedBodies(1, 201)...)
 	for _, tt := range []struct {
-		first               uint64
-		limit               int
-		wantFrom, wantUntil int
+		firstSequence                  uint64
+		limit                          int
+		wantFirstNumber, wantEndNumber int
 	}{
 		{0, 100, 1, 101}, {150, 0, 150, 201}, {64, 65, 64, 129}, {200, 10, 200, 201}, {201, 10, 0, 0},
 	} {
 		browser := newFakeBrowser(1 << 20)
-		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), tt.first, tt.limit, message.View{Version: frame.V12, Destination: "d"}, browser)
+		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), tt.firstSequence, tt.limit, message.View{Version: frame.V12, Destination: "d"}, browser)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := tt.wantFrom; i < tt.wantUntil; i++ {
-			if tail := browser.next(t); !strings.HasSuffix(tail, fmt.Sprintf("\n\n%d\x00\n", i)) {
-				t.Errorf("from %d: got %q, want %d", tt.first, tail, i)
+		for i := tt.wantFirstNumber; i < tt.wantEndNumber; i++ {
+			if tail := browser.nextFrame(t); !strings.HasSuffix(tail, fmt.Sprintf("\n\n%d\x00\n", i)) {
+				t.Errorf("from %d: got %q, want %d", tt.firstSequence, tail, i)
 			}
 		}
-		if tail := browser.next(t); !strings.Contains(tail, "\nbrowser:end\n") {
-			t.Errorf("from %d at most %d: got %q, want the end", tt.first, tt.limit, tail)
+		if tail := browser.nextFrame(t); !strings.Contains(tail, "\nbrowser:end\n") {
+			t.Errorf("from %d at most %d: got %q, want the end", tt.firstSequence, tt.limit, tail)
 		}
 		reader.Stop(nil)
 	}

@@ -22,16 +22,16 @@ import (
 
 // fakeReader is a stream.OrderedReceiver that records its deliveries.
 type fakeReader struct {
-	received chan string
-	lost     chan error
+	receivedFrames chan string
+	lossErrors     chan error
 
-	mu     sync.Mutex
-	credit int // number of further messages that it accepts
-	closed bool
+	mu       sync.Mutex
+	credit   int // number of further messages that it accepts
+	isClosed bool
 }
 
 func newFakeReader(credit int) *fakeReader {
-	return &fakeReader{received: make(chan string, 100_000), lost: make(chan error, 1), credit: credit}
+	return &fakeReader{receivedFrames: make(chan string, 100_000), lossErrors: make(chan error, 1), credit: credit}
 }
 
 func (r *fakeReader) Credit(outstanding int) (messages, maxBytes int) {
@@ -43,15 +43,15 @@ func (r *fakeReader) Credit(outstanding int) (messages, maxBytes int) {
 func (r *fakeReader) DeliverStored(tail []byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed {
+	if r.isClosed {
 		return false
 	}
 	r.credit--
-	r.received <- string(tail)
+	r.receivedFrames <- string(tail)
 	return true
 }
 
-func (r *fakeReader) Lost(err error) { r.lost <- err }
+func (r *fakeReader) Lost(err error) { r.lossErrors <- err }
 
 func (r *fakeReader) addCredit(messages int) {
 	r.mu.Lock()
@@ -59,10 +59,10 @@ func (r *fakeReader) addCredit(messages int) {
 	r.mu.Unlock()
 }
 
-func (r *fakeReader) next(t *testing.T) (head, body string) {
+func (r *fakeReader) nextMessage(t *testing.T) (head, body string) {
 	t.Helper()
 	select {
-	case tail := <-r.received:
+	case tail := <-r.receivedFrames:
 		head, body, _ = strings.Cut(tail, "\n\n")
 		return head, strings.TrimSuffix(body, "\x00\n")
 	case <-time.After(poll.Timeout):
@@ -75,7 +75,7 @@ func (r *fakeReader) next(t *testing.T) (head, body string) {
 func (r *fakeReader) expectBodies(t *testing.T, bodies ...string) {
 	t.Helper()
 	for i, want := range bodies {
-		if _, got := r.next(t); got != want {
+		if _, got := r.nextMessage(t); got != want {
 			t.Fatalf("message %d: got %q, want %q", i, got, want)
 		}
 	}
@@ -83,8 +83,8 @@ func (r *fakeReader) expectBodies(t *testing.T, bodies ...string) {
 
 func (r *fakeReader) expectNoMore(t *testing.T) {
 	t.Helper()
-	if n := len(r.received); n > 0 {
-		t.Fatalf("got %d unexpected messages, the first is %q", n, <-r.received)
+	if n := len(r.receivedFrames); n > 0 {
+		t.Fatalf("got %d unexpected messages, the first is %q", n, <-r.receivedFrames)
 	}
 }
 
@@ -118,13 +118,13 @@ func (node *testNode) mustSend(destination string, bodies ...string) {
 	}
 }
 
-// numbers returns the decimal numbers from first up to, but not including, end.
-func numbers(first, end int) []string {
-	var list []string
+// numberedBodies returns the decimal numbers from first up to, but not including, end.
+func numberedBodies(first, end int) []string {
+	var bodies []string
 	for i := first; i < end; i++ {
-		list = append(list, fmt.Sprint(i))
+		bodies = append(bodies, fmt.Sprint(i))
 	}
-	return list
+	return bodies
 }
 
 // storeConsumerNames returns the names of the consumers of the STORE stream.
@@ -197,16 +197,16 @@ func TestStoreDropsOldest(t *testing.T) {
 	}
 	reader := newFakeReader(100)
 	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
-	_, first := reader.next(t)
-	if strings.HasPrefix(first, "0 ") {
+	_, firstBody := reader.nextMessage(t)
+	if strings.HasPrefix(firstBody, "0 ") {
 		t.Error("the oldest message was not dropped")
 	}
-	last := first
+	lastBody := firstBody
 	poll.True(t, "the newest message", func() bool {
-		if len(reader.received) > 0 {
-			_, last = reader.next(t)
+		if len(reader.receivedFrames) > 0 {
+			_, lastBody = reader.nextMessage(t)
 		}
-		return strings.HasPrefix(last, "49 ")
+		return strings.HasPrefix(lastBody, "49 ")
 	})
 }
 
@@ -246,16 +246,16 @@ func TestForeignStoreIsNotModified(t *testing.T) {
 func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.mustSend("/topic-store/a", numbers(0, 300)...)
+	node.mustSend("/topic-store/a", numberedBodies(0, 300)...)
 	reader := newFakeReader(100)
 	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
-	reader.expectBodies(t, numbers(0, 50)...)
+	reader.expectBodies(t, numberedBodies(0, 50)...)
 	node.deleteOrderedConsumers()
-	reader.expectBodies(t, numbers(50, 100)...)
+	reader.expectBodies(t, numberedBodies(50, 100)...)
 	for i := 100; i < 300; i += 50 {
 		reader.addCredit(50)
 		sub.Wake()
-		reader.expectBodies(t, numbers(i, i+50)...)
+		reader.expectBodies(t, numberedBodies(i, i+50)...)
 		node.deleteOrderedConsumers()
 	}
 	node.mustSend("/topic-store/a", "300")
@@ -268,10 +268,10 @@ func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 func TestStoppingReplayDeletesConsumer(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.mustSend("/topic-store/a", numbers(0, 10)...)
+	node.mustSend("/topic-store/a", numberedBodies(0, 10)...)
 	reader := newFakeReader(10)
 	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
-	reader.expectBodies(t, numbers(0, 10)...)
+	reader.expectBodies(t, numberedBodies(0, 10)...)
 	if got := len(node.storeConsumerNames()); got != 1 {
 		t.Fatalf("consumers: got %d, want 1", got)
 	}
@@ -303,10 +303,10 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 
 func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 	t.Parallel()
-	const channels = 40
+	const channelCount = 40
 	node := newTestNode(t, nil)
 	for round := range 3 {
-		for c := range channels {
+		for c := range channelCount {
 			node.mustSend(fmt.Sprintf("/topic-store/c/%d", c), fmt.Sprintf("%d-%d", c, round))
 		}
 	}
@@ -316,7 +316,7 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 		roundsByChannel := map[string]string{}
 		receive := func(n int) {
 			for range n {
-				_, body := reader.next(t)
+				_, body := reader.nextMessage(t)
 				channel, round, _ := strings.Cut(body, "-")
 				roundsByChannel[channel] += " " + round
 			}
@@ -330,10 +330,10 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 		node.deleteOrderedConsumers()
 		reader.addCredit(1_000)
 		sub.Wake()
-		for !strings.HasSuffix(roundsByChannel["39"], "b") || len(roundsByChannel) < channels {
+		for !strings.HasSuffix(roundsByChannel["39"], "b") || len(roundsByChannel) < channelCount {
 			receive(1)
 		}
-		for c := range channels {
+		for c := range channelCount {
 			got := roundsByChannel[fmt.Sprint(c)]
 			want := " 2"
 			if c == 0 || c == 39 {
@@ -395,10 +395,10 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 func TestReplayWaitsForCredit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.mustSend("/topic-store/a", numbers(0, 20)...)
+	node.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 	reader := newFakeReader(5)
 	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
-	reader.expectBodies(t, numbers(0, 5)...)
+	reader.expectBodies(t, numberedBodies(0, 5)...)
 	poll.True(t, "the consumer has no open pull", func() bool {
 		names := node.storeConsumerNames()
 		c, err := node.js.Consumer(t.Context(), "STORE", names[0])
@@ -407,5 +407,5 @@ func TestReplayWaitsForCredit(t *testing.T) {
 	reader.expectNoMore(t)
 	reader.addCredit(100)
 	sub.Wake()
-	reader.expectBodies(t, numbers(5, 20)...)
+	reader.expectBodies(t, numberedBodies(5, 20)...)
 }

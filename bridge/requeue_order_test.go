@@ -13,8 +13,8 @@ import (
 func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name string
-		size func(i int) int
+		name     string
+		bodySize func(i int) int
 	}{
 		{"all of 100 KiB", func(int) int { return 100 << 10 }},
 		{"one of 900 KiB behind small ones", func(i int) int { return []int{100, 900 << 10}[min(i/59, 1)] }},
@@ -22,20 +22,20 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 		{"some above the byte limit of a pull", func(i int) int { return []int{100, 3 << 19}[i/10%2*(i%2)] }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			const messages = 60
+			const messageCount = 60
 			node := newTestNode(t, nil)
-			for i := range messages {
-				if err := node.send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.size(i)))); err != nil {
+			for i := range messageCount {
+				if err := node.send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.bodySize(i)))); err != nil {
 					t.Fatal(err)
 				}
 			}
 			var s *stream.Subscription
 			for round := range 3 { // The first round has first deliveries, the other two have redeliveries.
-				consumer := newFakeConsumer(messages)
+				consumer := newFakeConsumer(messageCount)
 				s = node.subscribe("/queue/full", consumer)
 				var got []string
-				for range messages {
-					_, body := consumer.next(t)
+				for range messageCount {
+					_, body := consumer.nextMessage(t)
 					number, _, _ := strings.Cut(body, " ")
 					got = append(got, number)
 				}

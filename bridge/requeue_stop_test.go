@@ -17,43 +17,43 @@ type rejectingConsumer struct{ *fakeConsumer }
 
 func (rejectingConsumer) DeliverQueue([]byte, stream.Delivery) bool { return false }
 
-// TestStopDoesNotScanQueueForRequeuedMessages checks that a stopping subscription does not search the queue for
-// messages that it requeued earlier and that other subscriptions have since consumed.
+// TestStopDoesNotScanQueueForRequeuedMessages stops a subscription whose requeued messages have since been consumed by
+// another subscription. Stop must not read through the queue in search of those messages.
 func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	t.Parallel()
-	const messages, prefetch = 1_000, 20
+	const messageCount, prefetch = 1_000, 20
 	node := newTestNode(t, nil)
-	accepting := newFakeConsumer(prefetch)
-	acceptingSub := node.subscribe("/queue/shared", accepting)
-	rejecting := rejectingConsumer{newFakeConsumer(prefetch)}
-	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultAckTimeout, bridge.QueueOptions{}, rejecting)
+	acceptingConsumer := newFakeConsumer(prefetch)
+	acceptingSub := node.subscribe("/queue/shared", acceptingConsumer)
+	rejectingReceiver := rejectingConsumer{newFakeConsumer(prefetch)}
+	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultAckTimeout, bridge.QueueOptions{}, rejectingReceiver)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent := make(chan error, messages)
+	sendResults := make(chan error, messageCount)
 	send := func() {
 		t.Helper()
-		for i := range messages {
-			node.SendQueue(node.newSend("/queue/shared", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { sent <- err })
+		for i := range messageCount {
+			node.SendQueue(node.newSend("/queue/shared", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { sendResults <- err })
 		}
-		for range messages {
-			if err := awaitResult(t, "SendQueue", sent); err != nil {
+		for range messageCount {
+			if err := awaitResult(t, "SendQueue", sendResults); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	send()
-	for i := range messages {
-		accepting.next(t)
-		if i%(prefetch/2) == 0 || i == messages-1 {
-			node.ackAll(accepting)
+	for i := range messageCount {
+		acceptingConsumer.nextMessage(t)
+		if i%(prefetch/2) == 0 || i == messageCount-1 {
+			node.ackAll(acceptingConsumer)
 			acceptingSub.Wake()
 		}
 	}
-	node.ackAllAndStop(acceptingSub, accepting)
-	rejecting.mu.Lock()
-	rejecting.prefetch = 0
-	rejecting.mu.Unlock()
+	node.ackAllAndStop(acceptingSub, acceptingConsumer)
+	rejectingReceiver.mu.Lock()
+	rejectingReceiver.prefetch = 0
+	rejectingReceiver.mu.Unlock()
 	send()
 	deliveryCount := func() uint64 {
 		c, err := node.js.Consumer(t.Context(), bridge.QueueStream("shared"), "stomp")
@@ -63,8 +63,8 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 		return c.CachedInfo().Delivered.Consumer
 	}
 	deliveriesBefore := deliveryCount()
-	node.ackAllAndStop(sub, rejecting.fakeConsumer)
-	if fetched := deliveryCount() - deliveriesBefore; fetched > prefetch {
-		t.Errorf("stopping fetched and requeued %d messages, want at most %d", fetched, prefetch)
+	node.ackAllAndStop(sub, rejectingReceiver.fakeConsumer)
+	if fetchedCount := deliveryCount() - deliveriesBefore; fetchedCount > prefetch {
+		t.Errorf("stopping fetched and requeued %d messages, want at most %d", fetchedCount, prefetch)
 	}
 }

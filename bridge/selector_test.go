@@ -31,12 +31,12 @@ func parseSelector(t testing.TB, text string) *selector.Selector {
 
 // countingReceiver is a TopicReceiver that counts its deliveries and calls an optional hook for each.
 type countingReceiver struct {
-	count      int
-	onDelivery func()
+	deliveryCount int
+	onDelivery    func()
 }
 
 func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool {
-	r.count++
+	r.deliveryCount++
 	if r.onDelivery != nil {
 		r.onDelivery()
 	}
@@ -46,7 +46,7 @@ func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool {
 // subscribeMany subscribes the given number of receivers to a topic, and assigns the selectors round-robin.
 func (node *testNode) subscribeMany(destination string, count int, selectors ...string) []*countingReceiver {
 	node.t.Helper()
-	confirmed := make(chan error, count)
+	subscribeResults := make(chan error, count)
 	var receivers []*countingReceiver
 	for i := range count {
 		view := message.View{Version: frame.Version(i % 3), Destination: destination}
@@ -55,11 +55,11 @@ func (node *testNode) subscribeMany(destination string, count int, selectors ...
 		}
 		receiver := new(countingReceiver)
 		receivers = append(receivers, receiver)
-		sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", view, receiver, func(err error) { confirmed <- err })
+		sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", view, receiver, func(err error) { subscribeResults <- err })
 		node.t.Cleanup(sub.Close)
 	}
 	for range count {
-		if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+		if err := awaitResult(node.t, "SubscribeTopic", subscribeResults); err != nil {
 			node.t.Fatal(err)
 		}
 	}
@@ -78,8 +78,8 @@ func TestSelectorIsEvaluatedOnce(t *testing.T) {
 	}
 	node.Dispatch(m)
 	for i, receiver := range receivers {
-		if want := 1 - i%2; receiver.count != want {
-			t.Errorf("receiver %d: got %d messages, want %d", i, receiver.count, want)
+		if want := 1 - i%2; receiver.deliveryCount != want {
+			t.Errorf("receiver %d: got %d messages, want %d", i, receiver.deliveryCount, want)
 		}
 	}
 }
@@ -156,9 +156,9 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 	var got []string
 	for len(got) < matchingCount {
 		select {
-		case tail := <-consumers[0].received:
+		case tail := <-consumers[0].receivedFrames:
 			got = append(got, tail)
-		case tail := <-consumers[1].received:
+		case tail := <-consumers[1].receivedFrames:
 			got = append(got, tail)
 		case <-time.After(poll.Timeout):
 			t.Fatalf("got %d messages, want %d", len(got), matchingCount)
@@ -172,8 +172,8 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 		nodes[i].ackAll(c)
 	}
 	nodes[0].waitUntilAllAcked()
-	if extra := len(consumers[0].received) + len(consumers[1].received); extra > 0 {
-		t.Errorf("%d unexpected messages", extra)
+	if unexpectedCount := len(consumers[0].receivedFrames) + len(consumers[1].receivedFrames); unexpectedCount > 0 {
+		t.Errorf("%d unexpected messages", unexpectedCount)
 	}
 }
 
@@ -181,26 +181,26 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 // not count towards the prefetch.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
 	t.Parallel()
-	messages := tier.Pick(2_000, 5_000, 20_000)
+	messageCount := tier.Pick(2_000, 5_000, 20_000)
 	node := newTestNode(t, nil)
-	sent := make(chan error, messages)
-	for i := range messages {
-		node.SendQueue(node.newSend("/topic-store/a", fmt.Sprint(i), bridge.SendOptions{}, header("n", fmt.Sprint(i))), func(err error) { sent <- err })
+	sendResults := make(chan error, messageCount)
+	for i := range messageCount {
+		node.SendQueue(node.newSend("/topic-store/a", fmt.Sprint(i), bridge.SendOptions{}, header("n", fmt.Sprint(i))), func(err error) { sendResults <- err })
 	}
-	for range messages {
-		if err := awaitResult(t, "SendQueue", sent); err != nil {
+	for range messageCount {
+		if err := awaitResult(t, "SendQueue", sendResults); err != nil {
 			t.Fatal(err)
 		}
 	}
 	consumer := newFakeConsumer(3)
 	start := time.Now()
-	sub, err := node.subscribeWithSelector(fmt.Sprintf("n IN ('0', '%d', '%d')", messages/2, messages-1), consumer)
+	sub, err := node.subscribeWithSelector(fmt.Sprintf("n IN ('0', '%d', '%d')", messageCount/2, messageCount-1), consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	consumer.expectBodies(t, "0", fmt.Sprint(messages/2), fmt.Sprint(messages-1))
-	t.Logf("%d messages, of which 3 matched, took %v", messages, time.Since(start))
+	consumer.expectBodies(t, "0", fmt.Sprint(messageCount/2), fmt.Sprint(messageCount-1))
+	t.Logf("%d messages, of which 3 matched, took %v", messageCount, time.Since(start))
 	node.ackAll(consumer)
 	node.waitUntilAllAcked()
 }

@@ -137,12 +137,12 @@ func (s *Send) msgID() string {
 // CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
 // size.
 func (b *Bridge) CheckSize(s Send) error {
-	stored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-	return b.Streams.CheckMessage(message.ToNATSHeader(s.Headers), len(s.Body), stored)
+	needsStorage := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
+	return b.Streams.CheckMessage(message.ToNATSHeader(s.Headers), len(s.Body), needsStorage)
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
-// stream is created and while the publish window is full. Headers and body are copied.
+// stream is created, and while too many earlier messages are waiting for their PubAcks. Headers and body are copied.
 //
 // The done callback is called once and must not block. It receives nil after the PubAck, stream.ErrDuplicate if the
 // message was already stored, or another error.
@@ -164,7 +164,7 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 		done(err)
 		return
 	}
-	st, subject, err := b.reserveWindow(s.Route, 1, size)
+	st, subject, err := b.reservePublishCapacity(s.Route, 1, size)
 	if err != nil {
 		done(err)
 		return
@@ -173,8 +173,8 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 }
 
 // SendBatch stores all the messages atomically. They must belong to one stream (see SameStream). Duplicates and expired
-// messages are skipped, and done receives stream.ErrDuplicate if all were duplicates. The callback and the blocking
-// behavior are those of SendQueue. The caller must not modify the bodies afterwards.
+// messages are skipped. If all messages were duplicates, done receives stream.ErrDuplicate. SendBatch blocks and calls
+// done as SendQueue does. The caller must not modify the bodies afterwards.
 func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 	now := time.Now()
 	if st, msgs, size := b.prepareBatch(sends, 0, now, done); st != nil {
@@ -182,9 +182,9 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 	}
 }
 
-// SendOnce is like SendBatch, but also stores a marker, which is a message that records for markerTTL that id has been
-// used. While the marker exists, another call with the same id stores no messages, and done receives
-// stream.ErrDuplicate.
+// SendOnce is like SendBatch, but stores the batch only once per id. It stores an extra message, the marker, which
+// records the id and expires after markerTTL. While the marker exists, another call with the same id stores no
+// messages, and done receives stream.ErrDuplicate.
 //
 // Delays and TTLs count from sentAt. SendOnce returns the stream that holds the marker, or nil if no marker is
 // published.
@@ -197,8 +197,8 @@ func (b *Bridge) SendOnce(id string, markerTTL time.Duration, sends []Send, sent
 }
 
 // filterBatch validates the delays in a batch, and removes expired messages and repeated dedup ids.
-func (b *Bridge) filterBatch(sends []Send, now time.Time) (remaining []Send, err error) {
-	remaining = make([]Send, 0, len(sends))
+func (b *Bridge) filterBatch(sends []Send, now time.Time) (sendsToStore []Send, err error) {
+	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
 	for _, s := range sends {
 		if err := b.CheckDelay(&s); err != nil {
@@ -217,14 +217,14 @@ func (b *Bridge) filterBatch(sends []Send, now time.Time) (remaining []Send, err
 			}
 			seenIDs[id] = true
 		}
-		remaining = append(remaining, s)
+		sendsToStore = append(sendsToStore, s)
 	}
-	return remaining, nil
+	return sendsToStore, nil
 }
 
 // prepareBatch builds the NATS messages of a batch, and returns their stream, the messages and their size in bytes. It
-// reserves space in the stream's publish window for the batch plus extraMessageCount messages. If the returned stream
-// is nil, prepareBatch has already called done.
+// counts the batch plus extraMessageCount messages against the stream's limit on unconfirmed messages. If the returned
+// stream is nil, prepareBatch has already called done.
 func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
 	sends, err := b.filterBatch(sends, now)
 	size := 0
@@ -238,7 +238,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 		done(err)
 		return nil, nil, 0
 	}
-	st, subject, err := b.reserveWindow(sends[0].Route, len(sends)+extraMessageCount, size)
+	st, subject, err := b.reservePublishCapacity(sends[0].Route, len(sends)+extraMessageCount, size)
 	if err != nil {
 		done(err)
 		return nil, nil, 0
@@ -257,9 +257,9 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 	return st, msgs, size
 }
 
-// reserveWindow reserves space in the publish window of the route's stream, which limits the unconfirmed messages in
-// flight. It returns the stream and the route's subject. If the stream is deleted meanwhile, reserveWindow tries again.
-func (b *Bridge) reserveWindow(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
+// reservePublishCapacity counts messages against the stream's limit on unconfirmed messages, and blocks while that
+// limit is reached. It returns the route's stream and subject. If the stream is deleted meanwhile, it tries again.
+func (b *Bridge) reservePublishCapacity(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
 	for {
 		st, subject, err := b.streamAndSubject(route)
 		if err != nil || st.Window.Acquire(messageCount, size) {
@@ -303,9 +303,9 @@ func (b *Bridge) streamAndSubject(route router.Route) (st *stream.Stream, subjec
 		st, err = b.storedTopics.streamForSubject(route.Subject)
 		return st, route.Subject, err
 	case route.Binding != nil:
-		return b.bindings.target(route)
+		return b.bindings.streamAndSubject(route)
 	case route.Pattern == router.Store:
-		st, err = b.store.open()
+		st, err = b.storeStream.open()
 		return st, route.Subject, err
 	}
 	q, err := b.queues.getOrCreate(route, true)

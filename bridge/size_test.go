@@ -99,8 +99,8 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 				consumer.close()
 				sub.Stop(consumer.takeUnacked)
 			}()
-			stored := 0
-			margin := sort.Search(4<<10, func(n int) bool { // Find the smallest accepted distance from the limit.
+			storedCount := 0
+			bytesBelowLimit := sort.Search(4<<10, func(n int) bool { // Find the smallest accepted distance from the limit.
 				opts := tt.opts
 				if opts.DedupID != "" {
 					opts.DedupID = fmt.Sprint(n)
@@ -110,15 +110,15 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 					t.Fatalf("%d bytes below the limit: %v, want %v", n, err, stream.ErrHeadersTooLarge)
 				}
 				if err == nil {
-					stored += tt.batchSize
+					storedCount += tt.batchSize
 				}
 				return err == nil
 			})
-			if maxMargin := 2 << 10; margin > maxMargin {
-				t.Errorf("%d bytes below the limit are refused, want at most %d", margin-1, maxMargin)
+			if maxBytesBelowLimit := 2 << 10; bytesBelowLimit > maxBytesBelowLimit {
+				t.Errorf("%d bytes below the limit are refused, want at most %d", bytesBelowLimit-1, maxBytesBelowLimit)
 			}
-			for range stored {
-				consumer.next(t)
+			for range storedCount {
+				consumer.nextMessage(t)
 			}
 			node.ackAll(consumer)
 		})

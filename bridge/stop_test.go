@@ -15,7 +15,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
 	node.mustSend("/topic-store/a", "x")
-	requests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // This is the first request of a SUBSCRIBE.
+	streamInfoRequests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // This is the first request of a SUBSCRIBE.
 	if err == nil {
 		err = node.nc.Flush()
 	}
@@ -29,7 +29,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 		_, err := node.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.View{}, newFakeReader(1))
 		result <- err
 	}()
-	if _, err := requests.NextMsg(poll.Timeout); err != nil {
+	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	node.Streams.Abandon()

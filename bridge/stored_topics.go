@@ -42,17 +42,17 @@ var (
 )
 
 // storedTopics manages the /topic destinations whose messages are also stored in a stream. The streams capture the
-// topics' ordinary subjects, so they include messages of native publishers, and non-durable subscriptions are
-// unaffected.
+// topics' ordinary subjects, so they also store the messages of native publishers. Non-durable subscriptions work as on
+// any other topic.
 type storedTopics struct {
-	b                  *Bridge
-	configuredStream   topicStream // stores the topics listed in the configuration
-	durableStream      topicStream // stores other topics until all their durable subscriptions have acked
-	index              atomic.Pointer[subjectIndex]
-	configuredSubjects atomic.Pointer[[]string] // the configured topics, except those that another stream stores
-	reloadSemaphore    chan struct{}            // capacity 1; serializes reloadIndex
-	changeSub          *nats.Subscription
-	lastSnapshot       atomic.Pointer[jetstream.StreamInfo] // the state of durableStream at watchDrops' last poll
+	b                     *Bridge
+	configuredStream      topicStream // stores the topics listed in the configuration
+	durableStream         topicStream // stores other topics until all their durable subscriptions have acked
+	index                 atomic.Pointer[subjectIndex]
+	configuredSubjects    atomic.Pointer[[]string] // the configured topics, except those that another stream stores
+	reloadSemaphore       chan struct{}            // capacity 1; serializes reloadIndex
+	changeSub             *nats.Subscription
+	lastDurableStreamInfo atomic.Pointer[jetstream.StreamInfo] // the state of durableStream at watchDrops' last poll
 
 	// These flags merge requests, so that at most one refresh and one pruning run are pending.
 	refreshPending, prunePending atomic.Bool
@@ -75,9 +75,9 @@ func newStoredTopics(b *Bridge) *storedTopics {
 
 // subjectIndex maps stored subjects to their streams. An index must not be modified once it is in storedTopics.index.
 type subjectIndex struct {
-	exact              map[string]*topicStream
-	wildcards          []wildcardSubject
-	hasMissingSubjects bool // the stream lacks configured subjects, because it was deleted
+	streamsByLiteralSubject map[string]*topicStream
+	wildcards               []wildcardSubject
+	hasMissingSubjects      bool // the stream lacks configured subjects, because it was deleted
 }
 
 type wildcardSubject struct {
@@ -85,22 +85,22 @@ type wildcardSubject struct {
 	stream  *topicStream
 }
 
-func (s *subjectIndex) add(subject string, owner *topicStream) {
+func (s *subjectIndex) add(subject string, storingStream *topicStream) {
 	if strings.ContainsAny(subject, "*>") {
-		s.wildcards = append(s.wildcards, wildcardSubject{subject, owner})
+		s.wildcards = append(s.wildcards, wildcardSubject{subject, storingStream})
 	} else {
-		s.exact[subject] = owner
+		s.streamsByLiteralSubject[subject] = storingStream
 	}
 }
 
-// find returns the stream that stores a subject, or nil. If the subject has wildcards, the stream must store all
-// matching subjects. find is called for every SEND to a topic, so it must be fast.
-func (s *subjectIndex) find(subject string) *topicStream {
+// findStream returns the stream that stores a subject, or nil. If the subject has wildcards, the stream must store all
+// matching subjects. findStream is called for every SEND to a topic, so it must be fast.
+func (s *subjectIndex) findStream(subject string) *topicStream {
 	if s == nil {
 		return nil
 	}
-	if owner := s.exact[subject]; owner != nil {
-		return owner
+	if storingStream := s.streamsByLiteralSubject[subject]; storingStream != nil {
+		return storingStream
 	}
 	for i := range s.wildcards {
 		if router.Covers(s.wildcards[i].pattern, subject) {
@@ -116,15 +116,15 @@ func (b *Bridge) IsStored(route router.Route) bool {
 	case router.Queues, router.Store:
 		return true
 	case router.Events:
-		return b.storedTopics.index.Load().find(route.Subject) != nil
+		return b.storedTopics.index.Load().findStream(route.Subject) != nil
 	}
 	return false
 }
 
 // streamForSubject returns the stream that stores a subject.
 func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) {
-	if owner := t.index.Load().find(subject); owner != nil {
-		return owner.open()
+	if storingStream := t.index.Load().findStream(subject); storingStream != nil {
+		return storingStream.open()
 	}
 	return t.durableStream.open() // The subject was removed after the call of IsStored; see Stream.SetSubjects.
 }
@@ -134,7 +134,7 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.Launch(t.watchDrops)
 	t.changeSub, err = t.b.cfg.Broker.Control.Subscribe(topicsChangedSubject, func(*nats.Msg) {
 		if t.refreshPending.CompareAndSwap(false, true) {
-			t.b.Streams.Launch(t.refresh)
+			t.b.Streams.Launch(t.refreshIndex)
 		}
 	})
 	if err != nil || t.b.cfg.Broker.External() {
@@ -144,7 +144,8 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 		return err
 	}
 	if _, err := t.b.Streams.StreamInfo(ctx, durablesStream); err == nil {
-		t.pruneSubjects() // A subscription may have been deleted by a native client, or just before a crash.
+		// Stop storing the topics of deleted subscriptions. A native client or a crash may have left them behind.
+		t.pruneSubjects()
 	}
 	return t.applyConfiguredTopics(ctx, true)
 }
@@ -178,11 +179,11 @@ func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused b
 		return t.reloadIndex()
 	}
 	if _, err = t.configuredStream.open(); err == nil {
-		err = t.updateSubjects(&t.configuredStream, func(ctx context.Context, current []string) (_ []string, err error) {
+		err = t.updateSubjects(&t.configuredStream, func(ctx context.Context, currentSubjects []string) (_ []string, err error) {
 			if removeUnused {
-				current, err = t.neededSubjects(ctx, &t.configuredStream, current, storableSubjects)
+				currentSubjects, err = t.neededSubjects(ctx, &t.configuredStream, currentSubjects, storableSubjects)
 			}
-			return addFilters(current, storableSubjects), err
+			return addFilters(currentSubjects, storableSubjects), err
 		})
 	}
 	if !errors.Is(err, ErrForeignStore) {
@@ -194,12 +195,12 @@ func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused b
 }
 
 // findOverlappingStream returns the name of a stream whose subjects overlap the filter, or "" if there is none. It
-// ignores queues and the excluded stream. coversAll reports whether the stream stores all subjects of the filter.
-func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, excluded string) (name string, coversAll bool, err error) {
+// ignores queues and excludedStream. coversWholeFilter reports whether the stream stores all subjects of the filter.
+func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, excludedStream string) (name string, coversWholeFilter bool, err error) {
 	names := t.b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
 	for candidate := range names.Name() {
-		if candidate == excluded || coversAll || strings.HasPrefix(candidate, queueStreamPrefix) {
-			continue // Keep reading, or the goroutine that lists the names would block.
+		if candidate == excludedStream || coversWholeFilter || strings.HasPrefix(candidate, queueStreamPrefix) {
+			continue // Keep reading the channel. Otherwise the goroutine that lists the names would block.
 		}
 		info, err := t.b.Streams.StreamInfo(ctx, candidate)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -208,15 +209,15 @@ func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, exclud
 		if err != nil {
 			return "", false, err
 		}
-		name, coversAll = candidate, isCovered(info.Config.Subjects, filter)
+		name, coversWholeFilter = candidate, subjectsCoverFilter(info.Config.Subjects, filter)
 	}
 	if err := names.Err(); err != nil {
 		return "", false, fmt.Errorf("looking for streams on %s: %w", filter, err)
 	}
-	return name, coversAll, nil
+	return name, coversWholeFilter, nil
 }
 
-func isCovered(subjects []string, filter string) bool {
+func subjectsCoverFilter(subjects []string, filter string) bool {
 	return slices.ContainsFunc(subjects, func(s string) bool { return router.Covers(s, filter) })
 }
 
@@ -224,7 +225,7 @@ func isCovered(subjects []string, filter string) bool {
 // miss messages while its subjects change.
 func addFilters(subjects, filters []string) []string {
 	for _, filter := range filters {
-		if !isCovered(subjects, filter) {
+		if !subjectsCoverFilter(subjects, filter) {
 			subjects = router.Merge(append(slices.Clone(subjects), filter))
 		}
 	}
@@ -233,26 +234,27 @@ func addFilters(subjects, filters []string) []string {
 
 // neededSubjects returns the current subjects that overlap a configured topic or a consumer's filter. A subject that is
 // wider than necessary is not narrowed, because a stream can miss messages while its subjects change.
-func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, current, configured []string) ([]string, error) {
-	filters := append([]string{s.baseSubject}, configured...)
-	listed := make(map[string]bool)
+func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, currentSubjects, configuredSubjects []string) ([]string, error) {
+	filters := append([]string{s.baseSubject}, configuredSubjects...)
+	listedConsumers := make(map[string]bool)
 	err := t.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
-		listed[info.Name] = true
+		listedConsumers[info.Name] = true
 		filters = append(filters, consumerFilters(info.Config)...)
 	})
 	if err != nil {
 		return nil, err
 	}
 	names, err := t.b.consumerNames(ctx, s.name)
-	if err != nil || slices.ContainsFunc(names, func(name string) bool { return !listed[name] }) {
-		return current, err // A cluster server did not respond in time, and its consumers may need any subject.
+	if err != nil || slices.ContainsFunc(names, func(name string) bool { return !listedConsumers[name] }) {
+		// Keep all subjects. A cluster server did not list its consumers in time, and they may need any subject.
+		return currentSubjects, err
 	}
-	exact := make(map[string]bool, len(filters))
+	filterSet := make(map[string]bool, len(filters))
 	for _, filter := range filters {
-		exact[filter] = true
+		filterSet[filter] = true
 	}
-	return slices.DeleteFunc(slices.Clone(current), func(subject string) bool {
-		return !exact[subject] && !slices.ContainsFunc(filters, func(filter string) bool { return router.Overlap(subject, filter) })
+	return slices.DeleteFunc(slices.Clone(currentSubjects), func(subject string) bool {
+		return !filterSet[subject] && !slices.ContainsFunc(filters, func(filter string) bool { return router.Overlap(subject, filter) })
 	}), nil
 }
 
@@ -262,11 +264,11 @@ func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(
 	if err != nil {
 		return err
 	}
-	list := s.ListConsumers(ctx)
-	for info := range list.Info() {
+	lister := s.ListConsumers(ctx)
+	for info := range lister.Info() {
 		f(info)
 	}
-	if err := list.Err(); err != nil {
+	if err := lister.Err(); err != nil {
 		return fmt.Errorf("listing the consumers of %s: %w", streamName, err)
 	}
 	return nil
@@ -274,8 +276,8 @@ func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(
 
 // updateSubjects replaces the subjects of a stream with the result of update, under the cluster lock. It then reloads
 // the index and notifies the other nodes.
-func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, current []string) ([]string, error)) error {
-	changed := false
+func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, currentSubjects []string) ([]string, error)) error {
+	subjectsChanged := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
 		return t.b.withClusterLock(ctx, "topics", func() error {
 			info, err := t.b.Streams.StreamInfo(ctx, s.name)
@@ -289,7 +291,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 			if cfg.Subjects, err = update(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
 				return err
 			}
-			changed = true
+			subjectsChanged = true
 			_, err = t.b.cfg.Broker.JS.UpdateStream(ctx, cfg)
 			return err
 		})
@@ -297,7 +299,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	if err != nil {
 		return fmt.Errorf("changing the subjects of %s: %w", s.name, err)
 	}
-	if err := t.reloadIndex(); err != nil || !changed {
+	if err := t.reloadIndex(); err != nil || !subjectsChanged {
 		return err
 	}
 	return t.b.cfg.Broker.Control.Publish(topicsChangedSubject, nil)
@@ -309,18 +311,18 @@ func (t *storedTopics) reloadIndex() error {
 	t.reloadSemaphore <- struct{}{}
 	defer func() { <-t.reloadSemaphore }()
 	t.refreshPending.Store(false) // A change after this point needs another reload.
-	index, subjectsByStream := &subjectIndex{exact: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
+	index, subjectsByStream := &subjectIndex{streamsByLiteralSubject: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
 	for _, s := range []*topicStream{&t.configuredStream, &t.durableStream} {
-		found, err := t.b.Streams.FindStream(s.name)
+		jsStream, err := t.b.Streams.FindStream(s.name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		info := found.CachedInfo()
+		info := jsStream.CachedInfo()
 		if s == &t.durableStream {
-			t.lastSnapshot.CompareAndSwap(nil, info)
+			t.lastDurableStreamInfo.CompareAndSwap(nil, info)
 		}
 		subjectsByStream[s.name] = info.Config.Subjects
 		for _, subject := range info.Config.Subjects {
@@ -329,11 +331,11 @@ func (t *storedTopics) reloadIndex() error {
 			}
 		}
 	}
-	if configured := t.configuredSubjects.Load(); configured != nil {
-		for _, subject := range *configured {
-			// Index a configured subject even if the stream lacks it, so that a SEND gets no RECEIPT without being
-			// stored.
-			if !isCovered(subjectsByStream[topicsStream], subject) {
+	if configuredSubjects := t.configuredSubjects.Load(); configuredSubjects != nil {
+		for _, subject := range *configuredSubjects {
+			// Index a configured subject even if the stream lacks it. Otherwise a SEND would get a RECEIPT although its
+			// message was not stored.
+			if !subjectsCoverFilter(subjectsByStream[topicsStream], subject) {
 				subjectsByStream[topicsStream], index.hasMissingSubjects = append(subjectsByStream[topicsStream], subject), true
 				index.add(subject, &t.configuredStream)
 			}
@@ -357,9 +359,9 @@ func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) erro
 	return t.applyConfiguredTopics(ctx, false)
 }
 
-// refresh reloads the index. It is meant for background goroutines, so it logs errors instead of returning them. After
-// an error, the next change of subjects, reconnect or SEND reloads the index again.
-func (t *storedTopics) refresh() {
+// refreshIndex reloads the index of stored subjects. It is meant for background goroutines, so it logs errors instead
+// of returning them. After an error, the next change of subjects, reconnect or SEND reloads the index again.
+func (t *storedTopics) refreshIndex() {
 	err := t.reloadIndex()
 	// Recreate the stream now, to store messages of native publishers.
 	if err == nil && t.index.Load().hasMissingSubjects {
@@ -375,7 +377,7 @@ func (t *storedTopics) refresh() {
 
 // streamForReplay returns the stream of configured topics if it stores all subjects of the filter.
 func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
-	if t.index.Load().find(filter) == &t.configuredStream {
+	if t.index.Load().findStream(filter) == &t.configuredStream {
 		return t.configuredStream.open()
 	}
 	return nil, ErrTopicNotStored
@@ -392,15 +394,15 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start 
 	case route.LeadingWildcard:
 		return nil, ErrDurableLeadingWildcard
 	}
-	coversAll := false
+	coversWholeFilter := false
 	err = t.b.Streams.Retry(func(ctx context.Context) (err error) {
-		name, coversAll, err = t.findOverlappingStream(ctx, route.Subject, durablesStream)
+		name, coversWholeFilter, err = t.findOverlappingStream(ctx, route.Subject, durablesStream)
 		return err
 	})
 	switch allowDurable := t.b.cfg.Store.AllowDurable; {
 	case err != nil:
 		return nil, err
-	case coversAll:
+	case coversWholeFilter:
 		return t.streamByName(name)
 	case name != "":
 		t.b.log.Warn("a durable subscription is refused: another stream has a part of its topics", "subject", route.Subject, "stream", name)
@@ -429,13 +431,15 @@ func (t *storedTopics) streamByName(name string) (*stream.Stream, error) {
 // They are missing only if a node crashed just after creating the subscription.
 func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) error {
 	index := t.index.Load()
-	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.find(filter) == nil }) {
+	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
 		return nil
 	}
 	if t.b.cfg.Broker.External() && filtersChanged {
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
-	err := t.updateSubjects(&t.durableStream, func(_ context.Context, current []string) ([]string, error) { return addFilters(current, filters), nil })
+	err := t.updateSubjects(&t.durableStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
+		return addFilters(currentSubjects, filters), nil
+	})
 	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
 		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
 	}
@@ -452,9 +456,9 @@ func (t *storedTopics) schedulePrune() {
 // pruneSubjects removes the subjects that no durable subscription needs from the durable stream.
 func (t *storedTopics) pruneSubjects() {
 	defer t.prunePending.Store(false)
-	err := t.updateSubjects(&t.durableStream, func(ctx context.Context, current []string) ([]string, error) {
+	err := t.updateSubjects(&t.durableStream, func(ctx context.Context, currentSubjects []string) ([]string, error) {
 		t.prunePending.Store(false) // This run may miss a subscription deleted after this point.
-		return t.neededSubjects(ctx, &t.durableStream, current, nil)
+		return t.neededSubjects(ctx, &t.durableStream, currentSubjects, nil)
 	})
 	if err != nil && !errors.Is(err, ErrForeignStore) {
 		t.b.log.Warn("a topic is still kept though no durable subscription is left on it", "err", err)
@@ -463,8 +467,8 @@ func (t *storedTopics) pruneSubjects() {
 
 // markAsRepeat returns a copy of m with repeatHeader set.
 func markAsRepeat(m *nats.Msg) *nats.Msg {
-	repeat := *m
-	repeat.Header = maps.Clone(m.Header)
-	message.SetHeader(&repeat, repeatHeader, "1")
-	return &repeat
+	msgCopy := *m
+	msgCopy.Header = maps.Clone(m.Header)
+	message.SetHeader(&msgCopy, repeatHeader, "1")
+	return &msgCopy
 }

@@ -17,20 +17,21 @@ const defaultDropCheckInterval = 10 * time.Second
 // because JetStream reports neither evictions nor these deletions.
 func (t *storedTopics) watchDrops() {
 	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DropCheckInterval) {
-		previous := t.lastSnapshot.Load()
-		if previous == nil {
+		previousInfo := t.lastDurableStreamInfo.Load()
+		if previousInfo == nil {
 			continue // The stream does not exist yet.
 		}
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
-		if info, err := t.b.Streams.StreamInfo(ctx, t.durableStream.name); err == nil { // Other callers report errors.
-			t.lastSnapshot.Store(info)
-			wasConsumerDeleted := info.State.Consumers < previous.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
+		// Errors are ignored here, because other users of the stream report them.
+		if info, err := t.b.Streams.StreamInfo(ctx, t.durableStream.name); err == nil {
+			t.lastDurableStreamInfo.Store(info)
+			wasConsumerDeleted := info.State.Consumers < previousInfo.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
 			if wasConsumerDeleted && info.Config.Metadata[ownedStreamMetadataKey] != "" {
 				t.schedulePrune() // A native client may have deleted a subscription's consumer.
 			}
-			if dropped := countEvicted(&previous.State, &info.State, info.Config.MaxBytes); dropped > 0 {
-				t.b.durableDrops.Add(dropped)
-				t.logDrops(ctx, dropped)
+			if droppedCount := countEvicted(&previousInfo.State, &info.State, info.Config.MaxBytes); droppedCount > 0 {
+				t.b.durableDropCount.Add(droppedCount)
+				t.logDrops(ctx, droppedCount)
 			}
 		}
 		cancel()
@@ -39,24 +40,24 @@ func (t *storedTopics) watchDrops() {
 
 // countEvicted estimates how many messages the size limit evicted between two snapshots of a stream with interest
 // retention. Once the stream is full, each new message evicts the oldest.
-func countEvicted(before, after *jetstream.StreamState, maxBytes int64) uint64 {
-	if maxBytes <= 0 || after.Msgs == 0 || after.LastSeq <= before.LastSeq || after.Bytes+2*after.Bytes/after.Msgs < uint64(maxBytes) {
+func countEvicted(oldState, newState *jetstream.StreamState, maxBytes int64) uint64 {
+	if maxBytes <= 0 || newState.Msgs == 0 || newState.LastSeq <= oldState.LastSeq || newState.Bytes+2*newState.Bytes/newState.Msgs < uint64(maxBytes) {
 		return 0
 	}
-	total := before.Msgs + after.LastSeq - before.LastSeq
-	return min(total-min(after.Msgs, total), after.FirstSeq-min(before.FirstSeq, after.FirstSeq))
+	countWithoutEviction := oldState.Msgs + newState.LastSeq - oldState.LastSeq
+	return min(countWithoutEviction-min(newState.Msgs, countWithoutEviction), newState.FirstSeq-min(oldState.FirstSeq, newState.FirstSeq))
 }
 
 // logDrops logs a warning that names the subscription with the largest backlog, which is often abandoned.
-func (t *storedTopics) logDrops(ctx context.Context, dropped uint64) {
-	slowest := &jetstream.ConsumerInfo{}
+func (t *storedTopics) logDrops(ctx context.Context, droppedCount uint64) {
+	slowestConsumer := &jetstream.ConsumerInfo{}
 	// On an error, log the warning without the name.
 	_ = t.b.forEachConsumer(ctx, t.durableStream.name, func(info *jetstream.ConsumerInfo) {
-		if info.NumPending > slowest.NumPending {
-			slowest = info
+		if info.NumPending > slowestConsumer.NumPending {
+			slowestConsumer = info
 		}
 	})
 	t.b.log.Warn("store.max_bytes is reached: messages were dropped before every durable subscription had them",
-		"stream", t.durableStream.name, "messages", dropped, "most_wait_for", slowest.Config.Metadata[nameMetadataKey],
-		"of", slowest.Config.Metadata[identityMetadataKey], "waiting", slowest.NumPending, "consumer", slowest.Name)
+		"stream", t.durableStream.name, "messages", droppedCount, "most_wait_for", slowestConsumer.Config.Metadata[durableNameMetadataKey],
+		"of", slowestConsumer.Config.Metadata[identityMetadataKey], "waiting", slowestConsumer.NumPending, "consumer", slowestConsumer.Name)
 }

@@ -23,14 +23,14 @@ import (
 
 // bodyCounter is a TopicReceiver that counts its deliveries by body.
 type bodyCounter struct {
-	mu     sync.Mutex
-	counts map[string]int
+	mu          sync.Mutex
+	countByBody map[string]int
 }
 
 func (c *bodyCounter) DeliverTopic(tail []byte, _ bool, _ string) bool {
 	_, body, _ := strings.Cut(string(tail), "\n\n")
 	c.mu.Lock()
-	c.counts[strings.TrimSuffix(body, "\x00\n")]++
+	c.countByBody[strings.TrimSuffix(body, "\x00\n")]++
 	c.mu.Unlock()
 	return true
 }
@@ -38,10 +38,10 @@ func (c *bodyCounter) DeliverTopic(tail []byte, _ bool, _ string) bool {
 // subscribeCounter opens a non-durable subscription on a topic.
 func (node *testNode) subscribeCounter(destination string) *bodyCounter {
 	node.t.Helper()
-	c, confirmed := &bodyCounter{counts: map[string]int{}}, make(chan error, 1)
-	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { confirmed <- err })
+	c, subscribeResult := &bodyCounter{countByBody: map[string]int{}}, make(chan error, 1)
+	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { subscribeResult <- err })
 	node.t.Cleanup(sub.Close)
-	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}
 	return c
@@ -66,20 +66,20 @@ func (node *testNode) storedSubjects(stream string) []string {
 // widened under load, and that non-durable subscribers receive each message once.
 func TestSubjectsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
-	const publishers, perPublisher = 4, 1_000
+	const publisherCount, messagesPerPublisher = 4, 1_000
 	rounds := tier.Pick(1, 3, 8)
 	node := newTestNode(t, nil)
 	for round := range rounds {
 		topic := fmt.Sprintf("/topic/load%d", round)
-		exactConsumer := newFakeConsumer(10 * publishers * perPublisher)
+		exactConsumer := newFakeConsumer(10 * publisherCount * messagesPerPublisher)
 		id := bridge.DurableID{Name: fmt.Sprint(round)}
 		sub := node.subscribeDurable(topic+"/a", id, nil, exactConsumer)
 		liveSubscriber := node.subscribeCounter(topic + "/a")
-		results := make(chan error, publishers*perPublisher)
+		results := make(chan error, publisherCount*messagesPerPublisher)
 		var wg sync.WaitGroup
-		for p := range publishers {
+		for p := range publisherCount {
 			wg.Go(func() {
-				for i := range perPublisher {
+				for i := range messagesPerPublisher {
 					node.SendQueue(node.newSend(topic+"/a", fmt.Sprintf("%d-%d", p, i), bridge.SendOptions{}), func(err error) { results <- err })
 				}
 			})
@@ -87,14 +87,14 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		wildcardConsumer := newFakeConsumer(1)
 		wildcardSub := node.subscribeDurable(topic+"/>", bridge.DurableID{Name: fmt.Sprint("wide", round)}, nil, wildcardConsumer)
 		wg.Wait()
-		for range publishers * perPublisher {
+		for range publisherCount * messagesPerPublisher {
 			if err := awaitResult(t, "SendQueue", results); err != nil {
 				t.Fatal(err)
 			}
 		}
 		got := map[string]int{}
-		for range publishers * perPublisher {
-			_, body := exactConsumer.next(t)
+		for range publisherCount * messagesPerPublisher {
+			_, body := exactConsumer.nextMessage(t)
 			got[body]++
 		}
 		for body, n := range got {
@@ -105,10 +105,10 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		poll.Equal(t, "deliveries to the non-durable subscriber", func() (got, want any) {
 			liveSubscriber.mu.Lock()
 			defer liveSubscriber.mu.Unlock()
-			return len(liveSubscriber.counts), publishers * perPublisher
+			return len(liveSubscriber.countByBody), publisherCount * messagesPerPublisher
 		})
 		liveSubscriber.mu.Lock()
-		for body, n := range liveSubscriber.counts {
+		for body, n := range liveSubscriber.countByBody {
 			if n != 1 {
 				t.Errorf("round %d: the non-durable subscriber got %s %d times", round, body, n)
 			}
@@ -124,8 +124,8 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 	}
 }
 
-// TestSubjectIsRemovedWithLastDurable checks that a subject leaves the stream when no durable subscription needs it,
-// that a wildcard subject stays while a narrower subscription needs it, and that SENDs in flight complete.
+// TestSubjectIsRemovedWithLastDurable checks that a subject is removed from the stream when no durable subscription
+// needs it. SENDs that are in flight during the removal must still complete.
 func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -139,12 +139,12 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	if got, want := node.storedSubjects("DURABLE_TOPICS"), []string{"a.>", "c"}; !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
 	}
-	stop, sent := make(chan struct{}), make(chan error, 1)
+	stopSending, senderResult := make(chan struct{}), make(chan error, 1)
 	go func() {
 		for {
 			select {
-			case <-stop:
-				sent <- nil
+			case <-stopSending:
+				senderResult <- nil
 				return
 			default:
 			}
@@ -152,7 +152,7 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 			start := time.Now()
 			node.SendQueue(node.newSend("/topic/c", "x", bridge.SendOptions{}), func(err error) { done <- err })
 			if err := <-done; err != nil || tier.IsLong() && time.Since(start) > 10*time.Second {
-				sent <- fmt.Errorf("after %v: %w", time.Since(start), err)
+				senderResult <- fmt.Errorf("after %v: %w", time.Since(start), err)
 				return
 			}
 		}
@@ -164,14 +164,14 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 		return strings.Join(node.storedSubjects("DURABLE_TOPICS"), " "), "a.>"
 	})
 	node.mustSend("/topic/c", "after")
-	close(stop)
-	if err := awaitResult(t, "sender", sent); err != nil {
+	close(stopSending)
+	if err := awaitResult(t, "sender", senderResult); err != nil {
 		t.Error(err)
 	}
 	poll.Equal(t, "deliveries of the last message", func() (got, want any) {
 		liveSubscriber.mu.Lock()
 		defer liveSubscriber.mu.Unlock()
-		return liveSubscriber.counts["after"], 1
+		return liveSubscriber.countByBody["after"], 1
 	})
 	node.deleteDurable("/topic/a/>", ids["/topic/a/>"])
 	node.deleteDurable("/topic/a/b", ids["/topic/a/b"])
@@ -221,32 +221,32 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 // counted.
 func TestDropsAreCounted(t *testing.T) {
 	t.Parallel()
-	const sent = 400
+	const sentCount = 400
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Store.MaxBytes, cfg.DropCheckInterval = 64<<10, shortInterval
+		cfg.Store.MaxBytes, cfg.DropCheckInterval = 64<<10, shortPollInterval
 	})
-	consumer := newFakeConsumer(sent)
+	consumer := newFakeConsumer(sentCount)
 	id := bridge.DurableID{Name: "away"}
 	node.subscribeDurable("/topic/a", id, nil, consumer).Stop(consumer.takeUnacked)
 	body := strings.Repeat("x", 1_000)
-	for range sent - 1 {
+	for range sentCount - 1 {
 		node.mustSend("/topic/a", body)
 	}
-	last := strings.Repeat("y", len(body))
-	node.mustSend("/topic/a", last)
+	lastBody := strings.Repeat("y", len(body))
+	node.mustSend("/topic/a", lastBody)
 	sub := node.subscribeDurable("/topic/a", id, nil, consumer)
 	defer func() {
 		consumer.close()
 		sub.Stop(consumer.takeUnacked)
 	}()
 	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DurableDrops > 0, true })
-	delivered := 0
-	for received := ""; received != last; delivered++ {
-		_, received = consumer.next(t)
+	deliveredCount := 0
+	for receivedBody := ""; receivedBody != lastBody; deliveredCount++ {
+		_, receivedBody = consumer.nextMessage(t)
 	}
-	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + delivered, sent })
-	if delivered < 50 {
-		t.Errorf("%d were delivered, want at least 50", delivered)
+	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + deliveredCount, sentCount })
+	if deliveredCount < 50 {
+		t.Errorf("%d were delivered, want at least 50", deliveredCount)
 	}
 }
 
@@ -256,14 +256,14 @@ func TestConfiguredTopicsChange(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	id, c := bridge.DurableID{Name: "n"}, newFakeConsumer(10)
-	for _, tt := range []struct{ configured, wantStored []string }{
+	for _, tt := range []struct{ configuredTopics, wantStored []string }{
 		{[]string{"news.>", "news", "prices"}, []string{"news", "news.>", "prices"}},
 		{[]string{"prices"}, []string{"news.>", "prices"}},
 		{[]string{"prices", "a.>"}, []string{"news.>", "prices"}},
 	} {
-		node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.configured })
+		node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.configuredTopics })
 		if got := node.storedSubjects("TOPICS"); !slices.Equal(got, tt.wantStored) {
-			t.Errorf("configured %q: got %q, want %q", tt.configured, got, tt.wantStored)
+			t.Errorf("configured %q: got %q, want %q", tt.configuredTopics, got, tt.wantStored)
 		}
 		sub := node.subscribeDurable("/topic/news/*", id, nil, c)
 		if err := node.nc.Publish("news.eu", []byte("native")); err != nil {
@@ -340,8 +340,8 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 				t.Fatal("a SEND would get its RECEIPT without being stored")
 			}
 			node.mustSend("/topic/news", "kept")
-			if stored, lost := node.streamMessageCount("TOPICS"), node.Stats().LostStreams; stored != 1 || lost != 1 {
-				t.Errorf("got %d messages and %d lost streams, want 1 and 1", stored, lost)
+			if storedCount, lostStreamCount := node.streamMessageCount("TOPICS"), node.Stats().LostStreams; storedCount != 1 || lostStreamCount != 1 {
+				t.Errorf("got %d messages and %d lost streams, want 1 and 1", storedCount, lostStreamCount)
 			}
 		})
 	}
@@ -351,7 +351,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 // durable subscription's consumer.
 func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 	t.Parallel()
-	for name, afterDeletion := range map[string]func(*testing.T, *server.Server){
+	for name, runAfterDeletion := range map[string]func(*testing.T, *server.Server){
 		"at startup": func(t *testing.T, srv *server.Server) {
 			t.Helper()
 			if got := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).storedSubjects("TOPICS"); len(got) != 1 {
@@ -364,7 +364,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 			srv, c := startNATS(t), newFakeConsumer(1)
 			node := newNodeOn(t, srv, func(cfg *bridge.Config) {
 				if name == "while running" {
-					cfg.DropCheckInterval = shortInterval
+					cfg.DropCheckInterval = shortPollInterval
 				}
 			})
 			node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
@@ -375,7 +375,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			afterDeletion(t, srv)
+			runAfterDeletion(t, srv)
 			poll.True(t, "the topic is no longer stored", func() bool { return len(node.storedSubjects("DURABLE_TOPICS")) == 0 })
 		})
 	}

@@ -44,7 +44,7 @@ type TopicSubscription struct {
 	view                 message.View
 	selector             *cachedSelector
 	receiver             TopicReceiver
-	group                *groupMember // nil unless the subscription has an x-group
+	groupMembership      *groupMember // nil unless the subscription has an x-group
 	isOrderedBeforeSends bool
 }
 
@@ -65,23 +65,23 @@ type topic struct {
 	fanout             *fanout
 	subject            string
 	hasLeadingWildcard bool
-	groups             atomic.Pointer[[]receiverGroup]
+	receiverGroups     atomic.Pointer[[]receiverGroup]
 
 	// Guarded by fanout.mu.
 	sub              *nats.Subscription
-	confirmed        bool          // the server has confirmed the subscription
+	isConfirmed      bool          // the server has confirmed the subscription
 	confirmCallbacks []func(error) // callbacks that wait for the confirmation
-	closed           bool
+	isClosed         bool
 
 	// Owned by the goroutine that runs dispatch.
-	scratch         []byte
+	encodeBuffer    []byte
 	messageNumber   uint64 // number of messages dispatched so far
 	bytesSinceYield int    // bytes delivered to each receiver since the last yield
 }
 
 // receiverGroup holds the receivers that have the same selector and the same view (protocol version and destination
-// name). Groups with the same view are adjacent in topic.groups, so that each message is encoded once per view. A group
-// must not be modified once it is in topic.groups.
+// name). Groups with the same view are adjacent in topic.receiverGroups, so that each message is encoded once per view.
+// A group must not be modified once it is in that list.
 type receiverGroup struct {
 	view      message.View
 	selector  *cachedSelector
@@ -100,19 +100,19 @@ func newFanout(b *Bridge) *fanout {
 func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
 	s := &TopicSubscription{fanout: b.topics, view: view.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
 	if group != "" {
-		s.group = b.joinGroup(route, group, s.view, r, onSubscribed)
+		s.groupMembership = b.joinGroup(route, group, s.view, r, onSubscribed)
 		return s
 	}
 	s.fanout.mu.Lock()
 	t, exists := s.fanout.topics[route.Subject]
 	if !exists {
 		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
-		t.groups.Store(&[]receiverGroup{})
+		t.receiverGroups.Store(&[]receiverGroup{})
 		s.fanout.topics[route.Subject] = t
 	}
 	s.topic = t
-	t.add(s)
-	if t.confirmed {
+	t.addReceiver(s)
+	if t.isConfirmed {
 		s.fanout.mu.Unlock()
 		onSubscribed(nil)
 		return s
@@ -131,8 +131,8 @@ func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.V
 // Close ends the subscription. A delivery that is already in progress may still reach the receiver, and so may the
 // messages in flight to a group member.
 func (s *TopicSubscription) Close() {
-	if s.group != nil {
-		s.group.leave()
+	if s.groupMembership != nil {
+		s.groupMembership.leave()
 		return
 	}
 	s.topic.unsubscribe(s)
@@ -142,11 +142,11 @@ func (s *TopicSubscription) Close() {
 // topic unconditionally.
 func (t *topic) unsubscribe(s *TopicSubscription) {
 	t.fanout.mu.Lock()
-	if s != nil && !t.remove(s) {
+	if s != nil && !t.removeReceiver(s) {
 		t.fanout.mu.Unlock()
 		return
 	}
-	t.closed = true
+	t.isClosed = true
 	if t.fanout.topics[t.subject] == t {
 		delete(t.fanout.topics, t.subject)
 	}
@@ -171,9 +171,9 @@ func (t *topic) subscribe() {
 	sub := t.fanout.b.Streams.ListenOn(t.fanout.conn(t.hasLeadingWildcard), t.subject, "", t.dispatch, t.handleSubscribeResult)
 	t.fanout.mu.Lock()
 	t.sub = sub
-	closed := t.closed
+	isClosed := t.isClosed
 	t.fanout.mu.Unlock()
-	if closed {
+	if isClosed {
 		t.unsubscribe(nil)
 	}
 }
@@ -185,41 +185,42 @@ func (t *topic) handleSubscribeResult(err error) {
 	t.fanout.mu.Lock()
 	callbacks := t.confirmCallbacks
 	t.confirmCallbacks = nil
-	t.confirmed = err == nil
+	t.isConfirmed = err == nil
 	t.fanout.mu.Unlock()
 	for _, callback := range callbacks {
 		callback(err)
 	}
 }
 
-// add adds the subscription's receiver to the topic. It replaces t.groups with a modified copy, so that dispatch needs
-// no lock.
-func (t *topic) add(s *TopicSubscription) {
-	groups := slices.Clone(*t.groups.Load())
+// addReceiver adds the subscription's receiver to the topic. It replaces t.receiverGroups with a modified copy, so that
+// dispatch needs no lock.
+func (t *topic) addReceiver(s *TopicSubscription) {
+	groups := slices.Clone(*t.receiverGroups.Load())
 	s.selector = findOrCreateSelector(groups, s.view.Selector)
 	s.view.Selector = nil
-	insertAt, found := len(groups), false
+	insertIndex, hasMatchingGroup := len(groups), false
 	for i, g := range groups {
 		if g.view != s.view {
 			continue
 		}
-		insertAt = i + 1
-		if found = g.selector == s.selector; found {
+		insertIndex = i + 1
+		if hasMatchingGroup = g.selector == s.selector; hasMatchingGroup {
 			groups[i].receivers = append(slices.Clip(g.receivers), s.receiver)
 			break
 		}
 	}
-	if !found {
-		groups = slices.Insert(groups, insertAt, receiverGroup{view: s.view, selector: s.selector, receivers: []TopicReceiver{s.receiver}})
+	if !hasMatchingGroup {
+		groups = slices.Insert(groups, insertIndex, receiverGroup{view: s.view, selector: s.selector, receivers: []TopicReceiver{s.receiver}})
 	}
-	t.groups.Store(&groups)
+	t.receiverGroups.Store(&groups)
 }
 
-// remove replaces t.groups with a copy that lacks the receiver of s, and reports whether no receivers are left.
-func (t *topic) remove(s *TopicSubscription) (empty bool) {
-	old := *t.groups.Load()
-	groups := make([]receiverGroup, 0, len(old))
-	for _, g := range old {
+// removeReceiver replaces t.receiverGroups with a copy that lacks the receiver of s. It reports whether the topic is
+// now empty.
+func (t *topic) removeReceiver(s *TopicSubscription) (wasLastReceiver bool) {
+	oldGroups := *t.receiverGroups.Load()
+	groups := make([]receiverGroup, 0, len(oldGroups))
+	for _, g := range oldGroups {
 		if g.view == s.view && g.selector == s.selector {
 			g.receivers = slices.DeleteFunc(slices.Clone(g.receivers), func(r TopicReceiver) bool { return r == s.receiver })
 		}
@@ -227,7 +228,7 @@ func (t *topic) remove(s *TopicSubscription) (empty bool) {
 			groups = append(groups, g)
 		}
 	}
-	t.groups.Store(&groups)
+	t.receiverGroups.Store(&groups)
 	return len(groups) == 0
 }
 
@@ -248,28 +249,29 @@ func (t *topic) dispatch(m *nats.Msg) {
 		origin = o[0]
 	}
 	t.messageNumber++
-	shared := len(m.Data) >= message.MinSharedBodySize
-	var tail []byte // the encoded MESSAGE frame for the current view, from the destination header onwards
-	var view *message.View
-	groups, receiverCount := *t.groups.Load(), 0
+	isBufferShared := len(m.Data) >= message.MinSharedBodySize
+	var frameTail []byte // the MESSAGE frame from the destination header onwards
+	// encodedView is the protocol version and destination name for which frameTail was encoded.
+	var encodedView *message.View
+	groups, receiverCount := *t.receiverGroups.Load(), 0
 	for i := range groups {
 		g := &groups[i]
 		if !g.selector.matches(m, t.messageNumber) {
 			continue
 		}
-		if view == nil || *view != g.view {
-			view, tail = &g.view, t.encode(&g.view, m, shared)
+		if encodedView == nil || *encodedView != g.view {
+			encodedView, frameTail = &g.view, t.encode(&g.view, m, isBufferShared)
 		}
-		if tail == nil {
+		if frameTail == nil {
 			continue
 		}
 		for _, r := range g.receivers {
-			r.DeliverTopic(tail, shared, origin)
+			r.DeliverTopic(frameTail, isBufferShared, origin)
 		}
 		receiverCount += len(g.receivers)
 	}
-	if !shared {
-		t.maybeYield(len(tail), receiverCount)
+	if !isBufferShared {
+		t.maybeYield(len(frameTail), receiverCount)
 	}
 }
 
@@ -287,8 +289,9 @@ func (t *topic) maybeYield(size, receiverCount int) {
 	}
 }
 
-// encode returns the MESSAGE frame for a view, from the destination header onwards. It returns nil if the message's
-// subject has no STOMP destination. Unless shared is set, the result is valid only until the next call.
+// encode returns the MESSAGE frame from the destination header onwards, for the protocol version and destination name
+// in v. It returns nil if the message's subject has no STOMP destination. Unless shared is set, the result is valid
+// only until the next call.
 func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
 	destination, ok := v.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
 	if !ok {
@@ -297,8 +300,8 @@ func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
 	if shared {
 		return message.AppendTail(make([]byte, 0, len(m.Data)+1024), v.Version, destination, m, nil)
 	}
-	t.scratch = message.AppendTail(t.scratch[:0], v.Version, destination, m, nil)
-	return t.scratch
+	t.encodeBuffer = message.AppendTail(t.encodeBuffer[:0], v.Version, destination, m, nil)
+	return t.encodeBuffer
 }
 
 // cachedSelector is a selector shared by receivers of a topic. It caches its result, so that each message is evaluated
@@ -368,8 +371,8 @@ func (s *Sender) SendToAddress(channel string, headers []frame.Header, body []by
 }
 
 // SendReply publishes a responder's reply to a request.
-func (s *Sender) SendReply(reply string, headers []frame.Header, body []byte, done func(error)) error {
-	return s.Send(rpc.NewMessage(reply, headers, body), done)
+func (s *Sender) SendReply(replySubject string, headers []frame.Header, body []byte, done func(error)) error {
+	return s.Send(rpc.NewMessage(replySubject, headers, body), done)
 }
 
 func topicMessage(route router.Route, headers []frame.Header, body []byte, origin string) nats.Msg {

@@ -25,7 +25,7 @@ type groupMember struct {
 func (b *Bridge) joinGroup(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *groupMember {
 	m := &groupMember{b: b, receiver: r}
 	t := &topic{fanout: b.topics, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
-	t.groups.Store(&[]receiverGroup{{view: view, receivers: []TopicReceiver{m}}})
+	t.receiverGroups.Store(&[]receiverGroup{{view: view, receivers: []TopicReceiver{m}}})
 	sub := b.Streams.ListenOn(b.topics.conn(route.LeadingWildcard), route.Subject, group, t.dispatch, onSubscribed)
 	m.mu.Lock()
 	m.sub = sub
@@ -43,7 +43,7 @@ func (m *groupMember) DeliverTopic(tail []byte, shared bool, origin string) bool
 	if m.receiver.DeliverTopic(tail, shared, origin) {
 		return true
 	}
-	m.b.groupDrops.Add(1)
+	m.b.groupDropCount.Add(1)
 	m.leave()
 	return false
 }

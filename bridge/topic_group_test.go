@@ -34,22 +34,22 @@ func (t *groupTally) sum() int {
 type worker struct {
 	tally *groupTally
 
-	mu        sync.Mutex
-	remaining int
-	closed    chan struct{} // closed when the worker accepts no more messages
+	mu                sync.Mutex
+	remainingMessages int
+	closed            chan struct{} // closed when the worker accepts no more messages
 }
 
 func (t *groupTally) newWorker(messages int) *worker {
-	return &worker{tally: t, remaining: messages, closed: make(chan struct{})}
+	return &worker{tally: t, remainingMessages: messages, closed: make(chan struct{})}
 }
 
 func (w *worker) DeliverTopic(tail []byte, _ bool, _ string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.remaining == 0 {
+	if w.remainingMessages == 0 {
 		return false
 	}
-	if w.remaining--; w.remaining == 0 {
+	if w.remainingMessages--; w.remainingMessages == 0 {
 		close(w.closed)
 	}
 	_, body, _ := bytes.Cut(tail, []byte("\n\n"))
@@ -64,8 +64,8 @@ func (w *worker) DeliverTopic(tail []byte, _ bool, _ string) bool {
 func (w *worker) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.remaining > 0 {
-		w.remaining = 0
+	if w.remainingMessages > 0 {
+		w.remainingMessages = 0
 		close(w.closed)
 	}
 }
@@ -73,10 +73,10 @@ func (w *worker) stop() {
 // joinGroup adds a worker to the group and waits for the server's confirmation.
 func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
 	node.t.Helper()
-	confirmed := make(chan error, 1)
+	subscribeResult := make(chan error, 1)
 	view := message.View{Version: frame.V12, Destination: "/topic/work"}
-	sub := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { confirmed <- err })
-	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+	sub := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { subscribeResult <- err })
+	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}
 	return sub

@@ -22,14 +22,15 @@ func (node *externalNode) makeTopicStored(topic string) {
 func withTopicStore(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 
 // TestStoredTopicSendDuringOutage checks that live subscribers receive messages sent to a stored topic during an
-// outage. They were never published, so they must not be marked as repeats.
+// outage. These messages never reached NATS before. They must not get the header that makes live subscribers skip a
+// resent message.
 func TestStoredTopicSendDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startExternalNATS(t)
-	sender, other := newExternalNode(t, srv, withTopicStore), newExternalNode(t, srv, withTopicStore)
+	sender, subscriberNode := newExternalNode(t, srv, withTopicStore), newExternalNode(t, srv, withTopicStore)
 	sender.makeTopicStored("/topic/kept")
-	liveSubscriber := other.subscribeCounter("/topic/kept")
+	liveSubscriber := subscriberNode.subscribeCounter("/topic/kept")
 	results := make(chan error, 10)
 	sender.sendRange("/topic/kept", 0, 1, results)
 	expectSuccesses(t, results, 1)
@@ -42,7 +43,7 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 		poll.Equal(t, "deliveries of message "+strconv.Itoa(i), func() (got, want any) {
 			liveSubscriber.mu.Lock()
 			defer liveSubscriber.mu.Unlock()
-			return liveSubscriber.counts[strconv.Itoa(i)], 1
+			return liveSubscriber.countByBody[strconv.Itoa(i)], 1
 		})
 	}
 }
@@ -54,7 +55,7 @@ func TestStoredTopicRetryIsDelayed(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
 	node.makeTopicStored("/topic/kept")
-	native, err := node.nc.SubscribeSync("kept")
+	nativeSub, err := node.nc.SubscribeSync("kept")
 	if err == nil {
 		err = node.nc.Flush()
 	}
@@ -66,7 +67,7 @@ func TestStoredTopicRetryIsDelayed(t *testing.T) {
 	start := time.Now()
 	node.sendRange("/topic/kept", 0, 1, results)
 	for range 2 {
-		if _, err := native.NextMsg(poll.Timeout); err != nil {
+		if _, err := nativeSub.NextMsg(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -84,7 +85,7 @@ func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	conn := node.broker.Data
-	oldGeneration := conn.Generation()
+	generationBeforeOutage := conn.Generation()
 	if err := conn.Publish("x", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
 	node.proxy.Restore()
 	poll.Equal(t, "connected", func() (got, want any) { return conn.IsConnected(), true })
 	results := make(chan error, 2)
-	for generation, want := range map[uint64]error{oldGeneration: broker.ErrUnavailable, conn.Generation(): nil} {
+	for generation, want := range map[uint64]error{generationBeforeOutage: broker.ErrUnavailable, conn.Generation(): nil} {
 		conn.ConfirmAsync(generation, func(err error) { results <- err })
 		if err := awaitResult(t, "ConfirmAsync", results); !errors.Is(err, want) {
 			t.Errorf("generation %d: got %v, want %v", generation, err, want)

@@ -63,7 +63,7 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 	case route.Binding != nil:
 		return b.bindings.stream(route.Binding)
 	}
-	return b.store.open()
+	return b.storeStream.open()
 }
 
 // SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, those subjects of
@@ -115,13 +115,13 @@ func (s *topicStream) open() (*stream.Stream, error) {
 		if s.hasDynamicSubjects {
 			st.EnableResend(markAsRepeat)
 		}
-		var opened atomic.Bool
+		var wasOpenedBefore atomic.Bool
 		st.Ensure = func(ctx context.Context) error {
 			err := st.CreateIfMissing(ctx, s.config(st), s.adoptStream)
-			if err != nil || !s.hasDynamicSubjects || !opened.Swap(true) {
+			if err != nil || !s.hasDynamicSubjects || !wasOpenedBefore.Swap(true) {
 				return err
 			}
-			// A recreated stream may lack the subjects of pending publishes.
+			// The stream may have been recreated without its subjects, which pending SENDs need.
 			return s.b.storedTopics.restoreSubjects(ctx, s)
 		}
 		return st, s.b.Streams.Retry(st.Ensure)
@@ -139,27 +139,27 @@ func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 	return c
 }
 
-// adoptStream decides how to use an existing stream. It updates a stream that natstomp created, and never modifies any
-// other stream.
+// adoptStream prepares an existing stream for use. If natstomp created the stream, adoptStream updates its settings.
+// Any other stream is either used unchanged or rejected with ErrForeignStore.
 func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConfig) error {
 	stream, err := s.b.cfg.Broker.JS.Stream(ctx, s.name)
 	if err != nil {
 		return err
 	}
 	have := stream.CachedInfo().Config
-	isOwned := have.Metadata[ownedStreamMetadataKey] != ""
+	isCreatedByNatstomp := have.Metadata[ownedStreamMetadataKey] != ""
 	if s.hasDynamicSubjects {
 		want.Subjects = have.Subjects
 	}
 	switch {
-	case !isOwned && !s.hasDynamicSubjects && slices.Contains(have.Subjects, want.Subjects[0]):
+	case !isCreatedByNatstomp && !s.hasDynamicSubjects && slices.Contains(have.Subjects, want.Subjects[0]):
 		return nil
-	case !isOwned:
+	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
 	case s.b.cfg.Broker.External():
 		// The node that created the stream determines its limits.
 		return s.b.enableStreamFeatures(ctx, have, want.Subjects...)
-	case !needsUpdate(have, want):
+	case !streamNeedsUpdate(have, want):
 		return nil
 	}
 	want.Storage, want.Replicas = have.Storage, have.Replicas

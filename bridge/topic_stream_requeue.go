@@ -27,9 +27,10 @@ const (
 func (s *topicStream) requeueUnacked(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	var consumers []*jetstream.ConsumerInfo // List them all first, because one timeout covers the whole listing.
+	// Collect the list first, because requeueing between pages could exceed the timeout.
+	var consumers []*jetstream.ConsumerInfo
 	err := s.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
-		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durablePrefix) {
+		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durableConsumerPrefix) {
 			consumers = append(consumers, info)
 		}
 	})
@@ -59,12 +60,12 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 // message by its stream sequence alone. The delivery sequence only has to be above the ack floor and not above the last
 // delivery.
 func (s *topicStream) requeueConsumer(info *jetstream.ConsumerInfo) error {
-	first, last := info.AckFloor.Stream+1, info.Delivered.Stream
-	prefix := "$JS.ACK." + info.Stream + "." + info.Name + ".1."
-	suffix := "." + strconv.FormatUint(info.Delivered.Consumer, 10) + "." + strconv.FormatInt(info.Created.UnixNano(), 10) + ".0"
-	deliveries := make([]stream.Delivery, 0, last-first+1)
-	for sequence := first; sequence <= last; sequence++ {
-		deliveries = append(deliveries, stream.Delivery{Reply: prefix + strconv.FormatUint(sequence, 10) + suffix, Sequence: sequence})
+	firstSequence, lastSequence := info.AckFloor.Stream+1, info.Delivered.Stream
+	ackSubjectPrefix := "$JS.ACK." + info.Stream + "." + info.Name + ".1."
+	ackSubjectSuffix := "." + strconv.FormatUint(info.Delivered.Consumer, 10) + "." + strconv.FormatInt(info.Created.UnixNano(), 10) + ".0"
+	deliveries := make([]stream.Delivery, 0, lastSequence-firstSequence+1)
+	for sequence := firstSequence; sequence <= lastSequence; sequence++ {
+		deliveries = append(deliveries, stream.Delivery{Reply: ackSubjectPrefix + strconv.FormatUint(sequence, 10) + ackSubjectSuffix, Sequence: sequence})
 	}
 	if err := s.b.Streams.Requeue(deliveries); err != nil {
 		return fmt.Errorf("giving back what %s of %s held: %w", info.Name, info.Stream, err)

@@ -17,26 +17,26 @@ import (
 type writeGate struct {
 	nats.InProcessConnProvider
 
-	mu      sync.Mutex
-	open    chan struct{} // guarded by mu; a closed channel lets writes pass
-	blocked chan struct{} // receives a value for each blocked write
+	mu            sync.Mutex
+	writesAllowed chan struct{} // guarded by mu; a closed channel lets writes pass
+	blockedWrites chan struct{} // receives a value for each blocked write
 }
 
 func newWriteGate(provider nats.InProcessConnProvider) *writeGate {
-	g := &writeGate{InProcessConnProvider: provider, open: make(chan struct{}), blocked: make(chan struct{}, 100)}
-	close(g.open)
+	g := &writeGate{InProcessConnProvider: provider, writesAllowed: make(chan struct{}), blockedWrites: make(chan struct{}, 100)}
+	close(g.writesAllowed)
 	return g
 }
 
 func (g *writeGate) block() {
 	g.mu.Lock()
-	g.open = make(chan struct{})
+	g.writesAllowed = make(chan struct{})
 	g.mu.Unlock()
 }
 
 func (g *writeGate) unblock() {
 	g.mu.Lock()
-	close(g.open)
+	close(g.writesAllowed)
 	g.mu.Unlock()
 }
 
@@ -53,13 +53,13 @@ type gatedConn struct {
 
 func (c gatedConn) Write(p []byte) (int, error) {
 	c.gate.mu.Lock()
-	open := c.gate.open
+	writesAllowed := c.gate.writesAllowed
 	c.gate.mu.Unlock()
 	select {
-	case <-open:
+	case <-writesAllowed:
 	default:
-		c.gate.blocked <- struct{}{}
-		<-open
+		c.gate.blockedWrites <- struct{}{}
+		<-writesAllowed
 	}
 	return c.Conn.Write(p)
 }
@@ -84,44 +84,44 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 			t.Errorf("publishing the blocking message: %v", err)
 		}
 	})
-	<-gate.blocked
+	<-gate.blockedWrites
 	type subscriber struct {
 		*bridge.TopicSubscription
-		listener  *listener
-		confirmed chan error
+		listener        *listener
+		subscribeResult chan error
 	}
-	joined := make(chan subscriber, 2)
+	joinedSubscribers := make(chan subscriber, 2)
 	for range 2 {
 		wg.Go(func() {
-			s := subscriber{listener: newListener(), confirmed: make(chan error, 1)}
+			s := subscriber{listener: newListener(), subscribeResult: make(chan error, 1)}
 			view := message.View{Version: frame.V12, Destination: "/topic/making"}
-			s.TopicSubscription = node.SubscribeTopic(route, "", view, s.listener, func(err error) { s.confirmed <- err })
-			joined <- s
+			s.TopicSubscription = node.SubscribeTopic(route, "", view, s.listener, func(err error) { s.subscribeResult <- err })
+			joinedSubscribers <- s
 		})
 	}
-	second := <-joined // The first subscriber is blocked in nats.go.
-	if second.IsOrdered() {
+	secondSubscriber := <-joinedSubscribers // The first subscriber is blocked in nats.go.
+	if secondSubscriber.IsOrdered() {
 		t.Error("the second subscriber is ordered, although the SUB has not been sent")
 	}
 	select {
-	case err := <-second.confirmed:
+	case err := <-secondSubscriber.subscribeResult:
 		t.Errorf("confirmed, with %v, before NATS received the SUB", err)
 	default:
 	}
 	gate.unblock()
-	first := <-joined
-	if !first.IsOrdered() {
+	firstSubscriber := <-joinedSubscribers
+	if !firstSubscriber.IsOrdered() {
 		t.Error("the first subscriber is not ordered, although it has sent the SUB")
 	}
-	for _, s := range []subscriber{first, second} {
+	for _, s := range []subscriber{firstSubscriber, secondSubscriber} {
 		defer s.Close()
-		if err := awaitResult(t, "SubscribeTopic", s.confirmed); err != nil {
+		if err := awaitResult(t, "SubscribeTopic", s.subscribeResult); err != nil {
 			t.Fatal(err)
 		}
 	}
 	node.publish("/topic/making", "own")
-	for _, s := range []subscriber{first, second} {
-		if got := string(s.listener.next(t, frame.V12).Body); got != "own" {
+	for _, s := range []subscriber{firstSubscriber, secondSubscriber} {
+		if got := string(s.listener.nextFrame(t, frame.V12).Body); got != "own" {
 			t.Errorf("got %q, want own", got)
 		}
 	}

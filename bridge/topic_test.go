@@ -17,25 +17,25 @@ import (
 )
 
 // listener is a TopicReceiver that records its deliveries as MESSAGE frames.
-type listener struct{ received chan string }
+type listener struct{ receivedFrames chan string }
 
-func newListener() *listener { return &listener{received: make(chan string, 10_000)} }
+func newListener() *listener { return &listener{receivedFrames: make(chan string, 10_000)} }
 
 func (l *listener) DeliverTopic(tail []byte, _ bool, _ string) bool {
-	l.received <- "MESSAGE\n" + string(tail)
+	l.receivedFrames <- "MESSAGE\n" + string(tail)
 	return true
 }
 
-// next waits for the next message and decodes it as a client of protocol version v would.
-func (l *listener) next(t *testing.T, v frame.Version) frame.Frame {
+// nextFrame waits for the next message and decodes it as a client of protocol version v would.
+func (l *listener) nextFrame(t *testing.T, v frame.Version) frame.Frame {
 	t.Helper()
 	select {
-	case text := <-l.received:
-		d := frame.NewDecoder(strings.NewReader(text), frame.Limits{})
+	case rawFrame := <-l.receivedFrames:
+		d := frame.NewDecoder(strings.NewReader(rawFrame), frame.Limits{})
 		d.SetVersion(v)
 		var f frame.Frame
 		if err := d.Decode(&f); err != nil {
-			t.Fatalf("%q: %v", text, err)
+			t.Fatalf("%q: %v", rawFrame, err)
 		}
 		return f.Clone()
 	case <-time.After(poll.Timeout):
@@ -47,14 +47,14 @@ func (l *listener) next(t *testing.T, v frame.Version) frame.Frame {
 // listen subscribes l to a topic and waits for the server's confirmation.
 func (node *testNode) listen(destination, group string, v frame.Version, l *listener) *bridge.TopicSubscription {
 	node.t.Helper()
-	confirmed := make(chan error, 1)
+	subscribeResult := make(chan error, 1)
 	view := message.View{Version: v, Destination: destination}
 	route := node.route(destination, router.Subscribe)
 	if route.Wildcard {
 		view.Destination = ""
 	}
-	sub := node.SubscribeTopic(route, group, view, l, func(err error) { confirmed <- err })
-	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+	sub := node.SubscribeTopic(route, group, view, l, func(err error) { subscribeResult <- err })
+	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}
 	return sub
@@ -72,7 +72,7 @@ func (l *listener) nextDestinations(t *testing.T, n int) string {
 	t.Helper()
 	var got []string
 	for range n {
-		f := l.next(t, frame.V12)
+		f := l.nextFrame(t, frame.V12)
 		got = append(got, f.Get("destination")+"="+string(f.Body))
 	}
 	return fmt.Sprint(got)
@@ -83,7 +83,7 @@ func (l *listener) nextDestinations(t *testing.T, n int) string {
 func (l *listener) expectNoMore(t *testing.T) {
 	t.Helper()
 	select {
-	case text := <-l.received:
+	case text := <-l.receivedFrames:
 		t.Errorf("unexpected %q", text)
 	default:
 	}
@@ -108,7 +108,7 @@ func TestFanoutSharesOneSubscription(t *testing.T) {
 		if i%2 == 1 {
 			want = "/topic/share.one"
 		}
-		f := l.next(t, frame.Version(i%3))
+		f := l.nextFrame(t, frame.Version(i%3))
 		if got := f.Get("destination"); got != want {
 			t.Errorf("receiver %d: got %q, want %q", i, got, want)
 		}
@@ -119,10 +119,10 @@ func TestFanoutSharesOneSubscription(t *testing.T) {
 func TestWildcards(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	allTopics, singleLevel, multiLevel := newListener(), newListener(), newListener()
-	defer node.listen("/topic/>", "", frame.V12, allTopics).Close()
-	defer node.listen("/topic/w/*", "", frame.V12, singleLevel).Close()
-	defer node.listen("/topic/w/#", "", frame.V12, multiLevel).Close()
+	allTopicsListener, singleLevelListener, multiLevelListener := newListener(), newListener(), newListener()
+	defer node.listen("/topic/>", "", frame.V12, allTopicsListener).Close()
+	defer node.listen("/topic/w/*", "", frame.V12, singleLevelListener).Close()
+	defer node.listen("/topic/w/#", "", frame.V12, multiLevelListener).Close()
 	if err := node.send("/queue/w/a", "queued"); err != nil {
 		t.Fatal(err)
 	}
@@ -144,9 +144,9 @@ func TestWildcards(t *testing.T) {
 		n    int
 		want string
 	}{
-		{allTopics, 3, "[/topic/w/a=1 /topic/w/a/b=2 /topic/v=3]"},
-		{singleLevel, 1, "[/topic/w/a=1]"},
-		{multiLevel, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
+		{allTopicsListener, 3, "[/topic/w/a=1 /topic/w/a/b=2 /topic/v=3]"},
+		{singleLevelListener, 1, "[/topic/w/a=1]"},
+		{multiLevelListener, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
 	} {
 		if got := tt.l.nextDestinations(t, tt.n); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)
@@ -167,15 +167,15 @@ func TestGroupSharesMessages(t *testing.T) {
 		node.publish("/topic/work", fmt.Sprint(i))
 	}
 	nonMember.nextDestinations(t, messages)
-	seen := map[string]int{}
-	for len(seen) < messages {
+	countByFrame := map[string]int{}
+	for len(countByFrame) < messages {
 		select {
-		case m := <-memberA.received:
-			seen[m]++
-		case m := <-memberB.received:
-			seen[m]++
+		case m := <-memberA.receivedFrames:
+			countByFrame[m]++
+		case m := <-memberB.receivedFrames:
+			countByFrame[m]++
 		case <-time.After(poll.Timeout):
-			t.Fatalf("the group has %d of %d messages", len(seen), messages)
+			t.Fatalf("the group has %d of %d messages", len(countByFrame), messages)
 		}
 	}
 	memberA.expectNoMore(t)
@@ -214,10 +214,10 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 		return err
 	}
 	l := newListener()
-	confirmed := make(chan error, 1)
-	sub := node.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { confirmed <- err })
+	subscribeResult := make(chan error, 1)
+	sub := node.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { subscribeResult <- err })
 	defer sub.Close()
-	if err := <-confirmed; err != nil {
+	if err := <-subscribeResult; err != nil {
 		return err
 	}
 	if err := node.PublishTopic(route, nil, []byte(body), ""); err != nil {
@@ -227,7 +227,7 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 	want := "MESSAGE\ndestination:/topic/busy\ncontent-length:" + fmt.Sprint(len(body)) + "\n\n" + body + "\x00\n"
 	for {
 		select {
-		case got := <-l.received:
+		case got := <-l.receivedFrames:
 			if got == want {
 				return nil
 			}

@@ -144,7 +144,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 // ackWaitExtendingConsumer is a fakeConsumer that asks to extend the ack wait of all its unacked messages.
 type ackWaitExtendingConsumer struct{ *fakeConsumer }
 
-func (h *ackWaitExtendingConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) {
+func (h *ackWaitExtendingConsumer) CheckAckTimeouts(time.Time) (keep, expired []stream.Delivery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append(keep, h.unacked...), nil

@@ -57,7 +57,7 @@ func (c *fakeConsumer) IsClosed() bool {
 	return c.isClosed
 }
 
-func (c *fakeConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
+func (c *fakeConsumer) CheckAckTimeouts(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
 
 func (c *fakeConsumer) Lost(err error) {
 	select {

@@ -323,7 +323,7 @@ func (p *memoryPull) run(ctx context.Context) {
 			return
 		case <-p.wakeup:
 		case now := <-ticker.C:
-			_, expired := p.receiver.CheckUnacked(now)
+			_, expired := p.receiver.CheckAckTimeouts(now)
 			for _, d := range expired {
 				_ = p.queue.backend.Nack(d, p.ackTimeoutPolicy.RedeliveryDelay(d)) // Never fails.
 			}

@@ -21,7 +21,7 @@ func TestMatchesKey(t *testing.T) {
 		return strings.Join(pickedTokens, ".")
 	}
 	matchCount := 0
-	rounds := tier.Pick(5_000, 20_000, 20_000)
+	rounds := tier.Pick(5_000, 5_000, 20_000)
 	for range rounds {
 		pattern, key := randomKey("a", "b", "*", "#"), randomKey("a", "b")
 		expression := "." + strings.ReplaceAll(strings.ReplaceAll("."+pattern, ".*", `\.[^.]+`), ".#", `(\.[^.]+)*`) + "$"

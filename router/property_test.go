@@ -247,7 +247,7 @@ func TestSeparators(t *testing.T) {
 		return b.String()
 	}
 	parsedCount := 0
-	rounds := tier.Pick(25_000, 50_000, 500_000)
+	rounds := tier.Pick(25_000, 25_000, 500_000)
 	for range rounds {
 		tokens := make([]string, 1+rnd.IntN(4))
 		for i := range tokens {

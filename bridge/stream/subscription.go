@@ -120,7 +120,7 @@ type Receiver interface {
 	// CheckAckTimeouts is called periodically. It returns the unacked messages in two lists. The client may go on
 	// holding the messages in stillHeld. The messages in expired have exceeded their ack timeout, and the receiver
 	// stops tracking them.
-	CheckUnacked(now time.Time) (stillHeld, expired []Delivery)
+	CheckAckTimeouts(now time.Time) (stillHeld, expired []Delivery)
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
@@ -351,7 +351,7 @@ func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 // tick implements pullHandler. It sends progress reports for unacked messages, so that JetStream does not redeliver
 // them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
-	stillHeld, expired := s.receiver.CheckUnacked(now)
+	stillHeld, expired := s.receiver.CheckAckTimeouts(now)
 	if now.Sub(s.lastProgressReport) < s.consumer.ackWait/3 {
 		stillHeld = nil
 	} else {

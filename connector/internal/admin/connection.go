@@ -50,8 +50,8 @@ type Subscription struct {
 type ConnectionPage struct {
 	Connections []Connection `json:"connections"`
 	Total       int          `json:"total"` // Number of matching sessions on all pages.
-	// SilentNodes lists the nodes that did not respond.
-	SilentNodes []string `json:"silent_nodes"`
+	// UnresponsiveNodes lists the nodes that did not respond.
+	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 
 // ConnectionQuery filters, sorts and pages the session list. Empty filters match all sessions.
@@ -122,12 +122,12 @@ func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.matches(&c, search) })
 	total := len(list)
 	q.sort(list)
-	return ConnectionPage{Connections: list[:min(q.Offset+q.Limit, total)], Total: total, SilentNodes: []string{}}
+	return ConnectionPage{Connections: list[:min(q.Offset+q.Limit, total)], Total: total, UnresponsiveNodes: []string{}}
 }
 
 // Merge combines the results of Select from all nodes into the requested page.
 func (q ConnectionQuery) Merge(nodePages []ConnectionPage, unresponsiveNodes []string) ConnectionPage {
-	page := ConnectionPage{SilentNodes: append([]string{}, unresponsiveNodes...)}
+	page := ConnectionPage{UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
 	for _, nodePage := range nodePages {
 		page.Connections = append(page.Connections, nodePage.Connections...)
 		page.Total += nodePage.Total

@@ -24,8 +24,8 @@ type Queue struct {
 	In          float64    `json:"in_per_second"`
 	Out         float64    `json:"out_per_second"`
 	DeadLetters uint64     `json:"dead_letters"` // Messages in the queue dlq.<name>.
-	// Remark is a short warning if the queue needs attention, and otherwise empty.
-	Remark string `json:"remark"`
+	// Warning is a short warning if the queue needs attention, and otherwise empty.
+	Warning string `json:"remark"`
 }
 
 // QueueList is the response that lists all queues.
@@ -33,19 +33,19 @@ type QueueList struct {
 	Queues []Queue `json:"queues"`
 	// AbsentServers lists the NATS servers that should hold queue replicas but do not respond.
 	AbsentServers []string `json:"absent_servers"`
-	// SilentNodes lists the nodes that did not respond. Their consumers and unacked messages are not counted.
-	SilentNodes []string `json:"silent_nodes"`
+	// UnresponsiveNodes lists the nodes that did not respond. Their consumers and unacked messages are not counted.
+	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 
 // QueueDetail is a queue with its consumers, sorted by unacked messages in descending order.
 type QueueDetail struct {
 	Queue
-	Readers     []Reader `json:"readers"`
-	SilentNodes []string `json:"silent_nodes"` // See QueueList.
+	Readers           []QueueSubscriber `json:"readers"`
+	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
 }
 
-// Reader is a subscription that consumes from a queue.
-type Reader struct {
+// QueueSubscriber is a subscription that consumes from a queue.
+type QueueSubscriber struct {
 	Connection   string `json:"connection"` // The connection's ID.
 	Node         string `json:"node"`
 	ClientID     string `json:"client_id"`
@@ -57,10 +57,10 @@ type Reader struct {
 }
 
 // Readers returns the connection's subscriptions on the queue with the given channel.
-func (c *Connection) Readers(queue string) (list []Reader) {
+func (c *Connection) Readers(queue string) (list []QueueSubscriber) {
 	for _, s := range c.Subscriptions {
 		if s.consumesQueue(queue) {
-			list = append(list, Reader{c.ID, c.Node, c.ClientID, c.Username, c.RemoteAddr, s.ID, s.Ack, s.Unacked})
+			list = append(list, QueueSubscriber{c.ID, c.Node, c.ClientID, c.Username, c.RemoteAddr, s.ID, s.Ack, s.Unacked})
 		}
 	}
 	return list
@@ -121,9 +121,9 @@ func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64,
 type RedriveResult struct {
 	// Messages is the number of dead letters moved back to their queue.
 	Messages int `json:"messages"`
-	// Stayed is the number of dead letters that were left in the dead-letter queue because they came from a topic.
+	// Skipped is the number of dead letters that were left in the dead-letter queue because they came from a topic.
 	// Republishing them would deliver duplicates to the topic's other subscribers.
-	Stayed int `json:"stayed"`
+	Skipped int `json:"stayed"`
 	// More is true if the request ran out of time before all dead letters were moved.
 	More bool `json:"more"`
 }

@@ -28,8 +28,8 @@ type Refusal struct {
 
 // RefusalList holds the refusals of all nodes, newest first.
 type RefusalList struct {
-	Refusals    []Refusal `json:"refusals"`
-	SilentNodes []string  `json:"silent_nodes"`
+	Refusals          []Refusal `json:"refusals"`
+	UnresponsiveNodes []string  `json:"silent_nodes"`
 }
 
 // Refusals stores the most recent refusals of a node. The zero value is ready to use. It is safe for concurrent use.

@@ -23,8 +23,8 @@ type Topic struct {
 type TopicPage struct {
 	Topics []Topic `json:"topics"`
 	Total  int     `json:"total"` // Number of matching topics on all pages.
-	// SilentNodes lists the nodes that did not respond.
-	SilentNodes []string `json:"silent_nodes"`
+	// UnresponsiveNodes lists the nodes that did not respond.
+	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 
 // TopicQuery filters, sorts and pages the topic list.
@@ -83,7 +83,7 @@ func (q TopicQuery) Merge(topicsByNode [][]Topic, unresponsiveNodes []string) To
 		return cmp.Or(topicComparators[q.Sort](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
 	})
 	n := len(all)
-	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, SilentNodes: append([]string{}, unresponsiveNodes...)}
+	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
 }
 
 func handleTopics(s Server) http.Handler {

@@ -92,9 +92,9 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		messageCounts[q.Channel] = q.Messages
 	}
 	list := admin.QueueList{
-		Queues:        make([]admin.Queue, 0, len(queues)),
-		SilentNodes:   unresponsiveNodes,
-		AbsentServers: append([]string{}, monitor.AbsentServers(queues)...),
+		Queues:            make([]admin.Queue, 0, len(queues)),
+		UnresponsiveNodes: unresponsiveNodes,
+		AbsentServers:     append([]string{}, monitor.AbsentServers(queues)...),
 	}
 	for _, q := range queues {
 		adminQueue := admin.Queue{
@@ -111,7 +111,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 			adminQueue.Consumers += usage[q.Channel].Consumers
 			adminQueue.Unacked += usage[q.Channel].Unacked
 		}
-		adminQueue.Remark = queueRemark(&adminQueue)
+		adminQueue.Warning = queueRemark(&adminQueue)
 		list.Queues = append(list.Queues, adminQueue)
 	}
 	return list, nil
@@ -198,11 +198,11 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
-	detail := admin.QueueDetail{Queue: list.Queues[index], Readers: []admin.Reader{}, SilentNodes: page.SilentNodes}
+	detail := admin.QueueDetail{Queue: list.Queues[index], Readers: []admin.QueueSubscriber{}, UnresponsiveNodes: page.UnresponsiveNodes}
 	for i := range page.Connections {
 		detail.Readers = append(detail.Readers, page.Connections[i].Readers(route.Channel)...)
 	}
-	slices.SortStableFunc(detail.Readers, func(a, b admin.Reader) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	slices.SortStableFunc(detail.Readers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
 	return detail, nil
 }
 
@@ -274,7 +274,7 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	if result.Moved > 0 {
 		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerOf(ctx), "queue", dlqChannel, "messages", result.Moved)
 	}
-	return admin.RedriveResult{Messages: result.Moved, Stayed: result.Skipped, More: result.More}, err
+	return admin.RedriveResult{Messages: result.Moved, Skipped: result.Skipped, More: result.More}, err
 }
 
 // Messages implements admin.Server.

@@ -15,7 +15,7 @@ func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
 	}
 	list := append([]admin.Refusal{}, slices.Concat(refusalsPerNode...)...)
 	slices.SortFunc(list, func(a, b admin.Refusal) int { return b.At.Compare(a.At) })
-	return admin.RefusalList{Refusals: list, SilentNodes: unresponsiveNodes}, nil
+	return admin.RefusalList{Refusals: list, UnresponsiveNodes: unresponsiveNodes}, nil
 }
 
 // RecordRefusal records an ERROR frame that was sent to a client of this node, so that Refusals lists it.

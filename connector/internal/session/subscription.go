@@ -293,10 +293,10 @@ func (s *subscription) IsClosed() bool {
 	return s.closed || c.closing.Load() || c.outbox.Closed
 }
 
-// CheckUnacked implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have
+// CheckAckTimeouts implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have
 // failed too often are dead-lettered, and the others are returned in expired. Messages that have not timed out are
 // returned in stillUnacked.
-func (s *subscription) CheckUnacked(now time.Time) (stillUnacked, expired []stream.Delivery) {
+func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []stream.Delivery) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()

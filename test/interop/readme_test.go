@@ -20,7 +20,6 @@ const readmePath = "../../README.md"
 // TestReadme checks that the commands and examples in the README work when run in order. It overrides only the ports
 // and the storage directory.
 func TestReadme(t *testing.T) {
-	t.Parallel()
 	blocks := shellBlocks(t, readmePath)
 	if len(blocks) != 4 || blocks[1] != "make test" {
 		t.Fatalf("the README's commands are %q", blocks)
@@ -29,7 +28,7 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Contains(makefile, []byte("\ntest:\n")) {
+	if !bytes.Contains(makefile, []byte("\ntest:")) {
 		t.Error("the Makefile has no target test")
 	}
 	env := newUserEnv(t)
@@ -43,6 +42,9 @@ func TestReadme(t *testing.T) {
 	installCmd, remainingCmds, _ := strings.Cut(blocks[3], "\n")
 	subCmd, pubCmd, _ := strings.Cut(remainingCmds, "\n")
 	runShell(t, env, installCmd)
+	// With an empty build cache, installing the NATS CLI occupies all cores for a minute. The parallel tests measure
+	// time, so they must not start until the installation is done.
+	t.Parallel()
 	checkNATSSubOutput(t, env, subCmd, func() { runShell(t, env, pubCmd) }, "Hello, NATS")
 
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)

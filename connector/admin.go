@@ -19,7 +19,8 @@ import (
 // include token authentication.
 func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 	cfg := s.cfg.Listeners.Admin
-	host, _, _ := net.SplitHostPort(cfg.Address) // Config.Validate has checked the address.
+	// The error is ignored because Config.Validate has already checked the address.
+	host, _, _ := net.SplitHostPort(cfg.Address)
 	guard := admin.Guard{Host: host, ProtectMetrics: cfg.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
 	if len(cfg.Tokens) > 0 {
 		operators, err := auth.NewOperators(cfg.Tokens)

@@ -37,7 +37,8 @@ func TestOverview(t *testing.T) {
 			ReadOnly bool `json:"reads_only"`
 		}
 	}
-	poll.True(t, "a sample has the NATS round-trip time", func() bool { // A sample lacks that time if NATS is slow.
+	// Poll the overview, because a metrics sample omits the round-trip time if NATS responds too slowly.
+	poll.True(t, "a sample has the NATS round-trip time", func() bool {
 		if err := json.Unmarshal([]byte(adminGet(t, s, "/api/v1/overview", 200)), &overview); err != nil {
 			t.Fatal(err)
 		}

@@ -38,7 +38,8 @@ func hashPasscode(t *testing.T, passcode string) string {
 }
 
 // TestUserRemovedDuringLogin checks that a client is disconnected if its user is removed from the users file while the
-// passcode is being verified. The reload does not see that session yet, and no later check would catch it.
+// passcode is being verified. Reloading the file only disconnects clients that are already logged in, so the login
+// itself must notice the removal.
 func TestUserRemovedDuringLogin(t *testing.T) {
 	t.Parallel()
 	hash := hashPasscode(t, "wonderland")
@@ -65,7 +66,8 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 // TestStopDuringLogin checks that a shutdown closes connections whose passcode has not been verified yet without
 // sending an ERROR, which would suggest a wrong passcode.
 func TestStopDuringLogin(t *testing.T) {
-	tier.Full(t) // The test needs the shutdown to begin before the passcode checks finish.
+	// This test depends on timing: the shutdown must begin before the server has verified the passcodes.
+	tier.Full(t)
 	t.Parallel()
 	hash := hashPasscode(t, "wonderland")
 	const clients = 20
@@ -100,8 +102,8 @@ func TestStopDuringLogin(t *testing.T) {
 	})
 }
 
-// TestTokenExpiresAfterClockIsSetBack checks that a session still expires if its timer fired while the wall clock
-// showed that the token was valid.
+// TestTokenExpiresAfterClockIsSetBack checks that a session ends when its token expires, even if the expiry timer first
+// fired too early. A timer fires too early when the system clock is set back.
 func TestTokenExpiresAfterClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, func(cfg *connector.Config) {

@@ -16,8 +16,10 @@ import (
 type listenSpec struct {
 	name string
 	config.Listener
-	tlsFiles          listen.TLSFiles // empty for a listener without TLS
-	needsStallTimeout bool            // true if the socket must time out blocked writes, because STOMP runs inside TLS or WebSocket
+	tlsFiles listen.TLSFiles // empty for a listener without TLS
+	// needsStallTimeout is true for TLS and WebSocket listeners. Their underlying TCP sockets are wrapped so that a
+	// write fails if it blocks for longer than limits.write_stall.
+	needsStallTimeout bool
 }
 
 func tlsListenSpec(l config.TLSListener) listenSpec {

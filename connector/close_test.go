@@ -18,7 +18,8 @@ import (
 // bytes afterwards, such as a heart-beat. Closing a socket with unread input causes a TCP reset, which would discard
 // the RECEIPT.
 func TestDisconnectDoesNotResetConnection(t *testing.T) {
-	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
+	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
 	for i := range 50 {
@@ -48,7 +49,8 @@ func TestDisconnectDoesNotResetConnection(t *testing.T) {
 // TestHalfClosedClientGetsResponses checks that a client that has closed its sending side, as netcat does, still
 // receives the responses to all its frames.
 func TestHalfClosedClientGetsResponses(t *testing.T) {
-	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
+	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
 	for i := range 20 {

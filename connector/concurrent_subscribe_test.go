@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// TestConcurrentSubscribersSeeOwnMessages checks that clients that subscribe to a topic at the same time each receive
-// the message they send next. A client that finds the shared NATS subscription still being created must wait for it
-// before publishing.
+// TestConcurrentSubscribersSeeOwnMessages checks that each client receives a message that it sends right after
+// subscribing, even if other clients subscribe to the topic at the same time. The clients share one NATS subscription,
+// so the server must not publish their messages until that subscription exists.
 func TestConcurrentSubscribersSeeOwnMessages(t *testing.T) {
 	t.Parallel()
 	const rounds = 100

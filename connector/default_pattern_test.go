@@ -33,7 +33,8 @@ func TestDefaultPatternWarning(t *testing.T) {
 		if got := countWarnings(); got != 1 || countWarnings(`"destination":"/foo/bar"`, `"default_pattern":"events"`) != 1 {
 			t.Errorf("got %d lines, want one about /foo/bar:\n%s", got, srv.Log)
 		}
-		// The server remembers a limited number of destinations, and logs when it reaches the limit.
+		// The server warns about a limited number of distinct destinations. It then logs that further warnings are
+		// omitted.
 		c := srv.dial()
 		for i := range 1_100 {
 			c.send(fmt.Sprintf("/many/%d", i), nil)

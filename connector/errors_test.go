@@ -88,13 +88,17 @@ func TestErrorTextsNeedNoEscaping(t *testing.T) {
 							checkLiterals(fset, arg)
 						}
 					}
-				case *ast.CompositeLit: // The table of unsupported headers.
+				// Composite literals without a type include the rows of the table of unsupported headers, which hold
+				// error texts.
+				case *ast.CompositeLit:
 					if n.Type == nil {
 						for _, element := range n.Elts {
 							checkLiterals(fset, element)
 						}
 					}
-				case *ast.KeyValueExpr: // ClientError.Text, and the hints for rejected headers.
+				// Key-value pairs include the Text field of a ClientError and the hints that explain why a header is
+				// rejected.
+				case *ast.KeyValueExpr:
 					checkLiterals(fset, n.Value)
 				}
 				return true

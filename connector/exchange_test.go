@@ -69,7 +69,9 @@ func TestExchanges(t *testing.T) {
 			func() { publish(t, srv.Server.Server, tt.to, nil, "x") },
 		}[:map[bool]int{true: 1, false: 3}[strings.Contains(tt.to, "jobs")]] {
 			if strings.HasPrefix(tt.to, "/exchange/topic/") {
-				continue // The client also subscribes to this exchange, so it is tested separately below.
+				// Skip the topic exchange, because the client subscribes to it. The code after this loop tests that
+				// exchange.
+				continue
 			}
 			send()
 			if destinations := got.nextDestinations(t, len(strings.Fields(tt.want))); destinations != tt.want {

@@ -25,8 +25,9 @@ func (sub *Subscription) IsClosing() bool { return sub.isClosing.Load() }
 // requeued.
 func (s *Server) SessionCount() int { return len(s.sessions.Conns()) }
 
-// TakeStarved reports whether any subscription has been blocked since the last call, and resets that flag. A
-// subscription is blocked when its connection reaches the limit on unacked messages or pending bytes.
+// TakeStarved reports whether any subscription has been starved since the previous call of TakeStarved. A subscription
+// is starved when it cannot receive messages because its connection has reached the limit on unacked messages or
+// pending bytes.
 func (s *Server) TakeStarved() (wasStarved bool) {
 	for _, c := range s.sessions.Conns() {
 		wasStarved = c.TakeStarved() || wasStarved

@@ -19,7 +19,8 @@ import (
 // message is either read by one member or counted as lost. It also checks that no MESSAGE follows the RECEIPT of
 // UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
-	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
+	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
 	var mu sync.Mutex
@@ -36,7 +37,8 @@ func TestLeavingAGroup(t *testing.T) {
 		for {
 			f, err := permanentMember.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
-				return // This is the RECEIPT for DISCONNECT.
+				// The reader stops at the RECEIPT for the member's DISCONNECT, or when the connection fails.
+				return
 			}
 			record(f)
 		}
@@ -51,7 +53,8 @@ func TestLeavingAGroup(t *testing.T) {
 			}
 			m := rig.Send("/topic/work", fmt.Sprint(sentCount))
 			if sentCount%50 != 0 {
-				_ = publisher.Send(m) // A failure shows up below as a missing message.
+				// The error is ignored, because a failed send makes the test report a missing message later.
+				_ = publisher.Send(m)
 			} else if err := publisher.Confirm(m, poll.Timeout); err != nil {
 				t.Error(err)
 				return
@@ -75,7 +78,8 @@ func TestLeavingAGroup(t *testing.T) {
 		}
 		waysToLeave[i%len(waysToLeave)](c)
 		for f := c.ReadAny(); ; f = c.ReadAny() {
-			if f.Command != "MESSAGE" { // The RECEIPT, or the ERROR.
+			// The messages end with a RECEIPT if the client left by itself, or with an ERROR if it was disconnected.
+			if f.Command != "MESSAGE" {
 				break
 			}
 			record(f)

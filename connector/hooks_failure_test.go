@@ -67,7 +67,7 @@ func TestInvalidHookResultsDeny(t *testing.T) {
 		}})
 	}
 	checkHookFailure(t, "Allow", connector.Hooks{Allow: func(context.Context, *connector.Session, authz.Action, string) error { return connector.ErrHandled }})
-	// Nil maps are valid.
+	// A hook may return a User without metadata, or set a message's headers and body to nil. Neither is a failure.
 	hooks := connector.Hooks{
 		Login: func(context.Context, *connector.Login) (*connector.User, error) { return &connector.User{}, nil },
 		Send: func(_ context.Context, _ *connector.Session, m *connector.Message) error {

@@ -102,7 +102,8 @@ func TestNotificationHooks(t *testing.T) {
 		if err := srv.Publish(t.Context(), "/topic/a", nil, nil); err != nil {
 			t.Error(err)
 		}
-		recorder.expect(t) // The host application's own sessions do not call hooks.
+		// No hook was called, because hooks do not run for the host application's own sessions.
+		recorder.expect(t)
 	})
 }
 
@@ -126,7 +127,9 @@ func TestDisconnectedHookReceivesCause(t *testing.T) {
 		} {
 			c := srv.openPipe()
 			c.Login("heart-beat", "1000,0")
-			synctest.Wait() // Wait until the session reads, because setting a deadline fails on a closed pipe.
+			// Wait until the session is blocked in a read. If the pipe were closed earlier, the session would fail to
+			// set its read deadline and report that error as the cause.
+			synctest.Wait()
 			tt.disconnect(c)
 			_ = c.Close()
 			if err := <-disconnectErr; !tt.isExpected(err) {
@@ -259,7 +262,9 @@ func TestSlowHooks(t *testing.T) {
 				for range 100 {
 					runSession(srv, "quick")
 				}
-				if elapsed := time.Since(start); elapsed > 0 { // The fake clock advances only when all goroutines are blocked.
+				// The synctest clock advances only when all goroutines are blocked, so any elapsed time means that the
+				// quick sessions had to wait.
+				if elapsed := time.Since(start); elapsed > 0 {
 					t.Errorf("other sessions took %v while a hook blocked", elapsed)
 				}
 				if elapsed := <-done; elapsed < hookDelay {

@@ -204,7 +204,8 @@ func (s *Server) acquirePipeClient() (*pipeClient, error) {
 			s.mu.Unlock()
 			return client, nil
 		}
-		client.close() // The session was closed while it was idle.
+		// The server closed this client's session while the client was in the pool, so discard the client.
+		client.close()
 	}
 	s.mu.Unlock()
 	return s.dialPipeClient()

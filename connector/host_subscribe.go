@@ -48,9 +48,11 @@ type Subscription struct {
 	ctx         context.Context // passed to the handler
 	cancel      context.CancelFunc
 	isClosing   atomic.Bool
-	writeMu     sync.Mutex    // serializes writes; held from the handler call until its ACK or NACK is sent
-	done        chan struct{} // closed when the subscription has ended
-	err         error         // why the subscription ended; set before done is closed
+	// writeMu serializes the frames written to client. It is held from the start of a handler call until the message's
+	// ACK or NACK has been sent.
+	writeMu sync.Mutex
+	done    chan struct{} // closed when the subscription has ended
+	err     error         // why the subscription ended; set before done is closed
 }
 
 // Subscribe subscribes to a destination as a client would and calls handle for each message. A topic destination may
@@ -164,7 +166,8 @@ func (sub *Subscription) stop() {
 	unsubscribeFrame := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
 		newHeader("id", "1"), newHeader("receipt", "close"),
 	}}
-	_ = sub.client.send(&unsubscribeFrame) // If this fails, the session has ended and run exits anyway.
+	// The error is ignored: a failed send means that the session has ended, which also stops the run goroutine.
+	_ = sub.client.send(&unsubscribeFrame)
 }
 
 // run handles messages until the subscription ends, then releases its resources and closes done.
@@ -212,7 +215,8 @@ func (sub *Subscription) handleMessage(f *frame.Frame) {
 		sub.server.log.Warn("message not handled", "destination", sub.destination, "err", err)
 		ackOrNack.Command = frame.Nack
 	}
-	_ = sub.client.send(&ackOrNack) // If this fails, the next receive reports the reason.
+	// The error is ignored: a failed send means that the session has ended, and receiveLoop reports the reason.
+	_ = sub.client.send(&ackOrNack)
 }
 
 // callHandler calls the handler and converts a panic to an error.

@@ -150,7 +150,8 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 		}
 		err := got.handle(ctx, m)
 		if string(m.Body) == "2" {
-			<-blockCtx.Done() // Block, or this subscription would receive the rejected message again.
+			// Block the handler, so that this subscription cannot handle the redelivery of the rejected message "1".
+			<-blockCtx.Done()
 		}
 		return err
 	})
@@ -234,14 +235,16 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 
 // TestSlowHandler checks that limits.write_stall does not apply to the handlers of the host application.
 func TestSlowHandler(t *testing.T) {
-	tier.Full(t) // Not parallel: on a busy machine the very short limits.write_stall could expire.
+	// This test does not run in parallel, because its very short limits.write_stall could expire on a busy machine.
+	tier.Full(t)
 	c := embeddedConfig(t)
 	c.Limits.WriteStall = 20 * time.Millisecond
 	s := startServer(t, c)
 	got := make(inbox, 100)
 	subscribe(t, s, "/topic/x", nil, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "0" {
-			time.Sleep(10 * c.Limits.WriteStall) // Block for much longer than a socket may stall.
+			// Block the handler for much longer than limits.write_stall, which would disconnect a network client.
+			time.Sleep(10 * c.Limits.WriteStall)
 		}
 		return got.handle(ctx, m)
 	})
@@ -258,7 +261,8 @@ func TestSlowHandler(t *testing.T) {
 // TestHostSubscriptionReportsSlowConsumer checks that a topic subscription whose buffer overflows ends with a "slow
 // consumer" error.
 func TestHostSubscriptionReportsSlowConsumer(t *testing.T) {
-	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
+	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	tier.Full(t)
 	t.Parallel()
 	c := embeddedConfig(t)
 	c.Limits.Body, c.Limits.PendingBytes = 64<<10, 256<<10
@@ -269,7 +273,9 @@ func TestHostSubscriptionReportsSlowConsumer(t *testing.T) {
 		return nil
 	})
 	body := strings.Repeat("x", 60<<10)
-	for range 100 { // Publish far more than the limit, because some messages may still be in flight.
+	// Publish far more data than the subscription may buffer, so that the buffer overflows even if some messages are
+	// still in flight.
+	for range 100 {
 		publish(t, s, "/topic/x", nil, body)
 	}
 	poll.True(t, "the subscription overflows", func() bool {

@@ -30,7 +30,8 @@ func TestLargeMessageAfterSmallMessages(t *testing.T) {
 // connection. All consumers fetch their messages over one connection, which the NATS server closes if too much data is
 // pending.
 func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
-	tier.Full(t) // Not parallel: it sends 100 MiB, which would starve other tests.
+	// This test does not run in parallel, because sending 100 MiB would slow down other tests.
+	tier.Full(t)
 	const consumers, queues, messages, size = 150, 100, 1_600, 64 << 10
 	srv := startNode(t, nil)
 	producer := srv.dial()
@@ -38,7 +39,8 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	for i, body := range bodies {
 		producer.send(fmt.Sprint("/queue/k", i%queues), body)
 	}
-	producer.sendConfirmed("/queue/victim", nil) // Receipts arrive in order, so this confirms all earlier messages.
+	// Receipts arrive in order, so the RECEIPT for this SEND also confirms that all earlier messages are stored.
+	producer.sendConfirmed("/queue/victim", nil)
 	clients := make([]*client, consumers)
 	for i := range clients {
 		clients[i] = srv.dial()
@@ -86,11 +88,13 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	}
 }
 
-// TestStalledClientMemoryIsBounded checks the memory used by a client that has many subscriptions and does not read. A
-// subscription may receive a message that is larger than its share of limits.unacked_bytes. The total must still stay
-// within that limit, plus the messages that are in flight when the limit is reached.
+// TestStalledClientMemoryIsBounded checks the server's memory use for a client that has many subscriptions and does not
+// read. The messages held for all its subscriptions together must not exceed limits.unacked_bytes, apart from those
+// already in flight when the limit is reached. This must hold even if each message is larger than one subscription's
+// share of the limit.
 func TestStalledClientMemoryIsBounded(t *testing.T) {
-	tier.Full(t) // Not parallel: it measures the heap.
+	// This test does not run in parallel, because other tests would distort its heap measurement.
+	tier.Full(t)
 	const (
 		subscriptions   = 100
 		messages        = 40

@@ -8,8 +8,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// startWithShortAckTimeout starts a server that requeues unacked messages after 3 s, which leaves time for a second
-// client to subscribe. It also returns SUBSCRIBE headers that select a long ack timeout instead.
+// startWithShortAckTimeout starts a server that requeues unacked messages after 3 s. That is long enough for a test to
+// subscribe a second client before the redelivery. A client can pass the returned headers to SUBSCRIBE to get an ack
+// timeout of 10 minutes instead.
 func startWithShortAckTimeout(t *testing.T) (srv *node, longAckWaitHeaders []string) {
 	t.Helper()
 	srv = startNode(t, func(cfg *connector.Config) {
@@ -33,7 +34,8 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 				producer.sendConfirmed("/queue/late", []byte("0"))
 				firstDelivery := c.ExpectFrame("MESSAGE")
 				otherConsumer.subscribe("/queue/late", "client-individual", longAckWaitHeaders...)
-				redelivery := otherConsumer.ExpectFrame("MESSAGE") // The ack timeout of c has expired.
+				// The message is redelivered to the other consumer when the first client's ack timeout expires.
+				redelivery := otherConsumer.ExpectFrame("MESSAGE")
 				if got, want := redelivery.Get("redelivered"), "true"; got != want {
 					t.Errorf("redelivered:%s, want %s", got, want)
 				}
@@ -121,7 +123,8 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 						otherConsumer.subscribe(destination, "auto")
 						otherConsumer.expectSequence(0, 2) // All messages were requeued, and the late ACK had no effect.
 					}
-					c.subscribe(destination, mode) // This is a new subscription that reuses the ID.
+					// Create a new subscription with the same ID as the subscription that was removed.
+					c.subscribe(destination, mode)
 					c.SendCommand("ACK", "id", ids[0][:len(ids[0])-1]+"9", "receipt", "never")
 					if got := c.ExpectError("delivered on this connection").Get("receipt-id"); got != "never" {
 						t.Errorf("the ERROR has receipt-id %q, want never", got)

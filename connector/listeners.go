@@ -141,7 +141,9 @@ func (s *Server) isAcceptingClients() bool { return s.isRunning() && !s.env.Drai
 
 // requestLogger returns a logger for events caused by r. It is rate-limited per client address.
 func (s *Server) requestLogger(r *http.Request) *slog.Logger {
-	remoteAddr, _ := netip.ParseAddrPort(r.RemoteAddr) // A listener of the host application may not have IP addresses.
+	// Parsing fails if the host application serves HTTP on a non-IP listener, such as a Unix socket. The zero address
+	// is then used for rate limiting.
+	remoteAddr, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return s.env.Logs.LogLimiter.Logger(s.log, remoteAddr.Addr()).With("remote", r.RemoteAddr)
 }
 
@@ -189,7 +191,8 @@ func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	if !s.isRunning() {
 		s.mu.Unlock()
-		_ = l.Close() // Serve owns l, even when it fails.
+		// Serve takes ownership of the listener, so it closes the listener even when it returns an error.
+		_ = l.Close()
 		return ErrStopped
 	}
 	s.listeners = append(s.listeners, namedListener{hostListenerName, l})

@@ -247,7 +247,8 @@ func (q *memoryQueue) requeue(sequence uint64) {
 	q.wakePulls()
 }
 
-// The methods below find a delivery's queue through Delivery.Reply, which holds the queue's channel.
+// MemoryBackend stores the name of a delivery's queue in Delivery.Reply. Methods such as Ack use that field to find the
+// queue.
 
 func (b *MemoryBackend) Ack(d stream.Delivery) error {
 	b.queue(d.Reply).remove(d.Sequence)
@@ -346,7 +347,8 @@ func (p *memoryPull) deliverNext() bool {
 	encodedMessage := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
 	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
 	if !p.receiver.DeliverQueue(encodedMessage, d) {
-		p.queue.requeue(m.Sequence) // The next delivery is marked redelivered, although no client saw this one.
+		// No client received this message, but its next delivery is still marked as redelivered.
+		p.queue.requeue(m.Sequence)
 		return false
 	}
 	return true

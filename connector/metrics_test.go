@@ -69,7 +69,8 @@ func roundTrip(t *testing.T, c *stompclient.Conn, f stompclient.Frame, wantComma
 }
 
 func TestMetrics(t *testing.T) {
-	tier.Full(t) // It waits for an unused queue to expire.
+	// This test is slow, because it waits for an unused queue to expire.
+	tier.Full(t)
 	t.Parallel()
 	c := embeddedConfig(t)
 	c.Limits.Connections = 2
@@ -88,7 +89,7 @@ func TestMetrics(t *testing.T) {
 	poll.True(t, "the last frame is counted", func() bool {
 		scrape := adminGet(t, s, "/metrics", 200)
 		return strings.Contains(scrape, "\n"+`natstomp_frames_sent_total{command="MESSAGE"} 4`+"\n") &&
-			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n") // This gauge is updated after the counter.
+			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n") // The server updates this gauge after the frame counter.
 	})
 	expectMetrics(t, s,
 		`natstomp_connections{transport="tcp",version="1.2"} 2`,
@@ -192,7 +193,8 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 }
 
 func TestRegisterer(t *testing.T) {
-	tier.Full(t) // Depends on timing: a scrape omits the queue metrics if collecting them is slow.
+	// This test needs a fast machine, because a scrape omits the queue metrics if collecting them takes too long.
+	tier.Full(t)
 	t.Parallel()
 	c := embeddedConfig(t)
 	registry := prometheus.NewRegistry()
@@ -380,7 +382,8 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 			t.Errorf("%s: documented labels %q, got %q", f.GetName(), row[1], labels)
 		}
 	}
-	serverSection, _, _ := strings.Cut(string(page), "### Single queues") // Per-queue metrics are not in /metrics.
+	// Ignore the documentation of the per-queue metrics, because /metrics does not export them.
+	serverSection, _, _ := strings.Cut(string(page), "### Single queues")
 	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(serverSection, -1) {
 		if !exportedMetrics[m[1]] {
 			t.Errorf("%s is documented and does not exist", m[1])

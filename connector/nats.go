@@ -134,7 +134,8 @@ func (s *Server) updateMaxBody() {
 // message whenever the error differs from the previous one.
 func (s *Server) retryWithBackoff(ctx context.Context, logMessage string, try func() error) {
 	lastLoggedError := ""
-	_, _ = backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, try() }, // It fails only if ctx is done.
+	// The error is ignored, because Retry only gives up when ctx is done.
+	_, _ = backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, try() },
 		backoff.WithBackOff(&backoff.ExponentialBackOff{
 			InitialInterval: minRetryDelay, Multiplier: 2, MaxInterval: maxRetryDelay,
 		}),

@@ -37,7 +37,8 @@ func startProxy(t *testing.T, header, target string) string {
 			for _, direction := range [][2]net.Conn{{client, server}, {server, client}} {
 				wg.Go(func() {
 					if direction[1] == server {
-						_, _ = io.WriteString(server, header) // If this fails, the copy below fails too.
+						// The error is ignored, because a broken connection also ends the io.Copy calls that follow.
+						_, _ = io.WriteString(server, header)
 					}
 					_, _ = io.Copy(direction[1], direction[0]) // This returns when either side closes.
 					_, _ = client.Close(), server.Close()

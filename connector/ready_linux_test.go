@@ -52,7 +52,7 @@ func (srv *node) waitForStoreStatus(want int, reason string) {
 func (srv *node) expectStoreAlarmLogs(wantCount int) {
 	srv.t.Helper()
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {
-		// The log may lag behind /readyz.
+		// Poll the log, because the record may be written some time after /readyz reports the change.
 		poll.True(srv.t, text, func() bool { return strings.Count(srv.Log.String(), text) >= wantCount })
 		if got := strings.Count(srv.Log.String(), text); got != wantCount {
 			srv.t.Errorf("log: got %d times %s, want %d", got, text, wantCount)
@@ -80,7 +80,8 @@ func mountSmallDisk(t *testing.T, size string) string {
 // TestFullDisk checks that the server reports a full disk and recovers when space is freed. The disk is first filled
 // with messages, which a consumer then acks, and afterwards with an unrelated file, which is then removed.
 func TestFullDisk(t *testing.T) {
-	tier.Full(t) // The store is only checked periodically.
+	// This test is slow, because it waits for the server's periodic check of the message store.
+	tier.Full(t)
 	t.Parallel()
 	dir := mountSmallDisk(t, "24m")
 	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
@@ -127,7 +128,8 @@ func TestFullDisk(t *testing.T) {
 // TestStoreDirectoryRemoved checks that the server reports a missing or replaced store directory, and recovers when the
 // original directory is back.
 func TestStoreDirectoryRemoved(t *testing.T) {
-	tier.Full(t) // The store is only checked periodically.
+	// This test is slow, because it waits for the server's periodic check of the message store.
+	tier.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })

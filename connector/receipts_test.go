@@ -27,7 +27,8 @@ func TestReceiptsWaitForEarlierFrames(t *testing.T) {
 				c.send("/queue/b", nil, "receipt", "second")
 				c.send("/topic/a", []byte("0"), "receipt", "third")
 				c.SendCommand("BEGIN", "transaction", "t", "receipt", "fourth")
-				subscriber.expectSequence(0, 0) // The SEND to the topic has been processed.
+				// The arrival of the topic message proves that the server has processed the SEND to the topic.
+				subscriber.expectSequence(0, 0)
 				confirmFuncs[1](nil)
 				if f, err := c.Read(time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
 					t.Fatalf("got %s, %v while the first SEND is not confirmed, want no frame", f, err)

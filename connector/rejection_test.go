@@ -13,7 +13,8 @@ import (
 
 func TestStreamNameCollisionIsRejected(t *testing.T) {
 	t.Parallel()
-	// These two queues map to the same stream name, because the name contains only a 32-bit hash.
+	// These two queues map to the same JetStream stream name. A stream name abbreviates a long queue name with a 32-bit
+	// hash, and these names have the same hash.
 	existingQueue, collidingQueue := "/queue/"+strings.Repeat("v", 60)+"21701", "/queue/"+strings.Repeat("v", 60)+"141902"
 	const wantError = "its stream's name is taken"
 	srv := startNode(t, nil)
@@ -40,7 +41,8 @@ func TestStreamNameCollisionIsRejected(t *testing.T) {
 // TestCommitWithUnstorableMessageHasNoEffect checks that no message of a transaction is published if NATS cannot accept
 // its last message.
 func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
-	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
+	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	tier.Full(t)
 	t.Parallel()
 	const topic, queue = "/topic/part", "/queue/part"
 	var bulkyHeaders []string // These headers grow to three times their size when they are encoded for NATS.
@@ -98,7 +100,8 @@ func TestGroupWithNoLocalIsRejected(t *testing.T) {
 	if got := c.ExpectError("x-group and no-local").Get("receipt-id"); got != "r" {
 		t.Errorf("the ERROR has receipt-id %q, want r", got)
 	}
-	_ = c.Close() // Otherwise the server keeps the rejected connection open for a while.
+	// Close the rejected connection now, so that the server does not have to wait for the client to close it.
+	_ = c.Close()
 	c = srv.dial()
 	c.subscribe("/topic/g", "auto", "x-group", "w", "no-local", "false") // no-local:false is allowed in a group.
 	if err := c.Close(); err != nil {

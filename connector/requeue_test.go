@@ -10,10 +10,12 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestSlowConsumerMessagesAreRequeuedImmediately checks that unsent ack:auto messages are requeued as soon as their
-// client is found to be a slow consumer, without waiting for its blocked socket.
+// TestSlowConsumerMessagesAreRequeuedImmediately checks that the server requeues the messages that it has not yet
+// written to a slow consumer with ack:auto. The server must do so immediately, without waiting for the blocked write to
+// that client to finish.
 func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
-	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
+	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	tier.Full(t)
 	t.Parallel()
 	const (
 		messages, size = 100, 32 << 10
@@ -34,7 +36,9 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	}
 
 	seenNumbers := make(map[int]bool)
-	countRequeued := func() (n int) { // Skips the messages that may be in the first write batch.
+	// countRequeued counts the messages that the other consumer has received. It ignores the first maxWriteBatch
+	// messages, because the server may already be writing those to the slow client.
+	countRequeued := func() (n int) {
 		for i := maxWriteBatch; i < messages; i++ {
 			if seenNumbers[i] {
 				n++
@@ -63,7 +67,8 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 		}
 		seenNumbers[n] = true
 	}
-	_ = slowConsumer.Close() // The server waits for the client to close.
+	// Close the connection, because the server would otherwise wait for the client to do so.
+	_ = slowConsumer.Close()
 	for len(seenNumbers) < messages {
 		seenNumbers[otherConsumer.nextUnseen(seenNumbers)] = true
 	}
@@ -104,12 +109,16 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 					t.Fatal(err)
 				}
 				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
-				producer.sendConfirmed(queue, []byte(fmt.Sprint(messages))) // Make sure that the queue is not empty.
+				// Send one more message, so that the next consumer receives a message even if none was requeued.
+				producer.sendConfirmed(queue, []byte(fmt.Sprint(messages)))
 				nextConsumer := srv.dial()
 				nextConsumer.subscribe(queue, "auto", "prefetch-count", "1000")
-				firstNumber := messageNumber(t, nextConsumer.ExpectFrame("MESSAGE")) // Messages already written to the socket are lost.
+				// The first number can be above zero, because ack:auto messages that were written to the reset
+				// connection are not redelivered.
+				firstNumber := messageNumber(t, nextConsumer.ExpectFrame("MESSAGE"))
 				nextConsumer.expectSequence(firstNumber+1, messages)
-				_ = nextConsumer.Close() // This client has no unacked messages.
+				// Closing this connection requeues no messages, because the client uses ack:auto and has read them all.
+				_ = nextConsumer.Close()
 				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 			}
 		})

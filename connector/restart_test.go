@@ -18,7 +18,8 @@ import (
 // TestShutdownDoesNotRedeliverUnacked checks that messages requeued during a shutdown are not delivered to other
 // sessions that are about to close, which would increase their delivery count.
 func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	const consumers, perConsumer = 5, 10
 	store := natstest.StoreDir(t)
@@ -34,7 +35,8 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 		}
 		clients = append(clients, c)
 	}
-	for range consumers { // These consumers could accept the requeued messages.
+	// Add idle consumers. A faulty server would deliver the requeued messages to them during the shutdown.
+	for range consumers {
 		c := srv.dial()
 		c.subscribe("/queue/held", "client")
 		clients = append(clients, c)
@@ -74,7 +76,8 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 // queue has been delivered. After the next successful start, exactly the messages that may have been delivered before
 // are marked as redelivered.
 func TestFailedStartKeepsWatermarks(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	occupiedListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -104,9 +107,11 @@ func TestFailedStartKeepsWatermarks(t *testing.T) {
 		}},
 	}
 	for _, tt := range []struct {
-		name            string
-		prepareStore    func(t *testing.T, store string)
-		wantRedelivered [2]bool // For the message that was delivered, and for the one that was not.
+		name         string
+		prepareStore func(t *testing.T, store string)
+		// wantRedelivered holds the expected redelivered flags of two messages. The first message was delivered before
+		// the restart, and the second was not.
+		wantRedelivered [2]bool
 	}{
 		{"clean stop", func(*testing.T, string) {}, [2]bool{true, false}},
 		{"crash", simulateCrash, [2]bool{true, true}},
@@ -172,7 +177,8 @@ func tryStart(ctx context.Context, t *testing.T, cfg connector.Config) error {
 		t.Fatal(err)
 	}
 	if err = s.Start(ctx); err == nil {
-		_ = s.Shutdown(ctx) // The caller fails the test in this case.
+		// The error is ignored, because the caller expects Start to fail and will fail the test anyway.
+		_ = s.Shutdown(ctx)
 	}
 	return err
 }

@@ -32,32 +32,32 @@ import (
 // [Server.Start] and stop it with [Server.Shutdown]. A Server cannot be restarted. Its methods are safe for concurrent
 // use.
 type Server struct {
-	// Set by New.
+	// New sets the fields in this group.
 	cfg         Config
 	log         *slog.Logger
 	audit       *slog.Logger
-	logQueues   []*logqueue.Handler // the queues behind log and audit
-	env         *session.Env        // shared with all sessions
+	logQueues   []*logqueue.Handler // the queues that buffer records for log and audit
+	env         *session.Env        // settings and services that all sessions share
 	sessions    *registry.Registry
 	operator    *operator.Operator
-	policyFile  *authz.File     // nil without authz.policy
-	memoryGuard *pressure.Guard // nil without memory_limit
+	policyFile  *authz.File     // nil if authz.policy is not configured
+	memoryGuard *pressure.Guard // nil if memory_limit is not configured
 	sockJS      *listen.SockJS  // the SockJS sessions served by the Server.SockJS handler
 
-	// Set by Start.
+	// Start sets the fields in this group.
 	broker         *broker.Broker
 	bridge         *bridge.Bridge
 	redoLog        *redo.Log
 	nodeGroup      *nodes.Group
-	userRelay      *user.Relay        // carries messages for users to the other nodes
+	userRelay      *user.Relay        // forwards messages for /user destinations to other nodes
 	stopBackground context.CancelFunc // stops the background goroutines
 
-	natsStarted     atomic.Bool           // Start has connected to NATS
-	natsInitialized atomic.Bool           // NATS has been checked and the declared queues exist
+	natsStarted     atomic.Bool           // true once Start has connected to NATS
+	natsInitialized atomic.Bool           // true once tryInitNATS has succeeded
 	lastStoreError  atomic.Pointer[error] // why messages cannot be stored; nil if they can
-	wg              sync.WaitGroup        // accept loops, HTTP servers and background goroutines
+	wg              sync.WaitGroup        // tracks accept loops, HTTP servers and background goroutines
 
-	// Guarded by mu.
+	// mu guards the fields in this group.
 	mu            sync.Mutex
 	startCalled   bool
 	listeners     []namedListener
@@ -187,7 +187,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.env.Stopping.Store(true)
 	s.stopBackground()
 	s.memoryGuard.Stop()
-	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName) // The admin listener stays open for readiness probes.
+	// The admin listener is not closed yet, so that it can respond to readiness probes during the shutdown.
+	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)
 	defer s.startAbandonTimer().Stop()
 	s.sessions.HaltPulls()
 	if !s.broker.External() {

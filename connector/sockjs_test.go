@@ -104,7 +104,8 @@ func (resp sockJSResponse) readUntil(text string) sockJSResponse {
 func (resp sockJSResponse) drain() { _, _ = io.Copy(io.Discard, resp.lines) }
 
 func TestSockJSRequests(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	const allowedOrigin = "https://app.example"
 	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{allowedOrigin} })
@@ -182,7 +183,8 @@ func TestSockJSSessionFixation(t *testing.T) {
 // TestSockJSBehindMiddleware checks that streaming works behind middleware that cannot flush. Each response then
 // carries a single frame.
 func TestSockJSBehindMiddleware(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, nil)
 	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -222,7 +224,8 @@ func TestSockJSLimits(t *testing.T) {
 // TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages, and the ack:auto
 // messages that no request has fetched.
 func TestSockJSRequeuesOnClose(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	srv, site := startSockJS(t, func(*connector.Config) {})
 	otherConsumer := srv.dial()
@@ -252,7 +255,8 @@ func TestSockJSRequeuesOnClose(t *testing.T) {
 // TestSockJSShutdown checks that a shutdown sends a close frame to streaming clients and ends all requests, including
 // one whose client does not read and one whose body never ends.
 func TestSockJSShutdown(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
 	var activeRequests atomic.Int32
@@ -265,7 +269,8 @@ func TestSockJSShutdown(t *testing.T) {
 	site := sockJSEndpoint{t, host.Client(), host.URL}
 	readingStream := site.openStream("a", "").readUntil("CONNECTED")
 	stalledStream := site.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
-	srv.dial().sendConfirmed("/topic/a", make([]byte, 3<<20)) // JSON escaping makes this six times as large.
+	// SockJS encodes each zero byte as a six-byte JSON escape, so this 3 MiB body becomes 18 MiB on the stream.
+	srv.dial().sendConfirmed("/topic/a", make([]byte, 3<<20))
 	if _, err := stalledStream.lines.Peek(1); err != nil {
 		t.Fatal(err)
 	}

@@ -30,8 +30,8 @@ func TestSubscriberLimitPerDestination(t *testing.T) {
 		firstClient.Subscribe("3", destination)
 		expectRejected("limits.subscribers is 2")
 	}
-	// The limit does not affect another user's destination of the same name, reply destinations, or the host
-	// application.
+	// The limit on subscribers does not apply to reply destinations or to the host application. It is also counted
+	// separately for each user's /user destination, even if the names are equal.
 	srv.dialAs("bob").Subscribe("1", "/user/a/b")
 	for range 3 {
 		srv.dialAs("ann").Subscribe("1", "/reply/r")

@@ -58,7 +58,8 @@ func checkDelivery(t *testing.T, sender, receiver *client, topic string) {
 }
 
 func TestTLSListener(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	srv, issuer, files := startTLSNode(t, nil)
 	tlsConfig := issuer.ClientConfig()
@@ -127,7 +128,8 @@ func TestPlaintextOnTLSPort(t *testing.T) {
 
 // TestFailedHandshakeLogIsRateLimited checks that the log limiter also applies to failed TLS handshakes.
 func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
-	tier.Full(t) // All handshakes must fall into one interval of the log limiter.
+	// This test needs a fast machine, because all handshakes must fail within one interval of the log rate limiter.
+	tier.Full(t)
 	t.Parallel()
 	srv, _, _ := startTLSNode(t, nil)
 	const attempts, maxLogged = 100, 30

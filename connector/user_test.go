@@ -245,7 +245,8 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 
 // TestPresenceAndDisconnectAcrossNodes checks that each of two nodes can list and disconnect the sessions of the other.
 func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
-	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	tier.Full(t)
 	t.Parallel()
 	firstNode, nc := startWithNativeClient(t, nil)
 	secondNode := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
@@ -256,7 +257,8 @@ func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
 			if srv.Ready() != nil {
 				continue
 			}
-			poll.Until(t, func() error { // Other nodes discover a new node after a short delay.
+			// Poll, because a node discovers a newly started node only after a short delay.
+			poll.Until(t, func() error {
 				users, err := srv.Presence(t.Context())
 				if err != nil {
 					return err

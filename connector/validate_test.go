@@ -63,9 +63,10 @@ func TestEveryKeyHasInvalidCase(t *testing.T) {
 		}
 	}
 	exemptPaths := []string{
-		"auth.jwt.issuer", "auth.jwt.audience", "auth.jwt.roles_claim", // Any text.
-		"authz.policy", "listeners.tls.client_ca_file", "listeners.admin.client_ca_file", "log.audit", "nats.embedded.config_file", // Any path.
-		"nats.tls.ca_file", "nats.url", // Tested with their sections.
+		"auth.jwt.issuer", "auth.jwt.audience", "auth.jwt.roles_claim", // These keys accept any text.
+		// These keys accept any path.
+		"authz.policy", "listeners.tls.client_ca_file", "listeners.admin.client_ca_file", "log.audit", "nats.embedded.config_file",
+		"nats.tls.ca_file", "nats.url", // Errors in these keys are tested with their enclosing YAML sections.
 	}
 	for _, path := range leafKeyPaths(reflect.TypeFor[connector.Config](), "") {
 		if !testedPaths[path] && !slices.Contains(exemptPaths, path) {

@@ -53,7 +53,7 @@ type buffer struct {
 	lastReadFilledBuffer bool  // The last read filled the buffer.
 	framesSinceRead      int   // The number of frames decoded since the last read.
 	smallReadCount       int   // The number of consecutive small reads into an empty buffer.
-	pendingErr           error // An error that the reader returned together with data.
+	pendingErr           error // A read error that is held back until the data read with it is decoded.
 }
 
 // fill reads from the reader once and appends the bytes to the undecoded data. It may move that data within the buffer.

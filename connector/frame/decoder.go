@@ -10,9 +10,10 @@ import "io"
 type Decoder struct {
 	in      buffer
 	version Version
-	limits  Limits // Normalized by Limits.normalize.
+	limits  Limits // The frame size limits, with zero values replaced by unlimited.
 
-	// The state of the frame that is being decoded. All offsets are relative to in.start.
+	// The fields in this group describe the frame that is being decoded. Their offsets count from the frame's first
+	// byte, which is at in.start in the buffer.
 	command            Command
 	pos                int // The offset of the first byte not yet decoded, or just past the NUL of a complete frame.
 	headerSpans        []headerSpan

@@ -47,7 +47,7 @@ var (
 	onlyV11             = []frame.Version{frame.V11}
 	onlyV12             = []frame.Version{frame.V12}
 	escapingVersions    = []frame.Version{frame.V11, frame.V12}
-	trimmingVersions    = []frame.Version{noVersion, frame.V10} // These trim spaces after the colon.
+	trimmingVersions    = []frame.Version{noVersion, frame.V10} // These versions trim spaces after a header's colon.
 	nonEscapingVersions = []frame.Version{noVersion, frame.V10}
 )
 
@@ -281,7 +281,8 @@ func TestDecodeErrorIsPermanent(t *testing.T) {
 				t.Fatalf("got %s, want an error", formatFrame(&f))
 			}
 			firstFrame := formatFrame(&f)
-			r.chunks = [][]byte{[]byte("SEND\n\n\x00")} // The decoder must not read this frame.
+			// Offer a valid frame. The decoder must not read it, because decoding errors are permanent.
+			r.chunks = [][]byte{[]byte("SEND\n\n\x00")}
 			d.SetVersion(frame.V10)
 			d.SetLimits(frame.Limits{})
 			f = frame.Frame{}

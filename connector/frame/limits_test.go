@@ -157,7 +157,9 @@ func TestEndlessFrameIsRejectedEarly(t *testing.T) {
 	} {
 		for _, readSize := range []int{1, 1000, 1 << 30} {
 			if readSize == 1 && test.limitBytes > 64<<10 {
-				continue // Skip this slow case, which tests no additional code.
+				// Reading a large frame one byte at a time is slow and covers no additional code, so skip that
+				// combination.
+				continue
 			}
 			r := &countingReader{r: io.MultiReader(strings.NewReader(test.prefix), &repeatReader{data: []byte(test.repeatedText)}), maxReadSize: readSize}
 			d := frame.NewDecoder(r, test.limits)

@@ -89,8 +89,9 @@ const (
 	undefinedEscapePrefix = `undefined escape in header "x-bs" of SEND, a backslash before "d"; STOMP `
 )
 
-// wantCaptureErrors lists the captures that contain an invalid SEND frame, with the expected error without and with
-// version negotiation. These clients send a header value with an unescaped LF or backslash.
+// wantCaptureErrors lists the recorded client sessions that contain an invalid SEND frame: one with an unescaped LF or
+// backslash in a header value. Each entry has two expected errors, for decoding without and with a negotiated STOMP
+// version.
 var wantCaptureErrors = map[string]struct{ errWithoutVersion, errWithVersion string }{
 	"gozirra-session":         {"", undefinedEscapePrefix + "1.1 was agreed on"},
 	"netstomp-1.2-session":    {noColonMessage, noColonMessage},

@@ -68,7 +68,8 @@ func (d *Decoder) decodeCommand() error {
 				return nil
 			}
 			if d.version != 0 {
-				// A non-zero d.pos makes decodeFrame read the headers, so that the ERROR can include the receipt id.
+				// The command is unknown. Advancing d.pos makes decodeFrame read the headers anyway, so that the ERROR
+				// frame can include the frame's receipt id.
 				d.pos = end + 1
 			}
 		}
@@ -125,7 +126,8 @@ func (d *Decoder) readHeaderLine() (lineStart, lineEnd int, err error) {
 			return lineStart, lineStart + len(line), nil
 		}
 		scanOffset = end
-		// Adding a quarter of the bytes decoded so far makes the buffer grow geometrically, not line by line.
+		// Let the buffer grow by an extra quarter of the bytes decoded so far. Otherwise a frame with many headers
+		// would cause a reallocation for every line.
 		if err := d.readMore(d.pos + min(d.pos/4+maxLineLength, d.limits.HeaderBytes-d.headerBytes) + len("\r\n")); err != nil {
 			return 0, 0, err
 		}

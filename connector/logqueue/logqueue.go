@@ -20,12 +20,14 @@ const maxQueuedRecords = 16_384
 // dropped and counted if the queue is full or the target returns an error. A warning with the count is logged as soon
 // as the target accepts a record again. Handler is safe for concurrent use. Create it with New.
 type Handler struct {
-	// Immutable.
+	// The fields in this group do not change after the Handler is created.
 	queue        *queue                          // shared with all handlers derived through WithAttrs and WithGroup
 	parent       *Handler                        // the handler this one was derived from; nil if created by New
 	deriveTarget func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
 
-	next slog.Handler // The target handler. Owned by the writer goroutine, which creates it on first use.
+	// next is the target handler that writes the records. Only the queue's writer goroutine accesses it. In a derived
+	// Handler, next is created on first use.
+	next slog.Handler
 }
 
 var _ slog.Handler = (*Handler)(nil)
@@ -132,7 +134,8 @@ func (q *queue) writeLoop() {
 			q.mu.Unlock()
 			return
 		}
-		// Records were dropped only after this batch filled the queue, so the warning about them follows the batch.
+		// Any dropped records are newer than the records in this batch, because dropping starts only when the queue is
+		// full. The warning about the drops is therefore written after the batch.
 		q.pendingRecords, q.unreportedDrops = nil, 0
 		q.mu.Unlock()
 		failedWrites, lastWriteOK := uint64(0), false

@@ -76,7 +76,9 @@ func TestBlockedWriter(t *testing.T) {
 		for i := range lines {
 			log.Info("line", "n", i)
 			if i == 0 {
-				synctest.Wait() // Let the writer block now. If it started with a full queue, the log would have two gaps.
+				// Wait until the writer goroutine blocks on the first record. If it started later, it would empty a
+				// full queue once, and records would be dropped in two separate ranges instead of one.
+				synctest.Wait()
 			}
 		}
 		if h.Flush(time.Second) {

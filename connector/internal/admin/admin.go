@@ -114,7 +114,8 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 	return map[string]http.Handler{
 		"GET /{$}": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			setResponseHeaders(w, "text/plain;charset=utf-8")
-			_, _ = io.WriteString(w, indexText) // Fails only if the client is gone.
+			// A write error means that the client has disconnected, so the error is ignored.
+			_, _ = io.WriteString(w, indexText)
 		}),
 		"GET /livez":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, nil) }),
 		"GET /startupz": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, s.Started()) }),
@@ -192,7 +193,8 @@ func writeProbeResult(w http.ResponseWriter, err error) {
 	setResponseHeaders(w, "text/plain;charset=utf-8")
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_, _ = fmt.Fprintf(w, "not ready: %s\n", err) // Fails only if the client is gone.
+		// A write error means that the client has disconnected, so the error is ignored.
+		_, _ = fmt.Fprintf(w, "not ready: %s\n", err)
 		return
 	}
 	_, _ = fmt.Fprintln(w, "ok")
@@ -209,7 +211,8 @@ func jsonHandler[T any](f func(ctx context.Context, r *http.Request) (T, error))
 			return
 		}
 		setResponseHeaders(w, "application/json")
-		_ = json.NewEncoder(w).Encode(v) // Fails only if the client is gone.
+		// A write error means that the client has disconnected, so the error is ignored.
+		_ = json.NewEncoder(w).Encode(v)
 	})
 }
 
@@ -223,7 +226,8 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if !strings.HasPrefix(r.URL.Path, "/api/v1/") {
 		setResponseHeaders(w, "text/plain;charset=utf-8")
 		w.WriteHeader(status)
-		_, _ = fmt.Fprintln(w, err) // Fails only if the client is gone.
+		// A write error means that the client has disconnected, so the error is ignored.
+		_, _ = fmt.Fprintln(w, err)
 		return
 	}
 	setResponseHeaders(w, "application/json")

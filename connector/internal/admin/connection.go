@@ -61,9 +61,11 @@ type ConnectionQuery struct {
 	Search  string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
 	Queue   string // Only consumers of the queue with this channel.
 	Topic   string // Only subscribers of the topic with this channel.
-	Sort    string // A key of connectionComparators. The order is descending, except for connected_at.
-	Offset  int
-	Limit   int
+	// Sort is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
+	// "connected_at" and in descending order for all other keys.
+	Sort   string
+	Offset int
+	Limit  int
 }
 
 // maxConnectionPageEnd is the largest allowed sum of offset and limit in a connection query.
@@ -196,7 +198,8 @@ func handleDisconnect(s Server) http.Handler {
 // data.connections and data.total.
 func writeKubeMQConnections(w http.ResponseWriter, connections []Connection) {
 	setResponseHeaders(w, "application/json")
-	_ = json.NewEncoder(w).Encode(struct { // Fails only if the client is gone.
+	// A write error means that the client has disconnected, so the error is ignored.
+	_ = json.NewEncoder(w).Encode(struct {
 		Error       bool   `json:"error"`
 		ErrorString string `json:"error_string"`
 		Data        struct {

@@ -24,8 +24,8 @@ func handlePolicy(s Server) http.Handler {
 type PolicyQuery struct {
 	Identity    string   // Empty for a client without a login.
 	Roles       []string // The client's roles, without the "role:" prefix.
-	Action      string   // read or write
-	Destination string   // As in a STOMP destination header.
+	Action      string   // The action to check: "read" or "write".
+	Destination string   // The destination to check, written as in a STOMP destination header.
 }
 
 func handleExplain(s Server) http.Handler {

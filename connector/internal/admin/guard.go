@@ -89,7 +89,8 @@ func (g Guard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r 
 	if !isMutating(r) {
 		return ""
 	}
-	// A page served through DNS rebinding counts as same-origin, so check the host name in Origin too.
+	// DNS rebinding makes an attacker's page appear to have the same origin as this listener, so the page would pass
+	// the CSRF check. The host name in the Origin header must therefore be trusted as well.
 	origin := r.Header.Get("Origin")
 	originURL, err := url.Parse(origin)
 	if csrfProtection.Check(r) != nil || origin != "" && (err != nil || !g.isTrustedHost(originURL.Host)) {
@@ -108,12 +109,13 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError
 	if token == "" || g.Authenticate == nil {
 		switch {
 		case isLoopback(r.RemoteAddr) && (g.Authenticate == nil || !isForwarded(r)), r.URL.Path == "/metrics" && !g.ProtectMetrics,
-			g.Authenticate != nil && isWebUIPath(r.URL.Path): // The web UI prompts for the token.
+			g.Authenticate != nil && isWebUIPath(r.URL.Path): // The UI must load before it can ask for a token.
 			return Caller{Name: r.RemoteAddr}, nil
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgNoCredentials}
 	}
-	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr) // Fails only in tests.
+	// The error is ignored, because the remote address of a real TCP connection is always valid.
+	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr)
 	name, canWrite, err := g.Authenticate(r.Context(), token, clientAddr.Addr())
 	switch {
 	case err != nil:

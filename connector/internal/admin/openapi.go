@@ -11,5 +11,6 @@ var openAPISpec []byte
 // serveOpenAPI serves openapi.yaml.
 func serveOpenAPI(w http.ResponseWriter, _ *http.Request) {
 	setResponseHeaders(w, "application/yaml")
-	_, _ = w.Write(openAPISpec) // Fails only if the client is gone.
+	// A write error means that the client has disconnected, so the error is ignored.
+	_, _ = w.Write(openAPISpec)
 }

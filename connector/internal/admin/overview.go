@@ -42,7 +42,7 @@ type NATS struct {
 	Address    string `json:"address"`
 	Store      string `json:"store"` // The store directory of an embedded server.
 	Replicas   int    `json:"replicas"`
-	Durability string `json:"durability"` // The value announced in CONNECTED.
+	Durability string `json:"durability"` // The durability level announced in CONNECTED frames.
 }
 
 // Sample holds a node's gauges and counters at one point in time.
@@ -67,9 +67,10 @@ type Sample struct {
 
 // Setting is a configuration key and its effective value.
 type Setting struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`  // In YAML. Secrets are replaced with asterisks.
-	Source string `json:"source"` // The file and line, the variable, the flag, or "default".
+	Key   string `json:"key"`
+	Value string `json:"value"` // The value in YAML syntax, with secrets replaced by asterisks.
+	// Source says where the value was set: a file and line, an environment variable, a command-line flag, or "default".
+	Source string `json:"source"`
 }
 
 func handleOverview(s Server) http.Handler {

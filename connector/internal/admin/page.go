@@ -42,5 +42,6 @@ func serveWebUIFile(w http.ResponseWriter, r *http.Request) {
 	setResponseHeaders(w, contentTypes[path.Ext(name)])
 	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	_, _ = w.Write(text) // Fails only if the client is gone.
+	// A write error means that the client has disconnected, so the error is ignored.
+	_, _ = w.Write(text)
 }

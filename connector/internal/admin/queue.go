@@ -8,15 +8,17 @@ import (
 
 // Queue is the JSON form of a queue.
 type Queue struct {
-	Name        string `json:"name"`        // The channel, with dots as separators.
+	Name        string `json:"name"`        // The queue's name without its prefix, as in "a.b".
 	Destination string `json:"destination"` // The destination that STOMP clients use.
-	Stream      string `json:"stream"`      // Stream and Consumer are the JetStream names.
+	Stream      string `json:"stream"`      // Stream and Consumer name the queue's JetStream objects.
 	Consumer    string `json:"consumer"`
-	Bound       bool   `json:"bound"` // True if destinations.bindings maps it to an existing stream.
+	// Bound is true if the setting destinations.bindings maps the queue to an existing JetStream stream.
+	Bound bool `json:"bound"`
 
-	Messages  uint64 `json:"messages"` // Includes unacked messages.
-	Unacked   int    `json:"unacked"`  // Delivered to STOMP clients and not yet acked.
-	Bytes     uint64 `json:"bytes"`    // 0 for a bound queue.
+	Messages uint64 `json:"messages"` // The number of messages, including unacked messages.
+	Unacked  int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
+	// Bytes is the total size of the queue's messages. It is 0 if the queue is bound to an existing stream.
+	Bytes     uint64 `json:"bytes"`
 	MaxBytes  uint64 `json:"max_bytes"`
 	Consumers int    `json:"consumers"` // STOMP subscriptions on all nodes.
 	// OldestAt is the time at which the oldest message was stored. It is null for an empty or bound queue.

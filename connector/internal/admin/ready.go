@@ -51,7 +51,8 @@ func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	_ = json.NewEncoder(w).Encode(struct { // Fails only if the client is gone.
+	// A write error means that the client has disconnected, so the error is ignored.
+	_ = json.NewEncoder(w).Encode(struct {
 		Ready  bool          `json:"ready"`
 		Checks []CheckResult `json:"checks"`
 	}{err == nil, Results(checks)})

@@ -13,14 +13,15 @@ const maxRefusals = 100
 
 // Refusal describes an ERROR frame that was sent to a client one or more times.
 type Refusal struct {
-	At       time.Time `json:"at"` // The most recent occurrence.
+	At       time.Time `json:"at"` // When this ERROR frame was last sent.
 	Count    int       `json:"count"`
 	Node     string    `json:"node"`
-	Username string    `json:"username"` // Empty before CONNECTED.
+	Username string    `json:"username"` // Empty if the client had not logged in yet.
 	Roles    []string  `json:"roles,omitempty"`
 	Host     string    `json:"remote_host"`
-	Reason   string    `json:"reason"` // The reason label of natstomp_errors_total.
-	Text     string    `json:"text"`
+	// Reason is the category of the error, as used for the "reason" label of the metric natstomp_errors_total.
+	Reason string `json:"reason"`
+	Text   string `json:"text"`
 	// Action and Destination are set if the policy denied the action.
 	Action      string `json:"action,omitempty"`
 	Destination string `json:"destination,omitempty"`

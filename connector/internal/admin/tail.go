@@ -82,7 +82,8 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 	defer keepAlive.Stop()
 	line := []byte("\n") // An initial empty line signals that the subscription is active.
 	for {
-		_ = c.SetWriteDeadline(time.Now().Add(tailWriteTimeout)) // A host application's server may not support deadlines.
+		// The error is ignored, because the host application's HTTP server may not support write deadlines.
+		_ = c.SetWriteDeadline(time.Now().Add(tailWriteTimeout))
 		if _, err := w.Write(line); err != nil {
 			return
 		}
@@ -100,7 +101,8 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 			line = []byte("\n")
 		case <-t.Done():
 			if err := t.Err(); err != nil {
-				_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()}) // Fails only if the client is gone.
+				// A write error means that the client has disconnected, so the error is ignored.
+				_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
 			}
 			return
 		case <-r.Context().Done():

@@ -12,8 +12,8 @@ import (
 
 // Topic is the JSON form of a topic that has subscribers.
 type Topic struct {
-	Destination string `json:"destination"` // As written by one of the subscribers.
-	Channel     string `json:"channel"`     // With dots as separators.
+	Destination string `json:"destination"` // The destination as one of the subscribers wrote it.
+	Channel     string `json:"channel"`     // The topic's name without its prefix, as in "a.b".
 	Stored      bool   `json:"stored"`      // True for a stored topic (/topic-store).
 	Subscribers int    `json:"subscribers"`
 	Dropped     uint64 `json:"dropped"` // Messages dropped because subscribers were too slow.
@@ -29,8 +29,10 @@ type TopicPage struct {
 
 // TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
-	Search        string // Case-insensitive substring of the destination.
-	Sort          string // A key of topicComparators. The order is descending, except for destination.
+	Search string // Case-insensitive substring of the destination.
+	// Sort is the sort key, one of the keys of topicComparators. Topics are sorted in ascending order for "destination"
+	// and in descending order for all other keys.
+	Sort          string
 	Offset, Limit int
 }
 

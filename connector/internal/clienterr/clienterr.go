@@ -104,7 +104,8 @@ var errorTable = []struct {
 	{bridge.ErrQueueName, &Error{Text: "the queue cannot be made because its stream's name is taken, choose another channel"}},
 	{stream.ErrDenied, &Error{Text: "the NATS server does not let natstomp use this destination"}},
 	{stream.ErrNoStorage, &Error{Text: "NATS has no room for one more queue, each reserves queues.max_bytes"}},
-	// ErrTimeout takes precedence over the errors below, which may be wrapped with it as the cause of the timeout.
+	// A timeout error may also wrap its cause, such as ErrNoStream. ErrTimeout is listed before those causes, so that
+	// the client is told about the timeout.
 	{stream.ErrTimeout, &Error{Text: "not confirmed by NATS within nats.publish_timeout", reason: "publish_timeout"}},
 	{stream.ErrNoStream, &Error{Text: "the stream of the destination was removed from NATS", reason: "stream_gone"}},
 	{bridge.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
@@ -275,7 +276,7 @@ func Sanitize[T ~string | ~[]byte](text T) string {
 // The content type includes a charset because a bare text/plain with a small content-length crashes the Node.js client
 // stompit 1.0.0.
 func Encode(v frame.Version, e *Error, receipt string) []byte {
-	text := Sanitize(e.Text) // In case the text contains client input that was not sanitized.
+	text := Sanitize(e.Text) // The text may quote client input that the caller did not sanitize.
 	f := frame.Frame{Command: frame.Error, Body: []byte(text)}
 	addHeader := func(name, value string) {
 		f.Headers = append(f.Headers, frame.Header{Name: []byte(name), Value: []byte(value)})

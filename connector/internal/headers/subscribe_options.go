@@ -104,7 +104,7 @@ func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableI
 		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", header, maxLength, len(name))
 	case !utf8.Valid(name):
 		return nil, clienterr.Newf("header %s is not valid UTF-8, it names the durable subscription", header)
-	case !utf8.ValidString(identity): // With authentication, auth.CheckName has already ruled this out.
+	case !utf8.ValidString(identity): // Only an unauthenticated identity can be invalid; see auth.CheckName.
 		return nil, clienterr.Newf(
 			"header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
 	}

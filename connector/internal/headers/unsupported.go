@@ -10,24 +10,24 @@ type Scope uint8
 
 // The scopes of SUBSCRIBE and SEND.
 const (
-	SubscribeAny           Scope = iota // any destination; these headers belong to other brokers
-	SubscribeTopic                      // live messages of a topic
-	SubscribeQueue                      // a queue, as consumer or browser
-	SubscribeQueueConsumer              // a queue, as consumer
-	SubscribeBrowser                    // a queue, with browser:true
-	SubscribeBoundQueue                 // a queue of destinations.bindings
-	SubscribeVirtualTopic               // the queue of an ActiveMQ virtual topic
-	SubscribeStored                     // stored messages of a topic, durable or not
-	SubscribeReplay                     // stored messages of a topic, not durable
-	SubscribeBoundConsumer              // a stored topic that is bound to an existing consumer
-	SubscribeResponder                  // /command and /query
-	SubscribeReply                      // /reply, /temp-queue and /temp-topic
-	SubscribeUser                       // /user
-	SendTopic                           // a topic, a user or a reply destination
-	SendStored                          // /topic-store
-	SendQueue                           // a queue
-	SendBoundQueue                      // a queue of destinations.bindings
-	SendRequest                         // /command and /query
+	ScopeSubscribeAny           Scope = iota // SUBSCRIBE to any destination
+	ScopeSubscribeTopic                      // SUBSCRIBE to the live messages of a topic
+	ScopeSubscribeQueue                      // SUBSCRIBE to a queue, as consumer or browser
+	ScopeSubscribeQueueConsumer              // SUBSCRIBE to a queue, as consumer
+	ScopeSubscribeBrowser                    // SUBSCRIBE to a queue, with browser:true
+	ScopeSubscribeBoundQueue                 // SUBSCRIBE to a queue listed in destinations.bindings
+	ScopeSubscribeVirtualTopic               // SUBSCRIBE to the queue of an ActiveMQ virtual topic
+	ScopeSubscribeStored                     // SUBSCRIBE to the stored messages of a topic, durable or not
+	ScopeSubscribeReplay                     // non-durable SUBSCRIBE to the stored messages of a topic
+	ScopeSubscribeBoundConsumer              // SUBSCRIBE to a stored topic bound to an existing consumer
+	ScopeSubscribeResponder                  // SUBSCRIBE to /command or /query
+	ScopeSubscribeReply                      // SUBSCRIBE to /reply, /temp-queue or /temp-topic
+	ScopeSubscribeUser                       // SUBSCRIBE to /user
+	ScopeSendTopic                           // SEND to a topic, a user or a reply destination
+	ScopeSendStored                          // SEND to /topic-store
+	ScopeSendQueue                           // SEND to a queue
+	ScopeSendBoundQueue                      // SEND to a queue listed in destinations.bindings
+	ScopeSendRequest                         // SEND to /command or /query
 	numScopes
 )
 
@@ -39,184 +39,184 @@ var unsupportedHeaders = []struct {
 	advice string
 }{
 	{
-		SubscribeAny,
+		ScopeSubscribeAny,
 		[]string{"activemq.retroactive"},
 		"use x-start, on a topic of destinations.stored_topics or /topic-store",
 	},
-	{SubscribeAny, []string{"activemq.maximumPendingMessageLimit"}, "see limits.pending_bytes and limits.slow_consumer"},
-	{SubscribeAny, []string{"consumer-window-size"}, "use prefetch-count, which counts messages"},
+	{ScopeSubscribeAny, []string{"activemq.maximumPendingMessageLimit"}, "see limits.pending_bytes and limits.slow_consumer"},
+	{ScopeSubscribeAny, []string{"consumer-window-size"}, "use prefetch-count, which counts messages"},
 	{
-		SubscribeAny,
+		ScopeSubscribeAny,
 		[]string{"subscription-type", "destination-type"},
 		"the first segment of the destination says it, /queue or /topic",
 	},
-	{SubscribeAny, []string{"durable-subscriber-name"}, "use durable-subscription-name"},
-	{SubscribeAny, []string{"x-queue-name"}, "the destination names the queue"},
-	{SubscribeAny, []string{"x-dead-letter-exchange", "x-dead-letter-routing-key"}, "see queues.max_deliveries"},
-	{SubscribeAny, []string{"x-message-ttl"}, "use expiration on each SEND, or max_age in queues.settings"},
-	{SubscribeAny, []string{"x-max-length", "x-max-length-bytes"}, "see max_bytes in queues.settings"},
-	{SubscribeAny, []string{"x-overflow"}, "a full queue refuses SENDs"},
-	{SubscribeAny, []string{"x-max-priority"}, "messages have no priorities"},
-	{SubscribeAny, []string{"x-single-active-consumer"}, "see exclusive in queues.settings"},
-	{SubscribeAny, []string{"x-stream-filter"}, "use a narrower destination"},
+	{ScopeSubscribeAny, []string{"durable-subscriber-name"}, "use durable-subscription-name"},
+	{ScopeSubscribeAny, []string{"x-queue-name"}, "the destination names the queue"},
+	{ScopeSubscribeAny, []string{"x-dead-letter-exchange", "x-dead-letter-routing-key"}, "see queues.max_deliveries"},
+	{ScopeSubscribeAny, []string{"x-message-ttl"}, "use expiration on each SEND, or max_age in queues.settings"},
+	{ScopeSubscribeAny, []string{"x-max-length", "x-max-length-bytes"}, "see max_bytes in queues.settings"},
+	{ScopeSubscribeAny, []string{"x-overflow"}, "a full queue refuses SENDs"},
+	{ScopeSubscribeAny, []string{"x-max-priority"}, "messages have no priorities"},
+	{ScopeSubscribeAny, []string{"x-single-active-consumer"}, "see exclusive in queues.settings"},
+	{ScopeSubscribeAny, []string{"x-stream-filter"}, "use a narrower destination"},
 
-	{SubscribeTopic, []string{"browser"}, "only queues can be browsed"},
-	{SubscribeTopic, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered on a topic"},
+	{ScopeSubscribeTopic, []string{"browser"}, "only queues can be browsed"},
+	{ScopeSubscribeTopic, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered on a topic"},
 
-	{SubscribeQueue, []string{"selector"}, "selectors are for topics, use one queue per kind of message"},
-	{SubscribeQueue, []string{"activemq.maximumRedeliveries"}, "the server decides, see queues.max_deliveries"},
+	{ScopeSubscribeQueue, []string{"selector"}, "selectors are for topics, use one queue per kind of message"},
+	{ScopeSubscribeQueue, []string{"activemq.maximumRedeliveries"}, "the server decides, see queues.max_deliveries"},
 	{
-		SubscribeQueue,
+		ScopeSubscribeQueue,
 		[]string{"durable-subscription-name", "activemq.subscriptionName"},
 		"a queue is durable by itself, durable subscriptions are on /topic",
 	},
-	{SubscribeQueue, []string{"x-group"}, "the consumers of a queue share it anyway"},
-	{SubscribeQueue, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
+	{ScopeSubscribeQueue, []string{"x-group"}, "the consumers of a queue share it anyway"},
+	{ScopeSubscribeQueue, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
 
 	{
-		SubscribeQueueConsumer,
+		ScopeSubscribeQueueConsumer,
 		[]string{"x-start", "x-stream-offset"},
 		"a queue has no start, use /topic-store, or browser to look at the queue",
 	},
 
-	{SubscribeBrowser, []string{"auto-delete", "x-expires"}, "a browser is no consumer"},
+	{ScopeSubscribeBrowser, []string{"auto-delete", "x-expires"}, "a browser is no consumer"},
 
 	{
-		SubscribeBoundQueue,
+		ScopeSubscribeBoundQueue,
 		[]string{"auto-delete", "x-expires"},
 		"the destination is bound to a stream that is not deleted",
 	},
 	{
-		SubscribeBoundQueue,
+		ScopeSubscribeBoundQueue,
 		[]string{"activemq.exclusive", "activemq.priority", "x-priority"},
 		"the destination is bound to a consumer, which has its own policy",
 	},
 
-	{SubscribeVirtualTopic, []string{"browser"}, "the queue of a virtual topic cannot be browsed, use a queue"},
+	{ScopeSubscribeVirtualTopic, []string{"browser"}, "the queue of a virtual topic cannot be browsed, use a queue"},
 	{
-		SubscribeVirtualTopic,
+		ScopeSubscribeVirtualTopic,
 		[]string{"auto-delete", "x-expires"},
 		"the queue of a virtual topic stays until an operator deletes it",
 	},
 	{
-		SubscribeVirtualTopic,
+		ScopeSubscribeVirtualTopic,
 		[]string{"activemq.exclusive", "activemq.priority", "x-priority"},
 		"consumers share the queue of a virtual topic, use a queue",
 	},
 
-	{SubscribeStored, []string{"browser"}, "reading a stored topic takes nothing away, use x-start with first"},
+	{ScopeSubscribeStored, []string{"browser"}, "reading a stored topic takes nothing away, use x-start with first"},
 	{
-		SubscribeStored,
+		ScopeSubscribeStored,
 		[]string{"auto-delete"},
 		"a subscription that is not durable ends with its connection, a durable one with UNSUBSCRIBE",
 	},
-	{SubscribeStored, []string{"activemq.maximumRedeliveries"}, "the server decides, see queues.max_deliveries"},
-	{SubscribeStored, []string{"activemq.exclusive"}, "exclusive consumers are for queues"},
-	{SubscribeStored, []string{"activemq.priority"}, "prioritised consumers are for queues"},
-	{SubscribeStored, []string{"x-group"}, "the connections that attach to one durable subscription share its messages"},
+	{ScopeSubscribeStored, []string{"activemq.maximumRedeliveries"}, "the server decides, see queues.max_deliveries"},
+	{ScopeSubscribeStored, []string{"activemq.exclusive"}, "exclusive consumers are for queues"},
+	{ScopeSubscribeStored, []string{"activemq.priority"}, "prioritised consumers are for queues"},
+	{ScopeSubscribeStored, []string{"x-group"}, "the connections that attach to one durable subscription share its messages"},
 	{
-		SubscribeStored,
+		ScopeSubscribeStored,
 		[]string{"no-local", "activemq.noLocal"},
 		"no-local is for subscriptions that are neither durable nor replayed",
 	},
 
-	{SubscribeReplay, []string{"x-ack-wait"}, "only a durable subscription waits for an ACK"},
+	{ScopeSubscribeReplay, []string{"x-ack-wait"}, "only a durable subscription waits for an ACK"},
 
 	{
-		SubscribeBoundConsumer,
+		ScopeSubscribeBoundConsumer,
 		[]string{"selector"},
 		"the destination is bound to a consumer, whose messages are for all who read from it",
 	},
 	{
-		SubscribeBoundConsumer,
+		ScopeSubscribeBoundConsumer,
 		[]string{"x-start", "x-stream-offset"},
 		"the destination is bound to a consumer, which has its own start",
 	},
 	{
-		SubscribeBoundConsumer,
+		ScopeSubscribeBoundConsumer,
 		[]string{"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"},
 		"the destination is bound to a consumer, which is durable by itself",
 	},
 
-	{SubscribeResponder, []string{"selector"}, "selectors are for topics, subscribe to a narrower destination"},
+	{ScopeSubscribeResponder, []string{"selector"}, "selectors are for topics, subscribe to a narrower destination"},
 	{
-		SubscribeResponder,
+		ScopeSubscribeResponder,
 		[]string{
 			"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName",
 			"x-start", "x-stream-offset",
 		},
 		"requests are not kept",
 	},
-	{SubscribeResponder, []string{"browser"}, "only queues can be browsed"},
-	{SubscribeResponder, []string{"activemq.maximumRedeliveries"}, "requests are not redelivered"},
-	{SubscribeResponder, []string{"x-group"}, "the responders of a destination share its requests anyway"},
-	{SubscribeResponder, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
+	{ScopeSubscribeResponder, []string{"browser"}, "only queues can be browsed"},
+	{ScopeSubscribeResponder, []string{"activemq.maximumRedeliveries"}, "requests are not redelivered"},
+	{ScopeSubscribeResponder, []string{"x-group"}, "the responders of a destination share its requests anyway"},
+	{ScopeSubscribeResponder, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
 
-	{SubscribeReply, []string{"selector"}, "selectors are for topics"},
-	{SubscribeReply, durableNameHeaders, "a reply address ends with its connection"},
-	{SubscribeReply, []string{"x-start", "x-stream-offset"}, "a reply address keeps nothing"},
-	{SubscribeReply, []string{"browser"}, "only queues can be browsed"},
-	{SubscribeReply, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered on a reply address"},
-	{SubscribeReply, []string{"x-group"}, "a reply address belongs to one subscription"},
-	{SubscribeReply, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
+	{ScopeSubscribeReply, []string{"selector"}, "selectors are for topics"},
+	{ScopeSubscribeReply, durableNameHeaders, "a reply address ends with its connection"},
+	{ScopeSubscribeReply, []string{"x-start", "x-stream-offset"}, "a reply address keeps nothing"},
+	{ScopeSubscribeReply, []string{"browser"}, "only queues can be browsed"},
+	{ScopeSubscribeReply, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered on a reply address"},
+	{ScopeSubscribeReply, []string{"x-group"}, "a reply address belongs to one subscription"},
+	{ScopeSubscribeReply, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
 
 	{
-		SubscribeUser,
+		ScopeSubscribeUser,
 		[]string{
 			"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName",
 			"x-start", "x-stream-offset",
 		},
 		"messages for a user are not kept, use /queue",
 	},
-	{SubscribeUser, []string{"browser"}, "only queues can be browsed"},
-	{SubscribeUser, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered to a user"},
-	{SubscribeUser, []string{"x-group"}, "each connection of a user gets every message"},
+	{ScopeSubscribeUser, []string{"browser"}, "only queues can be browsed"},
+	{ScopeSubscribeUser, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered to a user"},
+	{ScopeSubscribeUser, []string{"x-group"}, "each connection of a user gets every message"},
 
-	{SendTopic, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a topic does not remember messages, use /queue"},
+	{ScopeSendTopic, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a topic does not remember messages, use /queue"},
 	{
-		SendTopic,
+		ScopeSendTopic,
 		[]string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
 		"messages of a topic are not delayed, use /queue",
 	},
 	{
-		SendTopic,
+		ScopeSendTopic,
 		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is sent once, repeat the SEND",
 	},
 
-	{SendStored, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a stored topic does not suppress duplicates, use /queue"},
-	{SendStored, []string{"expires", "expiration"}, "messages of a stored topic are kept for store.max_age"},
+	{ScopeSendStored, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a stored topic does not suppress duplicates, use /queue"},
+	{ScopeSendStored, []string{"expires", "expiration"}, "messages of a stored topic are kept for store.max_age"},
 	{
-		SendStored,
+		ScopeSendStored,
 		[]string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
 		"messages of a stored topic are not delayed, use /queue",
 	},
 	{
-		SendStored,
+		ScopeSendStored,
 		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is stored once, repeat the SEND",
 	},
 
-	{SendQueue, []string{"AMQ_SCHEDULED_TIME"}, "use x-delay, which counts from the SEND"},
+	{ScopeSendQueue, []string{"AMQ_SCHEDULED_TIME"}, "use x-delay, which counts from the SEND"},
 	{
-		SendQueue,
+		ScopeSendQueue,
 		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is delivered once, repeat the SEND",
 	},
 	{
-		SendQueue,
+		ScopeSendQueue,
 		[]string{"JMSXGroupID", "_AMQ_GROUP_ID"},
 		"use one queue for each group, or an exclusive queue (queues.settings)",
 	},
 
 	{
-		SendBoundQueue,
+		ScopeSendBoundQueue,
 		[]string{"x-delay", "AMQ_SCHEDULED_DELAY"},
 		"the destination is bound to a stream (destinations.bindings), and natstomp delays messages of its own queues",
 	},
 
-	{SendRequest, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a request is not remembered, use /queue"},
-	{SendRequest, []string{"x-delay", "AMQ_SCHEDULED_DELAY"}, "a request is not kept, use /queue"},
+	{ScopeSendRequest, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a request is not remembered, use /queue"},
+	{ScopeSendRequest, []string{"x-delay", "AMQ_SCHEDULED_DELAY"}, "a request is not kept, use /queue"},
 }
 
 // disabledValues maps a header to the value that turns its feature off. That value is accepted in every scope.
@@ -256,7 +256,8 @@ var adviceByScope = func() (index [numScopes]map[string]string) {
 func CheckSupported(f *frame.Frame, scope Scope) error {
 	for _, h := range f.Headers {
 		switch string(h.Name) {
-		case "destination", "content-length", "content-type", "receipt": // Nearly every SEND has these; skip the lookup.
+		// Nearly every SEND has these headers and they are always supported, so skip the map lookup.
+		case "destination", "content-length", "content-type", "receipt":
 			continue
 		}
 		if advice, ok := adviceByScope[scope][string(h.Name)]; ok && disabledValues[string(h.Name)] != string(h.Value) {

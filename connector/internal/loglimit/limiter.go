@@ -73,7 +73,7 @@ func (l *Limiter) Allow(source netip.Addr, event string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopped {
-		return true // No summary will follow, so a suppressed event would be lost.
+		return true // A stopped Limiter reports no summaries, so it must not suppress events.
 	}
 	if _, ok := l.counters[key]; !ok && len(l.counters) >= maxCounters {
 		key.source = netip.Addr{}

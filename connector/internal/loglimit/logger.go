@@ -63,7 +63,9 @@ func (s *session) allow(r slog.Record) bool {
 		return s.connectLogged.Load()
 	case r.Message == ClientDisconnected:
 		if r.Time.Sub(s.startedAt) >= longSessionAge {
-			return true // Short sessions from the same address must not hide the end of a long one.
+			// Always log the end of a long session, even if short sessions from the same address have used up the
+			// limit.
+			return true
 		}
 		s.limiter.Allow(s.clientAddr, ClientConnected)
 		return s.connectLogged.Load()

@@ -62,7 +62,7 @@ func New(cfg Config) *Metrics {
 		publishDurations: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: namespace, Name: "publish_duration_seconds",
 			Help:                            "Time from a SEND to the confirmation that it is stored, by pattern and result.",
-			Buckets:                         prometheus.ExponentialBuckets(0.0001, 2.5, 14), // 0.1 ms to 15 s.
+			Buckets:                         prometheus.ExponentialBuckets(0.0001, 2.5, 14), // The buckets range from 0.1 ms to 15 s.
 			NativeHistogramBucketFactor:     1.1,
 			NativeHistogramMaxBucketNumber:  100,
 			NativeHistogramMinResetDuration: time.Hour,
@@ -70,7 +70,7 @@ func New(cfg Config) *Metrics {
 		connDurations: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: namespace, Name: "connection_duration_seconds",
 			Help:    "How long connections lasted.",
-			Buckets: prometheus.ExponentialBuckets(0.1, 6, 9), // 0.1 s to 2 days.
+			Buckets: prometheus.ExponentialBuckets(0.1, 6, 9), // The buckets range from 0.1 s to 2 days.
 		}),
 	}
 	for _, reason := range cfg.ErrorReasons {

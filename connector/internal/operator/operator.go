@@ -74,7 +74,7 @@ type Config struct {
 type Operator struct {
 	cfg Config
 
-	// Set by Attach.
+	// Attach sets the fields in this group when the server starts.
 	broker  *broker.Broker
 	bridge  *bridge.Bridge
 	redo    *redo.Log
@@ -156,7 +156,8 @@ func requestAll[T any](
 	for _, response := range responses {
 		var result T
 		if json.Unmarshal(response.Data, &result) != nil {
-			unresponsiveNodes = append(unresponsiveNodes, response.Node) // The node runs an incompatible version.
+			// A response that cannot be decoded comes from an incompatible version, so the node counts as unresponsive.
+			unresponsiveNodes = append(unresponsiveNodes, response.Node)
 			continue
 		}
 		results = append(results, result)
@@ -241,7 +242,7 @@ func (o *Operator) Presence(ctx context.Context) (map[string][]string, error) {
 	usersByNode := make(map[string][]string, len(responses))
 	for _, response := range responses {
 		var names []string
-		if json.Unmarshal(response.Data, &names) == nil { // Otherwise the node runs an incompatible version.
+		if json.Unmarshal(response.Data, &names) == nil { // Skip a node whose version sends an incompatible response.
 			usersByNode[response.Node] = names
 		}
 	}

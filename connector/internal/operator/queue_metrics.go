@@ -35,8 +35,8 @@ const (
 type queueTotalsCache struct {
 	mu           sync.Mutex
 	totals       *metrics.Queues // guarded by mu; the result of the last successful scan
-	scannedAt    time.Time       // guarded by mu; when that scan finished
-	scanDuration time.Duration   // guarded by mu; how long that scan took
+	scannedAt    time.Time       // guarded by mu; when the last successful scan finished
+	scanDuration time.Duration   // guarded by mu; how long the last successful scan took
 	scanDone     chan struct{}   // guarded by mu; closed when the running scan finishes, nil if no scan is running
 }
 

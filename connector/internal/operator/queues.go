@@ -111,14 +111,14 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 			adminQueue.Consumers += usage[q.Channel].Consumers
 			adminQueue.Unacked += usage[q.Channel].Unacked
 		}
-		adminQueue.Warning = queueRemark(&adminQueue)
+		adminQueue.Warning = queueWarning(&adminQueue)
 		list.Queues = append(list.Queues, adminQueue)
 	}
 	return list, nil
 }
 
-// queueRemark returns a short warning if the queue needs an operator's attention, and "" otherwise.
-func queueRemark(q *admin.Queue) string {
+// queueWarning returns a short warning if the queue needs an operator's attention, and "" otherwise.
+func queueWarning(q *admin.Queue) string {
 	switch {
 	case q.Messages == 0:
 	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFullRatio*float64(q.MaxBytes):
@@ -238,7 +238,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 		return 0, conflictError("%q has consumers, which would make it anew: end them first, or purge it", name)
 	}
 	purgedCount := uint64(0)
-	// The bridge deletes only an empty queue, so purge again if a message arrives between the two steps.
+	// The bridge deletes only an empty queue. If a message arrives between purging and deleting, try both steps again.
 	for range 5 {
 		n, err := o.monitor.Purge(ctx, route)
 		if err != nil {

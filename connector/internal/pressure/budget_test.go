@@ -35,7 +35,7 @@ func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 			t.Error("a small reservation had to wait")
 		}
 		f.budget.Add(-200 * kib)
-		f.pollWithUsage(750) // Starts a pause.
+		f.pollWithUsage(750) // This usage makes the Guard pause publishers.
 		synctest.Wait()
 		if hasReturned(secondTake) {
 			t.Error("a large reservation was granted during a pause")
@@ -68,7 +68,7 @@ func TestLargeReservationIsImmediateIfItFits(t *testing.T) {
 		f.budget.Add(-200 * kib)
 		f.pollWithUsage(100)
 		synctest.Wait()
-		f.pollWithUsage(750) // Starts a pause.
+		f.pollWithUsage(750) // This usage makes the Guard pause publishers.
 		if hasReturned(f.takeAsync(70*kib, cancel)) {
 			t.Error("a large reservation was granted during a pause")
 		}
@@ -164,7 +164,7 @@ func TestNilBudget(t *testing.T) {
 }
 
 // TestProcessPauseRestartsShedDelays checks that the time during which the process was suspended does not count towards
-// the shedding delays.
+// the delays after which the Guard closes connections.
 func TestProcessPauseRestartsShedDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
@@ -172,7 +172,7 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		f.budget.Add(300 * kib)
 		result := f.takeAsync(100*kib, cancel)
 		f.now, f.queuedBytes = time.Now(), 500
-		f.pollWithUsage(760) // Starts a pause.
+		f.pollWithUsage(760) // This usage makes the Guard pause publishers.
 		f.now = f.now.Add(time.Minute)
 		f.PollAfterGap(f.now)
 		f.pollWithUsage(760)

@@ -29,8 +29,8 @@ const (
 	resumeRatio       = 0.65 // A pause ends when usage falls below this ratio.
 	gcLimitRatio      = 0.7  // Sets the Go runtime's soft memory limit, so that garbage alone does not cause a pause.
 	pauseRatio        = 0.75 // A pause begins when usage reaches this ratio.
-	shedRatio         = 0.8  // Above this ratio, load is shed without waiting for shedDelay.
-	reshedGrowthRatio = 0.04 // After this much growth, more connections are closed without waiting for a GC.
+	shedRatio         = 0.8  // Above this ratio, connections are closed without waiting for shedDelay.
+	reshedGrowthRatio = 0.04 // Growth by this ratio since connections were last closed closes more at once.
 )
 
 // ShedReason says why the Guard sheds load, that is, closes connections to free memory.
@@ -73,23 +73,23 @@ type Guard struct {
 	runGC      func()
 
 	lastUsedBytes   atomic.Uint64 // memory in use at the last poll
-	throttledBytes  atomic.Uint64 // estimated memory of the Throttle calls since the last poll
+	throttledBytes  atomic.Uint64 // estimated bytes of the messages passed to Throttle since the last poll
 	throttlePermits chan struct{} // each value unblocks one Throttle call
 
 	mu      sync.Mutex
 	resumed chan struct{} // guarded by mu; closed at the end of the pause
 
-	// Owned by the Guard's goroutine.
+	// Only the Guard's goroutine uses the fields below.
 	lastPoll         time.Time
 	processResumedAt time.Time     // when the process last continued after being suspended
-	pausedAt         time.Time     // start of the current pause
-	lastPauseOrShed  time.Time     // start of the pause, or the last shedding that freed memory
+	pausedAt         time.Time     // when publishers were last paused
+	lastPauseOrShed  time.Time     // when the pause began, or when closing connections last freed memory
 	lastShedAttempt  time.Time     // last call of Config.Shed
-	lastGC           time.Time     // start of the last garbage collection; zero forces the next one
-	gcDone           chan struct{} // closed when the running collection ends; nil if there is none
+	lastGC           time.Time     // start of the last garbage collection; if zero, the next is due at once
+	gcDone           chan struct{} // closed when the running garbage collection ends; nil if none is running
 	lastPermit       time.Time     // when a Throttle call was last unblocked
 	lastRelease      time.Time     // last call of Config.Release
-	usedBytesAtShed  uint64        // memory in use at the last shedding; 0 after the next collection
+	usedBytesAtShed  uint64        // memory in use when connections were last closed; 0 after the next GC
 
 	stop, stopped   chan struct{}
 	prevMemoryLimit int64
@@ -186,7 +186,9 @@ func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 // poll measures memory use, and then pauses, resumes, sheds load and unblocks waiters as needed.
 func (g *Guard) poll(now time.Time) {
 	if !g.lastPoll.IsZero() && now.Sub(g.lastPoll) >= shedDelay {
-		g.processResumedAt = now // The process was suspended, and the clients' input from that time is still unread.
+		// A long gap between polls means that the process was suspended. Record when it resumed, so that clients get
+		// time to catch up before any connection is closed.
+		g.processResumedAt = now
 	}
 	g.lastPoll = now
 	usedBytes := g.readMemory()
@@ -216,7 +218,7 @@ func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 		g.resume()
 		g.cfg.OnPauseChange(false, usedBytes)
 	case g.usedBytesAtShed > 0 && usedBytes < g.usedBytesAtShed+g.threshold(reshedGrowthRatio):
-		// The memory that was shed has not been collected yet.
+		// Connections were just closed, and the garbage collector has not freed their memory yet. Do not close more.
 	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.processResumedAt) < shedDelay:
 	case usedBytes >= g.threshold(shedRatio) || now.Sub(g.lastPauseOrShed) >= shedDelay:
 		g.lastShedAttempt = now
@@ -241,7 +243,7 @@ func (g *Guard) grantPermit(now time.Time, usedBytes uint64) {
 	select {
 	case g.throttlePermits <- struct{}{}:
 		g.lastPermit = now
-	default: // No call is waiting.
+	default: // No call of Throttle is waiting.
 	}
 }
 

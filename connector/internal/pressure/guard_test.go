@@ -89,7 +89,7 @@ func TestPauseBeginsAtTheHighMark(t *testing.T) {
 	if got := f.Paused(); !got {
 		t.Error("not paused at the pause threshold")
 	}
-	f.pollWithUsage(700) // The pause continues between the two thresholds.
+	f.pollWithUsage(700) // Usage is still above the resume threshold, so publishers stay paused.
 	if got := f.Paused(); !got {
 		t.Error("resumed above the resume threshold")
 	}
@@ -135,7 +135,7 @@ func TestShedsImmediatelyNearLimit(t *testing.T) {
 	if got, want := f.shedSizes[0], uint64(150); got != want {
 		t.Errorf("asked for %d bytes, want %d", got, want)
 	}
-	f.pollAgain() // This poll collects the shed memory and must not shed again.
+	f.pollAgain() // This poll garbage-collects the freed memory and must not call Shed again.
 	if got, want := len(f.shedSizes), 1; got != want {
 		t.Errorf("Shed was called %d times, want %d", got, want)
 	}
@@ -148,7 +148,7 @@ func TestShedsAgainWhenMemoryGrows(t *testing.T) {
 	f := newFixture()
 	f.queuedBytes = 500
 	f.pollWithUsage(800)
-	f.pollWithUsage(850) // Too early to shed again.
+	f.pollWithUsage(850) // This poll is within minShedInterval of the first, so it does not call Shed.
 	f.pollWithUsage(850)
 	if got, want := len(f.shedSizes), 2; got != want {
 		t.Errorf("Shed was called %d times, want %d", got, want)
@@ -257,7 +257,9 @@ func TestThrottle(t *testing.T) {
 		if got := len(throttleResults); got != 1 {
 			t.Fatal("a call was throttled although memory use was low")
 		}
-		throttleAsync(200) // With three copies each, the two messages together exceed the pause threshold.
+		// Throttle counts each message three times, so this message and the previous one together exceed the pause
+		// threshold.
+		throttleAsync(200)
 		if got := len(throttleResults); got != 1 {
 			t.Fatal("too many passed at once")
 		}

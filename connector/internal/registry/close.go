@@ -85,7 +85,7 @@ func (r *Registry) CloseAll(ctx context.Context, closeHostConns func()) error {
 		c.Abort()
 	}
 	for _, c := range remainingConns {
-		_ = r.waitForEnd(context.WithoutCancel(ctx), c) // It fails only if its context is done.
+		_ = r.waitForEnd(context.WithoutCancel(ctx), c) // This cannot fail, because the context is never canceled.
 	}
 	return fmt.Errorf("sessions were cut: %w", err)
 }

@@ -13,8 +13,8 @@ import (
 type rejectReason uint8
 
 const (
-	rejectedLimit    rejectReason = iota // at limits.connections; CONNECT gets an ERROR
-	rejectedFlood                        // more than maxOverLimitConns over that limit; closed at once
+	rejectedLimit    rejectReason = iota // limits.connections is reached; CONNECT gets an ERROR
+	rejectedFlood                        // limits.connections is exceeded by maxOverLimitConns; closed at once
 	rejectedStopping                     // the server is stopping or drained; closed at once
 	numRejectReasons
 )

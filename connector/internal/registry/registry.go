@@ -71,7 +71,8 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 		raw = wrapper.NetConn()
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {
-		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{ // A dead socket fails at the first read.
+		// The error is ignored: if the socket is already broken, the session's first read reports it.
+		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
 			Enable: true, Idle: keepAliveInterval, Interval: keepAliveInterval, Count: 3,
 		})
 	}
@@ -80,7 +81,7 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 	r.mu.Unlock()
 	if c == nil {
 		r.rejectedCounts[reason].Add(1)
-		_ = nc.Close() // The socket is discarded either way.
+		_ = nc.Close() // The connection is refused, so an error from Close does not matter.
 		return nil
 	}
 	r.wg.Go(func() {
@@ -93,7 +94,8 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 // addConn creates and registers the connection for a new socket. It returns nil and the reason if the socket must be
 // closed at once. The caller holds r.mu.
 func (r *Registry) addConn(nc net.Conn, upgrade *http.Request) (*session.Conn, rejectReason) {
-	isHost := traffic.TransportOf(nc) == traffic.Local // The host application needs no slot.
+	// Connections of the host application do not count against limits.connections.
+	isHost := traffic.TransportOf(nc) == traffic.Local
 	limit := r.env.Limits.Connections
 	overLimit := !isHost && limit > 0 && r.slotsInUse >= limit
 	switch {

@@ -18,7 +18,7 @@ const maxNackDelay = 24 * time.Hour
 // ackRequest is a parsed ACK or NACK frame.
 type ackRequest struct {
 	isNack    bool
-	sub       *subscription // nil if the ack came too late and the message has been requeued
+	sub       *subscription // nil if the message was requeued before this frame arrived
 	msgNum    uint64        // the message's number within sub
 	delay     time.Duration // the x-delay header of a NACK
 	hasDelay  bool
@@ -42,7 +42,8 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 		return nil
 	}
 	var buf []stream.Delivery
-	if receipt == "" && !ack.isNack { // The deliveries are not retained, so the buffer can be reused.
+	// Without a receipt, an ACK does not retain the slice of deliveries after this call, so it can reuse c.ackBuf.
+	if receipt == "" && !ack.isNack {
 		buf = c.ackBuf[:0]
 	}
 	c.mu.Lock()
@@ -58,7 +59,8 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	}
 	slot := c.reserveReceipt(receipt, 0, nil)
 	done := func(err error) { c.completeReceipt(slot, err) }
-	if c.hooks.Settled != nil { // The hook delays the RECEIPT, but not the ack itself.
+	// The RECEIPT waits for both JetStream's confirmation and the Settled hook. The ack is sent before the hook runs.
+	if c.hooks.Settled != nil {
 		done = stream.AfterAll(2, done)
 		defer done(nil)
 	}
@@ -140,7 +142,7 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		return nil, nil
 	}
 	if sub.mode == ackClient {
-		// The ack is cumulative within its own subscription only (STOMP 1.2, ACK).
+		// With ack:client, an ack also covers all earlier messages of the same subscription (STOMP 1.2, ACK).
 		for sub.ackFloor < ack.msgNum {
 			sub.ackFloor++
 			if _, ok := sub.pendingAcks[sub.ackFloor]; ok {

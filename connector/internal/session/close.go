@@ -50,29 +50,34 @@ func (c *Conn) teardown(receipt string, cause error) {
 	c.closedAbruptly = !isGraceful || errors.Is(cause, io.EOF)
 	c.mu.Unlock()
 	if peerGone {
-		// The client will not read the remaining frames, so stop the writer now. A blocked write would delay the
-		// requeue. The socket stays open until after the requeue, so a client that reconnects finds its messages in the
-		// queue.
+		// The client will not read the remaining frames. Stop the writer now, because a blocked write would delay
+		// requeuing the unacked messages. The socket stays open until they are requeued, so a client that reconnects
+		// finds them in the queue.
 		stopCloseTimer := c.interruptWriter(cause)
-		c.waitForWriter() // This returns quickly. Afterwards the unsent ack:auto deliveries are known.
+		// The interrupted writer exits quickly. Only then is it known which ack:auto deliveries were never written.
+		c.waitForWriter()
 		stopCloseTimer()
 	}
 	c.closeSubscriptions()
 	if !peerGone {
 		c.queueFinalFrame(receipt, cause, isGraceful)
 	}
-	c.requeueUnsent() // Messages that the slow-consumer policy discarded need not wait for the writer.
+	// The slow-consumer policy may have discarded ack:auto deliveries. Requeue them before waiting for the writer,
+	// which may be slow to exit.
+	c.requeueUnsent()
 	stopAbortTimer := c.startAbortTimer()
 	c.waitForWriter()
 	stopAbortTimer()
 	c.requeueUnsent()
 	c.backgroundWG.Wait()
 	reason := c.closeCause(cause)
-	c.owner.ReleaseUserSlot(c) // Release the slot before the hooks run, so that a slow hook does not block a reconnect.
+	// Stop counting the connection against limits.connections_per_user before the hooks run. Otherwise a slow hook
+	// could keep the user from reconnecting.
+	c.owner.ReleaseUserSlot(c)
 	c.notifyDisconnected(reason)
 	c.owner.ReleaseSlot(c)
 	c.lingerClose(reason, peerGone)
-	_ = c.netConn.Close() // The session is over either way.
+	_ = c.netConn.Close() // The session has ended, so an error from Close does not matter.
 	c.logClose(reason)
 }
 
@@ -135,7 +140,7 @@ func (c *Conn) queueFinalFrame(receipt string, cause error, isGraceful bool) {
 	case errors.Is(cause, errAlreadyFailed):
 		return // The ERROR has already been queued.
 	case isShutdown(cause):
-		receipt = "" // The receipt header belongs to an incomplete frame.
+		receipt = "" // The shutdown interrupted the frame with this receipt header, so it gets no RECEIPT.
 		fallthrough
 	case isGraceful:
 		slot := c.reserveReceipt(receipt, 0, func() { c.outbox.Closed = true })
@@ -184,9 +189,12 @@ func (c *Conn) stopWriter() {
 // interruptWriter makes the writer exit, even in the middle of a write. It leaves the socket open if the transport
 // allows that. The caller calls stop when the writer has exited.
 func (c *Conn) interruptWriter(cause error) (stop func()) {
-	_, needsAbort := c.netConn.(interface{ Abort() error }) // On these transports only a close interrupts a write.
+	// On a transport that has an Abort method, only closing the socket interrupts a blocked write.
+	_, needsAbort := c.netConn.(interface{ Abort() error })
 	switch {
-	case needsAbort && errors.Is(cause, errReadTimeout): // Leave time to send the close reason to the client.
+	// After a read timeout, the socket stays open for up to lingerTimeout so that the client can be told why it is
+	// closed.
+	case needsAbort && errors.Is(cause, errReadTimeout):
 		c.stopWriter()
 		timer := time.AfterFunc(lingerTimeout, c.closeSocket)
 		return func() { timer.Stop() }
@@ -202,10 +210,10 @@ func (c *Conn) interruptWriter(cause error) (stop func()) {
 // closeSocket closes the socket without a closing handshake and without flushing it.
 func (c *Conn) closeSocket() {
 	if a, ok := c.netConn.(interface{ Abort() error }); ok {
-		_ = a.Abort() // The session is over either way.
+		_ = a.Abort() // The connection is being dropped, so an error does not matter.
 		return
 	}
-	_ = listen.Abort(c.netConn) // The session is over either way.
+	_ = listen.Abort(c.netConn) // The connection is being dropped, so an error does not matter.
 }
 
 // Shutdown starts to close the connection because the server is stopping. Frames that were already received still take
@@ -250,7 +258,7 @@ func (c *Conn) lingerClose(cause error, peerGone bool) {
 	case interface{ CloseReason(code int, text string) }:
 		code, text := wsCloseReason(cause)
 		if code == 0 {
-			return // Close performs the normal closing handshake.
+			return // For a normal close, the caller's Close performs the WebSocket closing handshake.
 		}
 		nc.CloseReason(code, text)
 	case interface{ CloseWrite() error }:
@@ -264,7 +272,7 @@ func (c *Conn) lingerClose(cause error, peerGone bool) {
 	if err := c.netConn.SetReadDeadline(time.Now().Add(lingerTimeout)); err != nil {
 		return
 	}
-	_, _ = io.Copy(io.Discard, c.netConn) // It returns at the deadline or when the client closes.
+	_, _ = io.Copy(io.Discard, c.netConn) // Discard input until the client closes or the read deadline passes.
 }
 
 // wsCloseReason returns the status code and text for a WebSocket close frame. The code is 0 for a normal close.

@@ -46,7 +46,8 @@ func (c *Conn) logCloseError(cause error) {
 	c.recordRefusal(clientErr)
 	switch {
 	case errors.Is(closeErr, errAuthentication):
-		c.log.Debug("client.error", "session", c.sessionID, "text", errAuthentication.Text) // The audit log has the details.
+		// The audit log already records why the login failed, so the debug level is enough here.
+		c.log.Debug("client.error", "session", c.sessionID, "text", errAuthentication.Text)
 	case !clienterr.IsInternal(clientErr):
 		c.log.Info("client.error", "session", c.sessionID, "text", clienterr.Printable(clientErr.Text))
 	default:

@@ -51,16 +51,17 @@ type Conn struct {
 	traffic             traffic.Counters
 	acceptedAt          time.Time
 
-	// Owned by the reader. Only registerSubscription and unregisterSubscription change subs, and they hold mu.
+	// Only the reader goroutine uses the fields in this group, except that other goroutines may read subs while holding
+	// mu. The reader therefore holds mu when it changes subs.
 	decoder              *frame.Decoder
 	connected            bool
 	sessionID            string
-	userName             string                   // authIdentity.Name; durable names and x-dedup-ids are per user
-	handshake            handshake                // from the WebSocket request; cleared after CONNECT
-	subs                 map[string]*subscription // by id, or by NUL + destination for a STOMP 1.0 client without ids
+	userName             string                   // authIdentity.Name; owns the client's durable names and x-dedup-ids
+	handshake            handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
+	subs                 map[string]*subscription // keyed by subscription id; see subscriptionKey
 	subsByIndex          map[uint32]*subscription
-	closedSubs           map[uint32]uint64 // the last message number of closed subscriptions, by index
-	maxForgottenIndex    uint32            // closedSubs may no longer list the closed subscriptions up to this index
+	closedSubs           map[uint32]uint64 // maps the index of a closed subscription to its last message number
+	maxForgottenIndex    uint32            // the highest subscription index that may have been evicted from closedSubs
 	lastSubIndex         uint32
 	noLocalCount         int // the number of subscriptions with no-local
 	transactions         map[string]*transaction
@@ -69,27 +70,28 @@ type Conn struct {
 	routeCache           map[string]router.Route       // the parsed destinations of earlier SENDs
 	ackBuf               [1]stream.Delivery            // saves an allocation for an ACK of one message
 	needsFlush           bool                          // a message that bypasses JetStream may not have reached NATS yet
-	requestReplyToPrefix string                        // the start of the reply-to name of each incoming request
+	requestReplyToPrefix string                        // the reply-to prefix of requests delivered to this client
 	sendSpan             trace.Span                    // the span of the SEND being handled, or nil
 	frameRate            frameRate
 	maxBodyBytes         int // the body limit that the decoder currently applies
 
 	sender backend.Sender
 
-	// Written by the reader before CONNECTED, read by others only afterwards.
+	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
+	// after that.
 	version           frame.Version
 	heartbeatInterval time.Duration // for heart-beats from the server; 0 if none are sent
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 
-	pullSubCount atomic.Int32 // lets the writer skip wakePulls and its lock when there are no pull subscriptions
+	pullSubCount atomic.Int32 // the number of pull subscriptions; at 0 the writer skips wakePulls
 	closing      atomic.Bool  // the last frame is in the outbox or the socket is closed; set with mu held
 
 	// mu guards all fields below, and the mutable state of the connection's subscriptions.
 	mu               sync.Mutex
 	loginInfo        connInfo
 	unregistered     bool              // the connection no longer appears in the admin API and the metrics
-	metadata         map[string]string // from the Login hook
+	metadata         map[string]string // the metadata that the Login hook returned for the user
 	hookLock         chan struct{}     // holds a value while a hook runs; nil before the first hook
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
@@ -97,11 +99,11 @@ type Conn struct {
 	receipts         receipts.Queue
 	closeErr         error                         // why the server closed the connection, or nil
 	unsentAutoAcks   []autoAck                     // ack:auto deliveries that were discarded and must be requeued
-	closedAbruptly   bool                          // the connection ended by neither DISCONNECT nor a shutdown
+	closedAbruptly   bool                          // true unless DISCONNECT or a server shutdown ended the connection
 	evicted          bool                          // credentials expired, a permission was revoked, or the client was kicked
 	pullSubs         map[*subscription]struct{}    // the subscriptions that fetch messages from JetStream
 	unackedCount     int                           // the number of deliveries that still need an ack to JetStream
-	unackedBytes     int                           // the total size of those deliveries
+	unackedBytes     int                           // the total size in bytes of the unacked deliveries
 	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
 	incomingRequests map[uint64]incomingRequest    // requests that this client must reply to, by number
 	lastRequestNum   uint64                        // the number of the newest incoming request
@@ -109,7 +111,7 @@ type Conn struct {
 	writeStallTimer, readStallTimer stallTimer // detect clients that stop reading or sending; used for memory_limit
 	bytesWrittenAtPause             uint64     // outbox.BytesWritten when publishers were last paused
 
-	pullBlocked   bool          // a subscription could not fetch because of the connection's limits
+	pullBlocked   bool          // a subscription could not fetch messages because of the connection's limits
 	nextSubToPull *subscription // the subscription that fetches first when the unacked limits allow it
 }
 
@@ -174,7 +176,9 @@ func (c *Conn) Serve() {
 	}()
 	receipt, err := c.readLoop()
 	c.reader.MarkDone()
-	c.decoder, c.transactions = nil, nil // Free the memory now, because other connections may be waiting for it.
+	// Drop the decoder's buffer and the open transactions before the teardown, because other connections may be waiting
+	// for memory.
+	c.decoder, c.transactions = nil, nil
 	c.memory.ReleaseAll()
 	c.teardown(receipt, err)
 }

@@ -49,7 +49,7 @@ func newTestEnv() *Env {
 func newTestConn(t *testing.T) (*Conn, net.Conn) {
 	t.Helper()
 	server, client := net.Pipe()
-	t.Cleanup(func() { _ = client.Close() }) // It may be closed already.
+	t.Cleanup(func() { _ = client.Close() }) // The test may already have closed the pipe.
 	return NewConn(newTestEnv(), stubOwner{}, server, nil, false), client
 }
 
@@ -73,7 +73,8 @@ func TestPanicEndsOneSessionWithAnError(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
-		go func() { _, _ = io.WriteString(peer, "CONNECT\nreceipt:1\n\n\x00") }() // A failed write shows up in the output.
+		// The write error is ignored, because a failed write makes the check of the server's output fail.
+		go func() { _, _ = io.WriteString(peer, "CONNECT\nreceipt:1\n\n\x00") }()
 		got := serveAndReadAll(t, c, peer)
 		if !strings.HasPrefix(got, "ERROR\nmessage:internal error\n") || !strings.Contains(got, "\n\ninternal error\x00\n") {
 			t.Errorf("got %q", got)
@@ -101,7 +102,8 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 		c, peer := newTestConn(t)
 		c.env.Limits.ConnectTimeout = 50 * time.Millisecond
 		c.reader.Deadline = time.Now().Add(c.env.Limits.ConnectTimeout)
-		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }() // A failed write shows up in the output.
+		// The write error is ignored, because a failed write makes the check of the server's output fail.
+		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }()
 		if got := serveAndReadAll(t, c, peer); !strings.Contains(got, "limits.connect_timeout (50ms)") {
 			t.Errorf("got %q", got)
 		}
@@ -162,7 +164,7 @@ func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
 	if !c.outbox.Closed {
 		t.Error("the outbox is open after an ERROR")
 	}
-	c.completeReceipt(d, nil) // A completion after the failure has no effect.
+	c.completeReceipt(d, nil) // Completing a frame after the connection has failed has no effect.
 	if c.outbox.Pending() != 0 {
 		t.Error("bytes were queued after the ERROR")
 	}

@@ -67,7 +67,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	c.sessionID, c.userName = c.authIdentity.Session(), c.authIdentity.Name
 	c.version = version
 	if c.authIdentity.Source != auth.SourceNone {
-		login = c.authIdentity.Name // The login header is not verified and may differ.
+		login = c.authIdentity.Name // Show the authenticated name, because the login header is not verified.
 	}
 	c.loginInfo = connInfo{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()

@@ -41,7 +41,7 @@ func (s *subscription) Credit(requestedCount int) (messages, maxBytes int) {
 	case s.prefetch > 0:
 		messages = s.prefetch - s.ackWindow.UnackedCount - requestedCount
 	default:
-		messages = math.MaxInt32 // Only the byte credit limits the pull.
+		messages = math.MaxInt32 // Without a prefetch limit, only the number of bytes limits the pull request.
 	}
 	if maxBytes <= 0 {
 		c.pullBlocked = true

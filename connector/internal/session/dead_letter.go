@@ -87,9 +87,12 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
 			env.failureCounts.forget(s, []stream.Delivery{d})
-		case errors.Is(err, redo.ErrAlreadyAcked): // The message was already consumed, most likely by an earlier attempt to move it.
+		// The message has already left its queue, most likely because an earlier attempt dead-lettered it. That counts
+		// as success.
+		case errors.Is(err, redo.ErrAlreadyAcked):
 			err = nil
-		// After ErrStopped or ErrInDoubt, redo recovery moves the message or JetStream redelivers it.
+		// The move failed, so nack the message to have it redelivered. No nack is needed after ErrStopped or
+		// ErrInDoubt: either recovery completes the move from its redo record, or JetStream redelivers the message.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
 			env.Logs.Log.Warn("a dead letter cannot be moved and comes again",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
@@ -108,7 +111,7 @@ func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toR
 	case !a.noRequeue:
 		reason = redo.Nacked
 	case redo.IsDLQ(a.sub.route):
-		return nil, deliveries, 0 // A dead-letter queue has no dead-letter queue.
+		return nil, deliveries, 0 // Messages in a dead-letter queue are never dead-lettered again.
 	default:
 		return deliveries, nil, redo.Rejected
 	}

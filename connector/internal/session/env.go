@@ -63,15 +63,15 @@ type Env struct {
 	// State that the server changes while it runs.
 	Stopping          atomic.Bool  // Shutdown has begun
 	Draining          atomic.Bool  // an operator has drained the node, so it accepts no clients
-	MaxBody           atomic.Int64 // limits.body in bytes, or less if NATS accepts less
+	MaxBody           atomic.Int64 // the maximum body size in bytes: limits.body, or less if NATS requires it
 	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
 
 	// State that only this package and package registry use.
 	Stats              Stats
 	MemoryGuard        *pressure.Guard  // nil without memory_limit
 	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	failureCounts      failureCounter   // NACKs and ack timeouts, by message
-	disconnectCounts   failureCounter   // how often a connection was lost while a message was its oldest unacked message
+	failureCounts      failureCounter   // counts the NACKs and ack timeouts of each message
+	disconnectCounts   failureCounter   // per message, the connections lost while it was their oldest unacked message
 	unprefixedChannels unprefixedChannels
 	subscriberCounts   subscriberCounts
 }

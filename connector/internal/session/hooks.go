@@ -80,14 +80,16 @@ func (c *Conn) callHook(hookName string, call func() error) (err error) {
 		return clientErr
 	case c.env.Stopping.Load(), c.env.Draining.Load() && c.transport != traffic.Local:
 		c.log.Debug("a hook failed while the server stops", "hook", hookName, "err", err)
-		return ErrStopping // The hook's context was probably canceled. The client will reconnect.
+		// The hook probably failed because the shutdown canceled its context. ErrStopping closes the connection without
+		// an ERROR frame, so the client reconnects.
+		return ErrStopping
 	}
 	return errors.New("hook " + hookName + ": " + err.Error())
 }
 
 // notifyHook is callHook for hooks that return no result.
 func (c *Conn) notifyHook(hookName string, call func()) {
-	_ = c.callHook(hookName, func() error { // callHook logs a panic.
+	_ = c.callHook(hookName, func() error { // The only possible error is a panic, which callHook logs.
 		call()
 		return nil
 	})
@@ -147,7 +149,9 @@ func checkUser(u *User) error {
 		return errors.New("hook Login: it returned neither a user nor an error")
 	}
 	if !u.Expires.IsZero() && !time.Now().Before(u.Expires) {
-		return errTokenExpired // Reject now, because frames could be handled before the expiry timer fires.
+		// Reject expired credentials here. If that were left to the expiry timer, the client could send frames before
+		// the timer fires.
+		return errTokenExpired
 	}
 	if u.Name == "" {
 		return nil

@@ -75,7 +75,8 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 		if err := c.setIdentity(identity); err != nil {
 			return err
 		}
-		// RecheckUser handles any reload after this point.
+		// Look the user up again, in case the users file was reloaded during the login. RecheckUser handles later
+		// reloads.
 		currentIdentity, err := c.env.Logins.Recheck(identity)
 		if err != nil || slices.Equal(currentIdentity.Roles, identity.Roles) {
 			return err
@@ -116,7 +117,7 @@ func (c *Conn) resetExpiryTimer() {
 // details. If logins from the client's address have failed too often, it sleeps before it returns.
 func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
-		return ErrStopping // The shutdown may have interrupted the check of valid credentials.
+		return ErrStopping // The credentials may be valid: the shutdown may have interrupted their verification.
 	}
 	code := auth.CodeIdentity
 	var refusedErr *auth.RefusedError
@@ -159,7 +160,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	if err := c.setIdentity(newIdentity); err != nil {
 		return c.rejectLogin(err)
 	}
-	c.RecheckPermissions() // The new token may have fewer roles.
+	c.RecheckPermissions() // The new token may lack a role that an existing subscription needs.
 	c.audit.Info("session.renewed", "session", c.sessionID, "until", newIdentity.Expires)
 	c.sendReceipt(c.receiptOf(f))
 	return nil

@@ -103,7 +103,9 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	if _, inTransaction := f.Lookup("transaction"); inTransaction && c.txBytes > 0 {
 		return true
 	}
-	c.memory.WaitingForClient.Store(c.txBytes > 0) // Open transactions must not hold their memory for the whole pause.
+	// Setting WaitingForClient lets the server close this connection to free the memory of its open transactions.
+	// Otherwise that memory would stay in use for as long as publishers are paused.
+	c.memory.WaitingForClient.Store(c.txBytes > 0)
 	defer c.memory.WaitingForClient.Store(false)
 	return c.env.MemoryGuard.Wait(c.reader.Done)
 }

@@ -19,7 +19,7 @@ func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 	setting config.QueueSetting,
 ) (options bridge.QueueOptions, err error) {
 	if route.Binding != nil {
-		return options, headers.CheckSupported(f, headers.SubscribeBoundQueue)
+		return options, headers.CheckSupported(f, headers.ScopeSubscribeBoundQueue)
 	}
 	if options.Expires, err = c.parseQueueExpiry(f, route.Channel); err != nil {
 		return options, err

@@ -25,7 +25,7 @@ func privateDestOf(route router.Route) privateDest { return privateDest{route.Pa
 // the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
 // replaces it.
 func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.SubscribeReply); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeReply); err != nil {
 		return err
 	}
 	if durable, err := headers.Bool(f, "durable"); err != nil {
@@ -69,7 +69,7 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 		return err
 	}
 	if route.Pattern == router.Reply && rpc.IsAddress(route.Channel) {
-		return nil // The client is forwarding a reply address that it received.
+		return nil // The header already holds a reply address, which the client is forwarding.
 	}
 	s, err := c.replySubscription(h.Value, route)
 	if err != nil {
@@ -89,7 +89,8 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 		return nil, clienterr.Newf("header reply-to names %s, which is not subscribed on this connection",
 			clienterr.Sanitize(destination))
 	}
-	if c.transport == traffic.Local { // The connection is shared, so the reply would reach the next caller of Publish.
+	// All of the host application's Publish calls share one connection, so a reply would reach the wrong caller.
+	if c.transport == traffic.Local {
 		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; "+
 			"name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
 	}

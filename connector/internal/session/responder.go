@@ -31,7 +31,7 @@ var _ rpc.Responder = (*subscription)(nil)
 // subscribeResponder subscribes to /command or /query. The requests are distributed among all responders of the
 // destination, on all nodes.
 func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.SubscribeResponder); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeResponder); err != nil {
 		return err
 	}
 	if c.requestReplyToPrefix == "" {

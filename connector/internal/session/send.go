@@ -167,15 +167,15 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
 	switch route.Pattern {
 	case router.Queues:
-		if err = headers.CheckSupported(f, headers.SendQueue); err == nil && route.Binding != nil {
-			err = headers.CheckSupported(f, headers.SendBoundQueue)
+		if err = headers.CheckSupported(f, headers.ScopeSendQueue); err == nil && route.Binding != nil {
+			err = headers.CheckSupported(f, headers.ScopeSendBoundQueue)
 		}
 	case router.Store:
-		err = headers.CheckSupported(f, headers.SendStored)
+		err = headers.CheckSupported(f, headers.ScopeSendStored)
 	case router.Commands, router.Queries:
-		return headers.CheckSupported(f, headers.SendRequest)
+		return headers.CheckSupported(f, headers.ScopeSendRequest)
 	default:
-		err = headers.CheckSupported(f, headers.SendTopic)
+		err = headers.CheckSupported(f, headers.ScopeSendTopic)
 	}
 	if err == nil {
 		err = c.rewriteReplyTo(f)

@@ -90,7 +90,9 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 			if err := c.bufferSend(targetFrame, s, string(tx), expansion.Intermediates); err != nil {
 				return err
 			}
-			expansion.Intermediates = nil // COMMIT needs to check the exchanges only once.
+			// Only the first buffered SEND carries the intermediate exchanges, so COMMIT rechecks their permissions
+			// only once.
+			expansion.Intermediates = nil
 		}
 		c.sendReceipt(c.receiptOf(f))
 		return nil
@@ -145,7 +147,7 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 		return isStored
 	})
 	slot := c.reserveReceipt(receipt, len(f.Body), nil)
-	operationCount := 1 // This function calls done once itself.
+	operationCount := 1 // The count starts at 1 for the call of done that sendAll makes itself.
 	if len(storedSends) > 0 {
 		operationCount++
 	}
@@ -224,7 +226,8 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 			err = errors.New("it takes a SEND of its own only")
 		}
 		if err != nil {
-			// The error is not wrapped, so that the client does not see its text.
+			// Copy the text of err instead of wrapping it. The result then counts as an internal error, whose details
+			// are hidden from the client.
 			return nil, errors.New("an exchange of the program named " + name + ": " + err.Error())
 		}
 		targets = append(targets, exchange.Target{Destination: name, Route: route})

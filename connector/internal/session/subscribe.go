@@ -34,7 +34,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
-	if err := headers.CheckSupported(f, headers.SubscribeAny); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeAny); err != nil {
 		return err
 	}
 	if err := c.checkSubscriptionLimit(); err != nil {
@@ -66,7 +66,8 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		s.releaseSubscriberSlot()
 		return err
 	}
-	return c.reauthorize(s) // Check again, because a policy reload before s was registered would have missed it.
+	// Check the permission again. If the policy was reloaded before s was registered, RecheckPermissions did not see s.
+	return c.reauthorize(s)
 }
 
 // subscribeByPattern starts s in the way that its destination's pattern requires.
@@ -162,7 +163,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	} else if wantsStored {
 		return c.subscribeStored(f, s)
 	}
-	if err := headers.CheckSupported(f, headers.SubscribeTopic); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeTopic); err != nil {
 		return err
 	}
 	group, err := headers.GroupName(f)
@@ -199,7 +200,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	c.registerSubscription(s)
 	operationDone(nil)
 	if !s.precedesLaterSends() {
-		<-confirmed // Later SENDs must not overtake the subscription.
+		<-confirmed // Wait for NATS to confirm the subscription, so that it receives this client's later SENDs.
 	}
 	return nil
 }
@@ -221,7 +222,7 @@ func (s *subscription) parseNoLocal(f *frame.Frame) error {
 
 // subscribeQueue subscribes to a queue as a consumer or as a browser.
 func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.SubscribeQueue); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeQueue); err != nil {
 		return err
 	}
 	if isBrowser, err := headers.Bool(f, "browser"); err != nil {
@@ -229,7 +230,7 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 	} else if isBrowser {
 		return c.subscribeBrowser(f, s)
 	}
-	if err := headers.CheckSupported(f, headers.SubscribeQueueConsumer); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeQueueConsumer); err != nil {
 		return err
 	}
 	setting := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
@@ -301,7 +302,7 @@ func (c *Conn) parsePrefetch(f *frame.Frame) (int, error) {
 	case !hasPrefetchHeader:
 		n = c.env.Queues.Prefetch
 	case n == 0:
-		n = limit // As in RabbitMQ, 0 means no limit.
+		n = limit // As in RabbitMQ, a prefetch of 0 means unlimited, so only limits.unacked applies.
 	}
 	return min(n, limit), err
 }

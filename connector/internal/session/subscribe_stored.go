@@ -25,11 +25,11 @@ func (c *Conn) wantsStoredMessages(f *frame.Frame) (bool, error) {
 // subscribeStored subscribes to a stored topic. The subscription is durable if the frame gives a durable name.
 // Otherwise it is ephemeral and ends with the connection.
 func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.SubscribeStored); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeStored); err != nil {
 		return err
 	}
 	if binding := s.route.Binding; binding != nil && binding.Consumer != "" {
-		if err := headers.CheckSupported(f, headers.SubscribeBoundConsumer); err != nil {
+		if err := headers.CheckSupported(f, headers.ScopeSubscribeBoundConsumer); err != nil {
 			return err
 		}
 		return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{}))
@@ -62,7 +62,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK only free prefetch credit, if the
 // client has set prefetch-count.
 func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.Start) error {
-	if err := headers.CheckSupported(f, headers.SubscribeReplay); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeReplay); err != nil {
 		return err
 	}
 	end, err := headers.ReplayEnd(f)
@@ -75,7 +75,9 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	if start == nil {
 		start = &stream.Start{}
 		if end.AtSnapshot {
-			start.Kind = stream.StartFirst // Starting at new messages would give an empty replay.
+			// The replay ends at the newest stored message, so the default start (new messages only) would deliver no
+			// messages.
+			start.Kind = stream.StartFirst
 		}
 	}
 	if s.mode != ackAuto {
@@ -106,7 +108,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 // subscribeVirtualTopic subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable
 // subscription to the topic, shared by all of the queue's subscribers.
 func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic router.Route) error {
-	for _, scope := range []headers.Scope{headers.SubscribeQueue, headers.SubscribeQueueConsumer, headers.SubscribeVirtualTopic} {
+	for _, scope := range []headers.Scope{headers.ScopeSubscribeQueue, headers.ScopeSubscribeQueueConsumer, headers.ScopeSubscribeVirtualTopic} {
 		if err := headers.CheckSupported(f, scope); err != nil {
 			return err
 		}

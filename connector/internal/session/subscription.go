@@ -58,11 +58,11 @@ type subscription struct {
 	prefetch         int                // the maximum number of unacked messages; 0 means no limit
 	ackWait          time.Duration
 	maxDeliveries    int    // the number of failures after which a message is dead-lettered
-	framePrefix      string // the start of a MESSAGE frame, up to the message number
-	ackPrefix        string // the ack header up to the message number; empty with ack:auto
+	framePrefix      string // the encoded start of each MESSAGE frame, up to the number in its message id
+	ackPrefix        string // the encoded ack header without the message number; empty with ack:auto
 	topicSub         backend.TopicSubscription
-	wildcardParent   *parentSub      // also receives topic a for a live subscription to a.>
-	parentRoute      *router.Route   // the route of a, if a subscription to a.> also reads a
+	wildcardParent   *parentSub      // for a live subscription to a.>, the extra subscription to topic a
+	parentRoute      *router.Route   // the route of topic a, if this is a subscription to a.> that also reads a
 	responderService backend.Service // set for /command and /query
 	key              string          // the key in Conn.subs
 	rawDestination   string          // the destination as the client wrote it
@@ -75,15 +75,15 @@ type subscription struct {
 	// Guarded by conn.mu.
 	pull                    backend.Pull
 	awaitsReceipt           bool   // the RECEIPT of the SUBSCRIBE has not been queued yet
-	framesBeforeReceipt     []byte // MESSAGE frames held back until that RECEIPT
+	framesBeforeReceipt     []byte // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
 	frameCountBeforeReceipt uint32
 	unreportedDrops         int    // dropped messages not yet reported to the Dropped hook
 	droppedCount            uint64 // messages dropped by the slow-consumer policy
 	closed                  bool
 	replacedBy              *subscription         // the explicit subscription that replaced this implicit subscription
-	lastMsgNum              uint64                // the number of the newest message, which ends its message id
+	lastMsgNum              uint64                // the number of the newest message; the last part of its message id
 	pendingAcks             map[uint64]pendingAck // deliveries that await the client's ack, by message number
-	ackFloor                uint64                // with ack:client, no message up to this number is pending
+	ackFloor                uint64                // with ack:client, no message up to this number awaits an ack
 	unackedCount            int                   // the number of deliveries that still need an ack to JetStream
 	lastAckAt               time.Time             // when the client last sent an ACK or NACK
 	timedOutMsgNums         []uint64              // the numbers of messages whose ack timeout has expired
@@ -198,7 +198,8 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, shared bool, or
 		closed := s.applySlowConsumerPolicy()
 		return false, !closed, closed
 	}
-	wasEmpty := c.outbox.IsEmpty() // Otherwise the writer has already been woken.
+	// The writer needs waking only if the outbox was empty. Otherwise it was woken for the earlier frames.
+	wasEmpty := c.outbox.IsEmpty()
 	s.queueMessage(headersAndBody, shared, origin)
 	return true, false, wasEmpty && !s.awaitsReceipt
 }
@@ -306,7 +307,8 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 		}
 	}
 	for n, p := range s.pendingAcks {
-		// If the client acked recently, this message may still be in its prefetch buffer.
+		// A message does not time out while the client keeps acking other messages, because it may still be waiting in
+		// the client's prefetch buffer.
 		if now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue

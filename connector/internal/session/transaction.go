@@ -174,7 +174,9 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if id != "" { // Check this first, because the acks of a repeated COMMIT are no longer valid.
+	// Detect a repeated COMMIT before planCommit validates the acks. The first COMMIT has already applied them, so they
+	// could be rejected as invalid.
+	if id != "" {
 		committed, err := c.env.Backend.WasCommitted(id)
 		if err != nil {
 			return err
@@ -185,7 +187,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 			return nil
 		}
 	}
-	// An empty transaction needs no permission, so its x-dedup-id is not stored. Otherwise any client could store ids.
+	// The x-dedup-id of an empty transaction is not stored. Such a transaction needs no permission, so any client could
+	// otherwise fill the store with ids.
 	p, err := c.planCommit(t, id != "" && len(t.steps) > 0)
 	if err != nil {
 		return err
@@ -196,7 +199,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		c.commitDirectly(p, complete)
 		return nil
 	}
-	// Block the reader until the messages are stored, so that the unstored SENDs and later frames follow them.
+	// Wait here until JetStream has stored the transaction's messages. Otherwise its SENDs that bypass JetStream, and
+	// the client's later frames, could take effect first.
 	var commitErr error
 	if p.needsRedoRecord {
 		commitErr = c.commitWithRedo(p, id)
@@ -340,9 +344,13 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	err := c.env.Backend.Commit(tx)
 	switch {
 	case errors.Is(err, redo.ErrInDoubt):
-		return err // The commit may still be applied. If not, the messages are redelivered after the ack wait.
+		// The commit may still take effect, so the acked messages are not requeued. If it does not, JetStream
+		// redelivers them after the ack timeout.
+		return err
 	case errors.Is(err, stream.ErrDuplicate):
-		c.env.Backend.ConfirmAck(tx.Acks, func(error) {}) // These messages were redelivered after the first commit.
+		// The transaction had already been committed, but the messages that it acks were redelivered since. Ack them
+		// again.
+		c.env.Backend.ConfirmAck(tx.Acks, func(error) {})
 		return err
 	case err != nil:
 		if requeueErr := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); requeueErr != nil {
@@ -407,7 +415,9 @@ func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.
 	}
 	deliveriesPerAck = make([][]stream.Delivery, len(acks))
 	for i, ack := range acks {
-		deliveriesPerAck[i], _ = c.removeUnacked(ack, nil) // An earlier cumulative ack may have covered it.
+		// The acks were validated above. An error only means that an earlier cumulative ack has already removed the
+		// message.
+		deliveriesPerAck[i], _ = c.removeUnacked(ack, nil)
 	}
 	return deliveriesPerAck, oldestDeliveredAt, nil
 }

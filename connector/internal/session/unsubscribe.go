@@ -35,7 +35,8 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	c.closeSubscription(s)
 	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
 	done := stream.AfterAll(2, func(error) { c.completeReceipt(slot, nil) })
-	c.runInBackground(func() { // In the background, so that the hook does not delay the requeue.
+	// Requeue the unacked messages in the background, so that a slow Unsubscribed hook does not delay them.
+	c.runInBackground(func() {
 		s.closeBackend()
 		done(nil)
 	})

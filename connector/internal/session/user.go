@@ -15,7 +15,7 @@ import (
 // subscribeUser subscribes to /user. It needs no NATS subscription, because the node receives the messages for all
 // users and passes them to DeliverToUser.
 func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.SubscribeUser); err != nil {
+	if err := headers.CheckSupported(f, headers.ScopeSubscribeUser); err != nil {
 		return err
 	}
 	if err := s.parseNoLocal(f); err != nil {

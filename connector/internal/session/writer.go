@@ -66,7 +66,7 @@ func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Ti
 	defer timer.Stop()
 	select {
 	case <-c.writerWake:
-		runtime.Gosched() // Yield, as above.
+		runtime.Gosched() // Let other goroutines add messages to the outbox, so that one write carries many.
 		return true
 	case <-timer.C:
 	}
@@ -125,7 +125,8 @@ func (c *Conn) abortStalled() {
 	}
 	c.mu.Unlock()
 	c.closeNow()
-	if isFirstCause && !c.env.Stopping.Load() { // During a shutdown the timeout is shorter, so do not report the client.
+	// Do not audit the client as slow during a shutdown, when the write timeout is shorter than limits.write_stall.
+	if isFirstCause && !c.env.Stopping.Load() {
 		c.audit.Warn("client.slow", "session", sessionID, "reason", "limits.write_stall")
 	}
 }

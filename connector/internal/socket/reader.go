@@ -141,7 +141,7 @@ func (r *Reader) Interrupt() {
 	r.MarkDone()
 	r.mu.Lock()
 	r.interrupted = true
-	_ = r.conn.SetReadDeadline(time.Unix(1, 0)) // Fails only on a closed socket.
+	_ = r.conn.SetReadDeadline(time.Unix(1, 0)) // A deadline in the past interrupts a blocked read.
 	r.mu.Unlock()
 }
 

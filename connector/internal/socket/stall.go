@@ -49,7 +49,7 @@ func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
 	defer g.mu.Unlock()
 	if !g.stopped && (g.timeout == 0 || g.timeout > timeout) {
 		g.timeout = timeout
-		_ = nc.SetWriteDeadline(time.Now().Add(timeout)) // Fails only on a closed socket.
+		_ = nc.SetWriteDeadline(time.Now().Add(timeout)) // The error is ignored; it only means that the socket is closed.
 	}
 }
 
@@ -57,6 +57,6 @@ func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
 func (g *StallGuard) Stop(nc net.Conn) {
 	g.mu.Lock()
 	g.stopped = true
-	_ = nc.SetWriteDeadline(time.Unix(1, 0)) // Fails only on a closed socket.
+	_ = nc.SetWriteDeadline(time.Unix(1, 0)) // A deadline in the past interrupts a blocked write.
 	g.mu.Unlock()
 }

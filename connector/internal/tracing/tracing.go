@@ -47,7 +47,8 @@ func startSpan(tracer trace.Tracer, connectionID, operation string, kind trace.S
 	_, span := tracer.Start(ctx, "stomp "+operation, trace.WithSpanKind(kind), trace.WithAttributes(
 		attribute.String("messaging.system", "stomp"),
 		attribute.String("messaging.operation.name", operation),
-		// Invalid UTF-8 in one attribute would make the whole export fail.
+		// The destination is sanitized, because invalid UTF-8 in one attribute would make the export of all spans in
+		// the batch fail.
 		attribute.String("messaging.destination.name", clienterr.Printable(string(h.destination))),
 		attribute.String("messaging.client.id", connectionID),
 	))
@@ -73,7 +74,7 @@ func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Vers
 	for line := range bytes.SplitSeq(headersAndBody, []byte("\n")) {
 		name, value, ok := bytes.Cut(line, []byte(":"))
 		if !ok {
-			break // The body follows.
+			break // An empty line ends the headers.
 		}
 		h.collectHeader(name, value)
 	}

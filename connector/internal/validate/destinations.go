@@ -15,8 +15,8 @@ func (v *validator) checkDestinations(c Input) {
 	r, err := router.New(router.Config{BareNames: d.BareNames, DefaultPattern: d.DefaultPattern, Subjects: router.Subjects(d.Subjects)})
 	if err != nil {
 		v.addRouterErrors(err)
-		// Destination syntax barely depends on the invalid settings, so check the remaining settings with a default
-		// router.
+		// The router settings are invalid. Continue with a default router, which parses destinations almost
+		// identically, so that errors in the remaining settings are reported too.
 		if r, err = router.New(router.DefaultConfig()); err != nil {
 			panic("the router refuses its own defaults: " + err.Error())
 		}

@@ -28,7 +28,8 @@ import (
 // rate of a NATS server that syncs every write, and with RabbitMQ if it is installed. As root, all servers share a new
 // ext4 file system. Otherwise they use the temporary directory.
 func BenchmarkDurable(b *testing.B) {
-	getServer(b) // Starting the shared server determines and prints which cores are used.
+	// This call is needed only for its side effect: starting the shared server chooses and prints the CPU cores to use.
+	getServer(b)
 	dir := durableDir(b)
 	servers := []durableServer{startNatstomp(b, dir), startSyncAlwaysNATS(b, dir)}
 	if _, err := os.Stat(rabbitMQPath); err == nil && !isSmokeRun() {
@@ -182,7 +183,9 @@ func connectSTOMPProducer(p *pipeline, storedCounter *messageCounter, address, h
 	p.startReader(func() error { return countReceipts(c.NetConn(), storedCounter) })
 	var frames []byte
 	names, nextQueue := queueNames(queueCount), 0
-	frameCount := maxInFlight + queueCount // Enough frames to send maxInFlight messages starting at any queue.
+	// Each batch is a slice of frames that may start at any queue, so frames needs queueCount entries beyond
+	// maxInFlight.
+	frameCount := maxInFlight + queueCount
 	for i := range frameCount {
 		frames = append(frames, encodeSendFrames(1, "/queue/"+names[i%queueCount], "receipt:1\n"+headers)...)
 	}

@@ -46,10 +46,13 @@ func BenchmarkLatency(b *testing.B) {
 
 // latencyMeter measures the latency of each message in a pipeline that has one subscriber.
 type latencyMeter struct {
-	pipeline      *pipeline
-	startTime     time.Time
-	sentAt        [1024]atomic.Int64 // send times in ns since startTime; a ring buffer indexed by message number
-	latencyMicros []float64          // Needs no lock: the receiver appends before it updates its counter.
+	pipeline  *pipeline
+	startTime time.Time
+	// sentAt is a ring buffer of send times, indexed by message number. Each is in nanoseconds since startTime.
+	sentAt [1024]atomic.Int64
+	// latencyMicros holds one latency per message, in microseconds. It needs no lock, because the sender reads it only
+	// after the receiver has appended the latencies and then counted the messages.
+	latencyMicros []float64
 }
 
 func newLatencyMeter(p *pipeline) *latencyMeter {

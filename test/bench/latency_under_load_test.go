@@ -46,7 +46,7 @@ func BenchmarkLatencyBeside(b *testing.B) {
 				}
 				return meter.latencyMicros
 			}
-			measure() // Discard the first measurement, while the server finishes storing the backlog.
+			measure() // The first measurement is discarded, because the server may still be busy storing the backlog.
 			baselineLatencies := measure()
 			var bytesRead atomic.Int64
 			stop := startBulkReaders(b, srv, &bytesRead, append([]string{"id", "0", "destination", bulk.destination}, bulk.subscribeHeaders...))

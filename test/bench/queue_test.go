@@ -118,7 +118,8 @@ type queuePipeline struct {
 // queueResults holds the measurements of one pipeline.
 type queueResults struct {
 	storeRates, consumeRates []float64 // messages per second, one value per turn
-	receiptLatencies         []float64 // microseconds from each SEND to its RECEIPT; only if maxInFlight is 1
+	// receiptLatencies holds the microseconds from each SEND to its RECEIPT. It is filled only if maxInFlight is 1.
+	receiptLatencies []float64
 }
 
 // produceAndConsume calls produce and then waits until all messages are consumed. It records the rates in r and returns
@@ -244,7 +245,7 @@ func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string,
 	}
 	q.onClose(func() { _ = producer.Close() })
 	q.startReader(func() error { return countReceipts(producer, q.storedCounter) })
-	// Receipt ids need not be unique, and the server sends receipts in order.
+	// All SEND frames use the same receipt ID, because the benchmark only counts the receipts.
 	q.send = roundRobinSender([]net.Conn{producer}, encodeSendFrames(load.maxInFlight, destination, "receipt:1\n"), load.maxInFlight)
 	_, err = q.openStream(srv, channel)
 	return err
@@ -310,7 +311,7 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 	if err != nil {
 		return err
 	}
-	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.maxInFlight+1), // This limit is never reached.
+	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.maxInFlight+1),
 		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { q.storedCounter.add(1) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { q.fail(err) }))
 	if err != nil {

@@ -31,7 +31,8 @@ func benchRequest(b *testing.B, srv *testserver.Server, maxInFlight int) {
 	b.Cleanup(responder.close)
 	nc, err := connectNATS(responder, srv.NATSURL)
 	if err == nil {
-		_, err = nc.Subscribe(requestSubject, func(m *nats.Msg) { _ = m.Respond(payload) }) // A lost reply fails the requester.
+		// The error of Respond can be ignored, because a requester that gets no reply fails the benchmark.
+		_, err = nc.Subscribe(requestSubject, func(m *nats.Msg) { _ = m.Respond(payload) })
 	}
 	if err == nil {
 		err = nc.Flush()

@@ -12,7 +12,7 @@ const (
 	// turnDuration is how long one kind of client, such as STOMP or nats.go, runs before the benchmark switches to the
 	// next kind. Such a period is called a turn.
 	turnDuration = 200 * time.Millisecond
-	// shortTurnDuration replaces turnDuration for warm-up turns and in smoke runs.
+	// shortTurnDuration replaces turnDuration during warm-up, and in runs that only check that the benchmarks work.
 	shortTurnDuration = 10 * time.Millisecond
 	// minRounds is the minimum number of rounds in a benchmark. In each round, every kind of client is measured once.
 	minRounds = 9
@@ -24,8 +24,9 @@ func isSmokeRun() bool {
 	return f != nil && strings.HasSuffix(f.Value.String(), "x")
 }
 
-// runRounds calls round with the duration of one turn, as often as -benchtime requires. Except in a smoke run, it calls
-// round at least minRounds times, so that the median is meaningful.
+// runRounds calls round as often as -benchtime requires. The argument of round says how long to measure each kind of
+// client. If -benchtime is a duration, runRounds calls round at least minRounds times, so that the median is
+// meaningful.
 func runRounds(b *testing.B, round func(time.Duration)) {
 	// One operation is a round of fixed duration, so ns/op is meaningless.
 	defer func() { b.ReportMetric(0, "ns/op") }()
@@ -58,7 +59,8 @@ func quantile(values []float64, q float64) float64 {
 	return sorted[min(max(i, 0), len(sorted)-1)]
 }
 
-// reportRatio reports the metric numerator/denominator, except in a smoke run or if the denominator is unknown (0).
+// reportRatio reports numerator/denominator as a benchmark metric. It reports nothing if the denominator is 0, or if
+// the run only checks that the benchmarks work.
 func reportRatio(b *testing.B, numerator, denominator float64, unit string) {
 	if denominator > 0 && !isSmokeRun() {
 		b.ReportMetric(numerator/denominator, unit)

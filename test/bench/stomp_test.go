@@ -79,8 +79,8 @@ func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
 	}
 }
 
-// predictSize is the fast path. It returns the size of the frame at the start of b if that frame is a complete MESSAGE
-// with the same layout as the previous one. Otherwise it returns 0.
+// predictSize finds the size of the frame at the start of b without parsing it. That works only for a complete MESSAGE
+// with the same layout as the previous MESSAGE. Otherwise predictSize returns 0.
 func (s *stompScanner) predictSize(b []byte) int {
 	size := s.lastHeadSize + s.lastBodySize + 1
 	if s.lastHeadSize > 0 && len(b) >= size && b[size-1] == 0 && string(b[:len(messagePrefix)]) == messagePrefix &&

@@ -75,7 +75,7 @@ func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
 	})
 	stompRate, natsGoRate, rawNATSRate := median(rates[0]), median(rates[1]), median(rates[2])
 	b.ReportMetric(stompRate, "deliveries/s")
-	b.ReportMetric(0, "lost") // A lost message would already have failed the benchmark.
+	b.ReportMetric(0, "lost") // This metric is always 0, because a lost message fails the benchmark earlier.
 	reportRatio(b, stompRate, natsGoRate, "ratio_to_natsgo")
 	reportRatio(b, stompRate, rawNATSRate, "ratio_to_raw")
 	reportRatio(b, cpuCosts[0].secondsPerMessage(), cpuCosts[2].secondsPerMessage(), "cpu_ratio_to_raw")

@@ -32,7 +32,8 @@ func TestConformance(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	scripts := loadCoreScripts(t)
-	// Additional topics of the scripts about stored and virtual topics.
+	// natstomp needs NATS permissions for every topic that the scripts use. The scripts about stored and virtual topics
+	// use these fixed names in addition to their own prefix.
 	topics := []string{`"kept.>", "also.>", "VirtualTopic.>"`}
 	for name := range scripts {
 		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))
@@ -121,7 +122,8 @@ func (pool *serverPool) stop(t *testing.T) {
 	}
 }
 
-// loadCoreScripts returns the selected scripts that can share a store, keyed by the ${id} that they run with.
+// loadCoreScripts returns the conformance scripts in scriptGroups that can run against one shared NATS server. The map
+// key is the unique name that replaces ${id} in the script.
 func loadCoreScripts(t *testing.T) map[string]*conformance.Script {
 	t.Helper()
 	all, err := conformance.Load(os.DirFS(filepath.Join("..", "conformance", "testdata")))

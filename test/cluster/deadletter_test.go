@@ -22,10 +22,11 @@ const (
 
 // nackingConsumer nacks every message in nackedQueue, and also reads the dead-letter queue.
 type nackingConsumer struct {
-	srv            *testserver.Server
-	conn           *stompclient.Conn
-	deliveries     map[string]int             // number of deliveries by body
-	deadLetterSeqs map[string]map[string]bool // set of x-seq values in the dead-letter queue by body
+	srv        *testserver.Server
+	conn       *stompclient.Conn
+	deliveries map[string]int // number of deliveries by body
+	// deadLetterSeqs maps each message body to the stream sequences (x-seq) that it had in the dead-letter queue.
+	deadLetterSeqs map[string]map[string]bool
 }
 
 // run sends messageCount messages, nacks them until all are dead-lettered, and checks how often each was delivered. If
@@ -46,7 +47,8 @@ func (nacker *nackingConsumer) run(t *testing.T, messageCount int, injectFailure
 		}
 		nacker.handleNextMessage(t)
 	}
-	// Read both queues up to an end marker to catch extra deliveries.
+	// Send a final "end" message to the nacked queue and to the dead-letter queue, and read until both have arrived.
+	// Any extra delivery arrives before them and is counted.
 	c = rig.Connect(t, nacker.srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send(nackedQueue, "end"))
 	c.SendFrameWithReceipt(rig.Send(deadLetterQueue, "end"))
@@ -91,7 +93,8 @@ func (nacker *nackingConsumer) handleNextMessage(t *testing.T) {
 		if nacker.deadLetterSeqs[body] == nil {
 			nacker.deadLetterSeqs[body] = map[string]bool{}
 		}
-		nacker.deadLetterSeqs[body][f.Get("x-seq")] = true // A redelivery has the same x-seq and is not a duplicate.
+		// A redelivery has the same x-seq, so only a message that was stored twice adds a second entry.
+		nacker.deadLetterSeqs[body][f.Get("x-seq")] = true
 	} else if nacker.deliveries[body]++; body != "end" {
 		command = "NACK"
 	}
@@ -255,7 +258,7 @@ func TestCommitOverKilledLeaders(t *testing.T) {
 		}
 	}()
 	for _, stream := range []string{"natstomp_redo", rig.QueueStream("steps.in"), rig.QueueStream("steps.a")} {
-		for range 3 { // Wait for three connections, each of which runs several transactions.
+		for range 3 { // Before each kill, let the worker finish three connections with several transactions each.
 			if err := <-results; err != nil {
 				t.Log(err)
 			}

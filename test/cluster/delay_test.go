@@ -54,7 +54,7 @@ func TestDelayOverCutLinks(t *testing.T) {
 			t.Errorf("%s is stored twice: as %s too", f, seq)
 		}
 		seqByBody[string(f.Body)] = f.Get("x-seq")
-		// An ACK without a receipt could be lost in the outage.
+		// Request a receipt, because an ACK without a receipt may be lost while the connection to NATS is interrupted.
 		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a"))
 	}
 	_, js := connectNative(t, n.url())

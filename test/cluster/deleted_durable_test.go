@@ -21,7 +21,8 @@ func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	unaffectedConsumer.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
 	deletedConsumer.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
 	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
-	firstMessage := unaffectedConsumer.ReadAny() // This subscription now has no credit and no open pull request.
+	// The unacked message fills the prefetch limit of 1, so natstomp stops pulling messages for this subscription.
+	firstMessage := unaffectedConsumer.ReadAny()
 	deletedConsumer.ReadAny()
 	deleter.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
 	if f := deletedConsumer.ReadAny(); f.Command != "ERROR" {

@@ -149,7 +149,8 @@ func TestKillDuringCommit(t *testing.T) {
 		for _, f := range tx[:len(tx)-1] {
 			worker.SendFrame(f)
 		}
-		worker.ExpectIdle() // Wait until the node has read all these frames.
+		// Wait until the node has read every frame of the transaction except the COMMIT, which is sent next.
+		worker.ExpectIdle()
 		proxy.remainingPublishes.Store(allowedPublishes)
 		worker.SendFrame(tx[len(tx)-1])
 		f, err := readAckResponse(worker)

@@ -108,7 +108,9 @@ func testDurableFailover(t *testing.T, destination string) {
 		pub.SendFrameWithReceipt(rig.Send(destination, body))
 	}
 	clientA.SendFrame(stompclient.New("ACK", "id", clientA.ReadAny().Get("ack")))
-	if got := clientA.ReadAny(); string(got.Body) != "2" { // This message is pulled after the ACK, so the ACK has reached NATS.
+	// natstomp requests message 2 only after it has forwarded the ACK for message 1. The arrival of message 2 therefore
+	// shows that the ACK has reached NATS.
+	if got := clientA.ReadAny(); string(got.Body) != "2" {
 		t.Fatalf("got %s, want the second message", got)
 	}
 	nodeA.Kill()
@@ -153,7 +155,8 @@ func TestTopicDurablesInACluster(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	var publishers, readers []*rig.Client // Connect before the kill, because CONNECT is refused during an outage.
+	// Connect the clients before killing the stream leader, because natstomp refuses CONNECT during a NATS outage.
+	var publishers, readers []*rig.Client
 	for i := range count {
 		publishers = append(publishers, rig.Connect(t, servers[i%2].TCPAddr))
 		readers = append(readers, rig.Connect(t, servers[(i+1)%2].TCPAddr, "client-id", "reader"))

@@ -150,7 +150,7 @@ func testStoreFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream
 func startResponder(t *testing.T, nc *nats.Conn, subject string) {
 	t.Helper()
 	_, err := nc.Subscribe(subject, func(m *nats.Msg) {
-		// The requester detects a lost reply.
+		// The error can be ignored, because the test fails if the requester gets no reply.
 		_ = m.RespondMsg(newNativeMessage("", m.Header.Get("kind"), string(m.Data)+" answered"))
 	})
 	if err == nil {
@@ -177,7 +177,7 @@ func testRequestToMicroService(t *testing.T, c *rig.Client, nc *nats.Conn, _ jet
 		Subject: "stomp.command.odd",
 		Handler: micro.HandlerFunc(func(r micro.Request) {
 			if string(r.Data()) == "fail" {
-				_ = r.Error("422", "not today", []byte("detail")) // The requester detects a lost reply.
+				_ = r.Error("422", "not today", []byte("detail")) // The test fails anyway if the requester gets no reply.
 				return
 			}
 			_ = r.Respond([]byte("done"))

@@ -158,7 +158,7 @@ func TestSessionOverAnOutage(t *testing.T) {
 		}
 	}
 	_, js := connectNative(t, n.url())
-	// The first two messages are acked, and the third is still unacked.
+	// Of the three messages in the queue "held", the client acked two during the outage. Only the third must remain.
 	poll.Until(t, func() error { return checkMessageCount(t, js, "held", 1) })
 }
 

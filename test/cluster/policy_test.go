@@ -176,7 +176,7 @@ func TestPolicyPush(t *testing.T) {
 	p.checkOutage(js)
 }
 
-// checkSubscriptions publishes on each node and checks that every session receives exactly those messages.
+// checkSubscriptions publishes one topic message on each node and checks that every session receives each message.
 func (p *policyNodes) checkSubscriptions(sessions []*rig.Client) {
 	p.t.Helper()
 	for i, node := range p.nodes {
@@ -207,7 +207,8 @@ func (p *policyNodes) checkOutage(js jetstream.JetStream) {
 		waitForReadiness(t, node, "ok")
 	}
 	for _, c := range rootSessions {
-		c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "t")) // The session has survived the outage.
+		// The receipt shows that the session has survived the NATS outage.
+		c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "t"))
 	}
 	if out, err := p.push("p, nobody, events, x, *, allow\np, nobody, events, y, *, allow\np, nobody, events, z, *, allow\n"); err != nil {
 		t.Fatalf("got %q, %v", out, err)

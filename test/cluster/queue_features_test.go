@@ -48,7 +48,9 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 		for k := range messagesPerRound {
 			pub.SendFrameWithReceipt(rig.Send("/queue/session", fmt.Sprintf("%d-%d", i, k)))
 		}
-		got := map[string]bool{} // Messages requeued by the previous consumer may arrive after newer messages.
+		// Collect the bodies in a set, because their order is not fixed: messages that the previous consumer left
+		// unacked may arrive after newer messages.
+		got := map[string]bool{}
 		for len(got) < messagesPerRound {
 			f := c.ReadAny()
 			if body := string(f.Body); body != "left" {
@@ -61,9 +63,11 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		// Vary the pause, so that the next consumer arrives before, during or after the deletion.
+		// Vary the time without a consumer, so that the next consumer arrives before, during or after the deletion of
+		// the expired queue.
 		time.Sleep(time.Duration(i*7919%3_000) * time.Millisecond)
-		if i == rounds/2 { // In one round, wait for the deletion however long it takes.
+		// In the middle round, wait until the expired queue is deleted, so that this case occurs at least once.
+		if i == rounds/2 {
 			poll.Until(t, func() error {
 				_, err := js.Stream(t.Context(), rig.QueueStream("session"))
 				if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -122,7 +126,7 @@ func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, j
 			t.Errorf("%s is stored twice: as %s too", f, seq)
 		}
 		seqByBody[string(f.Body)] = f.Get("x-seq")
-		// An ACK without a receipt could be lost in the outage.
+		// Request a receipt, because an ACK without a receipt may be lost while the stream has no leader.
 		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a"))
 	}
 	t.Logf("all came %v after the delay", time.Since(due).Round(time.Millisecond))

@@ -183,7 +183,8 @@ func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 		if err := errors.Join(l.errs...); err != nil {
 			t.Fatal(err)
 		}
-		// Check the sizes first, because the loop below holds the lock long enough to slow the consumers.
+		// Return early while fewer messages are delivered than receipted. Comparing the bodies one by one would hold
+		// l.mu long enough to slow the consumers.
 		if len(l.seqByBody) < len(l.receiptedBodies) {
 			return fmt.Errorf("%d of %d receipted messages were delivered", len(l.seqByBody), len(l.receiptedBodies))
 		}

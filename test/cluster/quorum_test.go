@@ -43,7 +43,7 @@ func TestNoQuorum(t *testing.T) {
 	if got := rig.Metric(t, srv.AdminAddr, "natstomp_store_alarm"); got != "1" {
 		t.Errorf("natstomp_store_alarm: got %s, want 1", got)
 	}
-	c = rig.Connect(t, srv.TCPAddr) // Clients are still served, because topics need no quorum.
+	c = rig.Connect(t, srv.TCPAddr) // natstomp still accepts clients, because topics work without a JetStream quorum.
 	c.Subscribe("s", "/topic/quorum")
 	c.SendFrameWithReceipt(rig.Send("/topic/other", "x"))
 	natsServers[0].start(t)

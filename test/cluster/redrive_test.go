@@ -74,7 +74,7 @@ func TestKillDuringRedrive(t *testing.T) {
 	for range deadLetterCount {
 		countsByBody[string(c.ExpectFrame("MESSAGE").Body)]++
 	}
-	c.ExpectIdle() // No duplicate follows.
+	c.ExpectIdle() // A duplicate message would arrive here and fail the test.
 	for i := range deadLetterCount {
 		if got := countsByBody[strconv.Itoa(i)]; got != 1 {
 			t.Errorf("message %d is back %d times", i, got)

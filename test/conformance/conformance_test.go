@@ -136,7 +136,7 @@ func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run s
 // launchServer starts natstomp in dir with the flags and the configuration file of script.
 func launchServer(dir string, script *conformance.Script) (*testserver.Server, error) {
 	if script.ConfigFileText != "" {
-		// natstomp finds this file in its working directory.
+		// natstomp loads natstomp.yaml from its working directory, so no flag is needed to name the file.
 		if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(script.ConfigFileText), 0o600); err != nil {
 			return nil, err
 		}

@@ -112,9 +112,11 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// checkElapsed returns err if it is not nil. Otherwise it checks the step's time bounds, as in [1s,3s]. The time counts
-// from the last step that sent data or closed a connection. That step can take long on a busy machine, so the time is
-// measured from both its start and its end.
+// checkElapsed returns err if it is not nil. Otherwise it checks the elapsed time against the step's time bounds, such
+// as [1s,3s].
+//
+// The time counts from the last action, which is a step that sent data or closed a connection. An action can take long
+// on a busy machine, so checkElapsed measures from both its start and its end.
 func (r *runner) checkElapsed(st step, err error) error {
 	if err != nil {
 		return err

@@ -33,7 +33,8 @@ func (r *runner) runNativeStep(st step) error {
 	if err != nil {
 		return err
 	}
-	// Longer than poll.Timeout, so that polling steps report their own error.
+	// The context lasts longer than poll.Timeout. A step that polls in vain then reports the unmet condition instead of
+	// a context error.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*poll.Timeout)
 	defer cancel()
 	target := r.expand(st.words[0])

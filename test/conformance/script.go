@@ -103,8 +103,8 @@ func (s *Script) HasStepsOnlyFor(version string) bool {
 	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.onlyVersions, version) })
 }
 
-// parseSetting parses a comment or setting at the top of the script. It reports whether the line is the first step
-// instead.
+// parseSetting parses one comment or setting line at the top of the script. If the line is neither, it is the script's
+// first step, and parseSetting returns true.
 func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 	switch {
 	case strings.HasPrefix(line, "#"):

@@ -97,7 +97,8 @@ func processJob(srv *testserver.Server) (job int, err error) {
 		}
 	}
 	f, err := c.Read(poll.Timeout)
-	if f.Command == "MESSAGE" { // Skip the next job, which is requeued when the connection closes.
+	// The next job may arrive before the RECEIPT. It can be skipped, because closing the connection requeues it.
+	if f.Command == "MESSAGE" {
 		f, err = c.Read(poll.Timeout)
 	}
 	if err == nil && f.Command != "RECEIPT" {

@@ -29,10 +29,11 @@ type disk struct {
 // operation is a write or a flush on the simulated disk. A flush has no data. When a flush completes, all writes that
 // were logged before it started are durable.
 type operation struct {
-	time       time.Time
-	data       []byte
-	offset     int64
-	flushedOps uint64 // for a flush, the number of operations that it covers
+	time   time.Time
+	data   []byte
+	offset int64
+	// flushedOps is set only for a flush. It is the number of operations that were logged before the flush started.
+	flushedOps uint64
 }
 
 var _ fs.NodeWriter = (*disk)(nil)
@@ -120,7 +121,9 @@ type cacheSurvivalMode int
 const (
 	keepNone cacheSurvivalMode = iota
 	keepHalf
-	keepHalfDuplicate // same as keepHalf, so that half of all cuts keep a random subset
+	// keepHalfDuplicate behaves like keepHalf. It exists so that twice as many power cuts keep a random half of the
+	// cached writes.
+	keepHalfDuplicate
 	keepAll
 	cacheSurvivalCount
 )

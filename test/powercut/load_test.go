@@ -33,8 +33,8 @@ const (
 	ackBatchInterval = 150 * time.Millisecond
 )
 
-// queueMaxBytes is the size limit of each queue. With a limit of 32 MiB or more, as in the default configuration,
-// JetStream stores messages in files of 8 MiB. It may rewrite each such file twice.
+// queueMaxBytes is the size limit of each queue. It is above 32 MiB so that JetStream uses message files of 8 MiB, as
+// it does in the default configuration. JetStream may rewrite each of these files twice.
 const queueMaxBytes = "100MiB"
 
 func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
@@ -58,7 +58,7 @@ type workload struct {
 
 	mu             sync.Mutex
 	histories      []messageHistory // guarded by mu; indexed by message number
-	sendingEndedAt uint64           // operation count when the senders finished
+	sendingEndedAt uint64           // number of disk operations when the senders finished
 }
 
 // addMessage registers a message that is about to be sent and returns its number.

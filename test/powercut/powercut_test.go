@@ -66,7 +66,9 @@ func TestPowerCuts(t *testing.T) {
 	}{
 		{"xfs", "fsync", 0, *cutCount, false},
 		{"ext4", "fsync", 0, *cutCount * 2 / 3, false},
-		{"xfs", "os", 4 * time.Second, 12, false}, // The goal is 1 s; the rest is a margin for busy machines.
+		// With durability "os", a power cut should lose at most the last 1 s of messages. The test allows 4 s, because
+		// the machine may be busy.
+		{"xfs", "os", 4 * time.Second, 12, false},
 		{"ext4", "os", 4 * time.Second, 12, false},
 		{"xfs", "fsync", 0, *cutCount / 3, true},
 		{"ext4", "fsync", 0, *cutCount / 3, true},
@@ -161,7 +163,9 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 		return r
 	}
 	defer srv.Kill()
-	mustSurviveByQueue := make([]map[int]bool, queueCount) // by queue and message number; true if the message must have survived
+	// mustSurviveByQueue holds the receipted messages of each queue, by message number. The value is true if the power
+	// cut was not allowed to lose the message.
+	mustSurviveByQueue := make([]map[int]bool, queueCount)
 	for number, h := range l.histories {
 		if h.receiptedAt == 0 || h.receiptedAt > cutPoint {
 			continue
@@ -194,7 +198,8 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 	return r
 }
 
-// readQueue sends an end marker to a queue and reads up to it. It compares the messages with wanted and updates r.
+// readQueue reads all messages of a queue, using a final "end" message to detect the end. It compares them with wanted
+// and adds the differences to the counts in r.
 func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queue int, wanted map[int]bool, r *cutResult) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)

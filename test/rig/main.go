@@ -16,7 +16,7 @@ import (
 // be nil, and removes the executables that testserver built. The run fails if cleanup returns an error or a goroutine
 // has leaked. leakOptions can exempt goroutines from the leak check.
 func Main(m *testing.M, cleanup func() error, leakOptions ...goleak.Option) {
-	// By default, the race detector makes each child process sleep for a second before it exits.
+	// Turn off the race detector's one-second sleep at process exit, which would delay the exit of every child process.
 	if err := os.Setenv("GORACE", strings.TrimSpace(os.Getenv("GORACE")+" atexit_sleep_ms=0")); err != nil {
 		panic(err)
 	}

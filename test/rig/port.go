@@ -10,8 +10,9 @@ import (
 
 const minPort, portCount = 20_000, 12_000
 
-// FreePorts tries ports in sequence, starting at the random portOffset. This keeps it from returning the port of
-// another test's server while that server is restarting.
+// FreePorts tries ports in sequence, starting at the random portOffset, and portsTried counts the ports tried so far.
+// Moving on in sequence keeps FreePorts from returning a port that is free only because another test's server is
+// restarting.
 var (
 	portOffset = rand.IntN(portCount) //nolint:gosec // no secret
 	portsTried atomic.Int64

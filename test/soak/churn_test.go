@@ -42,7 +42,7 @@ func TestChurn(t *testing.T) {
 	}
 	srv := testserver.Start(t, "--nats-embedded-config-file", config, "--log-level", "debug")
 	_, js := natstest.Connect(t, srv.NATSURL)
-	longLivedClient := rig.Connect(t, srv.TCPAddr) // This connection must survive the churn.
+	longLivedClient := rig.Connect(t, srv.TCPAddr) // This client must stay connected while others come and go.
 	longLivedClient.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
 	runChurn(t, srv, warmUpCycles)
 	client := &http.Client{Timeout: poll.Timeout, Transport: &http.Transport{}}
@@ -85,7 +85,8 @@ func drainChurnQueue(t *testing.T, srv *testserver.Server, js jetstream.JetStrea
 // It covers report FR-155 (see test/field/reports_test.go).
 func TestChurnGoroutines(t *testing.T) {
 	tier.Long(t)
-	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
+	// Logging is off, because a captured log would keep growing in the memory of the test process.
+	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil })
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	runChurn(t, srv, warmUpCycles)
 	goroutinesBefore := waitForStableValue(t, runtime.NumGoroutine)

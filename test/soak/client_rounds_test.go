@@ -27,7 +27,8 @@ var (
 // It covers report FR-155 (see test/field/reports_test.go).
 func TestClientRoundsDoNotLeak(t *testing.T) {
 	tier.Long(t)
-	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
+	// Logging is off, because a captured log would count as heap growth.
+	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil })
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	runRound := func(round int) {
 		conns := make([]*stompclient.Conn, clientsPerRound)
@@ -94,7 +95,7 @@ func openRoundClient(t *testing.T, srv *testserver.Server, uniqueName string) *s
 // liveHeapBytes returns the size of the heap after garbage collection.
 func liveHeapBytes() int64 {
 	runtime.GC()
-	runtime.GC() // The second collection frees the contents of sync.Pools.
+	runtime.GC() // sync.Pool contents are freed only by a second garbage collection.
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

@@ -150,7 +150,8 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, produc
 				addMessage("transaction", "t")
 			}
 			frames = append(frames, stompclient.New("COMMIT", "transaction", "t", "receipt", receipt).Encode("1.2")...)
-			// The delay starts at COMMIT, so the recorded due times are still lower bounds.
+			// The delay of a message in a transaction starts only at COMMIT. The message therefore never becomes due
+			// before the time that addMessage recorded.
 		case 1:
 			addMessage("receipt", receipt, "x-dedup-id", producerName+receipt)
 		default:

@@ -47,7 +47,9 @@ func TestManyDelayed(t *testing.T) {
 		startTime := time.Now()
 		sub.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "1")
 		_, js := natstest.Connect(t, srv.NATSURL)
-		for pendingCount := consumerInfo(t, js, "delay.many").NumPending; pendingCount > 0; { // Wait for as long as there is progress.
+		// Wait until natstomp has pulled every delayed message once. The timeout restarts whenever the pending count
+		// drops.
+		for pendingCount := consumerInfo(t, js, "delay.many").NumPending; pendingCount > 0; {
 			previousPending := pendingCount
 			poll.True(t, "the number of pending messages decreases", func() bool {
 				pendingCount = consumerInfo(t, js, "delay.many").NumPending

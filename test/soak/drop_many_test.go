@@ -64,8 +64,10 @@ func TestDropManyAtOnce(t *testing.T) {
 
 // massDropLog records the messages that the dropped consumers and the surviving consumer received.
 type massDropLog struct {
-	mu                 sync.Mutex
-	droppedReceivers   map[int][]int      // Guarded by mu. By message number, the indexes of the dropped consumers that received it.
+	mu sync.Mutex
+	// droppedReceivers maps each message number to the indexes of the dropped consumers that received the message. It
+	// is guarded by mu.
+	droppedReceivers   map[int][]int
 	survivorDeliveries []survivorDelivery // owned by consumeAll until it returns
 }
 
@@ -80,7 +82,7 @@ func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
 		f, err := v.conn.Expect("MESSAGE", 500*time.Millisecond)
 		var timeout net.Error
 		if errors.As(err, &timeout) && timeout.Timeout() {
-			break // The other consumers received all messages.
+			break // No message is left for this consumer, because the other consumers hold them all.
 		}
 		if err != nil {
 			return fmt.Errorf("victim %d: %w", i, err)

@@ -19,8 +19,8 @@ import (
 // pullSize is both the number of messages in each test queue and the prefetch of a consumer that is dropped.
 const pullSize = 1_000
 
-// maxRequeueDelay is the extra time allowed for redelivering the messages of a disconnected consumer. The test measures
-// how long another consumer takes to receive 99 % of them. It compares that with the time for new messages.
+// maxRequeueDelay is how much longer requeued messages may take to reach a consumer than new messages do. In both cases
+// the test measures the time until 99 % of the messages have arrived.
 var maxRequeueDelay = extendForRace(50 * time.Millisecond)
 
 // dropMethods lists the ways in which a consumer leaves. readsAllMessages is set if the consumer reads everything that
@@ -67,7 +67,9 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 	for _, mode := range []string{"auto", "client", "client-individual"} {
 		for _, method := range dropMethods {
 			if mode == "auto" && !method.readsAllMessages {
-				continue // With ack:auto unread messages in the socket are lost, so the expected set is unknown.
+				// Skip this combination. With ack:auto, messages that the consumer leaves unread in its socket are
+				// lost, so the test cannot know which messages to expect.
+				continue
 			}
 			for range repetitions {
 				round := len(latencies) + 1
@@ -75,7 +77,7 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 				queue := "/queue/drop/" + name
 				fillQueue(t, producer, queue, pullSize, bodySizeByAckMode[mode])
 				v := &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, receivedNumbers: map[int]bool{}, ackedNumbers: map[int]bool{}, allowAnyOrder: !checkOrder}
-				// Vary the number of messages read, from none to most of the pull.
+				// Vary how many messages the consumer reads before it disconnects, from 0 to 699.
 				if err := v.consume(queue, (round*137)%700); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
@@ -182,7 +184,7 @@ func (v *droppedConsumer) consume(queue string, count int) error {
 }
 
 func (v *droppedConsumer) recordMessage(f stompclient.Frame) int {
-	_, number, _ := parsePayload(f.Body) // A body that cannot be parsed yields 0, which no check expects.
+	_, number, _ := parsePayload(f.Body) // A malformed body yields 0, which is not a valid message number.
 	v.receivedNumbers[number] = true
 	return number
 }
@@ -228,7 +230,8 @@ func (v *droppedConsumer) halfClose() error {
 			v.recordMessage(f)
 		case err == nil:
 			return fmt.Errorf("got %s, want only messages", f)
-		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrInvalidFrame): // The last frame may be truncated.
+		// The server has closed the connection, possibly in the middle of a frame.
+		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrInvalidFrame):
 			v.droppedAt = time.Now()
 			return nil
 		default:

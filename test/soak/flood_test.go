@@ -32,8 +32,8 @@ func TestStatedLengths(t *testing.T) {
 	baselineLatency := healthyClient.measure(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	openFilesBefore := srv.OpenFileCount(t)
 	for _, flood := range []struct {
-		name, version, data string
-		staysOpen           bool // The server waits for the rest of the frame.
+		name, version, incompleteFrame string
+		staysOpen                      bool // staysOpen is true if the server must keep the connection open and wait for the rest of the frame.
 	}{
 		{"4 GiB", "1.2", "SEND\ndestination:/topic/flood\ncontent-length:4294967296\n\nx", false},
 		{"the largest body", "1.2", "SEND\ndestination:/topic/flood\ncontent-length:4194304\n\n" + strings.Repeat("x", 1<<10), true},
@@ -45,8 +45,9 @@ func TestStatedLengths(t *testing.T) {
 	} {
 		memoryBefore := resetPeakMemory(t, srv)
 		healthyClient.checkLatency(t, flood.name, baselineLatency, func() {
-			waitForDescriptors(t, srv, openFilesBefore) // Wait until the previous connections are closed.
-			conns := openFloodConns(t, srv, flood.version, []byte(flood.data))
+			// Wait until the server has closed the connections of the previous flood.
+			waitForDescriptors(t, srv, openFilesBefore)
+			conns := openFloodConns(t, srv, flood.version, []byte(flood.incompleteFrame))
 			if flood.staysOpen {
 				expectStillOpen(t, conns)
 			} else {
@@ -75,8 +76,9 @@ func resetPeakMemory(t *testing.T, srv *testserver.Server) int64 {
 	return srv.Memory(t, "VmRSS")
 }
 
-// openFloodConns opens floodConnCount connections and sends data on each. If version is set, it sends CONNECT first.
-func openFloodConns(t *testing.T, srv *testserver.Server, version string, data []byte) []*stompclient.Conn {
+// openFloodConns opens floodConnCount connections and writes frameBytes to each. If version is not empty, each
+// connection first sends CONNECT for that STOMP version.
+func openFloodConns(t *testing.T, srv *testserver.Server, version string, frameBytes []byte) []*stompclient.Conn {
 	t.Helper()
 	conns := make([]*stompclient.Conn, floodConnCount)
 	var group errorGroup
@@ -93,7 +95,7 @@ func openFloodConns(t *testing.T, srv *testserver.Server, version string, data [
 					return err
 				}
 			}
-			_ = c.Write(data) // The server may close the connection before it has read everything.
+			_ = c.Write(frameBytes) // The server may close the connection before it has read everything.
 			return nil
 		})
 	}

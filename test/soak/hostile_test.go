@@ -71,7 +71,7 @@ func (a attack) run(srv *testserver.Server) error {
 		return err
 	}
 	var writer errorGroup
-	defer writer.wait() // Ignore write errors, because the server may close the connection early.
+	defer writer.wait() // Write errors are ignored, because the server may close the connection early.
 	defer c.Close()
 	if a.version != "" {
 		if _, err := c.Connect(a.version); err != nil {

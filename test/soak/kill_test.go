@@ -39,7 +39,7 @@ func TestKill(t *testing.T) {
 
 func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	h := newDeliveryHistory()
-	r := rand.New(rand.NewPCG(1, 2)) // A fixed seed is enough, because scheduling varies from run to run.
+	r := rand.New(rand.NewPCG(1, 2)) // The seed can be fixed, because goroutine scheduling already makes every run different.
 	for round := range killCount() {
 		h.receiptCount(true)
 		group := startKillLoad(srv, h, round)
@@ -51,7 +51,8 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 			return nil
 		})
 		srv.Kill()
-		// Let all clients read their sockets to the end before the restarted server delivers messages.
+		// Wait until all clients have read what is left in their sockets. Otherwise a redelivery after the restart
+		// could be recorded before the first delivery.
 		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}

@@ -137,7 +137,9 @@ func TestLogToFullPipe(t *testing.T) {
 			t.Fatal(err)
 		}
 		n, err := w.Write(make([]byte, 1<<20))
-		return err != nil && n > 0 // n is 0 if the deadline passed before the write began.
+		// The pipe is full if the write stored some bytes and then timed out. If n is 0, the deadline may have passed
+		// before the write began, so the poll tries again.
+		return err != nil && n > 0
 	})
 	p := newPipedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
@@ -259,7 +261,9 @@ func TestBlockingLogHandler(t *testing.T) {
 	publisher := srv.Dial(rig.DialOptions{})
 	publisher.Login()
 	body := strings.Repeat("x", 100<<10)
-	for range 200 { // The server closes the slow client during this loop, and logs that on the delivery path.
+	// During this loop the server disconnects the client that does not read. It logs the disconnect while delivering a
+	// message, so a blocked log call would stop the deliveries.
+	for range 200 {
 		publisher.Publish("/topic/log", body, "receipt", "r")
 		publisher.ExpectReceipt("r")
 		healthyClient.ExpectFrame("MESSAGE")

@@ -123,8 +123,8 @@ func runBystanderConsumer(srv *testserver.Server, ready *sync.WaitGroup, stop <-
 		}
 	}
 	if err == nil {
-		// Wait for the receipt. Until the server has read its SENDs, this client counts as a publisher and may be
-		// paused.
+		// Wait for the SUBSCRIBE receipt, which shows that the server has read this client's SENDs. Until then, the
+		// server treats the client as a publisher and may stop reading from it when memory is low.
 		err = c.Confirm(rig.Subscribe("1", "/queue/beside"), poll.Timeout)
 	}
 	ready.Done()
@@ -158,7 +158,7 @@ func expectMemoryLimitError(c *stompclient.Conn, stop <-chan struct{}) error {
 	select {
 	case err := <-result:
 		return err
-	case <-stop: // The server tolerated this client.
+	case <-stop: // The test ended before the server disconnected this client.
 		_ = c.Close()
 		<-result //nolint:errcheck // The read fails because the socket was just closed.
 		return nil

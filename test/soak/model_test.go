@@ -55,7 +55,8 @@ func TestModel(t *testing.T) {
 	}
 	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
 	m.dlqReader.Subscribe("dead", modelDLQ)
-	// In a full-size run, continue until each of the four dead-letter reasons has occurred.
+	// Run at least modelSteps steps. A run of 50,000 steps or more continues until all four dead-letter reasons have
+	// occurred, up to five times modelSteps.
 	for m.stepCount < *modelSteps || m.stepCount >= 50_000 && len(m.deadLettersByReason) < 4 && m.stepCount < 5**modelSteps {
 		m.runRound()
 	}
@@ -85,10 +86,13 @@ type modelMessage struct {
 	seq           uint64
 	deliveryCount uint64 // x-delivery-count of the latest delivery
 	minFailures   int    // failed deliveries (nacks and timeouts) that the server has certainly counted
-	maxFailures   int    // minFailures plus the requeues that the server may have counted as timeouts
-	lastFailure   string // "nack" or "timeout"
-	lostConnCount int    // lost connections that count towards queues.max_returns for this message
-	isRejected    bool   // The message was nacked with requeue:false.
+	// maxFailures is an upper bound for the server's count of failed deliveries. It is minFailures plus the requeues
+	// that the server may have counted as ack timeouts.
+	maxFailures int
+	lastFailure string // "nack" or "timeout"
+	// lostConnCount is how often the message was requeued after a lost connection, as counted for queues.max_returns.
+	lostConnCount int
+	isRejected    bool // The message was nacked with requeue:false.
 }
 
 // runRound lets each worker send some frames, and then processes the responses.

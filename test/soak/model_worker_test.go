@@ -17,7 +17,7 @@ type worker struct {
 	unacked              []unackedMessage // in delivery order
 	lastAckID            string           // ack ID of the latest message
 	staleAckID           string           // ack ID from a subscription that has been closed
-	lastFirstDeliverySeq uint64           // x-seq of the latest first delivery
+	lastFirstDeliverySeq uint64           // lastFirstDeliverySeq is the x-seq header of the latest message that was not a redelivery.
 	writeBuf             []byte           // frames not yet written
 }
 
@@ -92,7 +92,9 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 		}
 	}
 	if idleWorker := m.idleWorker; deliveryCount > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
-		idleWorker.sync() // The message may have timed out at the idle worker, which has not read it yet.
+		// The delivery count skipped a number, so the message may have gone to the idle worker and timed out there. Let
+		// the idle worker read that delivery first.
+		idleWorker.sync()
 	}
 	if msg.holdingWorker == m.idleWorker {
 		msg.recordTimeout()
@@ -189,7 +191,9 @@ func (w *worker) unsubscribeAtRandom() {
 		return
 	case roll > 2 && w.ackMode != "auto":
 		w.sync()
-		if len(w.unacked) > 0 { // Otherwise the model cannot know which message the disconnect counts against.
+		// Drop the connection only if the worker holds an unacked message. The server counts a lost connection against
+		// the oldest unacked message, and the model must know which message that is.
+		if len(w.unacked) > 0 {
 			w.model.stepCount++
 			w.dropConnection()
 			return
@@ -234,10 +238,11 @@ func (w *worker) dropConnection() {
 func (w *worker) recordRequeue() {
 	for _, msg := range w.unacked {
 		if msg.holdingWorker != w {
-			continue // The message has already timed out.
+			continue // This worker no longer holds the message, because its ack timeout has expired.
 		}
 		msg.holdingWorker = nil
-		if w == w.model.idleWorker { // The message may have timed out just before the requeue.
+		// The idle worker never acks, so the server may have counted an ack timeout just before this requeue.
+		if w == w.model.idleWorker {
 			msg.maxFailures, msg.lastFailure = msg.maxFailures+1, "timeout"
 		}
 	}

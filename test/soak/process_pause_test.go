@@ -95,11 +95,11 @@ func TestProcessPause(t *testing.T) {
 	if got := strings.Count(srv.WaitForLog(t, "client.timeout"), "client.timeout"); got != 1 {
 		t.Errorf("%d clients were silent, want 1", got)
 	}
-	worker.SendWithReceipt("DISCONNECT") // Otherwise the worker would receive the next message.
+	worker.SendWithReceipt("DISCONNECT") // Disconnect the first worker, so that the next job can only go to nextWorker.
 	nextWorker := rig.Connect(t, srv.TCPAddr)
 	nextWorker.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
 	nextWorker.SendFrame(rig.Send("/queue/jobs", "next"))
-	nextWorker.ExpectMessage("next") // The acked job is not redelivered.
+	nextWorker.ExpectMessage("next") // A redelivery of the acked job would arrive first and fail this check.
 	if strings.Contains(srv.Log(), "client.slow") {
 		t.Error("a client that reads was logged as slow")
 	}
@@ -120,7 +120,7 @@ func checkStopped(pid int) error {
 		if err != nil {
 			return err
 		}
-		// The state follows the command name, which is in parentheses.
+		// In the /proc stat file, the thread's state follows the command name in parentheses. "T" means stopped.
 		if _, state, _ := strings.Cut(string(text), ") "); !strings.HasPrefix(state, "T") {
 			return fmt.Errorf("%s: %s", path, text)
 		}
@@ -171,7 +171,8 @@ func connectLaggingSubscriber(t *testing.T, srv *testserver.Server) (result <-ch
 	c := rig.NewClient(t, stompclient.NewConn(nc))
 	c.Login()
 	c.SendFrameWithReceipt(rig.Subscribe("t", "/topic/much"))
-	const messages, size = 12, 1 << 20 // The total is below limits.pending_bytes.
+	// The 12 MiB stay below limits.pending_bytes, so the server does not disconnect the subscriber as too slow.
+	const messages, size = 12, 1 << 20
 	publisher := rig.Connect(t, srv.TCPAddr)
 	for range messages {
 		publisher.SendFrameWithReceipt(rig.Send("/topic/much", strings.Repeat("x", size)))

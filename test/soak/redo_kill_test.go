@@ -35,7 +35,7 @@ func TestRedoKill(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	p := &redoWorkload{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
-	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because scheduling varies from run to run.
+	r := rand.New(rand.NewPCG(3, 4)) // The seed can be fixed, because goroutine scheduling already makes every run different.
 	for range killCount() / 2 {
 		group := p.start(srv, srv)
 		p.waitForOutput(t, p.outputCount()+50+r.IntN(200))
@@ -73,12 +73,14 @@ func TestRedoOfAnotherNode(t *testing.T) {
 // redoWorkload runs the producer, workers and readers of TestRedoKill and TestRedoOfAnotherNode. It records which
 // messages were sent and which reached the output queues.
 type redoWorkload struct {
-	producingDone bool // No more producers are started.
+	producingDone bool // If producingDone is set, start runs no producer.
 
 	mu                sync.Mutex
-	nextNumber        int                        // owned by the producer
-	receiptedByNumber map[int]bool               // guarded by mu; has an entry for every sent message
-	outputSeqs        map[string]map[string]bool // guarded by mu; set of x-seq values by "<queue> <number>"
+	nextNumber        int          // owned by the producer
+	receiptedByNumber map[int]bool // guarded by mu; has an entry for every sent message
+	// outputSeqs maps "<queue> <message number>" to the stream sequences (x-seq) under which the message arrived. It is
+	// guarded by mu.
+	outputSeqs map[string]map[string]bool
 }
 
 // start starts a producer and three workers on workServer, which run until their connections are closed. It also starts
@@ -110,7 +112,8 @@ func (p *redoWorkload) finish(t *testing.T, srv *testserver.Server) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	lastCount, lastProgress := p.outputCount(), time.Now()
-	for err := p.check(); err != nil; err = p.check() { // Wait for as long as there is progress.
+	// Wait until the output is complete. The timeout restarts whenever another message reaches an output queue.
+	for err := p.check(); err != nil; err = p.check() {
 		if n := p.outputCount(); n > lastCount {
 			lastCount, lastProgress = n, time.Now()
 		}
@@ -136,7 +139,9 @@ func (p *redoWorkload) produce(srv *testserver.Server) error {
 		return err
 	}
 	defer c.Close()
-	for range 300 { // Limit the input, because the workers are slower than the producer.
+	// Send at most 300 messages per connection. The workers are slower than the producer, so the backlog would
+	// otherwise keep growing.
+	for range 300 {
 		n := p.nextNumber
 		p.nextNumber++
 		p.mu.Lock()
@@ -162,7 +167,9 @@ func (p *redoWorkload) runWorker(srv *testserver.Server) error {
 	if err := c.Send(rig.Subscribe("s", redoInputQueue, "ack", "client-individual", "prefetch-count", "1")); err != nil {
 		return err
 	}
-	var job *stompclient.Frame // The next job may arrive before the receipt for the previous job.
+	// job is the next message to process. It is kept across iterations, because it may arrive while the worker still
+	// waits for the previous job's receipt.
+	var job *stompclient.Frame
 	for {
 		if job == nil {
 			f, err := c.Expect("MESSAGE", redoIdleTimeout)
@@ -238,7 +245,8 @@ func (p *redoWorkload) readOutput(srv *testserver.Server, queue string, stop <-c
 		if p.outputSeqs[key] == nil {
 			p.outputSeqs[key] = map[string]bool{}
 		}
-		p.outputSeqs[key][f.Get("x-seq")] = true // A redelivery has the same x-seq and is not a duplicate.
+		// A redelivery has the same x-seq, so only a message that was stored twice adds a second entry.
+		p.outputSeqs[key][f.Get("x-seq")] = true
 		p.mu.Unlock()
 		if err := c.Send(rig.Frame("ACK", "id", f.Get("ack"))); err != nil {
 			return err

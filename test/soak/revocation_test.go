@@ -96,7 +96,7 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (fini
 			select {
 			case <-tick.C:
 			case <-stop:
-				for i := range conns { // The end marker stops each reader.
+				for i := range conns { // Send each session a final message that tells its reading goroutine to stop.
 					if err := writer.Send(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("end"))); err != nil {
 						return err
 					}

@@ -98,7 +98,9 @@ type requestTotals struct {
 // startNativeResponders subscribes native responders. The last token of each subject names its behaviour.
 func startNativeResponders(t *testing.T, nc *nats.Conn) {
 	t.Helper()
-	respond := func(m *nats.Msg) { _ = m.Respond(m.Data) } // A lost reply shows up as a wrong outcome.
+	// The error of Respond can be ignored, because a lost reply makes the request time out, and the requester checks
+	// that outcome.
+	respond := func(m *nats.Msg) { _ = m.Respond(m.Data) }
 	for subject, f := range map[string]nats.MsgHandler{
 		"stomp.*.count.ok":       respond,
 		"stomp.query.count.race": func(m *nats.Msg) { time.AfterFunc(rand.N(20*time.Millisecond), func() { respond(m) }) },
@@ -156,7 +158,7 @@ func serveRequests(ctx context.Context, c *stompclient.Conn, r *rand.Rand) error
 			return fmt.Errorf("got %s, want a request", f)
 		}
 		if r.IntN(10) == 0 {
-			continue // Ignore this request.
+			continue // Leave one request in ten without a reply.
 		}
 		if err := c.Send(rig.Send(f.Get("reply-to"), f.Body)); err != nil {
 			return err
@@ -216,7 +218,7 @@ func runRequester(srv *testserver.Server, r *rand.Rand, name string, total *requ
 		}
 	}
 	if willReset {
-		_ = c.Reset() // This also stops the reading goroutine.
+		_ = c.Reset() // The reset also stops the goroutine that reads the responses.
 	}
 	err = <-readErr
 	total.mu.Lock()

@@ -71,7 +71,8 @@ func TestSessionQueuesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	lastPageLeftAt := time.Now()
-	time.Sleep(2**sessionQueueExpiry - poll.Timeout) // Allow at least twice the expiry time in total.
+	// This sleep and the following poll together give the queues at least twice their expiry time to disappear.
+	time.Sleep(2**sessionQueueExpiry - poll.Timeout)
 	poll.Until(t, func() error {
 		if queues := listQueueStreams(t, js); len(queues) != 1 || !strings.HasPrefix(queues[0], "Q_orders_") {
 			return fmt.Errorf("%d queues are left, such as %v; want only the application's queue", len(queues), queues[:min(1, len(queues))])
@@ -98,7 +99,7 @@ func listQueueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
 func TestOldQueuesMakeRoom(t *testing.T) {
 	tier.Long(t)
 	const limit, nonEmptyQueues, newQueues = 1_000, 10, 50
-	srv := testserver.Start(t) // limits.queues is 1,000.
+	srv := testserver.Start(t) // The default of limits.queues is 1,000.
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range limit {
 		queue := fmt.Sprintf("/queue/session-%d", i)

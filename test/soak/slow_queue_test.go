@@ -61,11 +61,12 @@ type queueConsumers struct {
 	group     errorGroup
 	runNumber int
 
-	mu                  sync.Mutex
-	isClosing           bool           // guarded by mu
-	gapMeters           []gapMeter     // guarded by mu; one per consumer, reset for each run
-	firstDeliveryCounts map[string]int // guarded by mu; deliveries without redelivered:true, by messageKey
-	firstErr            error          // guarded by mu
+	mu        sync.Mutex
+	isClosing bool       // guarded by mu
+	gapMeters []gapMeter // guarded by mu; one per consumer, reset for each run
+	// firstDeliveryCounts counts the deliveries without redelivered:true for each messageKey. It is guarded by mu.
+	firstDeliveryCounts map[string]int
+	firstErr            error // guarded by mu
 }
 
 func newQueueConsumers(t *testing.T, srv *testserver.Server) *queueConsumers {
@@ -182,7 +183,8 @@ func (c *queueConsumers) run(t *testing.T, burstCount int, afterSending func()) 
 	maxGap := receiptMeter.maxGap
 	c.mu.Lock()
 	for i := range c.gapMeters {
-		c.gapMeters[i].recordArrival() // Include the gap until the end of the run.
+		// Record an artificial arrival, so that the time since the consumer's last message also counts as a gap.
+		c.gapMeters[i].recordArrival()
 		maxGap = max(maxGap, c.gapMeters[i].maxGap)
 	}
 	c.mu.Unlock()

@@ -115,7 +115,7 @@ func connectStalledSubscribers(t *testing.T, srv *testserver.Server, producer *r
 		stalledClient.SendFrameWithReceipt(rig.Subscribe("t", "/topic/deaf"))
 	}
 	body := strings.Repeat("x", 1<<20)
-	for range 12 { // The total is below limits.pending_bytes.
+	for range 12 { // The 12 MiB stay below limits.pending_bytes, so the server does not disconnect the subscribers as too slow.
 		producer.SendFrameWithReceipt(rig.Send("/topic/deaf", body))
 	}
 }

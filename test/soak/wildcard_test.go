@@ -64,7 +64,7 @@ func TestLeadingWildcard(t *testing.T) {
 		if err := nc.Publish([]string{"a", "a.b"}[n%2], fmt.Appendf(nil, "native %d", n)); err != nil {
 			t.Fatal(err)
 		}
-		if n%10 == 9 { // Wait for NATS, so that the publishers do not outrun it.
+		if n%10 == 9 { // After every ten messages, wait until NATS has caught up with both publishers.
 			publisher.SendFrameWithReceipt(rig.Send("/topic/paced/by/this", ""))
 			if err := nc.Flush(); err != nil {
 				t.Fatal(err)
@@ -75,7 +75,8 @@ func TestLeadingWildcard(t *testing.T) {
 	if err := load.wait(); err != nil {
 		t.Error(err)
 	}
-	// All other traffic has reached NATS by now, so a leaked message would arrive before the end markers.
+	// Send a final message to each kind of topic to stop the subscribers. All other traffic has reached NATS by now, so
+	// a wrongly delivered internal message would arrive before these final messages.
 	for _, destination := range []string{"/topic/" + endMarker, "/topic/" + endMarker + "/b"} {
 		publisher.SendFrameWithReceipt(rig.Send(destination, []byte(endMarker)))
 	}
@@ -98,7 +99,7 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 		switch body := string(f.Body); {
 		case body == endMarker && strings.HasPrefix(destination, "/topic/"+endMarker):
 			if matchesTwoTokens && destination != "/topic/"+endMarker+"/b" {
-				continue // Wait for the second end marker, which is sent last.
+				continue // This subscription matches both end markers, so keep reading until the second arrives.
 			}
 			for stream, n := range nextNumberBySource {
 				if isWanted := wantDestination[strings.Fields(stream)[0]]; isWanted && n < wildcardMessageCount {

@@ -50,7 +50,7 @@ func newClientWithInput(t *testing.T, data string) *stompclient.Conn {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, _ = io.WriteString(server, data) // The reader may stop early.
+		_, _ = io.WriteString(server, data) // The write fails harmlessly if the client stops reading early.
 		_ = server.Close()
 	}()
 	t.Cleanup(func() {

@@ -38,7 +38,8 @@ type pooledServer[S Stopper] struct {
 // NewPool returns an empty pool. Servers that are still running when the test ends are stopped as by [Pool.Stop].
 func NewPool[S Stopper](tb testing.TB) *Pool[S] {
 	tb.Helper()
-	// StoreDir registers its cleanup first, so the directory is removed after the servers have stopped.
+	// Test cleanups run in reverse order. Calling StoreDir first ensures that the directory is removed only after the
+	// servers have stopped.
 	p := &Pool[S]{dir: natstest.StoreDir(tb), serversByKey: map[string]*pooledServer[S]{}}
 	tb.Cleanup(func() {
 		var wg sync.WaitGroup

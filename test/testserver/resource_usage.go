@@ -52,15 +52,15 @@ func (s *Server) CPUTime() time.Duration {
 	if err != nil {
 		return 0
 	}
-	// Skip the second field, the executable's name in parentheses, because it may contain spaces. The remaining fields
-	// start at number 3, and utime and stime are numbers 14 and 15.
+	// Skip the first two fields of /proc/PID/stat, because the second is the executable's name in parentheses and may
+	// contain spaces. fields[0] is then field 3. The user and system CPU times are fields 14 and 15.
 	fields := bytes.Fields(line[bytes.LastIndexByte(line, ')')+1:])
-	const userField, systemField = 14 - 3, 15 - 3
-	if len(fields) <= systemField {
+	const userTimeIndex, systemTimeIndex = 14 - 3, 15 - 3
+	if len(fields) <= systemTimeIndex {
 		return 0
 	}
 	ticks := 0
-	for _, field := range [][]byte{fields[userField], fields[systemField]} {
+	for _, field := range [][]byte{fields[userTimeIndex], fields[systemTimeIndex]} {
 		n, err := strconv.Atoi(string(field))
 		if err != nil {
 			return 0

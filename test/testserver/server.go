@@ -172,7 +172,7 @@ func (s *Server) recordOutput(r io.Reader, lines chan<- string) {
 		s.mu.Unlock()
 		select {
 		case lines <- line:
-		default: // Startup is complete, and the channel is no longer read.
+		default: // Drop the line if the channel is full, because it is read only during startup.
 		}
 		if err != nil {
 			return

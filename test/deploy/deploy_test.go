@@ -396,7 +396,7 @@ func TestDockerfile(t *testing.T) {
 // TestImageBinaryIsStatic builds the binary with the Dockerfile's command and checks that it is statically linked,
 // because the scratch image has no shared libraries. It also checks the size of the binary.
 func TestImageBinaryIsStatic(t *testing.T) {
-	tier.Long(t) // The build flags differ from those of the other tests, so all dependencies are compiled again.
+	tier.Long(t) // The test is slow: its unique build flags make Go recompile all dependencies.
 	t.Parallel()
 	var buildCommand string
 	for _, words := range dockerfileInstructions(t) {

@@ -108,7 +108,7 @@ func TestKubernetes(t *testing.T) {
 	c := pod.Containers[0]
 
 	configFile := manifestDir + k.ConfigMapGenerator[0].Files[0]
-	portByListener := map[string]string{} // Listener ports, by their name in the service.
+	portByListener := map[string]string{} // The key is the port's name in the Kubernetes Service.
 	var s serverConfig
 	parseYAML(t, configFile, &s)
 	for name, port := range s.listenerPorts(t) {

@@ -64,7 +64,6 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		runClients(40)
 	}
 	poll.Until(t, func() error {
-		// The test's own goroutines are included in both counts.
 		if got := runtime.NumGoroutine(); got > goroutinesBefore {
 			return fmt.Errorf("%d goroutines, want %d as before; %w", got, goroutinesBefore, checkConnectionCount(server, 0))
 		}

@@ -88,8 +88,8 @@ var deliveryPaths = []deliveryPath{
 	{name: "reply to a temporary queue", destination: perVersionDest("/queue/props/r"), subscribe: requesterFactory("/temp-queue/mine", "/queue/props/r")},
 }
 
-// requesterFactory returns a function that connects a receiver and makes it send requests to requestDest. The test's
-// sender later replies to these requests. The replies are the messages under test.
+// requesterFactory returns a function that connects a client and makes it send requests to requestDest. The test later
+// replies to these requests and checks the headers of the replies that the client receives.
 func requesterFactory(replyTo, requestDest string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
@@ -171,7 +171,8 @@ func (ht *headerTest) checkPath(route deliveryPath) {
 			receivedNumbers[n] = true
 			got, want := applicationHeaders(f), representableHeaders(version, sentHeaders[n])
 			for i := 0; i < len(route.sendHeaders); i += 2 {
-				delete(got, route.sendHeaders[i]) // The server may or may not forward this header.
+				// Ignore the headers that select the delivery path; the server need not forward them.
+				delete(got, route.sendHeaders[i])
 			}
 			if !maps.Equal(got, want) {
 				ht.t.Fatalf("%s, message %d: %s", version, n, describeDifference(got, want))

@@ -127,7 +127,7 @@ func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version 
 	}
 	c := rig.ConnectVersion(t, srv.TCPAddr, version)
 	if p.isBrowse {
-		c.SendWithReceipt("SEND", "destination", destination) // This creates the queue.
+		c.SendWithReceipt("SEND", "destination", destination) // The first SEND to a queue creates the queue.
 		consumer := rig.ConnectVersion(t, srv.TCPAddr, version)
 		consumer.SendWithReceipt("SUBSCRIBE", "id", "all", "destination", destination)
 		consumeOnlyMessage(t, consumer)
@@ -149,7 +149,7 @@ func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version 
 				m.Reply = nc.NewInbox()
 			}
 			var err error
-			if p.isBrowse { // A browser sees only messages that are already stored.
+			if p.isBrowse { // A queue browser sees only stored messages, so wait until JetStream has stored the message.
 				_, err = js.PublishMsg(t.Context(), m)
 			} else {
 				err = nc.PublishMsg(m)
@@ -167,7 +167,7 @@ func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version 
 	}
 	receivedBodies := map[string]bool{}
 	for range messageCount {
-		f := c.ExpectFrame("MESSAGE") // The test client rejects malformed frames.
+		f := c.ExpectFrame("MESSAGE") // ExpectFrame also fails the test if the frame is malformed.
 		n, err := strconv.Atoi(string(f.Body))
 		if err != nil || n >= messageCount || receivedBodies[string(f.Body)] {
 			t.Fatalf("got %s, want each message once", f)

@@ -139,8 +139,8 @@ var ackFramePattern = regexp.MustCompile(`(?:^|\x00\n*)(N?ACK\n[^\x00]*\x00)`)
 // were recorded.
 var recordedIDPattern = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
 
-// segment is a part of a recording. Every segment except the first starts with an ACK or NACK, so it can be sent only
-// after the corresponding message has arrived.
+// segment is a part of a recording. Every segment except the first starts with an ACK or NACK frame. The test can send
+// that segment only after it has received the message that the frame refers to.
 type segment struct {
 	messageNumber int // 1-based number of the message that the segment acks or nacks; 0 for the first segment
 	chunks        []chunk
@@ -180,7 +180,7 @@ func (s segment) withMessageID(id string) segment {
 	if s.messageNumber == 0 {
 		return s
 	}
-	// The frame may span several chunks. The result has the whole frame in its first chunk.
+	// The ACK or NACK frame may span several chunks, so join the chunks before replacing the message id.
 	var all []byte
 	for _, c := range s.chunks {
 		all = append(all, c.data...)
@@ -218,7 +218,7 @@ func splitIntoBytes(chunks []chunk) []chunk {
 		for _, b := range c.data {
 			kind := c.kind
 			if kind == "text" && b >= 0x80 {
-				kind = "binary" // A text message must be valid UTF-8.
+				kind = "binary" // A single non-ASCII byte is not valid UTF-8, which WebSocket text messages require.
 			}
 			out = append(out, chunk{kind, []byte{b}})
 		}

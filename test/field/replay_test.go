@@ -42,7 +42,7 @@ func TestReplayAgainstTheServer(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
-	c.SendWithReceipt("SEND", "destination", "/queue/"+replayedQueue) // This creates the queue.
+	c.SendWithReceipt("SEND", "destination", "/queue/"+replayedQueue) // The first SEND to a queue creates the queue.
 	queue := findStream(t, js, replayedStreamPrefix)
 	recordings := loadRecordings(t)
 	if got, want := len(recordings), 69; got != want {

@@ -126,9 +126,10 @@ var reports = []report{
 	{id: "FR-039", tests: "reports/fr-039-late-beats reports/fr-039-server-beats"},
 	// A broker disconnected a client whose heart-beats came exactly at the interval (jjeffery/stomp#11).
 	{id: "FR-041", tests: "reports/fr-039-late-beats"},
-	// Network delay pushed heart-beats past the interval and caused disconnects (mokshaproject/moksha#64).
+	// Network latency made heart-beats arrive later than the negotiated interval, which caused disconnects
+	// (mokshaproject/moksha#64).
 	{id: "FR-043", tests: "reports/fr-039-late-beats"},
-	// The heart-beat timer kept running after the connection had closed (apache/artemis#979).
+	// A broker's heart-beat timer kept running after its connection had closed (apache/artemis#979).
 	{id: "FR-044", tests: "test/field.TestReportHeartbeatsEndWithTheirConnection"},
 	// A client without heart-beats was disconnected after 60 s of inactivity (rucio/rucio#8653).
 	{id: "FR-046", tests: "heartbeat/not-asked"},
@@ -186,7 +187,8 @@ var reports = []report{
 	{id: "FR-083", tests: "destination/blanks"},
 	// Dots in names collided with the NATS token separator (nats-io/nats-server#4243).
 	{id: "FR-084", tests: "topic/spelling-dots reports/fr-084-dot-and-slash"},
-	// Bridges published to names that contain wildcards (vogler75/monster-mq#144).
+	// Programs that forward messages between brokers published to destination names that contain wildcard characters
+	// (vogler75/monster-mq#144).
 	{id: "FR-086", tests: "destination/wildcard-send reports/fr-086-names-with-wildcards"},
 	// A broker rejected destinations with more than two segments (spring-guides/gs-messaging-stomp-websocket#35).
 	{id: "FR-089", tests: "topic/deep-channel reports/fr-089-three-segments"},
@@ -202,7 +204,8 @@ var reports = []report{
 	{id: "FR-097", tests: "selector/refused reports/fr-097-selector"},
 	// The priority header had no effect (gdaws/stompit#118).
 	{id: "FR-099", tests: "queue/passing-headers"},
-	// Users of a public feed rely on client-id and activemq.subscriptionName (wiki.openraildata.com).
+	// Users of a public data feed identify their durable subscriptions with the headers client-id and
+	// activemq.subscriptionName (wiki.openraildata.com).
 	{id: "FR-101", tests: "durable/by-client-id durable/activemq-name reports/fr-101-feed-user"},
 
 	// The following reports are about authentication and authorization.
@@ -219,11 +222,12 @@ var reports = []report{
 	{id: "FR-108", tests: "connector/auth.TestAllRefusalsHaveSameText"},
 	// An aud claim in list form bypassed the audience check (CVE-2020-26160) (shellhub-io/shellhub#1157).
 	{id: "FR-109", tests: "connector/auth.TestAudienceList"},
-	// Key rotation at the issuer locked users out until the next refresh (openfga/openfga#3099).
+	// After the token issuer changed its signing key, users were rejected until the server fetched the key set again
+	// (openfga/openfga#3099).
 	{id: "FR-111", tests: "connector/auth.TestKeyRotation test/identity.TestUnknownKeyID"},
 	// A policy reload blocked all permission checks for 3 s (apache/casbin#1109).
 	{id: "FR-114", tests: "authz.TestDecisionsDoNotWaitForLoad"},
-	// A rule also matched longer paths with the same prefix (apache/casbin#199).
+	// An authorization rule for one path also matched longer paths with the same prefix (apache/casbin#199).
 	{id: "FR-117", tests: "authz.TestChannelMatching"},
 	// A wildcard in the middle of a rule matched the whole rest of the path (argoproj/argo-cd#3966).
 	{id: "FR-119", tests: "authz.TestChannelMatching"},

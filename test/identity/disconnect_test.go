@@ -59,7 +59,7 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	}
 	stalledClient.Login("login", "tcp-cut")
 	stalledClient.Subscribe("1", "/topic/a")
-	for range 12 { // The total stays below limits.pending_bytes.
+	for range 12 { // 12 MiB is below limits.pending_bytes, so that limit does not disconnect the subscriber.
 		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 	}
 	want["ws-1009"], want["ws-1009-midway"] = "closed", "closed"
@@ -106,7 +106,7 @@ func TestStalledReadersAreClosed(t *testing.T) {
 			stalledClient, publisher := srv.dial(rig.DialOptions{Listener: transport}), srv.login()
 			stalledClient.Login("login", "deaf")
 			stalledClient.Subscribe("1", "/topic/a")
-			for range 15 { // The total exceeds the socket buffers but stays below limits.pending_bytes.
+			for range 15 { // 15 MiB fills the socket buffers, so writes block, but is below limits.pending_bytes.
 				publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 			}
 			poll.True(t, "the client is disconnected", func() bool { return len(srv.auditRecords("client.disconnected")) == 1 })

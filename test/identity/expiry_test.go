@@ -101,7 +101,8 @@ func TestExpiry(t *testing.T) {
 	}
 	sessions["certificate"], expiries["certificate"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		tlsConfig := rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", expiry))
-		// In TLS 1.3 the client finishes its handshake before the server checks the certificate, so only Connect fails.
+		// In TLS 1.3 the client finishes its handshake before the server checks the certificate. If the certificate has
+		// already expired, dial therefore succeeds and Connect returns the error.
 		_, err := dial(rig.DialOptions{Listener: "tls", TLS: tlsConfig}).Connect("1.2")
 		return err
 	})
@@ -213,7 +214,7 @@ func TestRefresh(t *testing.T) {
 		}
 		return err
 	})
-	expectExpiry(t, c, firstExpiry.Add(lifetimeExtension), "token expired") // The session outlives its first token.
+	expectExpiry(t, c, firstExpiry.Add(lifetimeExtension), "token expired") // The session expires with the refreshed token.
 
 	distantExpiry := time.Now().Add(time.Hour)
 	demotedClient := srv.login("passcode", tokenFor(distantExpiry, "alice", "reader"))

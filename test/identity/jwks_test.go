@@ -95,7 +95,8 @@ func TestUnknownKeyID(t *testing.T) {
 	}
 	srv.login("passcode", tokens.Sign(t, time.Now(), newSigner, tokens.Values{"kid": "second"}, nil))
 	c := srv.dial(rig.DialOptions{})
-	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", firstToken) // The key of this token has been removed.
+	// The key set no longer has this token's signing key.
+	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", firstToken)
 	c.ExpectError(auth.RefusedText)
 	session.ExpectIdle() // An open session stays valid until its token expires.
 	issuer.setKeys(nil)

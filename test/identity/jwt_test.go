@@ -101,7 +101,8 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	attacks := attackTokens(t)
 	carriers := tokenCarriers()
 	for n, carrier := range carriers {
-		// The long tier tries every attack with every carrier. The other tiers try each attack with only one carrier.
+		// The long test tier sends every invalid token by every method (passcode, cookie and so on). To save time, the
+		// other tiers send each token by only one method.
 		isSelected := func(i int) bool {
 			return carrier.canCarry(attacks[i].Token) && (tier.IsLong() || i%len(carriers) == n)
 		}
@@ -139,9 +140,9 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	}
 }
 
-// attackTokens returns the tokens of [tokens.Attacks]. Some tokens with an invalid nbf, iat or lifetime (groups J9, J11
-// and J13) would become valid one second after their creation. These groups are therefore created as if it were five
-// minutes later.
+// attackTokens returns the invalid tokens of [tokens.Attacks]. Some tokens in the groups J9, J11 and J13 have an nbf,
+// iat or lifetime that would become valid after one second. attackTokens creates those groups with a clock that is five
+// minutes ahead, so that they stay invalid during the test.
 func attackTokens(t *testing.T) []tokens.Attack {
 	t.Helper()
 	attacks, laterAttacksByName := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// clientCount is the number of clients that reach a limit together. Averaging over them reduces the effect of
-	// unrelated allocations.
+	// clientCount is the number of clients that reach a limit at the same time. The test divides the heap growth by
+	// this number, which reduces the effect of unrelated allocations.
 	clientCount = 96
 	// slackBytes is the amount by which a client's heap use may exceed a limit. noiseBytes is the allowance per client
 	// for unrelated allocations.
@@ -46,7 +46,7 @@ type memoryCase struct {
 	reachLimit       func(mc *memoryClient) // brings the client to the limit and waits for the server
 	inputUpToLimit   string                 // raw data that is sent after reachLimit
 	maxBytes         int                    // maximum heap bytes per client
-	minBytes         int                    // minimum heap bytes per client; less means that the measurement missed the data
+	minBytes         int                    // minimum heap bytes per client; a lower result means that the measurement is broken
 	inputOverLimit   string                 // raw data that exceeds the limit; empty if the limit causes no ERROR
 	wantError        string
 	maxRetainedBytes int // heap bytes per client, beyond slackBytes, that may remain after the disconnect
@@ -148,7 +148,8 @@ func (tc *memoryCase) run(t *testing.T) {
 	}
 	tc.sendFromAll(t, srv, clients, tc.preamble)
 	forEachClient(tc.warmUp)
-	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes") // The first scrape allocates memory that stays in use.
+	// The first metrics request allocates long-lived memory.
+	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes")
 	baselineHeapBytes := liveHeapBytes()
 	if tc.limitKey == "connections" {
 		baselineHeapBytes = heapWithoutClients
@@ -306,7 +307,8 @@ func (mc *memoryClient) subscribeAndReceive(body string) {
 // fillOutbox publishes to the client, which does not read, until the server has at least minPendingBytes queued for the
 // client.
 func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
-	for roundsAtMinPending := 0; roundsAtMinPending < 2; roundsAtMinPending++ { // Repeat, because the kernel's socket buffer absorbs some data.
+	// Fill twice, because the socket buffer drains some queued data.
+	for roundsAtMinPending := 0; roundsAtMinPending < 2; roundsAtMinPending++ {
 		for range 20 {
 			mc.publisher.Publish("/topic/"+mc.name, body)
 		}
@@ -346,7 +348,7 @@ func countLimitCases() []memoryCase {
 				for i := range limit - 1 {
 					mc.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
 				}
-				mc.shrinkReadBuffer() // shrinkReadBuffer briefly opens one more transaction, which reaches the limit.
+				mc.shrinkReadBuffer() // This call briefly opens the last transaction that the limit allows.
 			},
 			inputOverLimit: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
 		},
@@ -376,7 +378,7 @@ func countLimitCases() []memoryCase {
 				for range limit {
 					mc.ExpectFrame("MESSAGE")
 				}
-				mc.shrinkReadBuffer() // This also checks that no further message has arrived.
+				mc.shrinkReadBuffer() // This call also fails the test if another MESSAGE has arrived.
 			},
 		},
 		{

@@ -176,7 +176,7 @@ func sessionLimitCases() []limitCase {
 			_ = a.Close()
 			poll.True(srv.t, "the user's slot", func() bool { return len(srv.Connections()) == 1 })
 			srv.login("client-id", "a")
-			srv.login() // The limit does not apply to anonymous clients.
+			srv.login() // limits.connections_per_user does not apply to anonymous clients.
 			c.ExpectIdle()
 		}},
 		{"subscriptions", nil, func(srv *server, c *rig.Client) {
@@ -286,7 +286,7 @@ func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMess
 	}
 	otherConsumer := srv.login()
 	otherConsumer.Subscribe("1", queue, "ack", "client-individual", "prefetch-count", "1")
-	otherConsumer.ExpectFrame("MESSAGE") // The server did not reserve this message for c.
+	otherConsumer.ExpectFrame("MESSAGE") // The server must not hold the queue's next message for c, whose delivery is paused.
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
 	got := minMessages
 	for {
@@ -326,7 +326,7 @@ func timeLimitCases() []limitCase {
 			if elapsed := time.Since(start); elapsed < 3*time.Second || tier.IsLong() && elapsed > 15*time.Second {
 				srv.t.Errorf("closed after %v", elapsed)
 			}
-			c.ExpectIdle() // The timeout does not apply to a client that has logged in.
+			c.ExpectIdle() // limits.connect_timeout does not apply to a client that has logged in.
 		}},
 		{"heartbeat", func(l *connector.Limits) { l.Heartbeat = 150 * time.Millisecond }, func(srv *server, c *rig.Client) {
 			silentClient := srv.dial(rig.DialOptions{})
@@ -337,15 +337,15 @@ func timeLimitCases() []limitCase {
 				srv.t.Error(err)
 			}
 			poll.True(srv.t, "the silent client times out", func() bool { return len(srv.auditRecords("client.timeout")) == 1 })
-			c.ExpectIdle() // This client negotiated no heart-beats.
+			c.ExpectIdle() // The client c negotiated no heart-beats, so it stays connected although it is silent.
 		}},
 		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(srv *server, c *rig.Client) {
-			for range 8 { // ExpectIdle sends two more frames, for a total of exactly ten.
+			for range 8 { // These 8 frames and the 2 that ExpectIdle sends equal the limit of 10 frames per second.
 				c.Publish("/topic/a", "x")
 			}
 			c.ExpectIdle()
 			<-time.After(time.Second)
-			// Send 100 frames in one write, which is ten times the limit per second.
+			// Send 100 frames in one write, although the server allows only 10 frames per second.
 			_ = c.Write(bytes.Repeat([]byte("SEND\ndestination:/topic/a\n\n\x00"), 100))
 			c.ExpectError("limits.frames_per_second is 10")
 		}},

@@ -13,7 +13,8 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	// The server verifies a JWKS URL against the system's root certificates, so make the test authority a root.
+	// The server verifies the certificate of a JWKS URL against the system's root certificates. Install the test
+	// certificate authority as a root, so that the server trusts the JWKS servers of the tests.
 	caBundleFile := filepath.Join(dir, "authorities.pem")
 	if err := os.WriteFile(caBundleFile, rig.Authority().PEM(), 0o600); err != nil {
 		panic(err)

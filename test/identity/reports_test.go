@@ -93,7 +93,7 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
 		t.Errorf("got %v for the other address", records)
 	}
-	srv.Stop() // Stopping writes the summary that is otherwise logged after a minute.
+	srv.Stop() // Stop makes the server log the count of repeated failures now instead of after a minute.
 	if records := nonDebugRecords(); len(records) != 2 || records[1]["repeated"] != rounds-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
 		t.Errorf("got %v at the end, want the other %d in one line", records, rounds-1)
 	}
@@ -173,7 +173,7 @@ func TestReportLargeToken(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	tokenOfSize := func(size int) string {
-		fillerLength := size*3/4 - 300 // Allow for base64 and the other claims.
+		fillerLength := size*3/4 - 300 // Base64 adds a third, and 300 bytes are left for the rest of the token.
 		return newToken(t, tokens.Values{"groups": strings.Repeat("g", fillerLength)})
 	}
 	for _, kib := range []int{6, 12, 15} {

@@ -80,24 +80,26 @@ func TestTokensDoNotLeak(t *testing.T) {
 		sendAndRecord(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
 	}
 	for _, input := range []string{
-		"CONNECT\naccept-version:1.2\npasscode:" + validToken[:80] + "\n" + validToken[80:] + "\n\n\x00",      // newline in the token
-		"CONNECT\naccept-version:1.2\npasscode:" + validToken[:80] + "\x00" + validToken[80:] + "\n\n\x00",    // NUL in the token
-		"CONNECT\naccept-version:1.2\npasscode" + validToken + "\n\n\x00",                                     // missing colon
-		"CONNECT\naccept-version:1.2\n:" + validToken + "\n\n\x00",                                            // missing header name
-		"CONNECT\naccept-version:" + validToken + "\n\n\x00",                                                  // wrong header
-		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(validToken, 100) + "\n\n\x00",               // too long
-		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\ncontent-length:" + validToken + "\n\n\x00", // in place of a number
-		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\nheart-beat:" + validToken + "\n\n\x00",     // in place of two numbers
-		"CONNECT\naccept-version:9.9\npasscode:" + validToken + "\n\n\x00",                                    // rejected before authentication
-		"SEND\npasscode:" + validToken + "\n\n\x00",                                                           // not in a CONNECT
-		connectFrame + connectFrame, // second CONNECT
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken[:80] + "\n" + validToken[80:] + "\n\n\x00",   // newline in the token
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken[:80] + "\x00" + validToken[80:] + "\n\n\x00", // NUL in the token
+		"CONNECT\naccept-version:1.2\npasscode" + validToken + "\n\n\x00",                                  // missing colon
+		"CONNECT\naccept-version:1.2\n:" + validToken + "\n\n\x00",                                         // missing header name
+		"CONNECT\naccept-version:" + validToken + "\n\n\x00",                                               // wrong header
+		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(validToken, 100) + "\n\n\x00",            // too long
+		// token as the content-length
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\ncontent-length:" + validToken + "\n\n\x00",
+		// token as the heart-beat value
+		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\nheart-beat:" + validToken + "\n\n\x00",
+		"CONNECT\naccept-version:9.9\npasscode:" + validToken + "\n\n\x00",                                // rejected before authentication
+		"SEND\npasscode:" + validToken + "\n\n\x00",                                                       // token in a frame other than CONNECT
+		connectFrame + connectFrame,                                                                       // second CONNECT
 		connectFrame + "SEND\ndestination:/$auth/refresh\nreceipt:r\n\n" + validToken + "\x00",            // valid refresh
 		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + expiredToken + "\x00",                     // refresh with an expired token
 		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + otherUserToken + "\x00",                   // refresh as another user
 		connectFrame + "SEND\ndestination:/$auth/refresh\ntransaction:t\n\n" + validToken + "\x00",        // refresh in a transaction
 		connectFrame + "SEND\ndestination:/topic/a\npasscode:" + validToken + "\nx\\y:\n\n\x00",           // malformed frame
 		connectFrame + "SUBSCRIBE\nid:1\ndestination:/$auth/refresh\npasscode:" + validToken + "\n\n\x00", // invalid SUBSCRIBE
-		// token in the header and body of a stored message
+		// This frame stores the token in a queue, both as a header and as the body.
 		connectFrame + "SEND\ndestination:/queue/a\nreceipt:r\nAuthorization:Bearer " + validToken + "\n\n" + validToken + "\x00",
 	} {
 		sendAndRecord(rig.DialOptions{}, input)

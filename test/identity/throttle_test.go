@@ -48,7 +48,7 @@ func TestLoginThrottle(t *testing.T) {
 		})
 	}
 	poll.True(t, "refusals", func() bool { return srv.authFailureCount("passcode") == "30" })
-	// The attacker's address is now throttled.
+	// Failed logins from the attacker's address are now delayed. Other login attempts must stay fast.
 	start := time.Now()
 	for range 10 {
 		c := srv.dial(rig.DialOptions{LocalAddr: attackerAddr})
@@ -59,7 +59,8 @@ func TestLoginThrottle(t *testing.T) {
 		badVersionClient.ExpectError("no common STOMP version")
 		srv.failLogin(uniqueAddr(), "login", "alice", "passcode", "wrong")
 	}
-	// If the server delayed one of the three attempts in the loop by a second, the loop would take 10 s.
+	// The test made three kinds of login attempts, ten times each. If the server had throttled any kind by one second
+	// per attempt, they would have taken at least 10 s.
 	if d := time.Since(start); tier.IsLong() && d > 9*time.Second {
 		t.Errorf("10 good logins, 10 refusals of a version and 10 of other addresses took %v", d)
 	}
@@ -68,7 +69,8 @@ func TestLoginThrottle(t *testing.T) {
 	if delay := delays[len(delays)-10]; delay < 500*time.Millisecond {
 		t.Errorf("20 of 30 refusals took less than %v", delay)
 	}
-	// If the delays accumulated, the last response would take 25 s.
+	// Each failed login must be delayed independently. If the server added up the delays, the last ERROR would take 25
+	// s.
 	if longestDelay := delays[len(delays)-1]; tier.IsLong() && longestDelay > 15*time.Second {
 		t.Errorf("a refusal took %v", longestDelay)
 	}

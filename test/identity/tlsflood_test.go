@@ -123,7 +123,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 			data := r.appendKeyUpdate(nil)
 			for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
 				data = r.appendRecord(data, recordTypeData, []byte{b})
-				if j%8 < i/2 { // Send few key updates, because crypto/tls accepts only 16 in a row from the server.
+				if j%8 < i/2 { // The server echoes each key update, and crypto/tls accepts only 16 in a row, so send few.
 					data = r.appendKeyUpdate(data)
 				}
 			}
@@ -158,7 +158,7 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 			for {
 				var b []byte
 				for range 50 {
-					for range 16 { // crypto/tls allows 16 consecutive records without data.
+					for range 16 { // crypto/tls closes the connection after more than 16 consecutive records without data.
 						b = r.appendKeyUpdate(b)
 					}
 					b = r.appendRecord(b, recordTypeData, []byte(heartbeat))
@@ -194,7 +194,7 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const (
-		stallTimeout  = 5 * time.Second // This leaves room for pauses of the process on a busy machine.
+		stallTimeout  = 5 * time.Second // A long timeout tolerates scheduling delays on a busy machine.
 		bodySize      = 8 << 20
 		bytesPerPause = 128 << 10
 		pauseDuration = 110 * time.Millisecond // Reading the body takes about 7 s.

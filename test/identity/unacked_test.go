@@ -132,12 +132,12 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	otherConsumers := make([]*rig.Client, queueCount)
 	for q := range queueCount {
 		if name := fmt.Sprint(q); !got[name] {
-			otherConsumers[q] = srv.login() // Use one connection per queue to stay below the limit.
+			otherConsumers[q] = srv.login() // Each queue gets its own connection, because limits.unacked is per connection.
 			otherConsumers[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
 		}
 	}
 	if otherConsumers[0] != nil {
-		c.SendCommand("UNSUBSCRIBE", "id", "0") // Queue 0 is exclusive, so c must leave it first.
+		c.SendCommand("UNSUBSCRIBE", "id", "0") // Queue 0 is exclusive: it serves no other consumer while c is subscribed.
 	}
 	for q, consumer := range otherConsumers {
 		if consumer == nil {
@@ -170,7 +170,8 @@ func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
 	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
 		t.Errorf("got %s", f)
 	}
-	// If the timeout did not wake the subscription, it would wait for its next poll, 10 s later.
+	// The expired ack timeout must wake the waiting subscription immediately. Otherwise the message would arrive only
+	// when the subscription next polls its queue, 10 s later.
 	if elapsed := time.Since(start); elapsed > 7*time.Second {
 		t.Errorf("the message arrived after %v", elapsed)
 	}

@@ -136,7 +136,8 @@ func TestClientCertificate(t *testing.T) {
 	otherIdentityClient := srv.dial(dialOptionsWithCert("spiffe://example.org/other"))
 	otherIdentityClient.Login()
 	otherIdentityClient.Subscribe("1", "/topic-store/kept", durableHeaders...)
-	// This deletes only the other identity's subscription.
+	// Both clients use the same durable subscription name, but have different identities. This UNSUBSCRIBE must delete
+	// only the subscription of otherIdentityClient.
 	otherIdentityClient.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durableHeaders[:2]...)...)
 	otherIdentityClient.ExpectReceipt("gone")
 	otherIdentityClient.Publish("/topic-store/kept", "meanwhile", "receipt", "stored")

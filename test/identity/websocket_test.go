@@ -123,7 +123,7 @@ func deflateBomb(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 	zeros, blockEnds := make([]byte, 1<<20), []int{}
-	for range 2 { // The second block only refers back to the first, so it can be repeated.
+	for range 2 { // Compress two blocks of zeros. Copies of the second block can be appended to enlarge the output.
 		_, err := w.Write(zeros)
 		if err = errors.Join(err, w.Flush()); err != nil {
 			t.Fatal(err)
@@ -208,7 +208,8 @@ func TestOneByteFragments(t *testing.T) {
 			t.Errorf("%q: got %q, want the ERROR %s", prefix, payload, want)
 		}
 	}
-	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil { // Finish the first message.
+	// This final fragment completes the pending message.
+	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal|opcodeText, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {

@@ -39,7 +39,8 @@ func extractCodeBlock(t *testing.T, page, language, docAddress, testAddress stri
 	return []byte(strings.Replace(block, docAddress, testAddress, 1) + "\n")
 }
 
-// checkExampleOutput runs an example from the documentation and checks that it prints the order for table 7.
+// checkExampleOutput runs an example from the documentation and checks that it prints the sample message, an order for
+// table 7.
 func checkExampleOutput(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	var stderr bytes.Buffer

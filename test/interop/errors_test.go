@@ -82,7 +82,7 @@ func checkErrorBody(t *testing.T, c client, version string, action invalidAction
 		return
 	}
 	if action.Verb == "connect" {
-		version = "1.0" // Headers are not escaped before CONNECTED.
+		version = "1.0" // An ERROR in response to CONNECT has unescaped headers, as in STOMP 1.0.
 	}
 	header := headerPair{"message", strings.TrimRight(string(e.Body), "\n")}
 	if got, want := e.Headers["message"], quirksByClient[c.String()].asReceived(version, header)[1]; got != want {

@@ -337,7 +337,7 @@ func goTransactedAcks(r *goRunner, producer *goConn) error {
 	if err := errors.Join(txToAbort.Ack(got[0]), txToAbort.AbortWithReceipt()); err != nil {
 		return err
 	}
-	if r.Version != "1.0" { // STOMP 1.0 has only cumulative ACKs, which would ack both messages.
+	if r.Version != "1.0" { // In STOMP 1.0 an ACK of the second message would also ack the first, so skip it.
 		txToCommit := firstSub.conn.Begin()
 		if err := errors.Join(txToCommit.Ack(got[1]), txToCommit.CommitWithReceipt()); err != nil {
 			return err

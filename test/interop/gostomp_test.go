@@ -219,7 +219,7 @@ type goSubscription struct {
 
 	conn     *goConn
 	messages chan *stomp.Message
-	backlog  []*stomp.Message // Messages that arrived while subscribe waited for its probe message.
+	backlog  []*stomp.Message // Messages that arrived while subscribe waited for the subscription to become active.
 }
 
 // probePrefix starts the body of a probe, a message that is sent only to confirm that a subscription is active.
@@ -251,7 +251,8 @@ func (c *goConn) subscribe(destination, ackMode string, headers ...headerPair) (
 	if err != nil || !strings.HasPrefix(destination, "/topic/") {
 		return s, err
 	}
-	// Replace wildcards, so that the probe goes to a concrete topic that the subscription matches.
+	// A probe is a message that confirms that the subscription is active. A SEND cannot use wildcards, so replace them
+	// to get a concrete topic that the subscription matches.
 	if err := c.sendWithReceipt(strings.NewReplacer("*", "probe", ">", "probe").Replace(destination), probePrefix+c.name); err != nil {
 		return nil, err
 	}

@@ -96,7 +96,7 @@ func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string,
 		}
 		want, ok := expectedHeader(c, senderVersion, c, receiverVersion, h)
 		if !ok {
-			continue // The header must be absent. If it is present, the loop over unmatchedHeaders below reports it.
+			continue // The receiver's STOMP version cannot represent this header, so it is not expected.
 		}
 		if value, found := got[want[0]]; !found || value != want[1] {
 			t.Errorf("%s to %s: header %.40q is %.80q (present: %v), want %.80q", senderVersion, receiverVersion, want[0], value, found, want[1])

@@ -41,7 +41,7 @@ func TestMigrationDocs(t *testing.T) {
 			if n := strings.Count(string(text), "\n| `SE") + strings.Count(string(text), "\n| `SU"); n != len(rows) || n < 10 {
 				t.Fatalf("parsed %d of %d rows", len(rows), n)
 			}
-			runGuideCommands(t, srv, string(text)) // Run first: the rows leave messages in the same queue.
+			runGuideCommands(t, srv, string(text)) // This needs an empty queue, so it runs before the table rows are tested.
 			for _, row := range rows {
 				f := stompclient.New(row[1], "id", "1", "destination", row[2], "receipt", "r")
 				if row[3] != "" {

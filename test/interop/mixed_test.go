@@ -150,7 +150,7 @@ func TestLostConsumer(t *testing.T) {
 		name          string
 		consumer      client
 		breakConsumer func(s *session) error
-		consumerHangs bool // The connection stays open.
+		consumerHangs bool // The consumer stops responding, but its connection stays open.
 	}{
 		{"stomppy killed", stompPy{}, sendSignal(syscall.SIGKILL), false},
 		{"stomppy stopped", stompPy{}, sendSignal(syscall.SIGSTOP), true},

@@ -110,7 +110,7 @@ func TestNativeTopicPublisher(t *testing.T) {
 		consumer.waitForEvents(t, "ready", 1)
 		for _, m := range natsSamples(c, version) {
 			msg := toNATS(toSubject(ch), m)
-			// These headers must not reach a STOMP client.
+			// Only the broker may set the following headers, so the forged values must not reach a STOMP client.
 			msg.Header["message-id"] = []string{"forged"}
 			msg.Header["redelivered"] = []string{"true"}
 			msg.Header["Nats-Msg-Id"] = []string{"internal"}
@@ -204,8 +204,8 @@ func TestNativeQueueConsumer(t *testing.T) {
 			}
 		}
 
-		// A STOMP consumer must not receive the messages acked above. It must receive a message that the native client
-		// nacks, marked as redelivered.
+		// Publish one more message, which the native client will nack. A STOMP consumer must then receive that message,
+		// marked as redelivered, and none of the messages that the native client has acked.
 		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), []byte("requeued")); err != nil {
 			t.Fatal(err)
 		}

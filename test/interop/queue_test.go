@@ -44,8 +44,8 @@ func (c deliveryCounter) add(body []byte, isFirstDelivery bool) {
 }
 
 // checkAllDelivered checks that each of count messages was delivered, and at most once without the redelivered header.
-// A message may have that header on every observed delivery, because the server may first have sent it to a consumer
-// that disconnected.
+// All observed deliveries of a message may have that header, because the first delivery may have gone to a consumer
+// that disconnected before reading it.
 func (c deliveryCounter) checkAllDelivered(t *testing.T, count int) {
 	t.Helper()
 	for _, body := range numberStrings(0, count) {

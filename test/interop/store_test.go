@@ -92,7 +92,8 @@ func TestNativeStorePublisher(t *testing.T) {
 		ch := uniqueChannel(t)
 		consumer := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: 2 * len(natsSamples(c, version)),
-			// Replay from the start, because go-stomp cannot confirm that a subscription is active.
+			// go-stomp cannot confirm that a subscription is active, so the test may publish too early. Replaying the
+			// stored topic from its first message ensures that the consumer misses no message.
 			Headers: []headerPair{{"x-start", "first"}},
 		})
 		consumer.waitForEvents(t, "ready", 1)

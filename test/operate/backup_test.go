@@ -71,7 +71,7 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Helper()
 		c.Subscribe("1", "/queue/orders", "ack", "client-individual", "prefetch-count", "1")
 		c.SendCommand("ACK", "id", c.ExpectMessage(body).Get("ack"), "receipt", "acked")
-		for { // The next message may arrive before the receipt. It is requeued when the server stops.
+		for { // Skip any MESSAGE that arrives before the RECEIPT. It stays unacked and returns to the queue.
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				t.Fatal(err)

@@ -120,7 +120,8 @@ func fillQueues(srv *testserver.Server) error {
 				return err
 			}
 		}
-		// Wait after each round, because PublishAsync fails after 200 ms if too many publishes are in flight.
+		// Wait until JetStream has confirmed the messages published so far. PublishAsync fails after 200 ms if too many
+		// messages are unconfirmed.
 		<-js.PublishAsyncComplete()
 	}
 	return nil

@@ -110,8 +110,8 @@ func TestMetricsCardinality(t *testing.T) {
 		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
 	}
 	for name, lines := range parseSeries(queueMetrics) {
-		// Other tests create a few more queues. In the long tier, there are then more queues than the 1,000 series per
-		// metric that the server exports.
+		// The server exports at most 1,000 series per metric. The long test tier exceeds this limit, because it starts
+		// with 1,000 queues and other tests add more.
 		const maxSeries = 1_000
 		if len(lines) < queueCount() || len(lines) > maxSeries {
 			t.Errorf("%s has %d series, want %d to %d", name, len(lines), queueCount(), maxSeries)
@@ -119,7 +119,8 @@ func TestMetricsCardinality(t *testing.T) {
 	}
 	firstNodeMetrics, _ := firstNode.scrapeMetrics(queueCount())
 	for _, scrape := range []string{serverMetrics, firstNodeMetrics} {
-		// The totals may have been cached while the queues were filled.
+		// The server caches this total and may have computed it while the queues were still being filled. The test
+		// therefore accepts a value that is lower than the real number of messages.
 		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(queueCount()/2) {
 			t.Errorf("got %v messages, want those of all queues", got)
 		}

@@ -108,7 +108,7 @@ func TestRedriveKilled(t *testing.T) {
 		remainingDeadLetters := secondNode.countDeadLetters("killed")
 		t.Logf("the command: %v; %d dead letters are left", commandErr, remainingDeadLetters)
 		if commandErr == nil || remainingDeadLetters < messageCount/2 {
-			break // The next redrive might find no dead letters.
+			break // Stop killing nodes, because too few dead letters remain to interrupt another redrive.
 		}
 	}
 	poll.True(t, "no dead letter is left", func() bool {

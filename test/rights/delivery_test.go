@@ -65,7 +65,7 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client-individual", "prefetch-count", "1")
 			firstMessage := c.ExpectMessage("0")
 			c.SendCommand("NACK", "id", firstMessage.Get("ack"), "x-delay", "1")
-			c.ExpectFrame("MESSAGE") // Any of the three messages may arrive here. The client does not ack it.
+			c.ExpectFrame("MESSAGE") // Any message of the queue may arrive next. The client leaves it unacked.
 			durableClient := s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual", "prefetch-count", "1")
 			durableClient.ExpectMessage("0")
@@ -93,8 +93,8 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 				c.SendCommand("SUBSCRIBE", append([]string{"id", "d", "destination"}, attempt...)...)
 				c.ExpectDenied("read", attempt[0])
 			}
-			// The messages are still there for an authorized user, but that user cannot delete mallory's durable
-			// subscription.
+			// An authorized user can still receive the messages that the user mallory was denied. The authorized user
+			// cannot delete mallory's durable subscription, however.
 			rootClient.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client")
 			got := map[string]bool{}
 			for range 3 {

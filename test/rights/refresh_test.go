@@ -21,7 +21,7 @@ func enableJWT(cfg *connector.Config) {
 func newToken(t *testing.T, name string, roles ...string) string {
 	t.Helper()
 	now := time.Now()
-	signer := tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)} // tokens.Signers would generate RSA keys.
+	signer := tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}
 	return tokens.Sign(t, now, signer, nil, tokens.Values{"sub": name, "exp": now.Add(time.Hour).Unix(), "roles": roles})
 }
 

@@ -38,7 +38,7 @@ func TestReservedSubjectsAreUnreachable(t *testing.T) {
 	if m, err := sub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("the policy's bucket got %v, %v", m, err)
 	}
-	// Wildcard subscriptions do not match the reserved subjects either.
+	// A wildcard subscription must not receive messages from the internal subjects of NATS and natstomp.
 	c := s.loginAs("anna")
 	for i, destination := range []string{"/topic/>", "/topic/*/*", "/topic/*/*/*", "/topic/*/API/>"} {
 		c.SendWithReceipt("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination)
@@ -63,7 +63,8 @@ func TestReplyDestinationsArePrivate(t *testing.T) {
 		annaClient.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
 		annaClient.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", serviceDest)
 
-		// On another connection, the same names refer to different destinations.
+		// Reply destinations and temporary queues are private to a connection. When mallory subscribes to the same
+		// names as anna, mallory gets separate destinations.
 		malloryClient := s.loginOver(transport, "mallory")
 		malloryClient.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
 		malloryClient.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
@@ -82,8 +83,8 @@ func TestReplyDestinationsArePrivate(t *testing.T) {
 		} {
 			c := s.loginOver(transport, "mallory")
 			c.SendCommand("SEND", "destination", destination, "body", "forged", "receipt", "asked")
-			// The server accepts a SEND to a reply address that appears to come from another node. It forwards the
-			// message to that node, so no client receives it.
+			// A destination that starts with /reply/aaaa looks like a reply address of another node, so the server may
+			// accept the SEND. That node does not exist, so no client receives the message.
 			if errorText, _ := readReceiptOrError(t, c); errorText == "" && !strings.HasPrefix(destination, "/reply/aaaa") {
 				t.Errorf("%s: a SEND to %s was accepted", transport, destination)
 			}
@@ -154,7 +155,7 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 		for _, subject := range replySubjects {
 			guessedSubject := guessSubject(subject, i)
 			if guessedSubject == subject {
-				continue // A guess that replaces only four characters is occasionally correct.
+				continue // The random guess happened to equal the real subject, which would reach the client.
 			}
 			if err := nc.Publish(guessedSubject, []byte("guessed")); err != nil {
 				t.Fatal(err)
@@ -165,14 +166,15 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 		t.Fatal(err)
 	}
 	annaClient.ExpectIdle()
-	// The real subjects do reach the client.
+	// Messages to the real reply subjects must reach the client. This shows that the guesses failed only because their
+	// subjects were wrong.
 	for _, subject := range replySubjects {
 		if err := nc.Publish(subject, []byte("known")); err != nil {
 			t.Fatal(err)
 		}
 		annaClient.ExpectMessage("known")
 	}
-	// An inbox accepts only one reply.
+	// The NATS inbox of a request accepts only one reply, so the client must not receive this second reply.
 	if err := errors.Join(nc.Publish(replySubjects[0], []byte("second")), nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
@@ -187,9 +189,9 @@ func guessSubject(subject string, attempt int) string {
 	tokens := strings.Split(subject, ".")
 	lastIndex := len(tokens) - 1
 	switch {
-	case tokens[0] != "_INBOX": // _natstomp.reply.<node>.t<random>, with the correct node.
+	case tokens[0] != "_INBOX": // For _natstomp.reply.<node>.t<random>, replace only the last token.
 		tokens[lastIndex] = "t" + randomText
-	case attempt%2 == 0: // _INBOX.<random>.<number>, with the correct number.
+	case attempt%2 == 0: // For _INBOX.<random>.<number>, replace only the middle token.
 		tokens[1] = randomText
 	default:
 		tokens[1] = tokens[1][:len(tokens[1])-4] + randomText[:4]

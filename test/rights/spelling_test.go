@@ -144,7 +144,7 @@ func TestLoginCannotImpersonate(t *testing.T) {
 	const policy = "p, role:admin, *, >, *, allow\np, anna, *, >, *, allow\np, *, events, open, *, allow\ng, chief, role:admin\n"
 	for _, login := range []string{"role:admin", "role:", "*", "anna\x01", "\xff", strings.Repeat("a", 257)} {
 		for _, header := range []string{"login", "client-id"} {
-			s := startServer(t, policy, nil) // A shared server would throttle this many failed logins.
+			s := startServer(t, policy, nil) // Start a new server each time, because repeated failed logins are throttled.
 			for _, transport := range transports {
 				c := s.dial(transport)
 				c.SendCommand("CONNECT", "accept-version", "1.2", header, login)

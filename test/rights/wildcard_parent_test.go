@@ -83,7 +83,7 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
 	annaClient.ExpectIdle()
 	s.setPolicy(childRules + parentRule)
-	permittedClient := subscribeDurable() // anna's earlier session, which subscribed without the permission, is still open.
+	permittedClient := subscribeDurable() // annaClient, which subscribed without permission to read "a", stays connected.
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
 	got := map[string]bool{}
 	for range 2 {

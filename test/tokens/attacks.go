@@ -67,7 +67,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 		}
 	}
 
-	for _, alg := range []string{"RS384", "RS512", "PS256", "PS384", "PS512"} { // All are signed with the RS256 key.
+	for _, alg := range []string{"RS384", "RS512", "PS256", "PS384", "PS512"} {
 		add("J3 "+alg+" by the key of RS256", Sign(t, now, Signer{alg, rsaSigner.Key}, nil, nil), "")
 		add("J3 "+alg+" by the key of RS256, with a matching kid", Sign(t, now, Signer{alg, rsaSigner.Key}, Values{"kid": alg}, nil), "")
 	}

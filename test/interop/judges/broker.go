@@ -146,7 +146,7 @@ func startProcess(cmd *exec.Cmd) (*process, error) {
 	p := &process{cmd, make(chan struct{})}
 	go func() {
 		defer close(p.exited)
-		_ = cmd.Wait() // The exit status does not matter: an early exit shows up as missing responses.
+		_ = cmd.Wait() // The exit status is ignored: if the broker exits early, the tests fail on missing responses.
 	}()
 	return p, nil
 }

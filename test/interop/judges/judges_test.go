@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	// The sessions mostly wait, so run more of them at once than there are cores.
+	// The tests spend most of their time waiting for responses, so run more of them in parallel than there are cores.
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		parallelism := "24"
 		if *brokersToRecord != "" {
@@ -78,7 +78,7 @@ func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 	for i, responses := range got {
 		if !matchesRecording(s.Steps[i], responses) {
 			t.Errorf("%s\ngot  %s\nwant %s", s.Steps[i], formatResponses(responses), formatResponses(want(i)))
-			return // Later differences are a consequence of this one.
+			return // Report only the first mismatch, because it usually causes the later ones.
 		}
 	}
 }
@@ -94,8 +94,8 @@ func matchesRecording(st *judges.Step, got []string) bool {
 }
 
 // orderedConsumerSessions lists the sessions that expect the first subscriber of a queue to receive the first message.
-// A subscription sends its first JetStream pull request only after its RECEIPT, so the test waits for that request
-// before the next SUBSCRIBE.
+// A subscription asks JetStream for messages only after its RECEIPT, so a second subscriber could ask first. In these
+// sessions the test waits for the first subscriber's pull request before it sends the next SUBSCRIBE.
 var orderedConsumerSessions = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 
 // waitForPullRequest waits until a pull request is pending on the queue's durable consumer.

@@ -37,7 +37,8 @@ var requiredPageText = map[string]string{
 // broker mentions the header or the destination.
 func TestMigrationPages(t *testing.T) {
 	for broker, ignoredPrefixes := range map[string][]string{
-		// Prefixes of headers that this broker does not support, so its users do not send them.
+		// Each list has the prefixes of the headers that the broker does not support. The broker's users do not send
+		// those headers, so its migration page need not mention them.
 		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue"},
 		judges.RabbitMQ: {"activemq.", "JMS"},
 	} {

@@ -73,7 +73,7 @@ type connEvent struct {
 func (p *player) closeAll() {
 	close(p.done)
 	for _, c := range p.conns {
-		_ = c.nc.Close() // It may already be closed.
+		_ = c.nc.Close() // The connection may already be closed.
 	}
 	p.readers.Wait()
 }
@@ -215,7 +215,7 @@ func (p *player) runStep(st *Step) error {
 		// Half-close first and wait for the server to close its side. The server has then ended the session, so it
 		// cannot deliver later messages to this connection.
 		c.closed = true
-		_ = c.nc.(*net.TCPConn).CloseWrite() // The server may have closed.
+		_ = c.nc.(*net.TCPConn).CloseWrite() // The call fails harmlessly if the server has already closed the connection.
 		select {
 		case <-c.readDone:
 		case <-time.After(5 * time.Second):
@@ -238,6 +238,7 @@ func (p *player) send(c *conn, words []string, body string) error {
 		}
 		f.Headers = append(f.Headers, stompclient.Header{Name: p.expandVariables(h.Name), Value: p.expandVariables(h.Value)})
 	}
-	_, _ = c.nc.Write(f.Encode(c.version)) // If the server has closed, the reader reports that as a response.
+	// A write error is ignored, because the reader goroutine reports a closed connection.
+	_, _ = c.nc.Write(f.Encode(c.version))
 	return nil
 }

@@ -57,7 +57,7 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 			continue
 		}
 		if name == "heart-beat" && value == "0,0" || name == "ack" && version != "1.2" {
-			continue // Equivalent to omitting the header.
+			continue // Skip headers that have no effect: heart-beat:0,0, and ack before STOMP 1.2.
 		}
 		if slices.Contains(opaqueHeaders, name) && !sentByClient(value) {
 			value = "*"

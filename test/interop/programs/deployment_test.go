@@ -73,7 +73,7 @@ func TestSystemdLifecycle(t *testing.T) {
 		"NATSTOMP_LISTENERS_WS_ADDRESS=off", "NATSTOMP_LISTENERS_ADMIN_ADDRESS=off", "NATSTOMP_NATS_EMBEDDED_LISTEN=off", "NATSTOMP_LOG_FORMAT=json")
 	p := startProcess(t, "systemd", cmd)
 	notification := make([]byte, 100)
-	_ = notifySocket.SetReadDeadline(time.Now().Add(poll.Timeout)) // A failure shows up in the Read below.
+	_ = notifySocket.SetReadDeadline(time.Now().Add(poll.Timeout)) // If this fails, the next Read fails too.
 	if n, err := notifySocket.Read(notification); err != nil || string(notification[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", notification[:n], err)
 	}

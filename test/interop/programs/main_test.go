@@ -49,7 +49,7 @@ func startProcess(t *testing.T, debianPackage string, cmd *exec.Cmd) *process {
 	}()
 	go func() {
 		defer close(p.exited)
-		_ = cmd.Wait() // Tests check the output or ProcessState instead.
+		_ = cmd.Wait() // The error is ignored, because the tests check the output or cmd.ProcessState.
 		_ = pipeWriter.Close()
 		<-readerDone
 	}()

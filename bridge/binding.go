@@ -28,14 +28,14 @@ var (
 type bindingResolver struct {
 	b                     *Bridge
 	streams               lazyCache[*stream.Stream]
-	subjectsByDestination lazyCache[string] // caches the subject found for each destination whose binding names none
+	subjectsByDestination lazyCache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
 }
 
 // stream returns the stream of a binding and caches it. A binding may name only a subject and no stream.
 func (bs *bindingResolver) stream(binding *router.Binding) (*stream.Stream, error) {
 	name := binding.Stream
 	if name == "" {
-		name = " " + binding.Subject // The leading space avoids a clash with real stream names.
+		name = " " + binding.Subject // Stream names have no spaces, so this cache key cannot equal a stream name.
 	}
 	return bs.streams.get(name, func() (*stream.Stream, error) { return bs.findStream(binding) })
 }

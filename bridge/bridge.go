@@ -62,7 +62,7 @@ type Bridge struct {
 	cfg Config
 	log *slog.Logger
 
-	// State for each kind of destination.
+	// The following fields hold the state of each kind of destination, such as topics and queues.
 	topics      *fanout
 	queues      *queueManager
 	storeStream *topicStream // the stream behind /topic-store
@@ -126,7 +126,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 	if err := b.storedTopics.start(ctx); err != nil {
 		return err
 	}
-	return b.queues.start(ctx, streams)
+	return b.queues.startTrackingAndExpiry(ctx, streams)
 }
 
 // Stop shuts the Bridge down. All subscriptions must be closed first. With an embedded NATS server, Stop returns the
@@ -156,8 +156,8 @@ type Stats struct {
 	Undeliverable uint64
 	// GroupDrops counts topic messages that were lost because they were in flight to an x-group member when it left.
 	GroupDrops uint64
-	// DurableDrops counts topic messages that the stream's size limit evicted before all durable subscriptions had
-	// received them. Every node counts the same evictions.
+	// DurableDrops counts topic messages that were removed from a full stream before all durable subscriptions had
+	// received them. All nodes watch the same stream, so their counts must not be added up.
 	DurableDrops uint64
 }
 

@@ -16,8 +16,8 @@ import (
 // maxQuickOperationDuration is the time limit for an operation that must not wait for a pull request to expire.
 const maxQuickOperationDuration = 5 * time.Second
 
-// subscribeCatchAll subscribes a native client to ">". Every inbox then has a subscriber, so JetStream does not discard
-// the pull requests of stopped subscriptions.
+// subscribeCatchAll subscribes a native client to ">", which matches every subject. JetStream discards a pull request
+// only when its reply subject has no subscriber, so the pull requests of stopped subscriptions now stay open.
 func (node *testNode) subscribeCatchAll() {
 	node.t.Helper()
 	sub, err := node.nc.SubscribeSync(">")

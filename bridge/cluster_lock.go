@@ -53,7 +53,7 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 		return fmt.Errorf("lock %s: %w", key, cmp.Or(ctx.Err(), err))
 	}
 	defer func() {
-		ctx, cancel := b.Streams.WithTimeout(lockTTL) // The caller's context may have expired.
+		ctx, cancel := b.Streams.WithTimeout(lockTTL) // Release the lock even if the caller's context has expired.
 		defer cancel()
 		if err := kv.Purge(ctx, key, jetstream.LastRevision(revision)); err != nil {
 			b.log.Debug("a lock was not given back, it ends by itself", "key", key, "err", err)

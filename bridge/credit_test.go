@@ -56,7 +56,7 @@ func (r *byteLimitedReader) start(s *stream.OrderedReader) {
 func (node *testNode) storedSize(subject string) int {
 	node.t.Helper()
 	c, err := node.js.CreateConsumer(node.t.Context(), "STORE", jetstream.ConsumerConfig{
-		// The name has the same length as that of an ordered subscription's consumer.
+		// The consumer's name counts towards a delivery's size, so it must be as long as a replay consumer's name.
 		Name: strings.Repeat("x", 26), FilterSubject: subject, AckPolicy: jetstream.AckNonePolicy,
 	})
 	if err != nil {
@@ -69,10 +69,10 @@ func (node *testNode) storedSize(subject string) int {
 	return len(m.Subject()) + len(m.Reply()) + len(m.Data())
 }
 
-// TestReplayContinuesAfterOversizedMessage checks that a replay continues promptly after it has fetched an oversized
-// message with a pull that has no byte limit. While that pull is open, the subscription cannot tell how many bytes its
-// other pulls have used. JetStream ends a pull without notice when its bytes are used up exactly, and the subscription
-// must not wait for such a pull to time out.
+// TestReplayContinuesAfterOversizedMessage checks that a replay does not stall after a message that exceeds its byte
+// credit. The replay fetches that message with a pull request without a byte limit, and meanwhile cannot count the
+// bytes that its other pull requests use. JetStream silently ends a pull request whose byte limit is reached exactly.
+// The replay must not wait for such a request to time out.
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)

@@ -39,7 +39,7 @@ const (
 	durableNameMetadataKey   = "natstomp_name"
 	startPositionMetadataKey = "natstomp_start"
 	selectorMetadataKey      = "natstomp_selector"
-	patternMetadataKey       = "natstomp_pattern" // an exchange's binding pattern, if it is narrower than the subject filter
+	patternMetadataKey       = "natstomp_pattern" // the exchange binding's pattern, if narrower than the consumer's filter
 )
 
 // DurableID identifies a durable subscription by its owner and name.
@@ -130,7 +130,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	}
 	err = b.storedTopics.ensureSubjects(filters, filtersChanged)
 	if errors.Is(err, ErrStreamOverlap) && isNew {
-		err = errors.Join(err, b.DeleteDurable(route, id)) // The new subscription would never receive a message.
+		err = errors.Join(err, b.DeleteDurable(route, id)) // Delete the subscription, because its topic is not stored.
 	}
 	return durable, err
 }
@@ -277,7 +277,7 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName strin
 		names, foundStream := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
 		for name := range names.Name() {
 			if foundStream != "" || name == storeStream || slices.Contains(candidateStreams, name) || isInternalStream(name) {
-				continue // Keep reading the channel. Otherwise the goroutine that lists the names would block.
+				continue // Read the remaining names. Otherwise the goroutine that lists the streams would block.
 			}
 			if cfg, err = b.durableConfig(ctx, name, id); err == nil {
 				foundStream = name

@@ -67,7 +67,7 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	sub = nodeB.subscribeDurable("/topic-store/a", id, startAtFirstMessage, consumer)
 	consumer.expectBodies(t, numberedBodies(10, 20)...)
 	consumer.close()
-	sub.Stop(consumer.takeUnacked) // This requeues all ten messages.
+	sub.Stop(consumer.takeUnacked) // Stop requeues the ten unacked messages.
 
 	consumer = newFakeConsumer(20)
 	sub = nodeA.subscribeDurable("/topic-store/a", id, nil, consumer)
@@ -253,7 +253,7 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	node.mustSend("/topic-store/a", numberedBodies(0, 10)...)
 	consumer.expectBodies(t, numberedBodies(0, 6)...)
 	consumer.mu.Lock()
-	unacked := consumer.unacked // The consumer's prefetch stays used up, so it pulls no more messages.
+	unacked := consumer.unacked // Unlike takeUnacked, this frees no credit, so no more messages are pulled.
 	consumer.mu.Unlock()
 	ackResult := make(chan error, 1)
 	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { ackResult <- err })

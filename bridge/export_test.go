@@ -21,8 +21,8 @@ func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r st
 	return consumer.Subscribe(stream.SubscribeOptions{View: view, MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
 }
 
-// StoreOnce stores messages in a queue together with a marker message that records id as used. The callback reports
-// whether id had been used before.
+// StoreOnce stores messages in a queue unless an earlier call used the same id. The done callback reports whether the
+// id had been used before.
 func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, err error)) {
 	q, err := b.queues.getOrCreate(sends[0].Route, true)
 	if err != nil {

@@ -64,7 +64,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// Until JetStream has counted the messages, it delivers them one by one.
+		// Wait until JetStream counts all messages as pending. Before that, it would deliver them one by one.
 		node.waitForPending(queue, uint64(smallCount)+2)
 		pullCount := node.countPulls()
 		consumer := newFakeConsumer(200)
@@ -112,9 +112,9 @@ func (c *trackingConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 	return c.fakeConsumer.DeliverQueue(tail, d)
 }
 
-// TestLargeMessageWithLaggingPendingCount checks that there is no busy loop while JetStream has not yet counted a large
-// new message. In that state a no-wait pull finds no messages. A pull with a byte limit is told that the next message
-// is too large.
+// TestLargeMessageWithLaggingPendingCount checks that a subscription does not send pull requests in a busy loop while
+// JetStream has not yet counted a large new message as pending. In that state JetStream responds to a no-wait pull
+// request with "no messages", and to a pull request with a byte limit with "message too large".
 func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
@@ -129,7 +129,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 		select {
 		case pulls <- request:
 		default:
-			return // The subscription is in a busy loop.
+			return // The pulls channel is full, so the subscription is in a busy loop. Stop responding.
 		}
 		response := nats.NewMsg(m.Reply)
 		switch {
@@ -137,14 +137,14 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 			response.Header.Set("Status", "404")
 			response.Header.Set("Description", "No Messages")
 		case strings.Contains(request, `"max_bytes"`) && c.hasReceivedMessage.Load():
-			return // Leave the pull open.
+			return // Send no response, so that the pull request stays open.
 		case strings.Contains(request, `"max_bytes"`):
 			response.Header.Set("Status", "409")
 			response.Header.Set("Description", "Message Size Exceeds MaxBytes")
 			response.Header.Set("Nats-Pending-Messages", "1")
 			response.Header.Set("Nats-Pending-Bytes", fmt.Sprint(maxPullBytes))
 		default:
-			// Forward the pull to the real consumer. On a busy machine it may time out there.
+			// Forward the pull request to the real JetStream consumer. On a busy machine the request may time out.
 			response = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + bridge.QueueStream("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
 		}
 		if err := node.nc.PublishMsg(response); err != nil {
@@ -274,14 +274,14 @@ func (c *fakeConsumer) deliverySize(subject string, i int) int {
 	return (&nats.Msg{Subject: subject, Reply: c.unacked[i].Reply, Data: make([]byte, c.unacked[i].Size)}).Size()
 }
 
-// TestPrefetchIsNeverExceeded checks that a subscription has no more unacked messages than its prefetch. The server
-// reports the end of a pull after the pull's last message. The next pull may be in flight by then, and the subscription
-// must not take the report for the end of that pull.
+// TestPrefetchIsNeverExceeded checks that a subscription never has more unacked messages than its prefetch. The server
+// sends the status that ends a pull request after the request's last message. By then the subscription may have sent
+// the next pull request, and must not apply the status to that newer request.
 func TestPrefetchIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	const prefetch, ackedCount, remainingCount = 10, 20, 100
 	node := newTestNode(t, nil)
-	// After a large message, pulls ask for few messages.
+	// Send a large message first, so that the subscription asks for only a few messages per pull request.
 	if err := node.send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil {
 		t.Fatal(err)
 	}

@@ -360,7 +360,7 @@ func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // Ignore the first two attempts.
+	for range 2 { // Leave the first two acks unconfirmed, so that the bridge must send the ack again.
 		if _, err := ackSub.NextMsg(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}

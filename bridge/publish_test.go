@@ -90,7 +90,7 @@ func TestPubAckOfAnotherStreamIsIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = node.nc.Subscribe("stomp.>", func(m *nats.Msg) {
-		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`)) // A failure here makes the check below fail.
+		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`)) // If Respond fails, the SEND's result fails the test.
 		_ = m.Respond([]byte(`{"error":{"description":"maximum bytes exceeded"},"stream":"` + info.Config.Name + `"}`))
 	})
 	if err = errors.Join(err, node.nc.Flush()); err != nil {

@@ -39,7 +39,7 @@ var ErrQueueName = errors.New("stream name is taken")
 type queueManager struct {
 	b                   *Bridge
 	usageTracker        *usageTracker
-	creationGroup       singleflight.Group // by stream name; merges concurrent attempts to create a queue
+	creationGroup       singleflight.Group // merges concurrent attempts to create the same queue
 	expiryLoop          sync.WaitGroup
 	ctx                 context.Context // cancelled when this node should stop deleting queues
 	stopDeletions       context.CancelFunc
@@ -54,18 +54,19 @@ type queueManager struct {
 
 // queue is the work-queue stream of one channel, with the durable consumer that all its subscriptions share.
 type queue struct {
-	stream                *stream.Stream
-	channel               string
-	subject               string
-	consumer              *stream.Consumer
-	settings              QueueSettings
-	isReady               atomic.Bool  // the stream and the consumer existed at the last check
-	requestedExpiryMillis atomic.Int64 // expiry in ms from the stream's metadata or the creating SUBSCRIBE; 0 means none
+	stream   *stream.Stream
+	channel  string
+	subject  string
+	consumer *stream.Consumer
+	settings QueueSettings
+	isReady  atomic.Bool // true if the queue's stream and consumer existed when last checked
+	// idle expiry that is stored in the stream's metadata or was requested by SUBSCRIBE; 0 means none
+	requestedExpiryMillis atomic.Int64
 
 	mu            sync.Mutex
-	unusedSince   time.Time // guarded by mu; start of the expiry period, as far as this node knows
+	unusedSince   time.Time // guarded by mu; the idle time that leads to expiry is counted from this time
 	lastUsedAt    time.Time // guarded by mu; the least recently used queue is evicted first
-	hadOtherUsers bool      // guarded by mu; the last check found other nodes or native clients using the queue
+	hadOtherUsers bool      // guarded by mu; true if other nodes or native clients used the queue when last checked
 }
 
 func newQueueManager(b *Bridge) *queueManager {
@@ -210,7 +211,7 @@ func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Dura
 			return nil, err
 		}
 		if !q.stream.Window.AddSubscription() {
-			continue // The queue was deleted in the meantime.
+			continue // The queue was deleted after the lookup, so look it up again.
 		}
 		if err = qm.announceUse(q); err == nil {
 			err = qm.applyAutoDelete(q)
@@ -245,7 +246,7 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 	}
 	return qm.b.Streams.Retry(func(ctx context.Context) error {
 		info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
-		// natstomp never deletes a stream that it did not create.
+		// Set no expiry on a stream that natstomp did not create, because natstomp never deletes such a stream.
 		if err != nil || info.Config.Metadata[channelMetadataKey] != q.channel {
 			return err
 		}

@@ -30,7 +30,7 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 	if _, got := consumer.nextMessage(t); got != "one" {
 		t.Fatalf("got %q, want one", got)
 	}
-	for range 2 { // The second attempt checks that the first rejection did not leave the queue registered as usable.
+	for range 2 { // Try twice, to check that the first failure did not register the queue as usable.
 		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), false); !errors.Is(err, bridge.ErrQueueName) {
 			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrQueueName)
 		}

@@ -50,7 +50,8 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 		return nil, err
 	}
 	if qm.usageTracker.isDeleting(q.channel) {
-		// nats-server loses the files of a stream created while its predecessor is being deleted.
+		// Do not create the stream yet. If nats-server is still deleting the old stream of the same name, it would lose
+		// the new stream's files.
 		return nil, stream.ErrDeleting
 	}
 	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q))
@@ -116,7 +117,8 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 		}
 		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
 		if errors.Is(err, jetstream.ErrConsumerExists) || stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted) {
-			// Another node has locked the queue for deletion (see lockForDeletion) or created the consumer first.
+			// The consumer could not be created, because another node has either locked the queue for deletion or
+			// created the consumer first.
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}
 	}

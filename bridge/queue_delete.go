@@ -28,12 +28,14 @@ const (
 	// deletion lock of a node that has crashed.
 	deletionTimeout = 5 * time.Second
 	deletionLockTTL = 2 * deletionTimeout
-	// createGracePeriod is how long creating a queue may take. A younger stream without a consumer is not deleted.
+	// createGracePeriod is how long a queue's stream may exist without a consumer before it can be deleted. During that
+	// time another node may still be creating the queue.
 	createGracePeriod = 10 * time.Second
 	// subjectRemovalDelay is how long to wait after removing a stream's subject. The delay lets the server store a
 	// message that it accepted just before the removal.
 	subjectRemovalDelay = 100 * time.Millisecond
-	// evictionRetryDelay is how long to skip eviction after finding no queue to evict.
+	// evictionRetryDelay is how long a node waits before it searches again for an empty queue to delete, after a search
+	// at the queue limit found none.
 	evictionRetryDelay = time.Second
 )
 
@@ -99,13 +101,13 @@ func (qm *queueManager) runExpiryLoop() {
 // space out the notices.
 func (qm *queueManager) announceUsedQueues(tick int) {
 	if !qm.b.cfg.Broker.External() {
-		return // With an embedded server, the other nodes cannot outlive this node.
+		return // Notices are unnecessary: if this node crashes, its embedded NATS server stops too.
 	}
 	for _, q := range qm.knownQueues() {
 		idleExpiry := q.idleExpiry()
 		ticksPerNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
 		if idleExpiry > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
-			// The error is harmless: while NATS is unavailable, the queue cannot be deleted either.
+			// A failed notice is harmless. It fails when NATS is unavailable, and then no node can delete the queue.
 			_ = qm.usageTracker.publishNotice(noticeUsed, q.channel)
 		}
 	}
@@ -135,7 +137,7 @@ func (qm *queueManager) evictQueue(channel string) bool {
 			break
 		}
 	}
-	if hasConcurrentDeletion { // A concurrent deletion has freed a slot or is about to.
+	if hasConcurrentDeletion { // Deleting another queue makes room under the limit, so check again shortly.
 		qm.b.Streams.Sleep(deletionPollInterval)
 		return true
 	}
@@ -159,7 +161,7 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry 
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		if !q.stream.Window.MarkDeletedIfUnused() {
-			return ErrInUse // The queue is being recreated, or will be.
+			return ErrInUse // The stream is missing, but a local user of the queue will recreate it.
 		}
 		qm.unregister(q)
 		return nil
@@ -174,7 +176,7 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry 
 	defer qm.activeDeletionCount.Add(-1)
 	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
 	q.stream.Window.Open()
-	if unlock != nil { // Local SENDs have already resumed, so they do not wait for this slow call.
+	if unlock != nil { // Unlocking is slow, so it comes after Window.Open has let this node's SENDs resume.
 		unlock()
 	}
 	return err
@@ -237,15 +239,15 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 		q.recordOtherUsers(true)
 		return ErrInUse
 	case !onlyIfEmpty && q.recordOtherUsers(false):
-		return ErrInUse // The other users may only be disconnected for a moment.
+		return ErrInUse // The previous check found users, which may only be briefly disconnected.
 	case q.recordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
 		return ErrInUse
 	}
 	return nil
 }
 
-// recordOtherUsers records whether a check found other nodes or native clients using the queue, and returns the result
-// of the previous check. A queue counts as unused only after two negative checks in a row.
+// recordOtherUsers records whether other nodes or native clients are using the queue, and returns the value that the
+// previous call recorded. A queue counts as unused only after two calls in a row have recorded no such users.
 func (q *queue) recordOtherUsers(hasOtherUsers bool) (hadOtherUsers bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -297,8 +299,8 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 }
 
 // removeSubjectIfEmpty removes the subject from the stream of a queue that is locked for deletion, so that no more
-// messages can arrive. It returns nil only if the stream is still empty afterwards. As a test, it publishes a
-// placeholder message that JetStream accepts only if the stream's last sequence is unchanged.
+// messages can arrive. It returns nil only if the stream is still empty afterwards. To verify this, it publishes a
+// placeholder message that JetStream accepts only if no other message was stored in the meantime.
 //
 // If the deletion is abandoned, the node that recreates the consumer restores the subject.
 func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) error {

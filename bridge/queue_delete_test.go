@@ -94,7 +94,8 @@ func TestEagerDeletion(t *testing.T) {
 func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queueCount = 4
-	// Most deletion attempts find the queue in use, so the rounds continue until at least one has succeeded.
+	// Most attempts to delete a queue fail because it is in use. The test therefore runs more than minRounds rounds if
+	// no queue has been deleted yet.
 	const minRounds, maxRounds = 60, 300
 	deletionCount := func() (total uint64) {
 		for _, node := range nodes {
@@ -163,7 +164,8 @@ func runDeletionRound(receiver, sender *testNode, channel string, round int) err
 			switch head, body, _ := strings.Cut(tail, "\n\n"); {
 			case strings.HasPrefix(body, fmt.Sprintf("%d-%d\x00", round, i)):
 				i++
-			// A deletion attempt replaces the consumer, which causes redeliveries.
+			// An unexpected message is acceptable only as a redelivery. Redeliveries occur because an attempt to delete
+			// the queue replaces its JetStream consumer.
 			case !strings.Contains(head, "redelivered:true"):
 				return fmt.Errorf("got %q, want %d-%d", tail, round, i)
 			}
@@ -206,7 +208,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 		t.Errorf("the other node's consumer got %q %q", head, body)
 	}
 	nodeB.ackAll(secondConsumer)
-	nodeA.mustSend("/queue/x", "2") // Sent while the queue is in use. The message is requeued below.
+	nodeA.mustSend("/queue/x", "2") // This message stays unacked, so it is in the queue when the queue expires.
 	secondConsumer.expectBodies(t, "2")
 	stoppedAt := time.Now()
 	secondConsumer.close()
@@ -277,7 +279,7 @@ func TestQueuesExpire(t *testing.T) {
 		}
 	})
 	nodeB := newNodeOn(t, srv, nil)
-	// This consumer has no credit. It only keeps the queues from expiring until their real users attach.
+	// This consumer has no credit and receives no messages. It keeps the queues from expiring during the test's setup.
 	idleConsumer := newFakeConsumer(0)
 	placeholderSubs := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
 	for _, channel := range []string{"kept", "native", "used"} {
@@ -302,7 +304,7 @@ func TestQueuesExpire(t *testing.T) {
 	}
 	nodeA.mustSend("/queue/sent", "x")
 	poll.True(t, "the queue without consumer is deleted", func() bool { return !nodeA.queueExists("sent") })
-	<-time.After(2 * time.Second) // Wait for one more expiry period. The other queues must not be deleted.
+	<-time.After(2 * time.Second) // The queues that remain must survive one more expiry period.
 	for _, channel := range []string{"kept", "native", "used"} {
 		if !nodeA.queueExists(channel) {
 			t.Errorf("queue %s was deleted", channel)

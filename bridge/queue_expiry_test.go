@@ -82,7 +82,8 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	// The empty queue is evicted, although evicting a dead-letter queue has just failed.
+	// Creating this queue must evict /queue/empty. The earlier failure to evict a dead-letter queue must not prevent
+	// the eviction of an ordinary queue.
 	node.mustSend("/queue/invoices", "1")
 	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)

@@ -18,9 +18,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// start begins to track the use of queues and starts the loop that deletes expired queues. With an embedded NATS server
-// it also recovers the queues among the given streams.
-func (qm *queueManager) start(ctx context.Context, streams []*jetstream.StreamInfo) error {
+// startTrackingAndExpiry begins to track which queues other nodes use, and starts the loop that deletes expired queues.
+// With an embedded NATS server it also recovers the queues among the given streams.
+func (qm *queueManager) startTrackingAndExpiry(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	if err := qm.usageTracker.start(); err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (qm *queueManager) discoverQueues(ctx context.Context) error {
 	for _, info := range streams {
 		if q := qm.findKnownQueue(info.Config.Metadata[channelMetadataKey]); q != nil {
 			if q.stream.IsKnown() && q.stream.Name == info.Config.Name {
-				q.loadExpiry(info.Config.Metadata) // Another node may have changed the expiry; see applyAutoDelete.
+				q.loadExpiry(info.Config.Metadata) // Another node may have changed the stream's idle expiry.
 			}
 			continue
 		}
@@ -200,8 +200,8 @@ func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
 }
 
 // isInMemory reports whether a queue's stream uses memory storage. Such a stream disappears at shutdown, and the next
-// start must not report it as lost. The stream itself is checked, because it may have been created under another
-// nats.embedded.durability setting.
+// start must not report it as lost. isInMemory asks the server, because nats.embedded.durability may have changed since
+// the stream was created.
 func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 	if qm.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
 		return false
@@ -255,7 +255,8 @@ func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark
 	if !q.isReady.Load() || qm.isInMemory(ctx, q) {
 		return 0, false
 	}
-	// Pause first. Otherwise a native client could receive more messages after the sequence has been read.
+	// Pause the consumer before reading its last delivered sequence. Otherwise a native client could receive more
+	// messages, and the watermark would be too low.
 	if _, err := qm.b.cfg.Broker.JS.PauseConsumer(ctx, q.stream.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
 		qm.b.log.Warn("queue could not be paused", "stream", q.stream.Name, "err", err)
 		return 0, false

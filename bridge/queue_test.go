@@ -62,7 +62,7 @@ func (c *fakeConsumer) CheckAckTimeouts(time.Time) (keep, expired []stream.Deliv
 func (c *fakeConsumer) Lost(err error) {
 	select {
 	case c.lossErrors <- err:
-	default: // An earlier error is still in the channel.
+	default: // Drop this error, because an earlier error is still unread.
 	}
 }
 
@@ -115,7 +115,7 @@ func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 	}
 	firstConsumer := newFakeConsumer(messageCount)
 	sub := node.subscribe("/queue/back", firstConsumer)
-	firstConsumer.nextMessage(t) // Most messages are still in flight.
+	firstConsumer.nextMessage(t) // Wait for one message only, so that Stop runs while the rest are in flight.
 	firstConsumer.close()
 	sub.Stop(firstConsumer.takeUnacked)
 
@@ -294,7 +294,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 				t.Errorf("%s, message %d: %v", q, n, err)
 			}
 		}
-		// The loss may be reported later than the stream is recreated.
+		// Poll the counter, because the bridge may count the lost stream only after it has recreated the stream.
 		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
 	for n := range 20 {
@@ -347,7 +347,7 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 		sub := node.subscribe("/queue/busy", consumer)
 		defer func() { sub.Stop(consumer.takeUnacked) }()
 	}
-	// The deletion may have removed all earlier messages.
+	// Send one more message, because deleting the stream may have removed all the earlier messages.
 	if err := node.send("/queue/busy", fmt.Sprint(messages)); err != nil {
 		t.Fatal(err)
 	}

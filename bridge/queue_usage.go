@@ -24,8 +24,8 @@ const (
 	// nodeHeader identifies the node that sent a notice.
 	nodeHeader = "Natstomp-Node"
 	// usageResponseTimeout is how long to wait for another node to respond that it uses a queue. Without a response,
-	// the queue is deleted with its messages. shortUsageResponseTimeout is used instead for an empty queue, and for the
-	// second check under the deletion lock.
+	// the queue is deleted with its messages. shortUsageResponseTimeout applies instead if the queue is empty, or if
+	// the question is repeated just before the deletion.
 	usageResponseTimeout, shortUsageResponseTimeout = 3 * time.Second, 500 * time.Millisecond
 )
 
@@ -75,8 +75,8 @@ func (u *usageTracker) handleNotice(notice string, payload []byte) {
 		u.deletionStartTimes[channel] = time.Now()
 		u.mu.Unlock()
 	case noticeDeleted:
-		// Record the deletion before clearing deletionStartTimes. A caller that waits to recreate the queue then knows
-		// that the old stream is gone.
+		// Mark the local queue as deleted before isDeleting starts to return false. Otherwise a goroutine that waits to
+		// recreate the queue could assume that the old stream still exists.
 		u.b.queues.handleRemoteDeletion(channel)
 		u.mu.Lock()
 		delete(u.deletionStartTimes, channel)
@@ -89,7 +89,8 @@ func (u *usageTracker) isDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	startedAt, ok := u.deletionStartTimes[channel]
-	// After the timeout, assume that the node crashed or its notice was lost.
+	// A deletion that began more than deletionTimeout ago counts as finished, because the deleting node has crashed or
+	// its final notice was lost.
 	return ok && time.Since(startedAt) < deletionTimeout
 }
 
@@ -97,7 +98,7 @@ func (u *usageTracker) isDeleting(channel string) bool {
 func (u *usageTracker) waitForNotices() error {
 	err := u.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
 	for err == nil {
-		pendingCount, _, _ := u.noticeSub.Pending() // If Pending fails, Delivered fails too.
+		pendingCount, _, _ := u.noticeSub.Pending() // An error here also makes the call of Delivered fail.
 		deliveredCount, subErr := u.noticeSub.Delivered()
 		if pendingCount == 0 && u.handledNoticeCount.Load() >= deliveredCount || subErr != nil {
 			return subErr
@@ -161,7 +162,7 @@ func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err
 		}
 		u.mu.Unlock()
 		if sub != nil {
-			_ = sub.Unsubscribe() // A concurrent call subscribed first. A duplicate response is harmless.
+			_ = sub.Unsubscribe() // Drop the duplicate subscription: a concurrent call subscribed first.
 		}
 	}
 }
@@ -174,7 +175,8 @@ func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err
 //   - A wildcard subscriber covers all usage subjects, so the presence of a subscriber proves nothing.
 func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
 	if !onlyIfEmpty {
-		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + "nobody") // No queue's stream has this name.
+		// Only a wildcard can match this unused subject.
+		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + "nobody")
 		if err != nil {
 			return true
 		}

@@ -57,7 +57,7 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	const queue = "/queue/counted"
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
-	for _, node := range []*testNode{nodeA, nodeB} { // One after the other, so that only nodeA creates the queue.
+	for _, node := range []*testNode{nodeA, nodeB} { // The nodes take turns, so that only nodeA creates the queue.
 		if err := node.EnsureQueue(node.route(queue, router.Send), false); err != nil {
 			t.Fatal(err)
 		}

@@ -238,12 +238,14 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
-	// Syncing a device fails, so a symlink to one among the stream's blocks simulates a disk error.
+	// Simulate a disk error by adding a symlink to the null device to the stream's block files. Calling fsync on that
+	// device fails.
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
 	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
-	// If the periodic sync hit the symlink first, the transaction was rejected before a record was written.
+	// Commit must fail with ErrStore, and also with ErrInDoubt if it wrote a redo record. No record is written if the
+	// periodic disk sync failed before the commit.
 	if wasRecordWritten := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || wasRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}

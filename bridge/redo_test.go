@@ -59,8 +59,9 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	}
 }
 
-// TestRedriveUnderEachPolicy checks a redrive that needs several pulls, under each queue sharing policy. The stream
-// also holds an internal deduplication message. That message is not a dead letter, so the last pull returns empty.
+// TestRedriveUnderEachPolicy checks, for each queue sharing policy, a redrive of more dead letters than one pull
+// request fetches. The dead-letter stream also holds an internal deduplication message, which is never delivered. The
+// last pull request therefore returns no message.
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

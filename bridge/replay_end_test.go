@@ -47,7 +47,7 @@ func TestReplayEnds(t *testing.T) {
 		node.mustSend(topic+"b", "b")
 		reader := newFakeReader(0)
 		sub := node.replayUntil(topic+tt.channel, tt.start, tt.end, reader)
-		node.mustSend(topic+"a", "later", "later") // The reader has no credit yet.
+		node.mustSend(topic+"a", "later", "later") // The replay must end before these messages.
 		reader.addCredit(1_000)
 		sub.Wake()
 		reader.expectBodies(t, tt.want...)

@@ -322,7 +322,7 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 			}
 		}
 		receive(10 * tensBeforeLoss)
-		// Two channels get new messages. One of them may not have had a delivery yet.
+		// Send new messages to two channels. The replay may not yet have delivered any message of one of them.
 		for _, suffix := range []string{"a", "b"} {
 			node.mustSend("/topic-store/c/0", "0-"+suffix)
 			node.mustSend("/topic-store/c/39", "39-"+suffix)
@@ -338,7 +338,8 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 			want := " 2"
 			if c == 0 || c == 39 {
 				want = " a b"
-				// Whether the older message arrives depends on when the consumer was lost.
+				// Compare only the newest messages. The channel's older message may or may not have been delivered
+				// before the JetStream consumer was deleted.
 				got = got[max(0, len(got)-len(want)):]
 			}
 			if got != want {

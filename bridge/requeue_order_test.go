@@ -30,7 +30,7 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 				}
 			}
 			var s *stream.Subscription
-			for round := range 3 { // The first round has first deliveries, the other two have redeliveries.
+			for round := range 3 { // Round 0 receives the messages for the first time; later rounds get redeliveries.
 				consumer := newFakeConsumer(messageCount)
 				s = node.subscribe("/queue/full", consumer)
 				var got []string

@@ -74,7 +74,7 @@ func TestSelectorIsEvaluatedOnce(t *testing.T) {
 	receivers := node.subscribeMany("/topic/once", 60, "n > 1", "n > 2")
 	m := &nats.Msg{Subject: "once", Header: nats.Header{"n": {"2"}}}
 	for _, receiver := range receivers {
-		receiver.onDelivery = func() { delete(m.Header, "n") } // A later evaluation would now give a different result.
+		receiver.onDelivery = func() { delete(m.Header, "n") } // Evaluating the selector again would now fail.
 	}
 	node.Dispatch(m)
 	for i, receiver := range receivers {

@@ -149,7 +149,8 @@ func (b *Bridge) CheckSize(s Send) error {
 func (b *Bridge) SendQueue(s Send, done func(error)) {
 	now := time.Now()
 	s.Body = bytes.Clone(s.Body)
-	// Live subscribers of a topic receive even an expired message.
+	// Drop a message that expires before it can be delivered. A /topic message is published anyway, because the topic's
+	// live subscribers must still receive it.
 	if s.Options.expiresBeforeDue(now) && s.Route.Pattern != router.Events {
 		b.expiredOnSendCount.Add(1)
 		done(nil)

@@ -54,7 +54,8 @@ type storedTopics struct {
 	changeSub             *nats.Subscription
 	lastDurableStreamInfo atomic.Pointer[jetstream.StreamInfo] // the state of durableStream at watchDrops' last poll
 
-	// These flags merge requests, so that at most one refresh and one pruning run are pending.
+	// refreshPending is true while a call of refreshIndex is scheduled, and prunePending while a call of pruneSubjects
+	// is scheduled. The flags prevent duplicate calls.
 	refreshPending, prunePending atomic.Bool
 }
 
@@ -77,7 +78,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 type subjectIndex struct {
 	streamsByLiteralSubject map[string]*topicStream
 	wildcards               []wildcardSubject
-	hasMissingSubjects      bool // the stream lacks configured subjects, because it was deleted
+	hasMissingSubjects      bool // true if the TOPICS stream was deleted and so lacks configured subjects
 }
 
 type wildcardSubject struct {
@@ -126,7 +127,7 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 	if storingStream := t.index.Load().findStream(subject); storingStream != nil {
 		return storingStream.open()
 	}
-	return t.durableStream.open() // The subject was removed after the call of IsStored; see Stream.SetSubjects.
+	return t.durableStream.open() // The subject stopped being stored after the caller checked IsStored.
 }
 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
@@ -144,7 +145,8 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 		return err
 	}
 	if _, err := t.b.Streams.StreamInfo(ctx, durablesStream); err == nil {
-		// Stop storing the topics of deleted subscriptions. A native client or a crash may have left them behind.
+		// Stop storing topics whose durable subscriptions no longer exist. Such topics remain in the stream if a native
+		// client deleted the subscription or a node crashed.
 		t.pruneSubjects()
 	}
 	return t.applyConfiguredTopics(ctx, true)
@@ -200,7 +202,7 @@ func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, exclud
 	names := t.b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
 	for candidate := range names.Name() {
 		if candidate == excludedStream || coversWholeFilter || strings.HasPrefix(candidate, queueStreamPrefix) {
-			continue // Keep reading the channel. Otherwise the goroutine that lists the names would block.
+			continue // Read the remaining names. Otherwise the goroutine that lists the streams would block.
 		}
 		info, err := t.b.Streams.StreamInfo(ctx, candidate)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -246,7 +248,8 @@ func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, curre
 	}
 	names, err := t.b.consumerNames(ctx, s.name)
 	if err != nil || slices.ContainsFunc(names, func(name string) bool { return !listedConsumers[name] }) {
-		// Keep all subjects. A cluster server did not list its consumers in time, and they may need any subject.
+		// The list of consumers may be incomplete, for example because a cluster server did not respond in time. Keep
+		// all subjects, because an unlisted consumer may need any of them.
 		return currentSubjects, err
 	}
 	filterSet := make(map[string]bool, len(filters))
@@ -310,7 +313,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 func (t *storedTopics) reloadIndex() error {
 	t.reloadSemaphore <- struct{}{}
 	defer func() { <-t.reloadSemaphore }()
-	t.refreshPending.Store(false) // A change after this point needs another reload.
+	t.refreshPending.Store(false) // From now on, a change of subjects must schedule another reload.
 	index, subjectsByStream := &subjectIndex{streamsByLiteralSubject: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
 	for _, s := range []*topicStream{&t.configuredStream, &t.durableStream} {
 		jsStream, err := t.b.Streams.FindStream(s.name)
@@ -363,7 +366,8 @@ func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) erro
 // of returning them. After an error, the next change of subjects, reconnect or SEND reloads the index again.
 func (t *storedTopics) refreshIndex() {
 	err := t.reloadIndex()
-	// Recreate the stream now, to store messages of native publishers.
+	// If the stream of configured topics was deleted, recreate it without waiting for a SEND. Otherwise the messages of
+	// native publishers would not be stored.
 	if err == nil && t.index.Load().hasMissingSubjects {
 		var st *stream.Stream
 		if st, err = t.configuredStream.open(); err == nil {
@@ -457,7 +461,7 @@ func (t *storedTopics) schedulePrune() {
 func (t *storedTopics) pruneSubjects() {
 	defer t.prunePending.Store(false)
 	err := t.updateSubjects(&t.durableStream, func(ctx context.Context, currentSubjects []string) ([]string, error) {
-		t.prunePending.Store(false) // This run may miss a subscription deleted after this point.
+		t.prunePending.Store(false) // From now on, deleting a subscription must schedule another run.
 		return t.neededSubjects(ctx, &t.durableStream, currentSubjects, nil)
 	})
 	if err != nil && !errors.Is(err, ErrForeignStore) {

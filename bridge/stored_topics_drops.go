@@ -22,7 +22,8 @@ func (t *storedTopics) watchDrops() {
 			continue // The stream does not exist yet.
 		}
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
-		// Errors are ignored here, because other users of the stream report them.
+		// Skip this poll if the stream cannot be queried. SENDs and subscriptions that use the stream report such
+		// errors.
 		if info, err := t.b.Streams.StreamInfo(ctx, t.durableStream.name); err == nil {
 			t.lastDurableStreamInfo.Store(info)
 			wasConsumerDeleted := info.State.Consumers < previousInfo.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
@@ -51,7 +52,7 @@ func countEvicted(oldState, newState *jetstream.StreamState, maxBytes int64) uin
 // logDrops logs a warning that names the subscription with the largest backlog, which is often abandoned.
 func (t *storedTopics) logDrops(ctx context.Context, droppedCount uint64) {
 	slowestConsumer := &jetstream.ConsumerInfo{}
-	// On an error, log the warning without the name.
+	// If the consumers cannot be listed, the warning is logged without a subscription's name.
 	_ = t.b.forEachConsumer(ctx, t.durableStream.name, func(info *jetstream.ConsumerInfo) {
 		if info.NumPending > slowestConsumer.NumPending {
 			slowestConsumer = info

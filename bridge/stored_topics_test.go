@@ -157,7 +157,8 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 			}
 		}
 	}()
-	// With a subscriber, NATS does not report "no responders", so a SEND that is not stored gets no response at all.
+	// Add a subscriber, so that NATS does not respond to a SEND with "no responders". A SEND that no stream stores then
+	// gets no response at all.
 	liveSubscriber := node.subscribeCounter("/topic/c")
 	node.deleteDurable("/topic/c", ids["/topic/c"])
 	poll.Equal(t, "subjects", func() (got, want any) {
@@ -273,7 +274,7 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		node.ackAll(c)
 		sub.Stop(c.takeUnacked)
 		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
-		node.stop() // Otherwise this node would restore its own topics.
+		node.stop() // A running node would add its configured topics to the stream again.
 	}
 	if _, err := newNodeOn(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrDurableLeadingWildcard) {
 		t.Errorf("got %v, want %v", err, bridge.ErrDurableLeadingWildcard)
@@ -331,7 +332,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
-			node.subscribeCounter("/topic/news") // With a subscriber, NATS does not report "no responders".
+			node.subscribeCounter("/topic/news") // This keeps NATS from responding to SENDs with "no responders".
 			if err := node.js.DeleteStream(t.Context(), "TOPICS"); err != nil {
 				t.Fatal(err)
 			}

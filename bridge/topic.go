@@ -24,7 +24,8 @@ const originHeader = message.OriginHeader
 const (
 	// cpuCacheSize is the approximate size in bytes of one core's cache.
 	cpuCacheSize = 1280 << 10
-	// minWriteSize is the smallest socket write, in bytes, for which the dispatcher yields to the writer goroutines.
+	// minWriteSize is the minimum number of bytes that topic.maybeYield lets accumulate for each receiver before it
+	// yields the processor. Yielding earlier would make the socket writes too small.
 	minWriteSize = 8 << 10
 )
 
@@ -67,16 +68,16 @@ type topic struct {
 	hasLeadingWildcard bool
 	receiverGroups     atomic.Pointer[[]receiverGroup]
 
-	// Guarded by fanout.mu.
+	// The following fields are guarded by fanout.mu.
 	sub              *nats.Subscription
 	isConfirmed      bool          // the server has confirmed the subscription
 	confirmCallbacks []func(error) // callbacks that wait for the confirmation
 	isClosed         bool
 
-	// Owned by the goroutine that runs dispatch.
+	// Only the goroutine that runs dispatch uses the following fields, so they need no lock.
 	encodeBuffer    []byte
 	messageNumber   uint64 // number of messages dispatched so far
-	bytesSinceYield int    // bytes delivered to each receiver since the last yield
+	bytesSinceYield int    // bytes delivered to each receiver since maybeYield last called runtime.Gosched
 }
 
 // receiverGroup holds the receivers that have the same selector and the same view (protocol version and destination
@@ -119,7 +120,7 @@ func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.V
 	}
 	t.confirmCallbacks = append(t.confirmCallbacks, onSubscribed)
 	if exists {
-		s.isOrderedBeforeSends = false // Another goroutine may not have sent the SUB yet.
+		s.isOrderedBeforeSends = false // The goroutine that created the topic may not have sent the NATS SUB yet.
 	}
 	s.fanout.mu.Unlock()
 	if !exists {
@@ -281,7 +282,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 func (t *topic) maybeYield(size, receiverCount int) {
 	bytesPerReceiver := cpuCacheSize / max(receiverCount, 1)
 	if bytesPerReceiver < minWriteSize {
-		return // With this many receivers, large writes matter more than the cache.
+		return // With this many receivers, yielding would make the socket writes too small.
 	}
 	if t.bytesSinceYield += size; t.bytesSinceYield >= bytesPerReceiver {
 		t.bytesSinceYield = 0
@@ -309,13 +310,13 @@ func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
 type cachedSelector struct {
 	*selector.Selector
 
-	// Owned by the goroutine that runs topic.dispatch.
-	lastMessageNumber uint64 // the message that lastResult refers to
+	// Only the goroutine that runs topic.dispatch uses the following fields, so they need no lock.
+	lastMessageNumber uint64 // number of the message for which lastResult was computed
 	lastResult        bool
 }
 
-// findOrCreateSelector returns the cachedSelector of a group with the same selector text, or a new cachedSelector. It
-// returns nil if s is nil.
+// findOrCreateSelector returns a cachedSelector for s. If one of the groups already uses a selector with the same text,
+// its cachedSelector is reused. The result is nil if s is nil.
 func findOrCreateSelector(groups []receiverGroup, s *selector.Selector) *cachedSelector {
 	if s == nil {
 		return nil

@@ -31,7 +31,7 @@ func (b *Bridge) joinGroup(route router.Route, group string, view message.View, 
 	m.sub = sub
 	hasLeft := m.hasLeft
 	m.mu.Unlock()
-	if hasLeft { // The receiver rejected a message before ListenOn returned.
+	if hasLeft { // The member left before m.sub was set, so the NATS subscription is still open.
 		m.leave()
 	}
 	return m

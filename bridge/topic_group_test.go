@@ -107,7 +107,7 @@ func TestGroupChurn(t *testing.T) {
 			if err := node.nc.PublishMsg(&m); err != nil {
 				t.Error(err)
 			}
-			for deliveredOrDropped() < messages-1_000 { // Do not outrun the members.
+			for deliveredOrDropped() < messages-1_000 { // Wait while the members are more than 1,000 messages behind.
 				runtime.Gosched()
 			}
 		}
@@ -146,7 +146,8 @@ func TestLastMemberLeaves(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	// The count is not exact, because NATS discards messages itself once the member has unsubscribed.
+	// Check only that some drops are counted. After the member has unsubscribed, NATS discards the messages, and the
+	// bridge cannot count them.
 	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().GroupDrops > 0, true })
 	sub.Close()
 	if got := tally.sum(); got != 1 {

@@ -121,7 +121,8 @@ func (s *topicStream) open() (*stream.Stream, error) {
 			if err != nil || !s.hasDynamicSubjects || !wasOpenedBefore.Swap(true) {
 				return err
 			}
-			// The stream may have been recreated without its subjects, which pending SENDs need.
+			// The stream may just have been recreated without its topics' subjects. Restore the subjects, so that
+			// pending SENDs can be stored.
 			return s.b.storedTopics.restoreSubjects(ctx, s)
 		}
 		return st, s.b.Streams.Retry(st.Ensure)
@@ -157,7 +158,7 @@ func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConf
 	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
 	case s.b.cfg.Broker.External():
-		// The node that created the stream determines its limits.
+		// On an external server, leave the stream's size and age limits as the creating node set them.
 		return s.b.enableStreamFeatures(ctx, have, want.Subjects...)
 	case !streamNeedsUpdate(have, want):
 		return nil

@@ -18,7 +18,8 @@ const (
 	// maxRequeueSequences limits the number of sequences that requeueUnacked nacks per stream. Unacked messages beyond
 	// the limit are redelivered after the ack wait.
 	maxRequeueSequences = 250_000
-	// listTimeout limits the listing of streams or consumers. The default API timeout is too short for many pages.
+	// listTimeout is the time limit for listing all streams or consumers. A long list takes many requests, for which
+	// the default JetStream API timeout is too short.
 	listTimeout = time.Minute
 )
 
@@ -27,7 +28,8 @@ const (
 func (s *topicStream) requeueUnacked(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	// Collect the list first, because requeueing between pages could exceed the timeout.
+	// List all consumers before requeueing any messages. Requeueing during the listing could make the listing exceed
+	// listTimeout.
 	var consumers []*jetstream.ConsumerInfo
 	err := s.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
 		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durableConsumerPrefix) {

@@ -30,7 +30,7 @@ type Node struct {
 
 	requests  *requestTable
 	addresses *addressTable
-	// replies that look like PubAcks and have yet to be checked against the stream that they name
+	// pubAckCandidates queues the replies that look like PubAcks until a worker checks whether a stream sent them.
 	pubAckCandidates chan pubAckCandidate
 
 	ctx    context.Context // canceled by Stop

@@ -128,5 +128,5 @@ func isStoredByStream(ctx context.Context, js jetstream.JetStream, ack *pubAck, 
 		return true, nil
 	}
 	m, err := stream.GetMsg(ctx, *ack.Sequence)
-	return err != nil || m.Subject == subject, nil // A message that is missing may have been consumed already.
+	return err != nil || m.Subject == subject, nil // If the message is gone, assume that it was stored and consumed.
 }

@@ -217,7 +217,7 @@ func (a *addressTable) stop() {
 // time.
 func (a *addressTable) receive(m *nats.Msg) {
 	if message.IsNoResponders(m) {
-		return // The request went to a topic without subscribers, which is not an error.
+		return // Ignore the "no responders" status: a topic without subscribers is not an error.
 	}
 	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.nodeID)+1:])
 	if name[0] == sealedSubjectKind {

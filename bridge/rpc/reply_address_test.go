@@ -27,7 +27,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 	for i, send := range []func(body string){
 		func(body string) { otherNode.sendToAddress(address.String(), body) },
 		func(body string) { node.sendToAddress(address.String(), body) },
-		// A lost message fails the check below.
+		// The error of Publish is ignored, because the test fails anyway if the message does not arrive.
 		func(body string) { _ = node.nc.Publish("_natstomp.reply."+address.Channel(), []byte(body)) },
 	} {
 		send(fmt.Sprint(i))
@@ -90,7 +90,7 @@ func TestForgedSeals(t *testing.T) {
 		if _, err := node.NewAddressMessage(string(forgedAddress), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
-		otherNode.sendToAddress(string(forgedAddress), "") // This node cannot detect the forgery, and forwards it.
+		otherNode.sendToAddress(string(forgedAddress), "") // Only the issuing node can detect a forged address.
 		forwarded++
 	}
 	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwarded })

@@ -125,7 +125,7 @@ func (r *requestTable) start() error {
 		return err
 	}
 	r.sub = sub
-	return sub.SetPendingLimits(-1, -1) // The number of pending requests already limits the replies.
+	return sub.SetPendingLimits(-1, -1) // Buffer replies without limit; pending requests bound their number.
 }
 
 func (r *requestTable) stop() {
@@ -209,7 +209,8 @@ func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
 	token := m.Subject[len(r.inboxPrefix):]
 	r.mu.Lock()
 	p := r.pendingByToken[token]
-	alreadyAcked := p != nil && p.ackedByStream == ack.qualifiedStream() // A stream sends only one PubAck per message.
+	// A stream sends only one PubAck per message, so a second one must be a reply.
+	alreadyAcked := p != nil && p.ackedByStream == ack.qualifiedStream()
 	r.mu.Unlock()
 	switch {
 	case p == nil: // The request is already complete.

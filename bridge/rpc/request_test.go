@@ -121,7 +121,7 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 	node.respond("stomp.query.race", func(m *nats.Msg) {
 		replyCount := 1 + rand.N(2)
 		replies.Add(int64(replyCount))
-		timers.Add(replyCount) // Add before the first reply, after which the test may call Wait.
+		timers.Add(replyCount) // The test may call timers.Wait as soon as the first reply is sent.
 		for range replyCount {
 			time.AfterFunc(rand.N(6*time.Millisecond), func() {
 				defer timers.Done()
@@ -180,7 +180,7 @@ func TestDeadlinesInAnyOrder(t *testing.T) {
 func TestCancelledRequestsAreSilent(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
-	node.respond("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) }) // A lost reply fails the check below.
+	node.respond("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) }) // A lost reply fails the test later.
 	var completed atomic.Int64
 	const requests = 2000
 	for i := range requests {

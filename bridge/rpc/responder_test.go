@@ -83,7 +83,7 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 	for i, tt := range []struct{ timeout, want time.Duration }{
 		{poll.Timeout, poll.Timeout},
 		{30 * time.Second, 30 * time.Second},
-		{time.Hour, 30 * time.Second}, // Limited by the timeout of the responder's node.
+		{time.Hour, 30 * time.Second}, // The responder's node caps the deadline at its own timeout.
 	} {
 		recorder := newResponseRecorder(t)
 		startedAt := time.Now()

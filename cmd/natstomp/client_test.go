@@ -62,7 +62,8 @@ func TestSubAcksOnlyPrintedMessages(t *testing.T) {
 		}
 	}
 	wantCode, wantStderr, flags := 1, "no message within --timeout (3s): got 3 of 9", []string{"--count", "9", "--timeout", "3s"}
-	if testing.Short() { // Do not wait for the timeout.
+	// In short mode, ask only for the three messages that the queue holds, so that sub does not wait for its timeout.
+	if testing.Short() {
 		wantCode, wantStderr, flags = 0, "subscribed", []string{"--count", "3"}
 	}
 	if got := runAndCheck(t, wantCode, wantStderr, append(flags, "sub", "--url", urls.tcp, "/queue/q")...); got != "2\n3\n4\n" {
@@ -212,7 +213,8 @@ func TestSubSendsHeartbeats(t *testing.T) {
 	}
 	expectAndReply("\nheart-beat:20,20\n", "CONNECTED\nversion:1.2\nheart-beat:10000,20\n\n\x00\n")
 	expectAndReply("SUBSCRIBE\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
-	for beats := range 11 { // The first newline belongs to the previous frame.
+	// Read ten heart-beats, plus the newline that ends the SUBSCRIBE frame.
+	for beats := range 11 {
 		if b, err := reader.ReadByte(); err != nil || b != '\n' {
 			t.Fatalf("got %q, %v after %d heart-beats, want another", b, err, beats)
 		}

@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// minHeapGoal is the size in bytes that the heap may reach before a collection, even if GOGC=100 would collect
-	// sooner.
+	// minHeapGoal is the size in bytes that the heap may reach before the garbage collector runs, even if GOGC=100
+	// would run it sooner.
 	minHeapGoal = 32 << 20
-	// minGCPercent is Go's default GOGC. maxGCPercent keeps the heap of an idle server small.
+	// minGCPercent and maxGCPercent bound the GOGC value that tuneGC sets. The minimum is Go's default. The maximum
+	// keeps the heap of an idle server small.
 	minGCPercent, maxGCPercent = 100, 400
 )
 
@@ -31,7 +32,8 @@ func tuneGC(currentPercent int) {
 	if newPercent != currentPercent { // SetGCPercent stops the world, so avoid needless calls.
 		debug.SetGCPercent(newPercent)
 	}
-	// AddCleanup runs tuneGC again when the next collection frees the dummy object. The object contains a pointer,
-	// because the runtime batches tiny pointer-free allocations. A batched object could survive the collection.
+	// Run tuneGC again after the next garbage collection, by attaching it as a cleanup to an unreachable dummy object.
+	// The dummy is a pointer because the runtime packs tiny pointer-free objects together, and a live neighbor could
+	// then keep the dummy from being freed.
 	runtime.AddCleanup(new(*byte), tuneGC, newPercent)
 }

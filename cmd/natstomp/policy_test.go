@@ -100,8 +100,9 @@ func TestPolicyDocs(t *testing.T) {
 			}
 			checkCommand(t, "policy test table.yaml", "table.yaml: good, 6 decisions\n")
 		case "text":
+			// The only text block allowed is the example of "natstomp policy push", which test/cluster covers.
 			if !strings.HasPrefix(text, "$ natstomp policy push ") {
-				t.Errorf("this block is not tested:\n%s", text) // The push example is covered by test/cluster.
+				t.Errorf("this block is not tested:\n%s", text)
 			}
 		default:
 			t.Errorf("a block of kind %q is not tested", language)

@@ -36,7 +36,7 @@ func run(args []string, p cli.Process) int {
 	case err == nil:
 		return exitOK
 	case errors.As(err, &usageErr):
-		// A failed write to stderr cannot be reported, here and below.
+		// Errors from writing to stderr are ignored, because there is no other place to report them.
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\nSee %s --help\n", err, usageErr.Command))
 		return exitUsage
 	case errors.As(err, &configErrs):

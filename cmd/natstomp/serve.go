@@ -69,14 +69,15 @@ var _ server = (*connector.Server)(nil)
 func serve(p cli.Process, config settings.Loaded, signals, reloadSignals <-chan os.Signal) (err error) {
 	build := currentBuildInfo()
 	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" {
-		// A failed write must not prevent the start.
+		// The write error is ignored, so that the server starts even if this warning cannot be printed.
 		_ = cli.WriteWithTimeout(p.Stdout, "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none\n")
 	}
 	logger, level := newLogger(config.Config.Log, p.Stderr)
 	logQueue := logqueue.New(logger.Handler())
 	defer logQueue.Flush(cli.WriteTimeout)
 	log := slog.New(logQueue)
-	slog.SetDefault(log) // Route the log output of libraries through the non-blocking queue too.
+	// Libraries log through the default logger. Replace it, so that a full stderr pipe cannot block them either.
+	slog.SetDefault(log)
 	for _, w := range config.Warnings {
 		log.Warn("configuration", "warning", w)
 	}

@@ -219,7 +219,8 @@ func TestLogger(t *testing.T) {
 		config connector.Log
 		want   string
 	}{
-		{connector.Log{Level: "info", Format: "auto"}, `"msg":"seen"`}, // A buffer is not a terminal.
+		// The format "auto" selects JSON, because the test's output buffer is not a terminal.
+		{connector.Log{Level: "info", Format: "auto"}, `"msg":"seen"`},
 		{connector.Log{Level: "info", Format: "json"}, `"msg":"seen"`},
 		{connector.Log{Level: "info", Format: "text"}, "msg=seen"},
 	} {

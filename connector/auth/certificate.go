@@ -11,7 +11,8 @@ import (
 //
 // The common name alone is never used, because any CA may issue the same common name to a different subject.
 func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
-	var subject pkix.RDNSequence // cert.Subject would reorder the attributes.
+	// Parse the raw subject instead of using cert.Subject, which would reorder the attributes of the name.
+	var subject pkix.RDNSequence
 	if rest, err := asn1.Unmarshal(cert.RawSubject, &subject); err != nil || len(rest) > 0 {
 		return Identity{}, newRefusedError(CodeIdentity, "certificate: no distinguished name")
 	}

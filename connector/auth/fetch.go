@@ -30,8 +30,9 @@ func newJWKSFetcher(roots *x509.CertPool) *jwksFetcher {
 		Proxy:                  http.ProxyFromEnvironment,
 		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
 		MaxResponseHeaderBytes: 64 << 10,
-		DisableKeepAlives:      true, // Fetches are minutes apart.
-		ForceAttemptHTTP2:      true,
+		// Fetches are minutes apart, so keeping the connection open between them would gain nothing.
+		DisableKeepAlives: true,
+		ForceAttemptHTTP2: true,
 	}
 	checkRedirect := func(r *http.Request, via []*http.Request) error {
 		switch {

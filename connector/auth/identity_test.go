@@ -263,14 +263,15 @@ func TestLoginThrottle(t *testing.T) {
 			t.Errorf("2 s later, refusal %d: got %v", n+1, got)
 		}
 	}
-	// Five failures per second are never delayed.
+	// An address that fails at most five logins per second never gets a delayed response.
 	for range 50 {
 		c.advance(200 * time.Millisecond)
 		if got := throttle.RecordFailure(b); got != 0 {
 			t.Errorf("at 5 per second: got %v", got)
 		}
 	}
-	// Addresses in one /64 share an entry, and so do an IPv4 address and its IPv4-mapped form.
+	// The throttle counts all IPv6 addresses in one /64 as one client. It also counts an IPv4 address and its
+	// IPv4-mapped IPv6 form as one client.
 	ipv6Addr := netip.MustParseAddr("2001:db8::1")
 	for n := range 10 {
 		if got := throttle.RecordFailure(ipv6Addr); (got > 0) != (n >= 5) {

@@ -45,11 +45,13 @@ func parseJWKS(text []byte, allowSecrets bool) ([]jwtKey, error) {
 func parseJWK(text []byte, allowSecrets bool) (jwtKey, error) {
 	parsedSet, err := keyfunc.NewJWKJSON(text)
 	if err != nil {
-		return jwtKey{}, errors.New("cannot be read") // The library's error may contain the key.
+		// Do not wrap the original error, because it may quote the key.
+		return jwtKey{}, errors.New("cannot be read")
 	}
 	storedKeys, err := parsedSet.Storage().KeyReadAll(context.Background())
 	if err != nil || len(storedKeys) != 1 {
-		return jwtKey{}, errors.New("cannot be read") // The library's error may contain the key.
+		// Do not wrap the original error, because it may quote the key.
+		return jwtKey{}, errors.New("cannot be read")
 	}
 	jwk := storedKeys[0].Marshal()
 	var ops []string

@@ -50,7 +50,7 @@ func (i *fakeIssuer) setHandler(handler http.HandlerFunc) {
 }
 
 func (i *fakeIssuer) serveKeySet(set []byte) {
-	// A failed write shows up as missing keys.
+	// The write error is ignored. If the write fails, the service gets no keys and the test fails on that.
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(set) })
 }
 
@@ -106,7 +106,7 @@ func TestKeyRotation(t *testing.T) {
 	runService(t, s)
 	oldKeyToken := signToken(t, c.Now(), oldSigner, jsonFields{"kid": "old"}, nil)
 	freshKeyToken := signToken(t, c.Now(), newSigner, jsonFields{"kid": "fresh"}, nil)
-	// The first login waits for the first fetch.
+	// Authenticate blocks until the service has fetched the key set for the first time.
 	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: oldKeyToken}); err != nil {
 		t.Fatalf("got %v (%s)", err, refusalReason(err))
 	}
@@ -114,7 +114,7 @@ func TestKeyRotation(t *testing.T) {
 		t.Error(err)
 	}
 	i.serveKeySet(jwks(t, jwk("fresh", "", newSigner.Key)))
-	// A token with a new kid triggers one more fetch and is accepted.
+	// A token with an unknown key ID makes the service fetch the key set again, and is then accepted.
 	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: freshKeyToken}); err != nil {
 		t.Fatalf("got %v (%s)", err, refusalReason(err))
 	}
@@ -237,7 +237,8 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 			})
 		}
 		poll.True(t, "fetch", func() bool { return i.requestCount.Load() == 3 })
-		requireAccepted(t, s, signToken(t, c.Now(), newSigner, tokenHeader, nil)) // The issuer's response is still blocked.
+		// A token with a known key must be accepted even while a fetch of the key set is blocked.
+		requireAccepted(t, s, signToken(t, c.Now(), newSigner, tokenHeader, nil))
 		close(unblock)
 		wg.Wait()
 		if got := i.requestCount.Load(); got != 3 {
@@ -336,7 +337,8 @@ func TestKeySetFile(t *testing.T) {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, nil, nil)})
 		return err == nil
 	})
-	poll.Until(t, s.LoadError) // Reload clears the error only after it has installed the keys.
+	// Wait for LoadError to return nil. Reload installs the new keys first and clears the error afterwards.
+	poll.Until(t, s.LoadError)
 	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, nil, nil)})
 }
 
@@ -413,7 +415,9 @@ func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	var isVerifying atomic.Bool
 	s, err := auth.NewWithClock(i.config(t), func() time.Time {
 		if isVerifying.Load() {
-			signalVerifyStarted() // The verifier reads the clock to check the age of the keys.
+			// The verifier reads the clock to check the age of its keys, so this call shows that verification has
+			// started.
+			signalVerifyStarted()
 		}
 		return c.Now()
 	})

@@ -40,7 +40,7 @@ func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVe
 		jwt.WithExpirationRequired(),
 		jwt.WithIssuedAt(),
 		jwt.WithStrictDecoding(),
-		jwt.WithIssuer(cfg.Issuer), // An empty issuer accepts any.
+		jwt.WithIssuer(cfg.Issuer), // If cfg.Issuer is empty, every issuer is accepted.
 	}
 	if cfg.Audience != "" {
 		options = append(options, jwt.WithAudience(cfg.Audience))
@@ -93,9 +93,11 @@ func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, er
 		return v.verifyWithKeys(rawToken, v.keys(), header)
 	}
 	for fetchCount := 0; ; fetchCount++ {
-		loadDone := v.keySet.nextLoadDone() // Get the channel before reading the keys, so that no load is missed.
+		// Get the channel before reading the keys, so that refetch notices a load of new keys that finishes in between.
+		loadDone := v.keySet.nextLoadDone()
 		claims, err := v.verifyWithKeys(rawToken, v.keys(), header)
-		// Wait for up to two fetches: the first may have started before the issuer published the token's key.
+		// If no known key verifies the token, fetch the key set and try again, at most twice. One fetch is not always
+		// enough, because it may have started before the issuer published the token's key.
 		if !isKeyError(err) || fetchCount == 2 || !v.keySet.refetch(ctx, loadDone) {
 			return claims, err
 		}

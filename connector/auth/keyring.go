@@ -171,7 +171,8 @@ func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 		return true
 	case !k.hasAttemptedLoad || k.isFetching: // A fetch is in progress, or the first one is about to start.
 	case k.now().Sub(k.lastOnDemandFetch) >= minOnDemandInterval:
-		k.lastOnDemandFetch, k.isFetching = k.now(), true // Later callers wait for the same fetch.
+		// Set isFetching before the fetch starts, so that later callers wait for it instead of requesting another.
+		k.lastOnDemandFetch, k.isFetching = k.now(), true
 		k.requestFetch()
 	default:
 		k.mu.Unlock()

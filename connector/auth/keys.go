@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	minRSABits, maxRSABits = 2048, 8192 // Smaller keys are insecure. Larger ones cost milliseconds per token.
-	maxKeys                = 100        // maximum number of keys in one PEM file or key set
+	// minRSABits and maxRSABits bound the size of an RSA key. Smaller keys are insecure, and larger keys take
+	// milliseconds to verify each token.
+	minRSABits, maxRSABits = 2048, 8192
+	maxKeys                = 100 // maximum number of keys in one PEM file or key set
 )
 
 // minSecretLenByAlgorithm has a key for each supported signature algorithm. The value is the minimum length of an HMAC
@@ -131,7 +133,7 @@ func parsePublicKey(block *pem.Block) (any, error) {
 		return nil, errors.New("is neither a public key nor a certificate")
 	}
 	if err != nil {
-		// The parser's error would not help the user.
+		// The x509 parser's error is left out, because its ASN.1 details would not help the user.
 		return nil, errors.New("cannot be read as " + strings.ToLower(block.Type))
 	}
 	return value, nil

@@ -19,7 +19,8 @@ func TestOperators(t *testing.T) {
 		"one": "ann read", "ann:one": "ann read", "two:three": "ben operate", "ben:two:three": "ben operate",
 		"": "", "ann": "", "ann:": "", "ben:one": "", "ann:two:three": "", "two": "", "eve:one": "", "ann:one:read": "",
 	} {
-		for range 2 { // The second round uses the login cache.
+		// Authenticate twice, so that the second round is answered from the login cache.
+		for range 2 {
 			name, role, err := o.Authenticate(t.Context(), token, netip.Addr{})
 			if got := strings.TrimSpace(name + " " + role); got != want || (err == nil) != (want != "") {
 				t.Errorf("%q: got %q, %v, want %q", token, got, err, want)

@@ -61,7 +61,7 @@ func TestLoginRetryLoopIsThrottled(t *testing.T) {
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	undelayedCount := 0
-	for range 10 { // One iteration per second.
+	for range 10 { // Each iteration simulates one second.
 		for range 1_000 {
 			if throttle.RecordFailure(auth.Loopback) == 0 {
 				undelayedCount++

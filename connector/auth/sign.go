@@ -79,7 +79,8 @@ func parsePrivateKey(block *pem.Block) (crypto.Signer, error) {
 		return nil, fmt.Errorf("a PEM block %q is no private key that can be read", block.Type)
 	}
 	if err != nil {
-		return nil, errors.New("the private key cannot be read") // The parser's error would not help the user.
+		// The x509 parser's error is left out, because its ASN.1 details would not help the user.
+		return nil, errors.New("the private key cannot be read")
 	}
 	switch k := value.(type) {
 	case *rsa.PrivateKey:

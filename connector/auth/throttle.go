@@ -53,7 +53,8 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	if bucketFullAt.Before(now) {
 		bucketFullAt = now
 	}
-	// Limit how far bucketFullAt can be in the future, so that an address recovers within two seconds.
+	// Each failure moves bucketFullAt further into the future. It is capped at two seconds from now, so that an address
+	// is no longer throttled two seconds after its last failure.
 	bucketFullAt = bucketFullAt.Add(costPerFailure)
 	if latestFullAt := now.Add(time.Second + maxDelay); bucketFullAt.After(latestFullAt) {
 		bucketFullAt = latestFullAt

@@ -66,12 +66,13 @@ func (u *userStore) reload() error {
 func (u *userStore) replaceUsers(byName map[string]user) error {
 	cost := bcrypt.MinCost
 	for _, account := range byName {
-		if c, err := bcrypt.Cost(account.hash); err == nil { // The hash was validated when it was parsed.
+		// bcrypt.Cost cannot fail here, because every hash was validated when it was parsed.
+		if c, err := bcrypt.Cost(account.hash); err == nil {
 			cost = max(cost, c)
 		}
 	}
-	// Checking an unknown name costs as much as checking the most expensive known one, so that response times do not
-	// reveal which names exist.
+	// Passcodes of unknown users are compared with a dummy hash that has the highest bcrypt cost of any real user. An
+	// unknown name is then not refused faster, so response times do not reveal which names exist.
 	dummyHash, err := bcrypt.GenerateFromPassword(u.digestKey[:], cost)
 	if err != nil {
 		return fmt.Errorf("users file: %w", err)

@@ -63,7 +63,8 @@ func TestUsers(t *testing.T) {
 			t.Errorf("%q %q: got code %s", tt.login, tt.passcode, code)
 		}
 	}
-	// This login and passcode concatenate to the same string as bob's.
+	// "bobb" + "uilder" is the same string as bob's valid login and passcode joined. The login cache must not confuse
+	// the two pairs.
 	requireRefused(t, s, auth.Credentials{Login: "bobb", Passcode: "uilder"})
 	// A bearer token is not a substitute for the passcode in ModeUsers.
 	requireRefused(t, s, auth.Credentials{Login: "alice", Token: "wonderland"})
@@ -101,7 +102,8 @@ func TestLoginCache(t *testing.T) {
 	c.advance(5*time.Minute - time.Nanosecond)
 	login(0)
 	c.advance(time.Nanosecond)
-	login(1) // Using the cached login did not extend its lifetime.
+	// The cached login expires five minutes after the bcrypt comparison, even though it was used just now.
+	login(1)
 	login(1)
 }
 

@@ -21,12 +21,14 @@ const (
 type watchedFile struct {
 	path string
 
-	mu         sync.Mutex
-	loadedInfo os.FileInfo // guarded by mu; the version last read or reported as changed; nil if missing
-	polledInfo os.FileInfo // guarded by mu; the version at the previous poll
+	mu sync.Mutex
+	// loadedInfo describes the file as it was when it was last read or reported as changed. It is nil if the file was
+	// missing. It is guarded by mu.
+	loadedInfo os.FileInfo
+	polledInfo os.FileInfo // guarded by mu; the file's metadata at the previous poll
 }
 
-// read returns the file's contents and records its version.
+// read returns the file's contents. It also records the file's metadata, so that pollChanged can detect later changes.
 func (w *watchedFile) read() ([]byte, error) {
 	f, err := os.Open(filepath.Clean(w.path))
 	if err != nil {

@@ -31,7 +31,7 @@ func firstFrameLen(b []byte) int {
 	} else {
 		return 0
 	}
-	end += 2 // NUL and LF.
+	end += 2 // Include the NUL and the newline that end the frame.
 	if end > len(b) {
 		return 0
 	}

@@ -107,7 +107,7 @@ func (l *handshakeListener) trackHandshake(nc net.Conn) *list.Element {
 	}
 	if l.handshakingConns.Len() >= maxHandshakes {
 		oldestHandshake := l.handshakingConns.Front()
-		_ = oldestHandshake.Value.(net.Conn).Close() // This makes its handshake fail.
+		_ = oldestHandshake.Value.(net.Conn).Close() // Closing the connection makes its handshake fail.
 		l.handshakingConns.Remove(oldestHandshake)
 	}
 	return l.handshakingConns.PushBack(nc)

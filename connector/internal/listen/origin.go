@@ -26,7 +26,8 @@ func OriginAllowed(r *http.Request, origins []string) bool {
 	}
 	u, err := url.Parse(origin)
 	if err != nil || u.Host == "" {
-		return false // For example "null".
+		// The Origin header names no host. Browsers send "null", for example, for a sandboxed page.
+		return false
 	}
 	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if localAddr != nil && isLoopback(hostOf(localAddr.String())) {

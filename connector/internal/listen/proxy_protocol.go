@@ -31,7 +31,8 @@ func Proxied(l net.Listener, trustedNetworks []netip.Prefix, connLogger func(net
 		clientConn, err := readProxyHeader(ctx, tcp)
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
-			connLogger(nc).Debug("connection of a proxy given up", "remote", peerAddr.String()) // Probably a health check.
+			// A proxy that disconnects without a header is probably running a health check, so log at debug level only.
+			connLogger(nc).Debug("connection of a proxy given up", "remote", peerAddr.String())
 		case err != nil:
 			connLogger(nc).Info("connection of a proxy refused", "remote", peerAddr.String(), "err", err)
 		}
@@ -47,8 +48,9 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 		}
 	}
 	r := bufio.NewReaderSize(tcp, 256) // A version 1 header has at most 107 bytes and must arrive in one read.
+	// Peek first to detect a closed connection, because proxyproto.Read would report EOF as a missing header.
 	if _, err := r.Peek(1); err != nil {
-		return nil, err // proxyproto.Read would report an EOF as a missing header.
+		return nil, err
 	}
 	header, err := proxyproto.Read(r)
 	if err != nil {

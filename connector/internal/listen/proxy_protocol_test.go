@@ -57,7 +57,8 @@ func TestProxied(t *testing.T) {
 		{"version 2, with a TLV", v2Signature + "\x21\x11\x00\x10\xcb\x00\x71\x07\xc0\x00\x02\x01\x12\x67\xf0\xad\x04\x00\x01\x00", "203.0.113.7:4711"},
 		{"version 2, the proxy itself", v2Signature + "\x20\x00\x00\x00", ""},
 	} {
-		for _, payload := range []string{"", "hello"} { // The payload arrives with the header, or only later.
+		// Send the PROXY header both on its own and with client data in the same write.
+		for _, payload := range []string{"", "hello"} {
 			client := dialAndSend(t, l, tt.header+payload)
 			nc, err := l.Accept()
 			if err != nil {
@@ -98,10 +99,11 @@ func TestProxiedRefusesInvalidHeader(t *testing.T) {
 	l, log := listenProxied(t, "127.0.0.1/32")
 	for _, data := range []string{
 		"CONNECT\naccept-version:1.2\n\n\x00", "PROXY\r\n", "PROXY TCP4 x y 1 2\r\n", "PROXY TCP4 " + strings.Repeat("1", 200), v2Signature + "\x31\x11\x00\x00",
-		v2Signature + "\x21\x31\x00\xd8/tmp/a" + strings.Repeat("\x00", 210), // A client on a Unix socket.
+		// This header names a client on a Unix socket, which is not supported.
+		v2Signature + "\x21\x31\x00\xd8/tmp/a" + strings.Repeat("\x00", 210),
 	} {
 		nc := dialAndSend(t, l, data)
-		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout)) // A failure shows up in the read.
+		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout))
 		if got, err := io.ReadAll(nc); len(got) > 0 || err != nil && !strings.Contains(err.Error(), "reset") {
 			t.Errorf("%q: got %q, %v", data, got, err)
 		}
@@ -146,11 +148,12 @@ func TestSlowProxies(t *testing.T) {
 		t.Fatalf("got %v, %v", nc, err)
 	}
 	defer nc.Close()
-	if took := time.Since(start); tier.IsLong() && took > 4*time.Second { // The timeout for a header is 5 s.
+	// The listener must not wait for the slow proxies, whose headers time out only after 5 s.
+	if took := time.Since(start); tier.IsLong() && took > 4*time.Second {
 		t.Errorf("Accept took %v while slow proxies were connected", took)
 	}
 	for _, nc := range slowConns {
-		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout)) // A failure shows up in the read.
+		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout))
 		if _, err := nc.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("got %v, want the connection to be closed", err)
 		}

@@ -14,8 +14,8 @@ import (
 const (
 	// maxSessionIDLen is the maximum length, in bytes, of the session ID that a client chooses.
 	maxSessionIDLen = 128
-	// Closed sessions are remembered for a while, because their clients may still have requests in flight. These
-	// constants bound their number and their age.
+	// maxClosedSessions and closedSessionTTL limit how many closed sessions the server remembers, and for how long. A
+	// closed session is remembered because its client may still have requests in flight.
 	maxClosedSessions = 1_024
 	closedSessionTTL  = 5 * time.Second
 )
@@ -61,8 +61,9 @@ func NewSockJS(cfg SockJSConfig) *SockJS {
 // Serve handles a request. path is the URL path without the SockJS prefix. Serve always writes the response. It returns
 // an error only to report a refused origin or a failed WebSocket handshake.
 func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) error {
-	if r.ContentLength != 0 { // net/http waits for the request body even if the handler does not read it.
-		// A host application's server may not support deadlines.
+	if r.ContentLength != 0 {
+		// Limit the time for sending the request body, because net/http waits for the body even if the handler does not
+		// read it. The error is ignored, because a host application's HTTP server may not support deadlines.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.StallTimeout))
 	}
 	id, endpoint := parseSockJSPath(path)
@@ -127,7 +128,8 @@ func parseSockJSPath(path string) (id, endpoint string) {
 // response carries.
 func (s *SockJS) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	origin := r.Header.Get("Origin")
-	// Image loads and link navigations from another site have no Origin header.
+	// A browser sends no Origin header when another site loads this URL as an image or links to it. Recognize such
+	// requests by their Sec-Fetch-Site header, so that they are refused too.
 	crossSite := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
 	if crossSite || !OriginAllowed(r, s.cfg.Origins) {
 		return false

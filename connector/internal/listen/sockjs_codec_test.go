@@ -31,7 +31,9 @@ func FuzzPayloadDecoder(f *testing.F) {
 		for _, message := range messages {
 			text, ok := message.(string)
 			if strings.HasSuffix(want, "\ufffd") && strings.HasPrefix(text, "\ufffd") {
-				return // encoding/json does not join a surrogate pair that spans two messages.
+				// Skip inputs that may split a surrogate pair across two messages. payloadDecoder joins such a pair and
+				// encoding/json does not, so their results would differ.
+				return
 			}
 			wantValid, want = wantValid && ok, want+text
 		}

@@ -21,9 +21,11 @@ var (
 // payloadDecoder decodes the JSON strings in a SockJS payload as a stream. Unlike encoding/json it never holds a whole
 // string in memory, so the STOMP frame limits are the only size limits needed. It is not safe for concurrent use.
 type payloadDecoder struct {
-	out           io.Writer
-	wroteOutput   bool // part of the current payload was written to out
-	highSurrogate rune // A pending high surrogate, or 0. Clients may split a surrogate pair across messages.
+	out         io.Writer
+	wroteOutput bool // part of the current payload was written to out
+	// highSurrogate is the first half of a UTF-16 surrogate pair whose second half has not arrived yet, or 0. It is
+	// kept between payloads, because clients may split a pair across messages.
+	highSurrogate rune
 }
 
 // Write implements io.Writer. It receives the decoded bytes when the payload's buffer is flushed.
@@ -79,7 +81,8 @@ func nextNonSpace(buf *bufio.ReadWriter) (byte, error) {
 // decodeArray decodes an array of strings after its opening bracket.
 func (d *payloadDecoder) decodeArray(buf *bufio.ReadWriter) error {
 	for isFirstElement := true; ; isFirstElement = false {
-		c, _ := nextNonSpace(buf) // On error c is 0, which is rejected below.
+		// A read error returns the byte 0, which is rejected as broken JSON.
+		c, _ := nextNonSpace(buf)
 		if c == ']' {
 			return nil
 		}
@@ -120,7 +123,8 @@ func (d *payloadDecoder) decodeString(buf *bufio.ReadWriter) error {
 
 // decodeEscape decodes an escape sequence after its backslash (RFC 8259, 7).
 func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
-	c, _ := buf.ReadByte() // On error c is 0, which is rejected below.
+	// A read error returns the byte 0, which is rejected as an invalid escape.
+	c, _ := buf.ReadByte()
 	if i := strings.IndexByte(`"\/bfnrt`, c); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), nil
 	}
@@ -129,7 +133,7 @@ func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
 		return 0, errBrokenJSON
 	}
 	n, err := strconv.ParseUint(string(digits), 16, 16)
-	_, _ = buf.Discard(len(digits)) // Cannot fail after Peek.
+	_, _ = buf.Discard(len(digits)) // Discard cannot fail, because Peek has buffered these bytes.
 	return rune(n), err
 }
 

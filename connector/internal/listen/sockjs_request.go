@@ -18,7 +18,8 @@ type httpTransport struct {
 	contentType              string
 	prelude                  string
 	framePrefix, frameSuffix string // written around each frame
-	maxResponseSize          int    // in bytes; the frame that reaches this size is the last one
+	// maxResponseSize is the number of bytes after which the response ends. The current frame is still completed.
+	maxResponseSize int
 }
 
 // httpTransports maps the last element of a request path to its transport.
@@ -52,7 +53,8 @@ func (fw *frameWriter) write(p frameChunk) error {
 	if err := fw.controller.Flush(); !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
-	fw.remainingBytes = 0 // The middleware cannot flush, so end the response to deliver the frame.
+	// The ResponseWriter does not support Flush, so end the response in order to deliver the frame.
+	fw.remainingBytes = 0
 	return nil
 }
 
@@ -89,11 +91,14 @@ func (c *httpSession) attachReceiver(controller *http.ResponseController) (isFir
 	case c.receiver != nil:
 		refusalFrame = closeFrame(2010, "Another connection still open")
 	default:
-		isFirst, deadline = !c.hadReceiver, time.Time{} // The host application's WriteTimeout must not cut off a stream.
+		// Clear the write deadline, so that the WriteTimeout of the host application's HTTP server does not cut off a
+		// streaming response.
+		isFirst, deadline = !c.hadReceiver, time.Time{}
 		c.receiver, c.hadReceiver = controller, true
 		c.setWaitingForClientLocked(true)
 	}
-	_ = controller.SetWriteDeadline(deadline) // Not every server supports deadlines.
+	// The error is ignored, because not every HTTP server supports deadlines.
+	_ = controller.SetWriteDeadline(deadline)
 	return isFirst, refusalFrame
 }
 
@@ -102,7 +107,8 @@ func (c *httpSession) attachReceiver(controller *http.ResponseController) (isFir
 func (c *httpSession) detachReceiver(keepSession bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_ = c.receiver.SetWriteDeadline(time.Now().Add(c.stallTimeout)) // Bounds the write that ends the response.
+	// net/http still writes the end of the response after the handler returns. Limit the time for that write.
+	_ = c.receiver.SetWriteDeadline(time.Now().Add(c.stallTimeout))
 	c.receiver = nil
 	if !keepSession {
 		c.abortLocked()
@@ -164,10 +170,13 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 		<-c.sendSlot
 	case <-c.ended:
 	case <-r.Context().Done():
-		_ = c.Abort() // This request's data is lost, so later data must not be accepted.
+		// The request was canceled before its data was forwarded. Abort the session, because the client's byte stream
+		// would otherwise continue after a gap.
+		_ = c.Abort()
 	}
 	c.mu.Lock()
-	_ = controller.SetWriteDeadline(time.Now().Add(c.stallTimeout)) // Not every server supports deadlines.
+	// The error is ignored, because not every HTTP server supports deadlines.
+	_ = controller.SetWriteDeadline(time.Now().Add(c.stallTimeout))
 	c.mu.Unlock()
 	switch {
 	case errors.Is(err, errNoPayload):
@@ -175,7 +184,8 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, errBrokenJSON):
 		http.Error(w, "Broken JSON encoding.", http.StatusInternalServerError)
 	default:
-		_, _ = io.Copy(io.Discard, r.Body) // The read deadline bounds this.
+		// Discard any unread part of the body. The request's read deadline limits how long this can block.
+		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
@@ -193,7 +203,8 @@ func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseCont
 		c.firstSendRequest.Body = http.NoBody
 	}
 	c.sender = controller
-	_ = controller.SetReadDeadline(time.Time{}) // Not every server supports deadlines.
+	// The error is ignored, because not every HTTP server supports deadlines.
+	_ = controller.SetReadDeadline(time.Time{})
 	c.mu.Unlock()
 
 	err := c.decoder.decode(r.Body)
@@ -202,10 +213,13 @@ func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseCont
 	defer c.mu.Unlock()
 	c.sender = nil
 	if err != nil {
-		_ = controller.SetReadDeadline(time.Now().Add(closeTimeout)) // Bounds reading the rest of the body.
+		// The rest of the request body will be read and discarded. Limit how long that may take.
+		_ = controller.SetReadDeadline(time.Now().Add(closeTimeout))
 	}
 	if errors.Is(err, errBrokenJSON) && c.decoder.wroteOutput {
-		c.abortLocked() // Part of the payload is lost, so later data must not be accepted.
+		// Only the start of the broken payload was forwarded. Abort the session, because the client's byte stream would
+		// otherwise continue after a gap.
+		c.abortLocked()
 	}
 	return err
 }

@@ -22,18 +22,22 @@ import (
 // own limits.
 type httpSession struct {
 	// These fields do not change after construction.
-	localAddr, remoteAddr  net.Addr        // addresses of the first request
-	pipeWriter, pipeReader net.Conn        // input pipe: sending requests write, Read reads
-	sendSlot               chan struct{}   // semaphore held by the request that is sending
-	chunks                 chan frameChunk // from Write to the receiving request
-	frameFlushed           chan struct{}   // tells Write that a whole frame was flushed
-	closing                chan struct{}   // closed when finalFrame is set
-	ended                  chan struct{}   // closed when the session transfers no more data
-	markEnded              func()          // closes ended, once
-	onClose                func()          // notifies the SockJS server, once
+	localAddr, remoteAddr net.Addr // addresses of the first request
+	// pipeWriter and pipeReader are the ends of the pipe that carries the client's data from its HTTP requests to Read.
+	pipeWriter, pipeReader net.Conn
+	// sendSlot is a semaphore that lets only one HTTP request at a time forward the client's data.
+	sendSlot chan struct{}
+	// chunks passes encoded output from Write to the HTTP request whose response delivers it to the client.
+	chunks       chan frameChunk
+	frameFlushed chan struct{} // tells Write that a whole frame was flushed
+	closing      chan struct{} // closed when finalFrame is set
+	ended        chan struct{} // closed when the session transfers no more data
+	markEnded    func()        // closes ended, once
+	onClose      func()        // notifies the SockJS server, once
 
-	decoder      payloadDecoder // owned by the holder of sendSlot
-	partialFrame []byte         // an incomplete STOMP frame; used only by Write
+	// decoder decodes the client's request bodies. Only the request that holds sendSlot may use it.
+	decoder      payloadDecoder
+	partialFrame []byte // an incomplete STOMP frame; used only by Write
 
 	mu               sync.Mutex
 	receiver         *http.ResponseController // guarded by mu; the receiving request, or nil
@@ -59,7 +63,8 @@ type frameChunk struct {
 var _ net.Conn = (*httpSession)(nil)
 
 func newHTTPSession(r *http.Request, stallTimeout time.Duration, onClose func()) *httpSession {
-	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr) // A host application's listener may have no IP addresses.
+	// The host application's listener may not use IP addresses. Parsing then fails, and clientAddr stays zero.
+	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr)
 	c := &httpSession{
 		localAddr: &net.TCPAddr{}, remoteAddr: net.TCPAddrFromAddrPort(clientAddr), stallTimeout: stallTimeout, onClose: sync.OnceFunc(onClose),
 		sendSlot: make(chan struct{}, 1), chunks: make(chan frameChunk), frameFlushed: make(chan struct{}, 1),
@@ -114,7 +119,8 @@ func (c *httpSession) sendChunk(data []byte, isLast bool) error {
 	case <-c.ended:
 	}
 	select {
-	case <-c.frameFlushed: // The client disconnected right after it received the frame.
+	// The frame was flushed just before the session ended, so the write counts as successful.
+	case <-c.frameFlushed:
 		return nil
 	default:
 	}
@@ -201,9 +207,12 @@ func (c *httpSession) setFinalFrame(code int, reason string) {
 
 // Close implements net.Conn. It waits up to a second for the client to fetch the close frame.
 func (c *httpSession) Close() error {
-	_ = c.pipeWriter.Close() // Unblock a sending request, because the session reads no more.
+	// Nothing calls Read after Close, so unblock any HTTP request that is still writing client data to the pipe.
+	_ = c.pipeWriter.Close()
 	c.mu.Lock()
-	shouldWait := c.hadReceiver && c.finalFrame == "" // After CloseReason, wait only if a receiver is attached.
+	// Wait for the client to fetch the close frame if it has a receiving request open. Also wait if it had one earlier,
+	// unless the close frame was already queued before this call.
+	shouldWait := c.hadReceiver && c.finalFrame == ""
 	shouldWait = shouldWait || c.receiver != nil
 	c.setFinalFrame(int(websocket.StatusNormalClosure), "")
 	c.mu.Unlock()
@@ -214,7 +223,8 @@ func (c *httpSession) Close() error {
 		}
 	}
 	defer c.onClose()
-	_ = TakeRequest(c) // Closed sessions are remembered for a while, so release the request.
+	// Drop the stored HTTP request to free its memory, because the server keeps closed sessions for a few seconds.
+	_ = TakeRequest(c)
 	return c.Abort()
 }
 

@@ -59,7 +59,8 @@ func TestSockJSBrokenPayloads(t *testing.T) {
 			post("/0/a/xhr_send", "", "500 Payload expected.")
 			post("/0/a/xhr_send", `["lost`, "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["a","b"]`, "204")
-			// Part of this payload was already forwarded, so the session ends.
+			// This unterminated payload is so long that its start is forwarded before the JSON error is found. The
+			// server must therefore end the session.
 			post("/0/a/xhr_send", `["`+strings.Repeat("x", 10_000), "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["c"]`, "204")
 		}()

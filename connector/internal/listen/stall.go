@@ -157,7 +157,8 @@ func (c *stallConn) SetWriteDeadline(t time.Time) error {
 	defer c.mu.Unlock()
 	c.writeDeadline = t
 	if t.IsZero() {
-		return nil // The next Write sets its own deadline.
+		// Leave the socket's deadline in place, because Write also uses that deadline to detect a stalled peer.
+		return nil
 	}
 	return c.Conn.SetWriteDeadline(t)
 }

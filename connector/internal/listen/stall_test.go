@@ -51,7 +51,8 @@ func TestStall(t *testing.T) {
 		if n, err := nc.Write([]byte("a slow one.")); n != 11 || err != nil {
 			t.Errorf("got %d, %v", n, err)
 		}
-		time.Sleep(time.Hour) // An idle connection does not stall.
+		// The stall timeout applies only during a write, so an idle connection must stay open.
+		time.Sleep(time.Hour)
 		go func() { _, _ = io.CopyN(io.Discard, peer, 3) }()
 		start := time.Now()
 		n, err := nc.Write([]byte("nobody"))

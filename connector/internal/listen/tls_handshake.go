@@ -93,6 +93,7 @@ func replyToPlaintext(err error) {
 	if halfCloser, ok := recordErr.Conn.(interface{ CloseWrite() error }); ok {
 		_ = halfCloser.CloseWrite() // Fails only on a closed socket.
 	}
-	// Closing with unread input would reset the connection and lose the response.
+	// Read and discard the client's remaining input. Closing a socket with unread input sends a TCP reset, which could
+	// keep the client from reading the error response.
 	_, _ = io.Copy(io.Discard, io.LimitReader(recordErr.Conn, 64<<10))
 }

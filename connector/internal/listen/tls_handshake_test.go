@@ -36,7 +36,7 @@ func TestPlaintextClientGetsError(t *testing.T) {
 		if _, err := io.WriteString(nc, tt.plaintext); err != nil {
 			t.Fatal(err)
 		}
-		_ = nc.SetReadDeadline(time.Now().Add(20 * time.Second)) // A failure shows up in the read.
+		_ = nc.SetReadDeadline(time.Now().Add(20 * time.Second))
 		got, err := io.ReadAll(nc)
 		if !strings.HasPrefix(string(got), tt.want) || (tt.want == "") != (len(got) == 0) || err != nil && tt.want != "" {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, got, err, tt.want)
@@ -45,7 +45,8 @@ func TestPlaintextClientGetsError(t *testing.T) {
 			t.Errorf("%s: got %q", tt.name, got)
 		}
 		_ = nc.Close()
-		if took := time.Since(start); tier.IsLong() && took > 4*time.Second { // The handshake timeout is 5 s.
+		// The server must disconnect the client without waiting for the handshake timeout of 5 s.
+		if took := time.Since(start); tier.IsLong() && took > 4*time.Second {
 			t.Errorf("%s: closed after %v", tt.name, took)
 		}
 	}
@@ -57,7 +58,9 @@ func TestPlaintextClientGetsError(t *testing.T) {
 // TestHandshakeFlood checks that thousands of unfinished handshakes neither lock out other clients nor pile up
 // goroutines.
 func TestHandshakeFlood(t *testing.T) {
-	tier.Full(t) // The log stays short only if the flood ends before the handshake timeout.
+	// This test depends on real time. If the flood outlasts the handshake timeout, the server logs the timeouts and the
+	// check of the log's length fails.
+	tier.Full(t)
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	var openConns []net.Conn
@@ -73,7 +76,8 @@ func TestHandshakeFlood(t *testing.T) {
 		}
 		openConns = append(openConns, nc)
 		if n%2 == 0 {
-			// The start of a ClientHello. The server may have closed nc already.
+			// Send only the start of a TLS ClientHello. The error is ignored, because the server may have closed nc
+			// already.
 			_, _ = nc.Write([]byte("\x16\x03\x01\x02\x00\x01"))
 		}
 		if n%100 == 99 {
@@ -106,7 +110,7 @@ func TestHandshakeTimeout(t *testing.T) {
 	}
 	defer nc.Close()
 	start := time.Now()
-	_ = nc.SetReadDeadline(start.Add(20 * time.Second)) // A failure shows up in the read.
+	_ = nc.SetReadDeadline(start.Add(20 * time.Second))
 	if _, err := nc.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("got %v", err)
 	}
@@ -142,7 +146,8 @@ func TestCloseAbortsHandshakes(t *testing.T) {
 	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("got %v", err)
 	}
-	if took := time.Since(start); tier.IsLong() && took > 4*time.Second { // The handshake timeout is 5 s.
+	// Close must return without waiting for the handshake timeout of 5 s.
+	if took := time.Since(start); tier.IsLong() && took > 4*time.Second {
 		t.Errorf("took %v", took)
 	}
 }

@@ -87,7 +87,8 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 			acceptedConns = append(acceptedConns, nc)
 			select {
 			case s.conns <- nc:
-			default: // Tests inspect only the first few connections.
+			// If s.conns is full, do not record the connection. Tests inspect only the first few.
+			default:
 			}
 			echoGoroutines.Go(func() {
 				_, _ = io.Copy(nc, nc) // Returns when the client disconnects.

@@ -56,7 +56,8 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 			t.Errorf("%s is accepted", suite.Name)
 		}
 	}
-	if acceptedSuites != 3 { // Three of the suites work with an ECDSA key.
+	// The test certificate has an ECDSA key, and three of the server's cipher suites work with such a key.
+	if acceptedSuites != 3 {
 		t.Errorf("got %d suites, want 3", acceptedSuites)
 	}
 	if !strings.Contains(s.log.String(), "client offered only unsupported versions") {

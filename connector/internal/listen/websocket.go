@@ -77,10 +77,11 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // webSocket presents a WebSocket as a net.Conn. A separate goroutine reads the messages, so that a read deadline fails
 // only the Read call and does not close the connection.
 type webSocket struct {
-	ws                     *websocket.Conn
-	socket                 net.Conn        // the underlying connection
-	maxFrameSize           int             // maximum size of an outgoing WebSocket frame in bytes; 0 means no limit
-	pipeWriter, pipeReader net.Conn        // input pipe: readLoop writes, Read reads
+	ws           *websocket.Conn
+	socket       net.Conn // the underlying connection
+	maxFrameSize int      // maximum size of an outgoing WebSocket frame in bytes; 0 means no limit
+	// pipeWriter and pipeReader are the ends of the pipe that carries incoming data from readLoop to Read.
+	pipeWriter, pipeReader net.Conn
 	sockJSDecoder          *payloadDecoder // nil for plain STOMP over WebSocket
 	wg                     sync.WaitGroup
 	closeOnce              sync.Once
@@ -111,7 +112,8 @@ func (c *webSocket) readLoop() {
 	for {
 		if err := c.forwardMessage(buf); err != nil {
 			c.mu.Lock()
-			errors.As(err, &c.peerCloseFrame) // Stays zero if there was no close frame.
+			// Record the peer's close frame if err contains one. Otherwise peerCloseFrame stays zero.
+			errors.As(err, &c.peerCloseFrame)
 			c.mu.Unlock()
 			return
 		}
@@ -236,7 +238,8 @@ func (c *webSocket) startClose(code websocket.StatusCode, reason string) {
 			if c.sockJSDecoder != nil {
 				c.writeControlFrame(closeFrame(int(code), reason))
 			}
-			_ = c.ws.Close(code, reason) // Returns when the peer responds, on Close, or after the library's timeout.
+			// ws.Close blocks until the peer responds, the socket is closed, or the WebSocket library times out.
+			_ = c.ws.Close(code, reason)
 		})
 	})
 }

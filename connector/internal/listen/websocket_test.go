@@ -32,7 +32,7 @@ func newWebSocketPair(t *testing.T, subprotocols ...string) (server net.Conn, cl
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = client.CloseNow() }) // It may be closed already.
+	t.Cleanup(func() { _ = client.CloseNow() })
 	return <-conns, client
 }
 
@@ -47,7 +47,7 @@ func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Co
 			t.Error(err)
 			return
 		}
-		t.Cleanup(func() { _ = nc.Close() }) // It may be closed already.
+		t.Cleanup(func() { _ = nc.Close() })
 		upgradedConns <- nc
 	}))
 	t.Cleanup(h.Close)
@@ -137,7 +137,8 @@ func TestMessagesFormOneByteStream(t *testing.T) {
 			kind = websocket.MessageBinary
 		}
 		want += m
-		go func() { _ = client.Write(context.Background(), kind, []byte(m)) }() // A failed write makes the read below fail.
+		// The write error is ignored. If the write fails, the server's read fails the test.
+		go func() { _ = client.Write(context.Background(), kind, []byte(m)) }()
 		got := make([]byte, len(m))
 		if _, err := io.ReadFull(server, got); err != nil || string(got) != m {
 			t.Fatalf("message %d: %q, %v", i, got, err)
@@ -312,7 +313,7 @@ func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
-		_ = server.Close() // Only the return matters, not the error.
+		_ = server.Close() // The test checks only that Close returns.
 	}()
 	select {
 	case <-closed:

@@ -90,7 +90,8 @@ func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, tim
 		err = fmt.Errorf("no CONNECTED within %v", DialTimeout)
 	}
 	if err != nil {
-		_ = socket.Close() // The timeout may have closed it already.
+		// The error is ignored, because an expired context may have closed the socket already.
+		_ = socket.Close()
 	}
 	return c, heartbeatInterval, err
 }
@@ -157,7 +158,7 @@ func negotiateHeartbeat(serverMillis int, clientInterval time.Duration) time.Dur
 type idleTimeoutReader struct {
 	conn       net.Conn
 	timeout    time.Duration // 0 means no timeout
-	beforeRead func() error  // optional; see Conn.BeforeRead
+	beforeRead func() error  // if set, called before each read from the socket
 }
 
 // Read implements io.Reader.

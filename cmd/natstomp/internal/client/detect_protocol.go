@@ -42,7 +42,8 @@ func (t *Target) explainDialError(ctx context.Context, err error) error {
 // detectProtocol probes address on new connections and returns "TLS", "STOMP", "HTTP", "NATS", or "" if it does not
 // recognize the protocol.
 func detectProtocol(ctx context.Context, address string) string {
-	// Try TLS first, because natstomp's TLS listener replies to a plain-text CONNECT with a plain-text ERROR.
+	// Probe for TLS first. natstomp's TLS listener replies to a plain-text CONNECT with a plain-text ERROR frame, so
+	// the plain-text probe would mistake it for a STOMP port without TLS.
 	tlsCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // The probe sends no data.
@@ -59,7 +60,8 @@ func detectProtocol(ctx context.Context, address string) string {
 		return ""
 	}
 	defer conn.Close()
-	// If any of these steps fails, the prefix is incomplete and matches no protocol.
+	// Send a CONNECT frame and read the first five bytes from the server. Errors are ignored: they leave prefix
+	// incomplete, so it matches no protocol.
 	var prefix strings.Builder
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetDeadline(deadline)

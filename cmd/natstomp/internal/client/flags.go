@@ -18,7 +18,8 @@ import (
 type Flags struct {
 	Output             string // "raw" or "json"; empty unless RegisterOutput was called
 	Timeout, Heartbeat time.Duration
-	// TimeoutGrace is how long WithConn keeps waiting after Timeout, so that the server's own timeout error can arrive.
+	// TimeoutGrace is extra time that WithConn allows after Timeout has expired. It lets the server's error about the
+	// same timeout arrive before the client gives up.
 	TimeoutGrace time.Duration
 
 	url, virtualHost, login, passcodeFile, tokenFile string

@@ -138,7 +138,8 @@ func frameLength(data []byte) int {
 
 // SetReadDeadline implements net.Conn. The connection stays usable after the deadline has passed.
 func (c *webSocketConn) SetReadDeadline(t time.Time) error {
-	_ = c.pipeReader.SetReadDeadline(t) // Fails only if the pipe is closed, which the next Read reports.
+	// Setting the deadline fails only if the pipe is closed. The next Read reports that, so the error is ignored.
+	_ = c.pipeReader.SetReadDeadline(t)
 	return nil
 }
 

@@ -97,7 +97,8 @@ func TestWebSocketReadsMessagesAsStream(t *testing.T) {
 	} {
 		conn, server := newWebSocketPair(t)
 		parts := []string{"MESS", "AGE\n\n\xff", "", strings.Repeat("x", 100<<10)}
-		go func() { // Errors show as missing data below.
+		// The server's write errors are ignored. If a write fails, the client reads too little and the test fails.
+		go func() {
 			for i, part := range parts {
 				messageType := []websocket.MessageType{websocket.MessageText, websocket.MessageBinary}[i%2]
 				_ = server.Write(t.Context(), messageType, []byte(part))
@@ -159,7 +160,7 @@ func TestWebSocketCloseWithUnresponsiveServer(t *testing.T) {
 	if err := conn.Close(); err != nil {
 		t.Error(err)
 	}
-	// The WebSocket library alone would wait for 5 seconds.
+	// Close must give up well before the WebSocket library's own close timeout of 5 seconds.
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 3*closeHandshakeTimeout {
 		t.Errorf("Close took %v, want about %v", elapsed, closeHandshakeTimeout)
 	}

@@ -142,8 +142,8 @@ func (e *envParser) readSecretFile(s source, k settingKey, name string) (string,
 	return text, true
 }
 
-// Kubernetes injects variables that match these patterns for every service in the namespace. For a service named
-// natstomp they start with NATSTOMP_.
+// These patterns match the environment variables that Kubernetes injects for every service in the namespace. For a
+// service named natstomp, those variables start with NATSTOMP_ and would be mistaken for settings.
 var (
 	serviceHostPattern = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?)$`)
 	servicePortPattern = regexp.MustCompile(`_PORT(_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?$`)

@@ -106,7 +106,8 @@ func (f *fileParser) addSyntaxError(text string, err error) {
 // of text. The line that the YAML library reports is sometimes wrong or missing. The function therefore returns
 // reportedLine only if the search would take too long.
 func findSyntaxErrorLine(text string, reportedLine int) int {
-	const maxAttempts = 1500 // This many attempts take well under a second.
+	// Each attempt parses a prefix of the file again. The limit keeps the search well under a second.
+	const maxAttempts = 1500
 	lines := strings.SplitAfter(text, "\n")
 	for n := len(lines) - 1; n > 0; n-- {
 		if n < len(lines)-maxAttempts {
@@ -136,7 +137,8 @@ func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, rec
 	n = resolveAlias(n)
 	f.sources[path] = source{fromFile, f.fileName, line}
 	if isNull(n) {
-		return // All keys of the section are commented out.
+		// An empty section is valid. It occurs when all of its keys are commented out.
+		return
 	}
 	if n.Kind != yaml.MappingNode {
 		f.addError(line, path, "", "must hold keys, not "+describeNode(n), "")

@@ -21,7 +21,9 @@ type settingFlag struct {
 	defaultText string
 	text        string
 	isSet       bool
-	isApplied   bool // keeps loadFlags from applying the value again through an alias
+	// isApplied is set once loadFlags has applied the value. A flag shares its settingFlag with its alias, so the value
+	// could otherwise be applied twice.
+	isApplied bool
 }
 
 var _ pflag.Value = (*settingFlag)(nil)

@@ -41,7 +41,8 @@ func (l *loader) loadKubeMQ() {
 	aliasesByName := kubeMQAliases()
 	l.loadVariables(kubeMQPrefix, func(name, text string) (string, any) {
 		if text == "" {
-			return "", nil // Deployment templates often leave unused variables empty.
+			// Treat an empty variable as unset, because deployment templates often leave unused variables empty.
+			return "", nil
 		}
 		alias, ok := aliasesByName[name[len(kubeMQPrefix):]]
 		if !ok {

@@ -275,8 +275,8 @@ func (l *loader) set(path string, value any, s source) {
 	l.sources[path] = s
 }
 
-// sourceOf returns where the value at path came from. If the setting has its default value, sourceOf returns the
-// position of the closest enclosing section in the file, if the file has one.
+// sourceOf returns where the value at path came from. A setting with its default value has no source of its own. For
+// such a setting, sourceOf returns the position of the closest enclosing section that appears in the file.
 func (l *loader) sourceOf(path string) source {
 	if s, ok := l.sources[path]; ok {
 		return s

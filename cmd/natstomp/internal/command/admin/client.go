@@ -25,7 +25,8 @@ import (
 const (
 	// requestTimeout limits each request to the admin API.
 	requestTimeout = 10 * time.Second
-	// maxResponseSize limits a response, in bytes. It is enough for several hundred thousand connections.
+	// maxResponseSize limits a response of the admin API, in bytes. A list of several hundred thousand connections
+	// fits.
 	maxResponseSize = 256 << 20
 )
 
@@ -194,7 +195,7 @@ func dialAddress(listenAddress string) (string, error) {
 // warnUnresponsiveNodes prints a warning about the nodes that did not respond to a cluster-wide request.
 func (c *Client) warnUnresponsiveNodes(nodes []string) {
 	if len(nodes) > 0 {
-		// A failed write to stderr cannot be reported.
+		// The write error is ignored, because there is no place besides stderr to report it.
 		_ = cli.WriteWithTimeout(c.Stderr, "no answer of "+strings.Join(nodes, ", ")+": what is there is missing here\n")
 	}
 }

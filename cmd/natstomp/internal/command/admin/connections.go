@@ -96,7 +96,7 @@ func printConnectionTable(w io.Writer, connections []connectionInfo, showNode bo
 		}
 		return ""
 	}
-	// Flush reports write errors.
+	// Write errors are ignored here; the final table.Flush reports them.
 	_, _ = fmt.Fprintln(table, "ID\tSESSION\tREMOTE\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+nodeColumn("NODE"))
 	for _, conn := range connections {
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,

@@ -124,7 +124,7 @@ func newQueuesListCommand(p cli.Process) *cobra.Command {
 // printQueueTable prints one row per queue.
 func printQueueTable(w io.Writer, queues []queueInfo, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Flush reports write errors.
+	// Write errors are ignored here; the final table.Flush reports them.
 	_, _ = fmt.Fprintln(table, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tREMARK")
 	for _, q := range queues {
 		oldestMessageAge, size, percentFull := "-", formatSize(q.Bytes), "-"
@@ -181,7 +181,7 @@ type queueConsumer struct {
 // printQueueDetails prints a queue's statistics and a table of its consumers.
 func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Flush reports write errors.
+	// printRow ignores write errors; the final table.Flush reports them.
 	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
 	printRow("queue", "%s", q.Name)
 	printRow("destination", "%s", q.Destination)
@@ -279,7 +279,8 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
 		var result struct {
-			// Messages counts the dead letters that were moved, and Stayed counts those left in the dead-letter queue.
+			// Messages counts the dead letters that the server moved back to their queue. Stayed counts the dead
+			// letters that it skipped, which remain in the dead-letter queue.
 			Messages, Stayed int
 			// More is true if another request is needed to move the remaining dead letters.
 			More bool
@@ -318,7 +319,8 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 			}
 			prompt := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
 			if q.ConsumerCount > 0 {
-				prompt = "" // Do not ask, because the server refuses to delete a queue with consumers.
+				// Skip the confirmation prompt, because the server will refuse to delete a queue that has consumers.
+				prompt = ""
 			}
 			if err := api.confirm(prompt); err != nil {
 				return err

@@ -69,7 +69,7 @@ type refusalInfo struct {
 
 func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Flush reports write errors.
+	// printRow ignores write errors; the final table.Flush reports them.
 	printRow := func(format string, values ...any) { _, _ = fmt.Fprintf(table, format+"\n", values...) }
 	printRow("node\t%s, natstomp %s, up for %s", s.Node, s.Version, formatAge(s.StartedAt, now))
 	if s.NotReadyReason == "" {
@@ -118,6 +118,6 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	return table.Flush()
 }
 
-// remarkPriority ranks the warnings that the admin API reports in a queue's Remark field. Queues with a higher value
-// are listed first.
+// remarkPriority ranks the warnings that the admin API can report for a queue (queueInfo.Remark). The status command
+// lists the queues with higher-ranked warnings first.
 var remarkPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}

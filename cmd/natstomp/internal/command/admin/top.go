@@ -128,7 +128,8 @@ func (t *topState) runInteractive(screen *os.File, interval time.Duration) error
 	for {
 		text, err := t.fetchTable(time.Now())
 		if err != nil {
-			text = []byte(err.Error() + "\n") // Keep polling, because the server may come back.
+			// Show the error in place of the table and keep polling, because the server may become reachable again.
+			text = []byte(err.Error() + "\n")
 		}
 		if err := drawScreen(screen, t.title(), text); err != nil {
 			return err
@@ -249,7 +250,7 @@ func printTrafficTable(w io.Writer, connections []connectionInfo, connectionCoun
 		in, out = in+conn.inRate, out+conn.outRate
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Flush reports write errors, here and below.
+	// Write errors are ignored here; the final t.Flush reports them.
 	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(connectionCount, "connection"), in, out)
 	_, _ = fmt.Fprintln(t, "ID\tLOGIN\tREMOTE\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
 	for _, conn := range connections {

@@ -35,7 +35,8 @@ type benchmark struct {
 	maxBacklog   uint64    // the maximum number of messages in flight per subscriber
 
 	sentCount, receivedCount atomic.Uint64
-	isFinished               atomic.Bool // set before the subscribers are closed; later errors are ignored
+	// isFinished is set when the run ends. Errors after that point come from closing the subscribers and are ignored.
+	isFinished atomic.Bool
 
 	mu                      sync.Mutex
 	serverName              string           // guarded by mu
@@ -84,7 +85,8 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 	}
 	totalDuration := time.Since(start)
 	b.closeSubscribers()
-	subscribers.Wait() // Subscribers merge their latencies when they return.
+	// Wait for the subscribers before building the report, because each adds its latencies to the totals on return.
+	subscribers.Wait()
 	return b.buildReport(sendDuration, totalDuration), nil
 }
 
@@ -128,7 +130,8 @@ func (b *benchmark) hasFailed() bool {
 
 // inFlightCount returns the number of deliveries or replies that are expected but have not arrived yet.
 func (b *benchmark) inFlightCount() uint64 {
-	// Load receivedCount first, so that it cannot be ahead of sentCount.
+	// Load receivedCount before sentCount. In the opposite order, a message sent and received between the two loads
+	// could make received exceed expected.
 	received, expected := b.receivedCount.Load(), b.sentCount.Load()
 	switch {
 	case b.pattern == "rpc":

@@ -30,8 +30,8 @@ func TestLatencyPercentiles(t *testing.T) {
 	}
 }
 
-// TestLatencyOutOfRange checks that negative and very long latencies are counted. They occur when the destination
-// holds messages that this run did not send.
+// TestLatencyOutOfRange checks that negative and very long latencies are counted. The benchmark measures such latencies
+// when it receives messages that an earlier run or another client left in the destination.
 func TestLatencyOutOfRange(t *testing.T) {
 	var h latencyHistogram
 	h.record(-time.Second)

@@ -52,8 +52,8 @@ func (b *benchmark) runPublisher(ctx context.Context) error {
 	return p.disconnect(ctx)
 }
 
-// subscribeToReplies chooses the reply destination and subscribes to it. RabbitMQ creates the subscription implicitly
-// and rejects an explicit SUBSCRIBE.
+// subscribeToReplies chooses the reply destination and subscribes to it. With RabbitMQ it sends no SUBSCRIBE, because
+// that broker creates the reply subscription implicitly and rejects an explicit one.
 func (p *publisher) subscribeToReplies() error {
 	p.replyTo = "/temp-queue/answers"
 	if strings.HasPrefix(p.destination, "/query/") || strings.HasPrefix(p.destination, "/command/") {
@@ -182,7 +182,8 @@ func (p *publisher) disconnect(ctx context.Context) error {
 		select {
 		case <-time.After(pollInterval):
 		case <-timeout.C:
-			return nil // The report counts the missing replies.
+			// Replies that never arrive are not an error. The report counts them as missing.
+			return nil
 		case err := <-p.readDone:
 			return err
 		}

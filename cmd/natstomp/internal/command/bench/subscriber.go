@@ -22,7 +22,8 @@ func (b *benchmark) runSubscriber(ctx context.Context, subscribeResult chan<- er
 	b.mu.Unlock()
 	headers := append([]frame.Header{client.Header("ack", b.ackMode)}, b.headers...)
 	if strings.HasPrefix(c.ServerName, "natstomp/") && strings.HasPrefix(b.destination, "/queue/bench-") {
-		// Request auto-delete only from natstomp. Other brokers would require the same header on each SEND.
+		// Ask natstomp to delete the generated queue after the run. Other brokers are not asked, because they would
+		// then require the auto-delete header on every SEND too.
 		headers = append(headers, client.Header("auto-delete", "true"))
 	}
 	err = b.subscribe(c, b.destination, headers...)

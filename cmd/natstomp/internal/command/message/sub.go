@@ -64,7 +64,8 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		context.AfterFunc(ctx, stop) // Restore default handling, so that a second signal kills the process.
+		// After the first signal, restore the default signal handling, so that a second signal kills the process.
+		context.AfterFunc(ctx, stop)
 		signal.Ignore(syscall.SIGPIPE)
 		s.pipe = newOutputPipe(p.Stdout)
 		return s.run(ctx, target, args[0], headers)
@@ -93,14 +94,17 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 	printedCount, err := s.printMessages(ctx, c)
 	switch {
 	case errors.Is(err, errOutputClosed) && s.maxMessages == 0:
-		err = nil // This is the normal end of "natstomp sub | head".
+		// Without --count, a reader that exits early is not an error, as in "natstomp sub | head".
+		err = nil
 	case errors.Is(err, errOutputClosed):
 		err = fmt.Errorf("%w: got %d of %d", err, printedCount, s.maxMessages)
 	case errors.Is(err, errNoMessage) && s.maxMessages == 0, errors.Is(err, context.Canceled) && ctx.Err() != nil:
-		err = nil // An idle timeout without --count, or a signal, is a normal exit.
+		// Exit successfully if a signal arrived, or if --timeout expired and no --count was given.
+		err = nil
 	case errors.Is(err, errNoMessage):
 		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printedCount, s.maxMessages)
-	// Writing the output failed. Disconnect cleanly, so that unprinted messages are requeued in order.
+	// A PathError means that writing to stdout failed. The connection still works, so go on to send DISCONNECT; the
+	// server then requeues the unprinted messages in order.
 	case errors.As(err, new(*fs.PathError)):
 		err = fmt.Errorf("receiving from %s: %w", destination, err)
 	case err != nil:

@@ -130,7 +130,8 @@ const accessRequestSyntax = "an action and a destination, such as: read /topic/o
 // parseAccessRequest parses either "ACTION DESTINATION" or "ACTION RESOURCE CHANNEL". The first form loads the
 // configuration to map the destination to a resource and a channel.
 func parseAccessRequest(words []string, source *settings.Source) (request accessRequest, err error) {
-	// If the second of two words is a resource, the user forgot the channel.
+	// Two words are an action and a destination, unless the second word is a resource name such as "events". In that
+	// case the user meant the three-word form and left out the channel.
 	isDestination := len(words) == 2 && authz.CheckResource(words[1]) != nil
 	if !isDestination && len(words) != 3 {
 		return request, errors.New("wanted: " + accessRequestSyntax)

@@ -81,7 +81,8 @@ func formatExplanation(explanation authz.Explanation, file string, showAllRules 
 		fmt.Fprintf(&b, "  %s:%d: %v\n", file, explanation.Rule.Line, explanation.Rule)
 	}
 	if explanation.Epoch == 0 {
-		return b.String() // The decision did not involve the policy.
+		// The request was decided without consulting the policy, so there are no rules to list.
+		return b.String()
 	}
 	fmt.Fprintf(&b, "the session is %s\n", strings.Join(append(explanation.Subjects, "*"), ", "))
 	hiddenRuleCount := 0

@@ -95,7 +95,8 @@ func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now tim
 	if jwtConfig.MaxTokenLifetime > 0 && f.expiresIn > jwtConfig.MaxTokenLifetime {
 		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, jwtConfig.MaxTokenLifetime)
 	}
-	nameClaim := jwtConfig.ClientIDClaims[0] // Validation guarantees at least one claim.
+	// A valid configuration has at least one entry in ClientIDClaims.
+	nameClaim := jwtConfig.ClientIDClaims[0]
 	if slices.Contains(jwtConfig.ClientIDClaims, "sub") {
 		nameClaim = "sub"
 	}

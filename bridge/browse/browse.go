@@ -45,7 +45,7 @@ type Reader struct {
 	stopOnce sync.Once
 	done     chan struct{}
 
-	// Owned by the run goroutine.
+	// Only the goroutine that executes Reader.run uses the following fields.
 	nextSeq      uint64 // the next stream sequence to read
 	lastSeq      uint64 // the stream's last sequence when browsing started
 	numDelivered int    // number of messages delivered
@@ -132,8 +132,8 @@ func (r *Reader) browse() error {
 	}
 	state := st.CachedInfo().State
 	r.allowDirect = st.CachedInfo().Config.AllowDirect
-	// Make GetMsg use the regular API. With Direct Get, nats.go could mistake headers set by a publisher for the
-	// server's metadata.
+	// Disable Direct Get, so that GetMsg uses the regular JetStream API. With Direct Get, nats.go could mistake headers
+	// set by a publisher for the server's metadata.
 	st.CachedInfo().Config.AllowDirect = false
 	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
 	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
@@ -170,22 +170,23 @@ func (r *Reader) waitForRoom() error {
 	return nil
 }
 
-// readPage delivers the next batch of messages. It first waits for its turn, because the node limits how many readers
-// of backlogs run at once. It reports whether more messages may follow.
+// readPage delivers the next batch of messages, and reports whether more messages may follow. The node limits how many
+// readers may read old messages at the same time, so readPage first waits until this Reader is admitted.
 func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 	endTurn := r.Client.AwaitTurn(r.stop)
 	if endTurn == nil {
 		return true, stream.ErrStopped
 	}
 	defer endTurn()
-	// After an outage, the retry continues after the last message that was delivered.
+	// If an outage makes Retry call this function again, reading resumes after the last delivered message.
 	err = r.Client.Retry(func(ctx context.Context) error {
 		if r.allowDirect {
 			if hasMore, err = r.readBatch(ctx); err != nil || hasMore {
 				return err
 			}
 		}
-		// The batch may have come from a replica that lacks the newest messages, so ask the stream's leader as well.
+		// Ask the stream's leader for further messages. Direct Get is either unavailable or has found no more, and its
+		// response may have come from a replica that lacks the newest messages.
 		hasMore = true
 		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtLimit(); numRequests++ {
 			hasMore, err = r.readNextMessage(ctx, st)
@@ -201,7 +202,7 @@ func (r *Reader) readNextMessage(ctx context.Context, st jetstream.Stream) (hasM
 	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.requestSubject()))
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
-		// The stream can disappear because an empty queue may be deleted at any time.
+		// A missing stream is not an error, because natstomp may delete the stream of an empty queue at any time.
 		return false, nil
 	case err != nil:
 		return true, err
@@ -225,7 +226,7 @@ func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
 	if expires := meta.Expires(m.Header); expires > 0 && expires <= now {
-		return true // JetStream is about to remove it.
+		return true // Skip the expired message, which JetStream is about to remove.
 	}
 	if due := message.DueTime(m.Header); due > now {
 		meta.Due = due

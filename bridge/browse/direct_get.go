@@ -30,7 +30,7 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
+	defer func() { _ = sub.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
 	params := batchRequest{Sequence: r.nextSeq, Subject: r.requestSubject(), Batch: stream.MaxPageMessages, MaxBytes: min(r.Receiver.Room(), stream.MaxPageBytes)}
 	if r.Limit > 0 {
 		params.Batch = min(params.Batch, r.Limit-r.numDelivered)

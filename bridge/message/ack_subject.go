@@ -20,7 +20,9 @@ type DeliveryInfo struct {
 // false for any other subject; on a pull inbox that means the message is a server status. Unlike the parser of nats.go,
 // it does not allocate.
 func ParseAckSubject(reply string) (info DeliveryInfo, ok bool) {
-	const shortFormTokens = 7 // The long form starts with two more: the domain and the account hash.
+	// An ack subject has a short and a long form. The long form has two extra tokens at the start: the JetStream domain
+	// and the account hash.
+	const shortFormTokens = 7
 	rest, ok := strings.CutPrefix(reply, "$JS.ACK.")
 	if !ok {
 		return info, false

@@ -17,7 +17,7 @@ type Metadata struct {
 	DeliveryCount uint64 // 0 if deliveries are not counted
 	Sequence      uint64 // stream sequence
 	Timestamp     int64  // time of storage, in milliseconds since the Unix epoch
-	Due           int64  // end of the delay, in milliseconds since the Unix epoch; 0 omits the x-due header
+	Due           int64  // when a delayed message becomes deliverable, in Unix milliseconds; 0 omits x-due
 }
 
 // Expires returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the message has no
@@ -43,7 +43,7 @@ func (meta *Metadata) TTLEnd(h nats.Header) int64 {
 	if err != nil {
 		d, err := time.ParseDuration(ttl[0])
 		if err != nil {
-			return 0 // For example, the value "never".
+			return 0 // The TTL is not a duration. For example, it may be "never".
 		}
 		seconds = int64(d / time.Second)
 	}

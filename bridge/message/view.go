@@ -24,7 +24,9 @@ type View struct {
 	// UseDots separates the tokens of a derived destination with dots instead of slashes.
 	UseDots bool
 
-	route router.Route // the subscription's route; set only if each message's subject must be examined
+	// route is the subscription's route. It is set only if a message's destination must be derived from its subject, or
+	// if the subject must be checked against the route's filter.
+	route router.Route
 }
 
 // ForRoute returns a copy of v that can derive and filter the destinations of a subscription to route.
@@ -55,7 +57,9 @@ func (v *View) Matches(m *nats.Msg, meta *Metadata) bool {
 func MatchesSelector(s *selector.Selector, m *nats.Msg, meta *Metadata) bool {
 	sm := &selectorMessage{msg: m}
 	if meta != nil {
-		sm.meta = new(*meta) // The copy keeps the caller's value off the heap when there is no selector.
+		// Store a copy of meta. Storing the pointer would make the caller allocate its Metadata on the heap, even for
+		// subscriptions without a selector.
+		sm.meta = new(*meta)
 	}
 	return s.Match(sm)
 }

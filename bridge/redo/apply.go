@@ -115,16 +115,18 @@ func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) 
 	route := batch[0].Route
 	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
 	if err != nil || maxAge == 0 || time.Since(rec.createdAt) < maxAge {
-		return false // If in doubt, risk a duplicate rather than a loss.
+		// If the stream's max_age is unknown, the batch is stored again, because a duplicate is better than a lost
+		// message.
+		return false
 	}
 	l.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
 		"id", rec.id, "destination", route.Prefix()+route.Channel, "messages", len(batch))
 	return true
 }
 
-// topicMarkerPrefix starts the ID of an empty message in the redo stream that records that a transaction's topic
-// messages were sent. The prefix keeps these IDs apart from Transaction.IDs, which are remembered after the redo record
-// is deleted.
+// topicMarkerPrefix is the ID prefix of topic markers. A topic marker is an empty message in the redo stream, which
+// records that a transaction's topic messages were sent. The prefix keeps these IDs from colliding with the
+// deduplication IDs in Transaction.IDs.
 const topicMarkerPrefix = "topics."
 
 // sendTopics publishes the messages to stored topics, and then writes a marker message to the redo stream to record

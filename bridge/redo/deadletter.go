@@ -29,11 +29,13 @@ type Reason uint8
 
 // The reasons for dead-lettering.
 const (
-	Nacked     Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
-	Rejected                 // A client nacked it with requeue:false.
-	TimedOut                 // Its ack timeout expired, and it has reached queues.max_deliveries.
-	Returned                 // It was the oldest unacked message of a lost connection queues.max_returns times.
-	NumReasons               // The number of reasons.
+	Nacked   Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
+	Rejected               // A client nacked the message with requeue:false.
+	TimedOut               // The ack timeout expired, and the message has reached queues.max_deliveries.
+	// Returned means that connections were lost queues.max_returns times while this message was their oldest unacked
+	// message.
+	Returned
+	NumReasons // The number of reasons.
 )
 
 // String returns the value of the x-dead-letter-reason header.
@@ -131,7 +133,8 @@ func (l *Log) moveBatch(batch []DeadLetter) {
 	}
 	err := l.Commit(tx)
 	if err != nil && len(preparedLetters) > 1 && !errors.Is(err, ErrInDoubt) {
-		for i := range preparedLetters { // One failing message must not hold back the others.
+		// Move each dead letter in its own transaction, so that a failing message does not hold back the others.
+		for i := range preparedLetters {
 			l.moveBatch(preparedLetters[i : i+1])
 		}
 		return

@@ -19,7 +19,7 @@ const fetchExpiry = time.Second
 type fetcher struct {
 	log      *Log
 	consumer *jetstream.ConsumerInfo
-	pinID    string // assigned by the consumer of an exclusive queue
+	pinID    string // ID that JetStream gives to the active reader of an exclusive queue
 }
 
 // fetch returns up to maxMessages messages. It waits for JetStream's status that there are no more, whereas nats.go

@@ -50,7 +50,9 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 		return nil
 	}
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		ackedByOrphans, err := l.messagesAckedByOrphans(ctx) // Read the records first: a record is deleted only after its acks.
+		// Read the redo records before looking up the messages. A record is deleted only after its acks were applied,
+		// so in this order an ack by another transaction cannot be missed.
+		ackedByOrphans, err := l.messagesAckedByOrphans(ctx)
 		if err != nil {
 			return err
 		}
@@ -61,7 +63,8 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				continue
 			}
 			if ackedByOrphans[newAckedMessageKey(info)] {
-				// Ack the message, or it is redelivered again and again until recovery completes.
+				// Another committed transaction has consumed this message, but its ack has not been sent yet. Send the
+				// ack now, or JetStream keeps redelivering the message until that transaction is recovered.
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
 			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
@@ -118,7 +121,7 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 		if source, err = l.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
 			return nil, err
 		}
-		source.CachedInfo().Config.AllowDirect = false // Makes GetMsg ask the leader.
+		source.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
 		streams[info.Stream] = source
 	}
 	m, err := source.GetMsg(ctx, info.Sequence)
@@ -133,7 +136,9 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 // consumer is advanced to the message, which is then acked.
 func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 	streams := make(streamCache)
-	for _, d := range slices.Backward(rec.Acks) { // Newest first, so that each consumer is advanced only once.
+	// Handle the newest message first. Advancing a consumer to that message also moves it past the older messages, so
+	// each consumer is advanced only once.
+	for _, d := range slices.Backward(rec.Acks) {
 		info, ok := message.ParseAckSubject(d.Reply)
 		if !ok {
 			continue
@@ -149,8 +154,9 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.createdAt)
 			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetched))
 		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
-			// This error covers every kind of rejection. Another node may have deleted the message first, and a stream
-			// that denies deletes still accepts an ack.
+			// JetStream returns this error whatever its reason for rejecting the deletion. The stream may deny deletes,
+			// so try an ack instead. If the message is gone afterwards, because of the ack or because another node
+			// deleted it, the error is ignored.
 			err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
 			if _, readErr := l.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
 				err = nil
@@ -168,7 +174,8 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 // ignores acks beyond the saved position. A consumer created after recordTime is left alone.
 func (l *Log) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
 	if l.cfg.Broker.External() {
-		return nil, nil // An external server did not crash with this process.
+		// An external server keeps running when this process crashes, so its consumers have not lost their position.
+		return nil, nil
 	}
 	consumer, err := l.cfg.Broker.JS.Consumer(ctx, target.Stream, target.Consumer)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (consumer.CachedInfo().Created.After(recordTime) || consumer.CachedInfo().NumPending == 0) {

@@ -67,7 +67,9 @@ func (l *Log) writeRecord(rec *record) error {
 	l.recordStream.PublishOnce(rec.IDs, rec.IDRetention, size, func(err error) { done <- err }, msgs...)
 	err = <-done
 	if errors.Is(err, stream.ErrDuplicate) && l.isRecordStored(rec) {
-		return nil // The duplicate is this record itself: the PubAck of an earlier try was lost.
+		// JetStream reported a duplicate because an earlier try stored this same record and the PubAck was lost. The
+		// transaction is therefore committed.
+		return nil
 	}
 	return err
 }
@@ -91,7 +93,9 @@ func (l *Log) hasSubject(subject string) (found bool, err error) {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
 		if found = err == nil; found {
-			return l.cfg.Broker.AwaitDurable(ctx, streamName) // Sync first, since a RECEIPT may rely on the result.
+			// Wait until the stream is on disk, because the caller may confirm a transaction to a client based on the
+			// result.
+			return l.cfg.Broker.AwaitDurable(ctx, streamName)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			err = nil

@@ -27,8 +27,8 @@ const (
 	sharedMarkerRetention = time.Minute
 	// cleanupInterval is how often applied records and their markers are checked for deletion.
 	cleanupInterval = time.Second
-	// If two scans for records are more than maxScanGap apart, recovery has fallen behind. catchUpDelay is how long
-	// recovery then needs to apply all the records that the later scan finds.
+	// maxScanGap is the longest normal time between two scans for unfinished redo records. After a longer gap, recovery
+	// counts as behind. catchUpDelay is how long recovery then needs to apply all the records that it finds.
 	maxScanGap, catchUpDelay = recoveryDelay * 3 / 2, 2*recoveryDelay + cleanupInterval
 )
 
@@ -38,14 +38,14 @@ type pendingCleanup struct {
 	markers         []markerLocation
 	recordCreatedAt time.Time // when the record was created
 	delayStart      time.Time // start of the wait for the next deletion (first the record, then the markers)
-	appliedOnlyHere bool      // no other node can have started to apply the record
+	appliedOnlyHere bool      // no other node can have started to apply this redo record
 }
 
 // orphanRecord is a record in the stream that this node is not applying. Either another node wrote it, or this node
 // failed to apply it.
 type orphanRecord struct {
 	firstSeen   time.Time
-	errorLogged bool                              // owned by recoverAll
+	errorLogged bool                              // a failure to recover the record was logged; used only by recoverAll
 	acks        atomic.Pointer[[]stream.Delivery] // cached copy of the record's Acks; nil until loaded
 }
 
@@ -195,8 +195,9 @@ func (l *Log) cleanUp(now time.Time) {
 	cleanups := l.cleanups
 	l.cleanups = nil
 	l.mu.Unlock()
-	// Sync before deleting. Otherwise a crash could undo the acks of a deleted record. It could also restore a record
-	// without its deduplication markers, and the messages would be stored twice.
+	// Flush JetStream's data to disk before deleting a record or marker. Otherwise a crash could undo a transaction's
+	// acks after its redo record is gone. A crash could also bring back a record without its deduplication markers, and
+	// recovery would then store its messages twice.
 	syncOnce := sync.OnceValue(l.cfg.Broker.Sync)
 	var unfinishedCleanups []pendingCleanup
 	for _, c := range cleanups {
@@ -215,7 +216,9 @@ func (l *Log) cleanUp(now time.Time) {
 			}
 		default:
 			if err := l.purgeSubject(streamName, recordPrefix+c.id+".>"); err != nil {
-				unfinishedCleanups = append(unfinishedCleanups, c) // Keep the markers, or the record would be applied twice.
+				// The record still exists, so keep its deduplication markers and try again later. Without the markers,
+				// recovery would store the record's messages twice.
+				unfinishedCleanups = append(unfinishedCleanups, c)
 				continue
 			}
 			l.unmarkRecordInProgress(c.id)
@@ -234,7 +237,9 @@ func (l *Log) purgeStaleMarkers(ctx context.Context) error {
 	numRecords := len(l.cleanups) + len(l.orphans)
 	l.mu.Unlock()
 	if numRecords > 0 {
-		return nil // Those records still need their markers. Stale ones expire, or are purged after the next crash.
+		// The remaining redo records still need their deduplication markers, so delete none. Stale markers expire by
+		// themselves, or are deleted after the next crash.
+		return nil
 	}
 	var streamNames []string
 	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))

@@ -64,14 +64,14 @@ type Log struct {
 
 	mu                sync.Mutex
 	recordsInProgress map[string]bool          // guarded by mu; records that this node is applying or has yet to delete
-	orphans           map[string]*orphanRecord // guarded by mu; all other records in the stream, by ID
+	orphans           map[string]*orphanRecord // guarded by mu; stored records not in recordsInProgress, by ID
 	cleanups          []pendingCleanup         // guarded by mu; applied transactions that await cleanup
 	deadLetters       []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
 	movingDeadLetters bool                     // guarded by mu; moveDeadLetters is running
 	lastScan          time.Time                // guarded by mu; time of the last successful scan for records
-	caughtUpAt        time.Time                // guarded by mu; see isCaughtUpSince
+	caughtUpAt        time.Time                // guarded by mu; when recovery did or will clear its backlog of records
 
-	lifetime       context.Context // canceled by Stop under mu; after that no goroutine is started
+	lifetime       context.Context // canceled by Stop while it holds mu; no goroutine starts afterwards
 	cancelLifetime context.CancelFunc
 	wg             sync.WaitGroup
 }
@@ -117,19 +117,22 @@ func (l *Log) Start(ctx context.Context) error {
 	return nil
 }
 
-// Stop waits for the background goroutines, and deletes the completed records and those markers that are no longer
-// needed. It must be called before the Bridge stops.
+// Stop waits for the background goroutines. It then deletes the redo records of applied transactions, and the
+// deduplication markers that are no longer needed. Stop must be called before the Bridge stops.
 func (l *Log) Stop() {
 	l.mu.Lock()
 	l.cancelLifetime()
 	l.mu.Unlock()
 	l.wg.Wait()
-	markerDelay := sharedMarkerRetention // The embedded server stops too, so no other node needs the markers.
+	// cleanUp is called with future times, so that it does not wait for its usual delays. With the embedded server, all
+	// deduplication markers are deleted. With an external server, the markers that another node may still need are
+	// kept.
+	markerDelay := sharedMarkerRetention
 	if l.cfg.Broker.External() {
 		markerDelay = cleanupDelay
 	}
 	recordDeletionTime := time.Now().Add(cleanupDelay)
-	l.cleanUp(recordDeletionTime) // Delete the records first, then their markers.
+	l.cleanUp(recordDeletionTime) // The first call deletes the records, and the second their markers.
 	l.cleanUp(recordDeletionTime.Add(markerDelay))
 }
 
@@ -138,7 +141,8 @@ func (l *Log) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
 		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.recordStream.MarkerSubject(">")},
 		Storage: l.cfg.Broker.Storage(), Replicas: l.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
-		AllowMsgTTL: true, AllowAtomicPublish: true, // No AllowDirect: a replica could miss the latest records.
+		// AllowDirect stays off, because a direct read could go to a replica that lacks the latest records.
+		AllowMsgTTL: true, AllowAtomicPublish: true,
 	}
 	if !l.cfg.Broker.External() {
 		cfg.MaxBytes = maxStreamBytes

@@ -70,7 +70,9 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 	}()
 	state := rd.dlq.CachedInfo().State
 	averageSize := int(state.Bytes/max(state.Msgs, 1)) + 1
-	for remaining := int(state.Msgs); remaining > 0; { // Stop at the initial count: moved messages may come back.
+	// Handle only as many messages as the dead-letter queue held at the start. A moved message may be dead-lettered
+	// again, and the loop would otherwise never end.
+	for remaining := int(state.Msgs); remaining > 0; {
 		if ctx.Err() != nil {
 			result.More = result.Moved > 0
 			break

@@ -153,7 +153,9 @@ type bufferedAck struct {
 // Transmit implements resend.Item.
 func (a *bufferedAck) Transmit(try int, _ uint64) {
 	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
-		a.ReportResult(try, nil, false) // Drop a stale nack: another client may hold the message by now.
+		// Drop a nack that was buffered for longer than AckWait. JetStream may have redelivered the message to another
+		// client by now.
+		a.ReportResult(try, nil, false)
 		return
 	}
 	err := a.Conn().Publish(a.reply, a.payload)
@@ -219,7 +221,9 @@ func (a *confirmedAck) Transmit(try int, _ uint64) {
 		if err == nil && message.IsNoResponders(m) {
 			err = ErrNoStream
 			info, _ := message.ParseAckSubject(a.reply)
-			mayRetry = mayRetry || info.Consumer == DurableName // A queue's consumer can be missing briefly.
+			// Retry for a queue even on the embedded server, because a queue's consumer is briefly deleted while a node
+			// checks whether the queue is in use.
+			mayRetry = mayRetry || info.Consumer == DurableName
 		}
 		a.ReportResult(try, err, mayRetry && isRetryablePublishError(err))
 	})

@@ -33,13 +33,13 @@ const (
 	codeNotLeader          = 10009
 	codeWrongStream        = 10060 // the subject belongs to a stream other than the expected one
 	CodeSubjectOverlap     = 10065 // another stream already has the subject
-	CodeWrongLastSequence  = 10071 // for PublishOnce: the batch was already stored
+	CodeWrongLastSequence  = 10071 // to PublishOnce, this means that the batch was already stored
 	CodeUnfilteredExists   = 10099 // the work queue already has an unfiltered consumer
 	CodeFilterNotUnique    = 10100 // the work queue already has a consumer for these subjects
 	codeRollupFailed       = 10111 // invalid rollup header; see withoutDuplicates
 	CodeConsumerDeleted    = 10149 // the consumer is being deleted
 	codeMessageIDInProcess = 10158 // a message with the same ID is being stored
-	CodeLastSequenceBusy   = 10164 // like CodeWrongLastSequence, but the other write is in progress
+	CodeLastSequenceBusy   = 10164 // a write that conflicts with the expected sequence is in progress
 	codeTTLDisabled        = 10166 // the stream does not allow per-message TTLs
 	codeBatchesDisabled    = 10174 // the stream does not allow atomic batches
 	codeBatchIncomplete    = 10176 // part of the atomic batch did not reach the stream
@@ -49,9 +49,9 @@ const (
 const (
 	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// electionAttemptTimeout is the timeout for each attempt that Retry starts within electionPeriod of the first
-	// attempt. Later attempts use checkTimeout. The timeout is short because a request sent during a leader election
-	// never gets a response.
+	// electionAttemptTimeout is the timeout for each attempt that Retry makes during the first electionPeriod. It is
+	// short because JetStream may be electing a leader, and a request sent during an election never gets a response.
+	// Later attempts use checkTimeout.
 	electionAttemptTimeout = 2 * time.Second
 	electionPeriod         = 8 * time.Second
 )
@@ -130,7 +130,8 @@ func isRetryableAPIError(err error) bool {
 	}
 	if isDisconnected(err) || errors.Is(err, ErrDeleting) || errors.Is(err, ErrTimeout) || errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrConnectionClosed) ||
-		errors.Is(err, nats.ErrReconnectBufExceeded) || // The connection broke after it was checked; no data was sent.
+		// ErrReconnectBufExceeded means that the connection had just broken and the request was not sent.
+		errors.Is(err, nats.ErrReconnectBufExceeded) ||
 		errors.Is(err, jetstream.ErrNoStreamResponse) {
 		return true
 	}
@@ -177,7 +178,8 @@ func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfi
 		}
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = ErrDeleting // It may also be a stream that another node is still creating.
+		// The stream is being deleted, or another node is still creating it. In both cases the caller can retry.
+		err = ErrDeleting
 	}
 	if err != nil {
 		return fmt.Errorf("making stream %s: %w", st.Name, WrapStorageError(err))

@@ -12,12 +12,14 @@ const (
 	MaxPageMessages = 64
 	// MaxPageBytes is the most bytes that a reader of a backlog may read before it lets other readers take a turn.
 	MaxPageBytes = 256 << 10
-	// maxSkipPageMessages replaces MaxPageMessages for a subscription that is skipping messages, not delivering them.
+	// maxSkipPageMessages limits the messages that a subscription requests at a time while it skips a long run of
+	// messages, for example because they do not match its selector. It replaces MaxPageMessages in that case.
 	maxSkipPageMessages = 512
 	// turnTimeout is how long one reader of a backlog may keep the other readers waiting. After that time the
-	// bulkLimiter admits the next reader, because the first may be waiting for messages that never arrive.
+	// bulkLimiter admits the next reader, because the current reader may be waiting for messages that never arrive.
 	turnTimeout = time.Second
-	// maxTurnDelay limits the pause that the bulkLimiter inserts between one reader's turn and the next.
+	// maxTurnDelay is the longest pause between the time when one reader of a backlog finishes a page of messages and
+	// the time when the next reader may start. The pause leaves processor time for live messages.
 	maxTurnDelay = 10 * time.Millisecond
 	// minExternalBulkReaders is the minimum number of readers that may read a backlog concurrently from an external
 	// server. Such readers spend most of their time waiting for the network.
@@ -82,7 +84,8 @@ func (p *puller) limitToPage(maxMessages, messages, bytes int) (int, int) {
 	return 0, 0
 }
 
-// releaseTurn ends the puller's bulk-read turn, if it has one.
+// releaseTurn gives up the puller's permission to read a page of a backlog, so that the next reader can start. It does
+// nothing if the puller does not have that permission.
 func (p *puller) releaseTurn() {
 	if p.endTurn != nil {
 		p.endTurn()

@@ -15,7 +15,7 @@ func TestBulkReadersTakeTurns(t *testing.T) {
 		b, stop := make(bulkLimiter, 1), make(chan struct{})
 		var mu sync.Mutex
 		var turnOrder []int // guarded by mu
-		var endTurn func()  // guarded by mu; ends the latest turn
+		var endTurn func()  // guarded by mu; the function that AwaitTurn returned most recently
 		for i := range 4 {
 			go func() {
 				if turn := b.AwaitTurn(stop); turn != nil {

@@ -41,11 +41,15 @@ type Client struct {
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
 
-	trustedGeneration     atomic.Uint64     // the control connection's generation (connect count) at TrustCurrentLink
-	scheduler             *resend.Scheduler // drives the retries and timeouts of all senders
-	streams               sync.Map          // the streams known to exist, as *Stream by name
-	unhandledReconnects   atomic.Int32      // number of reconnects for which AfterOutage has yet to run
-	savedMaxDeliveredSeqs sync.Map          // by stream name; set by RestoreWatermark, removed by NewStream
+	// trustedGeneration is the number of times that the control connection had connected when TrustCurrentLink was
+	// called. JetStream's delivery counts are assumed to be accurate until that number changes.
+	trustedGeneration   atomic.Uint64
+	scheduler           *resend.Scheduler // drives the retries and timeouts of all senders
+	streams             sync.Map          // the streams known to exist, as *Stream by name
+	unhandledReconnects atomic.Int32      // number of reconnects for which AfterOutage has yet to run
+	// savedMaxDeliveredSeqs maps a stream name to the highest sequence that may have been delivered before this process
+	// started. RestoreWatermark adds an entry, and NewStream removes it.
+	savedMaxDeliveredSeqs sync.Map
 
 	batchIDs   idGenerator
 	messageIDs idGenerator
@@ -56,12 +60,13 @@ type Client struct {
 	bulkLimiter
 	largePullSlots chan struct{} // semaphore for pulls without a byte limit
 
-	// wildcardMu keeps a subscription that matches all subjects from starting while a pull is being canceled. ListenOn
-	// takes the write lock, and cancelPulls holds the read lock across calls to NATS.
+	// wildcardMu keeps a subscription that matches all subjects from starting while a pull request is being canceled.
+	// That subscription could swallow a message sent to the pull's closed inbox. ListenOn takes the write lock, and
+	// cancelPulls holds the read lock across calls to NATS.
 	wildcardMu              sync.RWMutex
-	unconfirmedWildcardSubs atomic.Int32 // number of wildcard subscriptions that await the server
+	unconfirmedWildcardSubs atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 
-	// Counters; see Stats.
+	// The following counters are reported by Stats.
 	pullRequests    atomic.Uint64
 	expiredMessages atomic.Uint64
 	lostStreams     atomic.Uint64
@@ -212,7 +217,8 @@ func (c *Client) HasSubscribers(subject string) (bool, error) {
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	if err = c.cfg.Broker.Control.PublishRequest(subject, sub.Subject, nil); err == nil {
-		err = c.FlushControl() // A No Responders status arrives before the flush completes.
+		// If the subject has no subscriber, the server's No Responders status arrives before this flush completes.
+		err = c.FlushControl()
 	}
 	if err != nil {
 		return false, err
@@ -237,7 +243,7 @@ func (c *Client) handleReconnect() {
 		st.Resubscribe()
 	}
 	if c.unhandledReconnects.Add(1) > 1 {
-		return // AfterOutage is running, and the loop below will call it again.
+		return // The goroutine that is running AfterOutage will call it again for this reconnect.
 	}
 	c.Launch(func() {
 		for numReconnects := c.unhandledReconnects.Load(); numReconnects > 0; numReconnects = c.unhandledReconnects.Add(-numReconnects) {

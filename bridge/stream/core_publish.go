@@ -33,8 +33,10 @@ func (p *CorePublisher) Flush(done func(error)) { p.sendConfirmed(nil, done) }
 // If done is nil and NATS is unavailable, Send drops the message, counts it in Stats.Drops and returns nil.
 func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	if done != nil {
-		msgCopy := m                       // Copying here keeps m off the heap when done is nil.
-		msgCopy.Data = bytes.Clone(m.Data) // It may have to be sent again.
+		// Take the address of a copy. Taking the address of m would allocate m on the heap in every call, even when
+		// done is nil.
+		msgCopy := m
+		msgCopy.Data = bytes.Clone(m.Data) // The caller may reuse m.Data, but a resend still needs the body.
 		p.sendConfirmed(&msgCopy, done)
 		return nil
 	}

@@ -30,9 +30,12 @@ func (b *batch) dropDuplicates() {
 		err = ErrTimeout
 	case err != nil && c.cfg.Broker.External() && isRetryablePublishError(err):
 		c.Sleep(resend.MinBackoff)
-		unstoredMsgs, err = b.msgs, nil // The probe failed, so resubmit the whole batch.
+		// The duplicates could not be identified because of a temporary error, so submit the whole batch again.
+		unstoredMsgs, err = b.msgs, nil
 	case len(unstoredMsgs) == len(b.msgs):
-		c.Sleep(duplicateRetryDelay) // The duplicate ID has just expired, or its message is still being stored.
+		// JetStream rejected the batch as a duplicate, but now knows none of its IDs. Either the duplicate ID has just
+		// expired or its message is still being stored, so wait before trying again.
+		c.Sleep(duplicateRetryDelay)
 	}
 	if err != nil {
 		b.finish(err)

@@ -54,21 +54,23 @@ type OrderedReader struct {
 	cancel   context.CancelFunc
 	lostOnce sync.Once
 
-	// Owned by run.
-	hasStartPosition      bool      // the first consumer has been created
-	needsConsumer         bool      // the consumer must be recreated
-	consumerSeq           uint64    // consumer sequence of the current consumer's latest delivery
-	nextSeq               uint64    // all earlier stream sequences were delivered or skipped
-	streamCreatedAt       int64     // creation time of the stream to which nextSeq refers, in Unix nanoseconds
-	lastSeqAtStart        uint64    // the stream's last sequence when the reader started
-	resumingSnapshot      bool      // StartLastPerChannel: the consumer was recreated before lastSeqAtStart was reached
-	subscribedAt          time.Time // by the server's clock; earlier messages are history
+	// Only the goroutine that executes OrderedReader.run uses the following fields.
+	hasStartPosition bool   // the first consumer has been created
+	needsConsumer    bool   // the consumer must be recreated
+	consumerSeq      uint64 // consumer sequence of the current consumer's latest delivery
+	nextSeq          uint64 // all earlier stream sequences were delivered or skipped
+	streamCreatedAt  int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
+	lastSeqAtStart   uint64 // the stream's last sequence when the reader started
+	// resumingSnapshot is true if the consumer was recreated while the reader was still delivering the last stored
+	// message of each channel. It applies only to StartLastPerChannel.
+	resumingSnapshot      bool
+	subscribedAt          time.Time // when the reader started, by the server's clock
 	readingHistory        bool      // a backlog of old messages is being read, one page at a time
 	encodeBuf             []byte
 	numDelivered          int    // number of messages delivered
-	noMessagesLeft        bool   // set only if End.AtSnapshot is true
-	endFrameDelivered     bool   // the frame that marks the end has been delivered
-	consumerSeqAtLastTick uint64 // value of consumerSeq at the previous tick
+	noMessagesLeft        bool   // a replay that stops at lastSeqAtStart has no more messages to deliver
+	endFrameDelivered     bool   // the final MESSAGE frame, with browser:end, has been delivered
+	consumerSeqAtLastTick uint64 // consumerSeq at the previous call of tick
 }
 
 // Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
@@ -135,7 +137,8 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.StoredAt.Before(o.start.Time):
 		return
 	case o.resumingSnapshot && info.Sequence > o.lastSeqAtStart:
-		// Messages stored after the reader started must all be delivered, not only the last of each channel.
+		// The current consumer delivers only the last message of each channel. That is wrong for messages stored after
+		// the reader started, so switch to a consumer that delivers all of those.
 		o.nextSeq = o.lastSeqAtStart + 1
 		o.recreateConsumer()
 		return
@@ -160,7 +163,9 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		return true
 	}
 	if o.isReceiverFull(o.receiver) {
-		o.recreateConsumer() // The new consumer delivers the message again when there is credit.
+		// The receiver has no room for this message. Replace the consumer, so that the message is delivered again when
+		// the receiver has credit.
+		o.recreateConsumer()
 		return false
 	}
 	o.encodeBuf = message.AppendTail(o.encodeBuf[:0], o.view.Version, destination, m, &meta)
@@ -177,7 +182,8 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 // delivers the frame that marks the end.
 func (o *OrderedReader) pullCredit() (messages, bytes int) {
 	if o.noMessagesLeft {
-		// A receiver that has never had credit is not ready for the final frame yet.
+		// Deliver the final browser:end frame only if the receiver has credit or has already accepted a message.
+		// Otherwise the receiver is not ready for frames yet.
 		if messages, _ = o.receiver.Credit(0); messages > 0 || o.numDelivered > 0 {
 			o.deliverEndAndHalt()
 		}
@@ -243,7 +249,7 @@ func (o *OrderedReader) recreateConsumer() {
 // deleteConsumer deletes the consumer and discards its messages that are still in flight.
 func (o *OrderedReader) deleteConsumer() {
 	o.forgetPulls()
-	_ = o.sub.Unsubscribe() // It fails only if the connection is closed.
+	_ = o.sub.Unsubscribe() // Unsubscribe fails only if the connection is closed.
 	o.messages = make(chan *nats.Msg, cap(o.messages))
 	// Do not wait for the response. If the request is lost, the server removes the inactive consumer later.
 	_ = o.client.cfg.Broker.Control.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+o.consumer.Name, nil)
@@ -267,7 +273,7 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		return err
 	}
 	if created := info.Created.UnixNano(); created != o.streamCreatedAt {
-		o.streamCreatedAt, o.nextSeq, o.lastSeqAtStart = created, 1, 0 // A new stream starts again at sequence 1.
+		o.streamCreatedAt, o.nextSeq, o.lastSeqAtStart = created, 1, 0 // A recreated stream restarts at sequence 1.
 	}
 	o.resumingSnapshot = o.hasStartPosition && o.start.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
 	if o.hasStartPosition && !o.resumingSnapshot {
@@ -332,7 +338,7 @@ func (o *OrderedReader) isConsumerDrained() bool {
 	defer cancel()
 	consumer, err := o.client.cfg.Broker.JS.Consumer(ctx, o.stream.Name, o.consumer.Name)
 	if err != nil {
-		return false // The next tick checks again.
+		return false // The request failed; the next call of tick asks the server again.
 	}
 	info := consumer.CachedInfo()
 	return info.NumPending == 0 && info.Delivered.Consumer == o.consumerSeq

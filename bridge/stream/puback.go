@@ -43,7 +43,9 @@ func ParsePubAck(m *nats.Msg) error {
 		return errNotPubAck
 	}
 	switch {
-	case ack.Stream == "": // JetStream names the stream even in an error; a service does not.
+	// A response without a stream name comes from some other subscriber, because JetStream names the stream even in an
+	// error.
+	case ack.Stream == "":
 		return errNotPubAck
 	case ack.Error == nil && ack.Duplicate:
 		return ErrDuplicate

@@ -51,8 +51,8 @@ const (
 	// maxTTL is the longest TTL that is set. A message with a longer one never expires, because the value could
 	// overflow JetStream's nanosecond timestamps.
 	maxTTL = 100 * 365 * 24 * time.Hour
-	// maxStoredHeaderBytes limits the headers of a stored message. It is JetStream's limit of 64 KiB, less room for the
-	// headers that natstomp and the server add after the check.
+	// maxStoredHeaderBytes limits the size of a stored message's headers. It is JetStream's limit of 64 KiB, minus room
+	// for the headers that natstomp and the server add later.
 	maxStoredHeaderBytes = 64<<10 - 1 - 512
 	// headerReserve is the number of bytes of max_payload reserved for headers that natstomp adds to a message.
 	headerReserve = 2 << 10
@@ -117,19 +117,22 @@ func headerSize(h nats.Header) int {
 // against the stream's limit on publishes in flight (see Window) until finish is called.
 type batch struct {
 	resend.Entry
-	stream           *Stream
-	msgs             []*nats.Msg
-	singleMsgArray   [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
-	size             int          // bytes reserved with Window.Acquire
-	hasMarker        bool         // PublishOnce deduplicates the batch, so it needs no message IDs
-	wasRetransmitted bool         // derived from a retransmitted batch; see dropDuplicates
+	stream         *Stream
+	msgs           []*nats.Msg
+	singleMsgArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
+	size           int          // bytes reserved with Window.Acquire
+	hasMarker      bool         // PublishOnce deduplicates the batch, so it needs no message IDs
+	// wasRetransmitted is true if dropDuplicates built this batch from a batch that had been sent more than once.
+	wasRetransmitted bool
 	// seqBeforeSend is the sequence in the stream's latest PubAck when the batch was first sent. It tells two kinds of
 	// duplicate apart. A duplicate at or below this sequence is an older message with the same ID. A duplicate above it
 	// is an earlier transmission of this batch.
 	seqBeforeSend uint64
 	done          func(error)
 
-	sentGeneration atomic.Uint64 // 1 + the connection's connect count at the last send; 0 if not sent
+	// sentGeneration identifies the NATS link on which the batch was last sent. It is 1 plus the number of times that
+	// the connection had connected, or 0 if the batch was not sent.
+	sentGeneration atomic.Uint64
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
@@ -176,7 +179,7 @@ func (b *batch) submit() {
 			return
 		}
 		if b.stream.sender.Idempotent && !b.hasMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
-			// The ID lets JetStream drop retransmissions.
+			// Give the message a unique ID, so that JetStream stores it only once even if it is sent again.
 			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDs.next())
 		}
 	}
@@ -201,7 +204,7 @@ func (b *batch) Transmit(try int, generation uint64) {
 	b.sentGeneration.Store(generation + 1)
 	st.publish(msgs, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
-			b.sentGeneration.Store(0) // No subscriber has received it.
+			b.sentGeneration.Store(0) // The connection was down, so no subscriber has received the batch.
 		}
 		if err == nil {
 			err = ParsePubAck(m)
@@ -212,7 +215,8 @@ func (b *batch) Transmit(try int, generation uint64) {
 			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
-		// The min covers a recreated stream, whose sequences start again at 1.
+		// If the duplicate was stored after this batch was first sent, it is an earlier transmission of this batch. The
+		// comparison also uses lastAckedSeq, because a recreated stream starts again at sequence 1.
 		case errors.Is(err, ErrDuplicate) && (b.wasRetransmitted || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
 			err = nil // An earlier try was stored, but its PubAck was lost.
 		}
@@ -270,7 +274,9 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 			return
 		}
 		if err := c.cfg.Broker.Data.PublishMsg(&m); err != nil {
-			done(nil, err) // Without its commit message, the server discards the batch.
+			// The server discards the messages sent so far, because the last message, which commits the batch, never
+			// arrives.
+			done(nil, err)
 			return
 		}
 	}

@@ -40,7 +40,7 @@ const (
 	// minPullCapacity is the lowest value of puller.maxOutstanding for a Subscription. It lets even a subscription with
 	// a small prefetch quickly skip messages that are not due yet or do not match its selector.
 	minPullCapacity = 256
-	// maxReceiveBurst is the number of messages that the loop handles in a row before it checks for other events.
+	// maxReceiveBurst is the number of messages that puller.loop handles in a row before it checks for other events.
 	maxReceiveBurst = 64
 )
 
@@ -70,39 +70,42 @@ type puller struct {
 	consumer        *Consumer
 	credit          func() (messages, bytes int) // how much may be requested now
 	messageSizes    *sizeTracker                 // nil for an OrderedReader, which never requeues
-	maxOutstanding  int                          // upper limit for outstanding
+	maxOutstanding  int                          // limit on the messages requested and not yet received
 	heartbeatPeriod time.Duration                // idle heartbeat interval of the pulls
 	wake            chan struct{}
-	reconnected     chan struct{} // signaled by resubscribe
-	grantedTurns    chan func()   // receives the result of AwaitTurn when a backlog may be read
-	stop            chan struct{}
-	stopOnce        sync.Once
-	done            chan struct{} // closed when the loop has exited
+	reconnected     chan struct{} // signaled when the server may have lost the open pulls
+	// grantedTurns receives a value when the puller may read one page of a backlog. The value is the function to call
+	// after the page has been read.
+	grantedTurns chan func()
+	stop         chan struct{}
+	stopOnce     sync.Once
+	done         chan struct{} // closed when the loop has exited
 
-	// Owned by the loop.
+	// Only the goroutine that executes puller.loop uses the following fields.
 	policyFields       []byte // JSON fields that the consumer's Policy adds to each pull request
 	inbox              string
 	sub                *nats.Subscription
 	messages           chan *nats.Msg
 	oldInboxes         []*nats.Subscription // inboxes of abandoned pulls, which the server may still serve
 	oldInboxesExpiry   time.Time
-	outstanding        int    // messages requested and not yet received
-	outstandingBytes   int    // bytes requested and not yet received
-	nextSizeLowerBound int    // lower bound on the next message's size in bytes; 0 if unknown
-	largePullOpen      bool   // the only open pull has no byte limit; see maxLargePulls
-	hasWaitingPull     bool   // a Subscription's open pull waits on the server for new messages
-	keepPullOpen       bool   // pulls overlap, so that one is open whenever there is credit
-	hasBacklog         bool   // a Subscription's consumer may have more messages now
-	emptyLargePulls    int    // large pulls that came back empty since the last message
-	lastLargePullEmpty bool   // the last pull had no byte limit and returned no message
-	consumerMissing    bool   // no pull is sent until the consumer is recreated
-	consecutiveSkips   int    // messages in a row that were not delivered to the receiver
-	pullsExceedCredit  bool   // more messages are requested than the receiver has credit for
-	turnRequested      bool   // a turn at the bulkLimiter is requested or in progress
-	endTurn            func() // ends the current turn; nil if there is none
-	pageRequested      bool   // the current turn's page has been requested
-	lastActivity       time.Time
-	retryTimer         <-chan time.Time // if not nil, no pull is sent until it fires
+	outstanding        int  // messages requested and not yet received
+	outstandingBytes   int  // bytes requested and not yet received
+	nextSizeLowerBound int  // lower bound on the next message's size in bytes; 0 if unknown
+	largePullOpen      bool // the only open pull requests one oversized message without a byte limit
+	hasWaitingPull     bool // a Subscription's open pull waits on the server for new messages
+	keepPullOpen       bool // pulls overlap, so that one is open whenever there is credit
+	hasBacklog         bool // a Subscription's consumer may have more messages now
+	emptyLargePulls    int  // pulls for an oversized message that came back empty in a row
+	lastLargePullEmpty bool // the last pull had no byte limit and returned no message
+	consumerMissing    bool // no pull is sent until the consumer is recreated
+	consecutiveSkips   int  // messages in a row that were not delivered to the receiver
+	pullsExceedCredit  bool // more messages are requested than the receiver has credit for
+	// turnRequested is true while the puller waits for, or holds, permission to read one page of a backlog.
+	turnRequested bool
+	endTurn       func() // lets the next reader of a backlog start; nil unless this puller is admitted
+	pageRequested bool   // the puller has requested the page of backlog that it was admitted to read
+	lastActivity  time.Time
+	retryTimer    <-chan time.Time // if not nil, no pull is sent until it fires
 }
 
 // pullHandler handles the events of a puller. Its methods are called from the loop's goroutine.
@@ -122,7 +125,9 @@ func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, 
 	}
 	st, heartbeat, capacity := consumer.Source, heartbeatInterval, maxOutstanding
 	if st.client.cfg.Broker.External() {
-		heartbeat, capacity = externalHeartbeatInterval, 2*maxOutstanding // An old and a new inbox can both deliver.
+		// After a pull is lost, its old inbox and the new inbox can both receive messages. The channel therefore needs
+		// twice the capacity.
+		heartbeat, capacity = externalHeartbeatInterval, 2*maxOutstanding
 	}
 	return puller{
 		client: st.client, stream: st, consumer: consumer, credit: credit, maxOutstanding: maxOutstanding, heartbeatPeriod: heartbeat,
@@ -135,7 +140,8 @@ func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, 
 	}
 }
 
-// openInbox subscribes to a new inbox for future pulls, and stops counting the open ones.
+// openInbox subscribes to a new inbox for future pull requests. The pulls that are still open no longer count as
+// outstanding.
 func (p *puller) openInbox() (err error) {
 	p.forgetPulls()
 	p.nextSizeLowerBound, p.retryTimer = 0, nil
@@ -189,7 +195,7 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 			}
 			if len(p.oldInboxes) > 0 && now.After(p.oldInboxesExpiry) {
 				for _, sub := range p.oldInboxes {
-					_ = sub.Unsubscribe() // It fails only if the connection is closed.
+					_ = sub.Unsubscribe() // Unsubscribe fails only if the connection is closed.
 				}
 				p.oldInboxes = nil
 			}
@@ -206,7 +212,7 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 func (p *puller) receiveBurst(handler pullHandler) {
 	for range maxReceiveBurst - 1 {
 		select {
-		case m := <-p.messages: // The handler may have replaced the channel, so read the field each time.
+		case m := <-p.messages: // Read p.messages each time, because the handler may replace the channel.
 			handler.receive(m)
 		default:
 			return

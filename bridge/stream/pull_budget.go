@@ -22,7 +22,9 @@ func (p *puller) pullBudget() (messages, bytes int) {
 	case p.largePullOpen, p.messageSizes != nil && p.outstanding > 0 && !p.keepPullOpen:
 		return 0, 0
 	case p.outstanding == 0 && p.outstandingBytes > 0:
-		return 0, 0 // The status that ends the last pull has not arrived yet.
+		// All messages of the previous pull have arrived, but the server's status message that ends that pull has not.
+		// Wait for the status before pulling again.
+		return 0, 0
 	}
 	if p.pageRequested && p.outstanding == 0 {
 		p.releaseTurn()
@@ -34,7 +36,8 @@ func (p *puller) pullBudget() (messages, bytes int) {
 		maxBytes = min(maxBytes, p.consumer.maxBytes)
 	}
 	bytes = min(bytes-p.outstandingBytes, maxBytes)
-	// Send an overlapping pull only if it can request at least as much as is still outstanding.
+	// While an earlier pull is open, send another only if it can request at least as much as the earlier pulls have yet
+	// to deliver. This avoids many small pull requests.
 	if p.outstanding > 0 && (messages < p.outstanding || p.messageSizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
 		return 0, 0
 	}
@@ -86,14 +89,16 @@ func (p *puller) pull() {
 	waitForMessages := false
 	switch {
 	case needsLargePull && p.outstanding == 0:
-		// Fetch the oversized message alone. The node-wide limit on such pulls bounds memory use.
+		// Fetch the oversized message alone, with a pull that has no byte limit. To bound memory use, each such pull
+		// must take one of the node's largePullSlots.
 		select {
 		case p.client.largePullSlots <- struct{}{}:
 		default:
 			p.retryTimer = time.After(largePullRetryDelay)
 			return
 		}
-		// A pull without max_bytes also passes the consumer's own byte limit.
+		// Request one message with no byte limit. JetStream accepts that request even if the consumer limits the bytes
+		// per pull.
 		p.largePullOpen, messages, bytes = true, 1, 0
 	case bytes <= 0 || needsLargePull:
 		return
@@ -235,7 +240,7 @@ func (p *puller) releaseLargePull() {
 // handleStatus processes a server status about a pull. It returns false if the consumer was deleted or is unreachable.
 func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
 	if m.Sub != p.sub {
-		return true // The status is about an abandoned pull.
+		return true // Ignore the status: it belongs to a pull on an inbox that has been replaced.
 	}
 	code := m.Header.Get("Status")
 	switch code {
@@ -255,7 +260,7 @@ func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
 	case description == "Message Size Exceeds MaxBytes":
 		p.nextSizeLowerBound = max(p.nextSizeLowerBound, bytes, 1)
 	case description == "Consumer Deleted", code == "503":
-		// The caller checks whether the consumer was deleted or the server was only unavailable.
+		// The consumer was deleted or the server is unavailable. Returning false makes the caller find out which.
 		p.forgetPulls()
 		p.retryTimer = time.After(pullRetryDelay)
 		return false

@@ -65,7 +65,7 @@ func (s *Subscription) requeueRefused(stopping bool) {
 // in flight would otherwise overtake the requeued ones.
 func (s *Subscription) requeueIfIdle() {
 	select {
-	case <-s.stop: // Stop requeues them.
+	case <-s.stop: // The subscription is stopping, and Stop will requeue the refused messages.
 	default:
 		if len(s.messages) == 0 && (s.outstanding == 0 || s.hasWaitingPull) && !s.receiver.IsClosed() {
 			s.requeueRefused(false)
@@ -80,7 +80,7 @@ func (s *Subscription) requeueExpired(expired []Delivery) {
 	isShared := s.consumer.Policy != Exclusive
 	if isShared && s.outstanding > 0 {
 		if s.closePulls(); !s.hasOpenPull() {
-			_ = s.openInbox() // It fails only if the connection is closed.
+			_ = s.openInbox() // openInbox fails only if the connection is closed.
 		}
 		s.requeueIfIdle()
 	}
@@ -88,7 +88,7 @@ func (s *Subscription) requeueExpired(expired []Delivery) {
 	for _, d := range expired {
 		delay := s.AckTimeout.RedeliveryDelay(d)
 		if err := s.client.Nack(d, delay); err != nil {
-			return // NATS is unavailable, so JetStream redelivers them after the ack wait.
+			return // NATS is unavailable. JetStream redelivers the expired messages when its ack wait runs out.
 		}
 		maxDelay = max(maxDelay, delay)
 	}
@@ -120,8 +120,8 @@ func (s *Subscription) cancelPulls() error {
 	}
 	wasOpen := s.hasOpenPull()
 	if wasOpen {
-		// Keep this node from starting a catch-all subscription between the check and the end of the pull. That
-		// subscription would receive, and so lose, a message meant for the closed inbox.
+		// Keep this node from subscribing to all subjects until the pull is canceled. Such a subscription would also
+		// match the pull's closed inbox, and would swallow a queue message sent there.
 		s.client.wildcardMu.RLock()
 		defer s.client.wildcardMu.RUnlock()
 		if hasCatchAll, err := s.client.hasCatchAllSubscriber(); err != nil || hasCatchAll {
@@ -145,7 +145,8 @@ func (s *Subscription) cancelPulls() error {
 		err = s.fetchUndelivered()
 	}
 	if err == nil && s.outstanding > 0 {
-		// A catch-all subscriber may have appeared just now, in which case the pull is still open.
+		// A client may have subscribed to all subjects just now. The server then still sees a subscriber for the closed
+		// inbox and keeps the pull open, so subscribe to the inbox again.
 		if hasCatchAll, _ := s.client.hasCatchAllSubscriber(); hasCatchAll {
 			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
@@ -158,7 +159,7 @@ func (s *Subscription) cancelPulls() error {
 // closeInboxes calls unsubscribe for the current inbox and all old ones.
 func (s *Subscription) closeInboxes(unsubscribe func(*nats.Subscription) error) {
 	for _, sub := range append(s.oldInboxes, s.sub) {
-		_ = unsubscribe(sub) // It fails only if the connection is closed.
+		_ = unsubscribe(sub) // Unsubscribing fails only if the connection is closed.
 	}
 	s.oldInboxes = nil
 }
@@ -203,7 +204,8 @@ func (c *Client) hasCatchAllSubscriber() (bool, error) {
 	if c.unconfirmedWildcardSubs.Load() > 0 {
 		return true, nil
 	}
-	return c.HasSubscribers(c.cfg.Broker.Control.NewInbox()) // Only a catch-all subscription matches a new random subject.
+	// Only a subscription to all subjects can match a newly generated random subject.
+	return c.HasSubscribers(c.cfg.Broker.Control.NewInbox())
 }
 
 // requeueDeliveriesAfterStop runs if Stop could not cancel a pull. It keeps the inboxes open and requeues every message

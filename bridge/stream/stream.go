@@ -21,8 +21,9 @@ const (
 	// consumerRecheckDelay is the time between the two checks that must both fail before a consumer counts as deleted.
 	// A server that has just started may not have loaded all consumers yet.
 	consumerRecheckDelay = 2 * time.Second
-	// streamRecheckDelay is the time between the two checks that must both fail before a stream counts as deleted. If
-	// another node deleted the stream, the delay also leaves time for that node's announcement to arrive.
+	// streamRecheckDelay is the time between the two checks that must both fail before a stream counts as deleted. A
+	// node that deletes a stream announces that to the other nodes, and the delay leaves time for the announcement to
+	// arrive.
 	streamRecheckDelay = time.Second
 	// topicResendTimeout is how long to wait for a PubAck before resending a message to a stream of stored topics (see
 	// EnableResend). The timeout is long because native subscribers receive every copy.
@@ -37,9 +38,11 @@ const (
 //
 // Set the exported fields before first use. After that, the methods are safe for concurrent use.
 type Stream struct {
-	client     *Client
-	Name       string // empty if only the subject is known
-	Bound      bool   // not owned by natstomp; publishes must be stored in exactly this stream
+	client *Client
+	Name   string // name of the JetStream stream; empty if only the subject is known
+	// Bound is true for an existing stream that a destination is bound to and that natstomp does not own. Publishes
+	// must be stored in exactly this stream.
+	Bound      bool
 	Watermark  Watermark
 	Window     *Window
 	batchSlots chan struct{} // semaphore for atomic batches in flight
@@ -52,22 +55,24 @@ type Stream struct {
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
-	// copyForResend returns a copy of a message that is flagged as a repeat. The copy is used when the message is sent
-	// again and the connection has not reconnected in between. copyForResend may be nil.
+	// copyForResend returns a copy of a message, with a flag that marks the copy as a repeat. The copy is published in
+	// place of the original when a message is sent again without a reconnect in between. copyForResend may be nil.
 	copyForResend func(*nats.Msg) *nats.Msg
 
-	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck; tracked only if the sender is idempotent
+	lastAckedSeq            atomic.Uint64 // stream sequence in the latest PubAck; tracked only if sender.Idempotent
 	verifyRunning           atomic.Bool   // verifyAsync is running
 	watermarkRefreshRunning atomic.Bool   // refreshWatermarkAsync is running
 	createdAt               atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
-	lastSeenGeneration      atomic.Uint64 // the control connection's connect count at the last MarkExists
-	deletedAt               atomic.Int64  // when a node announced that it deletes the stream, in Unix nanoseconds
-	replacedAt              atomic.Int64  // when this node saw a new creation time, in Unix nanoseconds
+	// lastSeenGeneration is the number of times that the control connection had connected when the stream was last seen
+	// to exist. If that number has changed, this node may have missed the stream's deletion.
+	lastSeenGeneration atomic.Uint64
+	deletedAt          atomic.Int64 // when a node announced that it deletes the stream, in Unix nanoseconds
+	replacedAt         atomic.Int64 // when this node noticed that the stream was recreated, in Unix nanoseconds
 
 	subs sync.Map // set of subscriber values that read from the stream
 
 	mu       sync.Mutex
-	subjects []string // guarded by mu; see SetSubjects
+	subjects []string // guarded by mu; the stream's subjects, as last passed to SetSubjects
 }
 
 // subscriber is a subscription that reads from a stream.
@@ -125,7 +130,7 @@ func (st *Stream) ExpectDeletion() {
 // SetDeleted records that natstomp has deleted the stream. From then on, this handle accepts no new publishes or
 // subscriptions. Callers must look the stream up again.
 func (st *Stream) SetDeleted() {
-	st.client.streams.CompareAndDelete(st.Name, st) // A newer Stream may already have the same name.
+	st.client.streams.CompareAndDelete(st.Name, st) // Keep the entry if a newer Stream has taken over the name.
 	st.Window.markDeleted()
 }
 
@@ -160,8 +165,9 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 		return info, err
 	}
 	if st.Ensure != nil {
-		// The disappearance is not data loss in two cases. The stream may have expired while the connection was down,
-		// so that this node missed the announcement. Or a node announced the deletion after the stream was created.
+		// A missing stream is reported as data loss unless natstomp deleted it. That is the case if a node announced
+		// the deletion after the stream was created. It may also be the case if the stream can expire and this node was
+		// disconnected, because the node would then have missed the announcement.
 		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.lastSeenGeneration.Load() != st.client.cfg.Broker.Control.Generation()
 		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
 			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
@@ -205,7 +211,9 @@ func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 	if st.client.cfg.Broker.External() {
 		st.Watermark.replicas.Store(int32(info.Config.Replicas))
 		if generation == st.client.trustedGeneration.Load() {
-			// The swap fails if invalidateWatermark was called, so the watermark is then still refreshed.
+			// This node has not reconnected since startup, so JetStream's delivery counts can be trusted and the
+			// watermark is marked as up to date. If invalidateWatermark was called earlier, the swap fails and the
+			// watermark stays invalid.
 			st.Watermark.validGeneration.CompareAndSwap(0, generation+validGenerationBase)
 		}
 	}

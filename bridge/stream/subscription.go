@@ -36,7 +36,7 @@ type Consumer struct {
 	maxPullMessages, maxBytes int
 	maxPullExpiry             time.Duration
 
-	ackWait         time.Duration // JetStream redelivers a message after this time without an ack or progress
+	ackWait         time.Duration // JetStream redelivers a message after this time without an ack or progress report
 	errConsumerGone error         // reported to subscriptions if the consumer no longer exists
 	Policy          Policy        // how messages are distributed among the subscriptions
 	messageSizes    sizeTracker
@@ -44,8 +44,8 @@ type Consumer struct {
 	// then needs no separate check.
 	EnsuredWithStream bool
 
-	// The remaining fields are set only for durable subscriptions.
-	Created     time.Time // if not zero, a consumer with another creation time counts as a different one
+	// The following fields are set only for durable subscriptions.
+	Created     time.Time // creation time; if not zero, it is used to detect that the consumer was replaced
 	Filters     []string  // subjects of the subscription; if empty, all subjects of the consumer
 	MinSequence uint64    // messages with a lower sequence are skipped
 	MinTime     time.Time // messages stored earlier are skipped
@@ -75,7 +75,8 @@ func (c *Consumer) verify() error {
 	defer cancel()
 	serverConsumer, err := client.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
 	if err == nil && !c.Created.IsZero() && !serverConsumer.CachedInfo().Created.Equal(c.Created) {
-		return c.errConsumerGone // It was recreated under the same name, possibly for another destination.
+		// The consumer was recreated under the same name, possibly for another destination.
+		return c.errConsumerGone
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return c.errConsumerGone
@@ -137,16 +138,19 @@ type Subscription struct {
 	SubscribeOptions
 	receiver Receiver
 
-	consumerCheckRunning atomic.Bool // verifyAsync is running, and pulling is suspended
+	consumerCheckRunning atomic.Bool // a background check that the consumer exists is running; no pulls are sent
 	lostOnce             sync.Once
 
-	// Owned by run, then by Stop, and finally by requeueDeliveriesAfterStop.
+	// The following fields need no lock, because one goroutine uses them at a time: first run, then Stop, and finally
+	// requeueDeliveriesAfterStop.
 	lastProgressReport time.Time
 	lastPinRefresh     time.Time
 	pinID              string // set while this is the active subscription of an exclusive queue
 	encodeBuf          []byte
 	toRequeue          []Delivery // messages that the receiver did not accept
-	receiverFull       bool       // refuse all messages until the requeue, to preserve their order
+	// receiverFull is true after the receiver has refused a message. Later messages are then refused too, until all of
+	// them are requeued, so that they keep their order.
+	receiverFull bool
 }
 
 // SubscribeOptions configures a Subscription.
@@ -208,14 +212,17 @@ func (s *Subscription) pullCredit() (messages, bytes int) {
 		return 0, 0
 	}
 	messages, bytes = s.creditWithSkips(s.receiver)
-	if s.hasBacklog && s.consecutiveSkips > MaxPageMessages { // Skipping uses no client credit, so limit its rate.
+	// Skipped messages use none of the client's credit, so credit does not slow down a long run of them. Read such a
+	// run one page at a time, to leave processor time for other clients.
+	if s.hasBacklog && s.consecutiveSkips > MaxPageMessages {
 		return s.limitToPage(maxSkipPageMessages, messages, bytes)
 	}
 	return messages, bytes
 }
 
-// handleLostPulls implements pullHandler. The server may still serve the old pull, so the old inbox stays open until
-// that pull must have expired. New pulls use a new inbox, and only they count against the credit.
+// handleLostPulls implements pullHandler by switching to a new inbox. The server may still serve a pull that was
+// presumed lost, so the old inbox stays open until that pull must have expired. Only the pulls on the new inbox count
+// against the receiver's credit.
 func (s *Subscription) handleLostPulls() {
 	old := s.sub
 	if err := s.openInbox(); err != nil {
@@ -238,7 +245,9 @@ func (s *Subscription) verifyAsync() {
 	s.client.Launch(func() {
 		defer s.Wake()
 		defer s.consumerCheckRunning.Store(false)
-		if s.checkConsumer(2) { // A server that has just started may not have loaded all consumers.
+		// The consumer counts as deleted only after two checks have failed to find it, because a server that has just
+		// started may not have loaded all consumers.
+		if s.checkConsumer(2) {
 			s.stream.invalidateWatermark()
 		}
 	})
@@ -285,7 +294,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	info, ok := message.ParseAckSubject(m.Reply)
 	if !ok {
 		if m.Header.Get("Status") == "423" {
-			s.setPinID("") // Another subscription is now the active one.
+			s.setPinID("") // Status 423 means that another subscription now holds the exclusive queue.
 		}
 		if !s.handleStatus(m) {
 			s.verifyAsync()
@@ -317,7 +326,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.View.DestinationFor(s.client.cfg.Router, m.Subject)
 	if !ok || s.consumer.isBeforeStart(info.Sequence, info.StoredAt) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
-		// The client never sees this message, so it must be acked here.
+		// The message is skipped and never reaches the client. Ack it here, or JetStream would redeliver it.
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("ack not sent, the message comes again", "err", err)
 		}
@@ -326,7 +335,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.View.Version, destination, m, &meta)
 	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
 		s.toRequeue = append(s.toRequeue, d)
-		s.receiverFull = true // Also set if the receiver is closed; Stop then requeues the message.
+		// The message waits in toRequeue until the receiver's refused messages are requeued. If the receiver is closed,
+		// Stop does that.
+		s.receiverFull = true
 	}
 	if cap(s.encodeBuf) > message.MinSharedBodySize {
 		s.encodeBuf = nil
@@ -356,14 +367,16 @@ func (s *Subscription) tick(now time.Time) {
 		stillHeld = nil
 	} else {
 		s.lastProgressReport = now
-		if s.outstanding == 0 && !s.consumer.Created.IsZero() { // JetStream reports a deleted consumer only to open pulls.
+		// JetStream reports a deleted consumer only to open pulls. A durable subscription without an open pull must
+		// therefore check for itself that its consumer still exists.
+		if s.outstanding == 0 && !s.consumer.Created.IsZero() {
 			s.client.Launch(func() { s.checkConsumer(2) })
 		}
 	}
 	s.refreshPin()
 	for _, d := range stillHeld {
 		if err := s.client.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
-			return // NATS is unavailable, so the messages may be redelivered.
+			return // NATS is unavailable. Without progress reports, JetStream may redeliver the messages.
 		}
 	}
 	if len(expired) > 0 {

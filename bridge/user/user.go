@@ -27,8 +27,11 @@ const (
 	// those that start with router.UserRoot, but contain the session ID in place of the user name.
 	sessionSubjectPrefix = "_natstomp.session."
 
-	topicHeader = "Nats-Stomp-Topic" // subject of a topic whose subscriptions also receive the message
-	nodeHeader  = "Nats-Stomp-Node"  // ID of the sending node, which delivers to its own clients directly
+	// topicHeader holds the subject of a topic. The recipient's subscriptions to that topic also get the message.
+	topicHeader = "Nats-Stomp-Topic"
+	// nodeHeader holds the ID of the sending node. That node ignores the message when it comes back from NATS, because
+	// it delivers to its own clients directly.
+	nodeHeader = "Nats-Stomp-Node"
 )
 
 // Config holds the dependencies of a Relay. All fields are required.

@@ -15,10 +15,11 @@ const checkInterval = 100 * time.Millisecond
 // Scheduler performs the retries and enforces the deadlines of many Senders from a single goroutine. Its methods are
 // safe for concurrent use.
 type Scheduler struct {
-	lifetime    context.Context
-	wake        chan struct{}
-	senders     sync.Map    // set of *Sender values that have queued items
-	reconnected atomic.Bool // NotifyReconnect was called since the last round of checks
+	lifetime context.Context
+	wake     chan struct{}
+	senders  sync.Map // set of *Sender values that have queued items
+	// reconnected is true if NotifyReconnect was called since the Scheduler last checked its Senders.
+	reconnected atomic.Bool
 }
 
 // NewScheduler returns a Scheduler. Once lifetime is canceled, it fails all queued items with broker.ErrStopped.
@@ -34,7 +35,7 @@ func (s *Scheduler) Wake() {
 	}
 }
 
-// NotifyReconnect makes Run call afterReconnect after its next round of checks.
+// NotifyReconnect records that NATS has reconnected. Run then checks all Senders and calls its afterReconnect argument.
 func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
 
 // Run checks the Senders periodically until stop is closed, and then one last time. If the process was suspended, Run
@@ -68,7 +69,9 @@ func (s *Scheduler) checkAll() (reconnected bool) {
 	reconnected = s.reconnected.Swap(false)
 	now := time.Now()
 	s.senders.Range(func(sender, _ any) bool {
-		s.senders.Delete(sender) // Delete before the check, or a concurrent Send's registration could be lost.
+		// Unregister the Sender before processing its queue. If it were unregistered afterwards, an item that Send
+		// queues in between would never be retried.
+		s.senders.Delete(sender)
 		if sender.(*Sender).processQueue(now) {
 			s.senders.Store(sender, nil)
 		}

@@ -50,7 +50,9 @@ type Entry struct {
 	sender   *Sender
 	item     Item
 	inFlight bool // transmitted and waiting for a response; false if waiting to be transmitted
-	finished bool // completed or removed, though possibly still in the queue behind an unfinished entry
+	// finished is true once the item is completed or removed. The entry stays in the queue until all earlier entries
+	// are finished too.
+	finished bool
 	numTries int
 	sentAt   time.Time // time of the latest try
 	lastErr  error     // the latest temporary error
@@ -76,7 +78,9 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 	isLatestTry := try == e.numTries
 	switch {
 	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatestTry:
-		s.mu.Unlock() // The item is finished, or a later try or the deadline will decide its result.
+		// Ignore this result. Either the item is already finished, or a later try or the item's deadline will decide
+		// the outcome.
+		s.mu.Unlock()
 		return
 	case retry:
 		e.lastErr, s.nextUnsentIndex = err, 0
@@ -93,7 +97,9 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 	s.madeProgress = true
 	if s.state == stateRetrying {
 		if s.Idempotent && isLatestTry && try > 1 {
-			s.markAllUnsent() // The earlier try was lost, so the items sent after it probably were too.
+			// This item succeeded only when it was sent again. The items that followed its lost transmission were
+			// probably lost too, so send them again.
+			s.markAllUnsent()
 		}
 		s.state = stateCatchingUp
 		s.Scheduler.Wake()
@@ -128,18 +134,22 @@ type Sender struct {
 	// arriving. It is called with the Sender's lock held and must not block.
 	OnStall func()
 
-	mu              sync.Mutex
-	queue           []*Entry      // guarded by mu; oldest first, and the first entry is never finished
-	nextUnsentIndex int           // guarded by mu; the entries before this index are in flight or finished
+	mu    sync.Mutex
+	queue []*Entry // guarded by mu; oldest first, and the first entry is never finished
+	// nextUnsentIndex is where the search for the next entry to transmit starts. All earlier entries in queue are in
+	// flight or finished. It is guarded by mu.
+	nextUnsentIndex int
 	numInFlight     int           // guarded by mu
 	state           senderState   // guarded by mu
-	generation      uint64        // guarded by mu; the connection's connect count when sending started
-	madeProgress    bool          // guarded by mu; an item has got its final response since the last check
-	lastProgress    time.Time     // guarded by mu; when a check last saw progress, or when sending started
+	generation      uint64        // guarded by mu; Conn.Generation() when sending started; detects a reconnect
+	madeProgress    bool          // guarded by mu; an item got its final response since the last processQueue
+	lastProgress    time.Time     // guarded by mu; when processQueue last saw madeProgress, or sending started
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item
-	lossSuspectedAt time.Time     // guarded by mu; see SuspectLoss
-	isScheduled     atomic.Bool   // written under mu; false means that the queue is empty and the Scheduler skips it
+	lossSuspectedAt time.Time     // guarded by mu; time of the latest call to SuspectLoss
+	// isScheduled is true while the Sender is registered with the Scheduler. If it is false, the queue is empty. It is
+	// written only while mu is held.
+	isScheduled atomic.Bool
 }
 
 // Send queues item, and transmits it immediately unless earlier items are being retried. It does not wait for the
@@ -183,8 +193,8 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 }
 
 // Resume tells the Sender that the problem reported through OnStall is fixed, so that the first retry need not wait for
-// its backoff. replacedAt is when the items' destination was last recreated. Items that were sent before that time and
-// still have no response count as lost.
+// its backoff. replacedAt is when the stream that receives the items was last recreated. Items that were sent before
+// that time and still have no response count as lost.
 func (s *Sender) Resume(replacedAt time.Time) {
 	now := time.Now()
 	s.mu.Lock()
@@ -202,8 +212,8 @@ func (s *Sender) Resume(replacedAt time.Time) {
 	s.Scheduler.Wake()
 }
 
-// SuspectLoss records that the server may have missed the items sent so far. Their responses are then overdue after
-// MinBackoff instead of ResponseTimeout.
+// SuspectLoss records that the server may have missed the items sent so far. The Sender then waits only MinBackoff for
+// their responses, instead of ResponseTimeout, before it treats the items as lost.
 func (s *Sender) SuspectLoss() {
 	s.mu.Lock()
 	s.lossSuspectedAt = time.Now()
@@ -227,7 +237,8 @@ func (s *Sender) removeEntries(match func(*Entry) bool) (removed []Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.queue {
-		if e != nil && !e.finished && match(e) { // finish can clear elements ahead of this loop.
+		// e can be nil, because finishEntry clears queue slots that this loop has not reached yet.
+		if e != nil && !e.finished && match(e) {
 			removed = append(removed, e.item)
 			s.finishEntry(e)
 		}

@@ -19,8 +19,8 @@ import (
 type fakeItem struct {
 	Entry
 	name            string
-	numFailingTries int   // the first tries fail, and later ones succeed
-	err             error // temporary error for those tries; if nil, they get no response
+	numFailingTries int   // number of tries that fail before a try succeeds
+	err             error // temporary error of the failing tries; if nil, they get no response
 	events          *[]string
 	completionErr   error
 }
@@ -106,7 +106,7 @@ func TestResendOrder(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			sender := newTestSender(t, tt.idempotent)
 			var events []string
-			var elapsed time.Duration // simulated time on top of the real clock, which Send uses
+			var elapsed time.Duration // simulated time that the test adds to the real clock
 			for _, step := range tt.steps {
 				if step == advanceClock {
 					elapsed += MaxBackoff + time.Millisecond

@@ -47,15 +47,16 @@ type Authorizer struct {
 
 	activeSnapshot atomic.Pointer[snapshot]
 
-	// Guarded by mu.
+	// mu guards status and serializes policy loads.
 	mu     sync.Mutex
 	status Status
 }
 
 // snapshot is one immutable version of the policy. Each successful load creates a new snapshot.
 type snapshot struct {
-	epoch  uint64
-	policy *compiledPolicy // Nil until the first policy is loaded, which denies all requests.
+	epoch uint64
+	// policy is nil until the first policy is loaded. While it is nil, all requests are denied.
+	policy *compiledPolicy
 	log    *slog.Logger
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 // TestChangedReportsEachAttempt loads valid and invalid policies concurrently. It checks that the status reported for a
-// valid policy never carries the error of another attempt, which would cause the caller to skip rechecking its
-// sessions.
+// valid policy never carries the error of another attempt. A caller that saw such an error would assume that the policy
+// is unchanged and would not recheck its sessions.
 func TestChangedReportsEachAttempt(t *testing.T) {
 	t.Parallel()
 	const loadsPerPolicy = 2_000
@@ -30,7 +30,7 @@ func TestChangedReportsEachAttempt(t *testing.T) {
 	for _, text := range []string{"p, *, events, a, *, allow", "p, *, events, a, *, alow"} {
 		wg.Go(func() {
 			for range loadsPerPolicy {
-				_ = a.Load("test", []byte(text)) // The result is counted in Changed.
+				_ = a.Load("test", []byte(text)) // The Config.Changed callback counts successes and failures.
 			}
 		})
 	}

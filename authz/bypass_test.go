@@ -82,7 +82,8 @@ func TestCaseAndPrefixAliases(t *testing.T) {
 		checkAccess(t, s, a, "allowed", "/topic/ok/a", "/events/ok/a", "topic/ok.a", "/queue/ok/a", "/queues/ok/a", "/store/ok/secret", "/topic/ok/SECRET")
 		checkAccess(t, s, a, "denied", "/topic/ok/secret", "/events/ok/secret", "topic/ok.secret", "events/ok.secret", "/queue/ok/secret",
 			"/queues/ok.secret", "queue/ok/secret", "/topic/OK/secret")
-		// A misspelled prefix is not a prefix. It becomes the first token of a channel of the default pattern.
+		// The parser does not recognize a misspelled prefix. It treats that segment as the first token of the channel,
+		// so the rules for the intended destination do not apply.
 		checkAccess(t, s, a, "denied", "/TOPIC/ok/a", "/Topic/ok/a", "/Queue/ok/a", "/QUEUES/ok/a", "/topic_store/ok/a")
 	}
 }
@@ -97,7 +98,8 @@ func TestPathTraversal(t *testing.T) {
 
 func TestEncodedDestinations(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, alice, events, a.>, *, allow\np, alice, events, a.secret, *, deny\np, alice, events, a.gr\u00f6\u00dfe, *, deny"), "alice")
-	// Destinations are not decoded or normalized, so these are distinct channels, also in NATS.
+	// Destinations are not decoded or normalized. These lookalikes of the denied channels are therefore different
+	// channels with different NATS subjects, and the deny rules do not apply to them.
 	checkAccess(t, s, authz.Write, "allowed", "/topic/a/%73ecret", "/topic/a/%2573ecret", "/topic/a/s\u0435cret", "/topic/a/secret\u200b", "/topic/a/gro\u0308\u00dfe")
 	checkAccess(t, s, authz.Write, "denied", "/topic/a/secret", "/topic/a/gr\u00f6\u00dfe", "/topic%2fa/b", "/%74opic/a/b")
 	checkAccess(t, s, authz.Write, "refused", "/topic/a/b\x00", "/topic/a/\xc0\xaf", "/topic/a/\xff", "/topic/a/b\r", "/topic/a/b\n", "/topic/a\tb", "/topic/a/ b", "/topic/a/b\x7f", "/topic/a/\u0085b")
@@ -235,7 +237,7 @@ func TestReservedSubjects(t *testing.T) {
 			checkAccess(t, s, authz.Write, "refused", prefix+name)
 		}
 	}
-	// These names are harmless when they are not at the start of the NATS subject.
+	// Reserved names such as $JS are allowed where they do not become the first token of the NATS subject.
 	checkAccess(t, s, authz.Write, "allowed", "/queue/$JS/API/x", "/topic/a/$JS", "$JS.API.x")
 }
 

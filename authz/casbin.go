@@ -36,7 +36,9 @@ func newEvaluator(modelText string) (*evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
-	delete(m, "g") // Otherwise Casbin would replace our g function with its own.
+	// Remove the role definition from the model. Otherwise Casbin would replace our implementation of the matcher
+	// function g with one that uses its role manager.
+	delete(m, "g")
 	ev := &evaluator{rules: m["p"]["p"]}
 	if ev.enforcer, err = casbin.NewEnforcer(m); err != nil {
 		return nil, err
@@ -146,7 +148,8 @@ func (e *engine) decide(r request, rows [][]string) (allowed bool, rowIndex int,
 	}
 	rowIndex = -1
 	for i := range rows {
-		if len(rule) > 0 && &rule[0] == &rows[i][0] { // Casbin returns the deciding row itself, not a copy.
+		// Casbin returns the deciding row itself and not a copy, so comparing addresses identifies the row.
+		if len(rule) > 0 && &rule[0] == &rows[i][0] {
 			rowIndex = i
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// The limits on a channel. They match those of package router.
+// These constants limit the size of a channel. Package router enforces the same limits.
 const (
 	maxChannelLength = 512
 	maxTokens        = 32
@@ -32,9 +32,9 @@ func chanMatch(channel, ruleChannel, identity string) bool {
 	return matchChannel(ruleChannel, channel, identity, false)
 }
 
-// matchChannel reports whether pattern matches all the concrete channels that the channel argument, which may contain
-// wildcards, stands for. If overlapSuffices is true, matching a single such channel is enough. matchChannel does not
-// allocate.
+// matchChannel reports whether pattern matches channel. If channel contains wildcards, it stands for a set of concrete
+// channels, and pattern must match all of them. If overlapSuffices is true, matching one channel of the set is enough.
+// matchChannel does not allocate.
 func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool {
 	for {
 		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
@@ -43,10 +43,13 @@ func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool 
 		case patternToken == ">":
 			return true
 		case channelToken == ">":
-			return overlapSuffices // The channel overlaps with the rest of the pattern, but also matches longer channels.
+			// The ">" in the requested channel matches more channels than the rest of the pattern does. The pattern
+			// therefore overlaps with the requested channel but does not cover it.
+			return overlapSuffices
 		case patternToken == "*":
 		case patternToken == identityPlaceholder && !isToken(identity):
-			// The identity cannot be substituted, so an allow rule matches no token here and a deny rule matches all.
+			// The identity is not a valid token, so it cannot replace {sub}. To be safe, {sub} then matches no token in
+			// an allow rule and every token in a deny rule.
 			if !overlapSuffices {
 				return false
 			}

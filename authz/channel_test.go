@@ -54,7 +54,7 @@ func TestChannelMatching(t *testing.T) {
 	}
 }
 
-// TestInvalidChannelIsDenied checks channels that package router never returns.
+// TestInvalidChannelIsDenied checks that malformed channels, which package router never returns, are denied.
 func TestInvalidChannelIsDenied(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, *, *, >, *, allow"), "alice")
 	for _, channel := range []string{

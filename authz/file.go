@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// debounceDelay is how long the file must be unchanged before it is read, because writers take several steps.
+	// debounceDelay is how long the policy file must be unchanged before it is read. Programs often write a file in
+	// several steps, and the delay avoids loading a partly written policy.
 	debounceDelay = 100 * time.Millisecond
 	// maxDebounceDelay limits how long a burst of file system events can postpone reading the file.
 	maxDebounceDelay = 500 * time.Millisecond
@@ -32,7 +33,7 @@ type File struct {
 	path         string
 	pollInterval time.Duration
 
-	// Guarded by mu.
+	// mu guards lastRead and lastInfo.
 	mu       sync.Mutex
 	lastRead readResult
 	lastInfo fs.FileInfo // The file's metadata at the last read, or nil if Stat failed.
@@ -78,14 +79,17 @@ func (f *File) load(force bool) error {
 		f.authorizer.ReportLoadError(f.path, err)
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
-	status, err := f.authorizer.loadWithoutNotify(f.path, text) // Hold f.mu, so that loads happen in read order.
+	// f.mu is still held here, so policies are loaded in the order in which they were read.
+	status, err := f.authorizer.loadWithoutNotify(f.path, text)
 	f.mu.Unlock()
 	f.authorizer.notifyChanged(status)
 	return err
 }
 
 func (f *File) read() (text []byte, result readResult, err error) {
-	f.lastInfo, _ = os.Stat(f.path) // Stat first, so that the next poll detects a write during the read.
+	// Stat runs before the file is read. If the file changes during the read, the next poll then sees different
+	// metadata and reads the file again.
+	f.lastInfo, _ = os.Stat(f.path)
 	text, err = readFile(f.path)
 	if err != nil {
 		return nil, readResult{errText: err.Error()}, err
@@ -130,7 +134,8 @@ func (f *File) Run(ctx context.Context) error {
 func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchErrors <-chan error, updateWatches func()) {
 	pollTicker := time.NewTicker(f.pollInterval)
 	defer pollTicker.Stop()
-	debounce := time.NewTimer(debounceDelay) // The first expiry picks up changes made before the watch started.
+	// The timer starts at once, so that changes made before the watch started are loaded too.
+	debounce := time.NewTimer(debounceDelay)
 	defer debounce.Stop()
 	var firstEventAt time.Time // The time of the first unhandled event, or zero if there is none.
 	updateWatches()
@@ -139,7 +144,8 @@ func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchError
 		case <-ctx.Done():
 			return
 		case err := <-watchErrors:
-			if err != nil { // Events may have been lost.
+			// A watcher error can mean that change events were lost, so schedule a read of the file.
+			if err != nil {
 				debounce.Reset(debounceDelay)
 			}
 		case <-events:
@@ -158,7 +164,7 @@ func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchError
 		case <-debounce.C:
 			firstEventAt = time.Time{}
 			updateWatches()
-			_ = f.load(false) // The error is available from Status.
+			_ = f.load(false) // Authorizer.Status reports a failed load.
 		}
 	}
 }
@@ -172,7 +178,7 @@ type dirWatcher struct {
 // watchPath watches the directory of path and the directories of the symbolic links that it resolves through. It stops
 // watching all other directories.
 func (w *dirWatcher) watchPath(path string) {
-	const maxSymlinks = 40 // The same limit as in Linux.
+	const maxSymlinks = 40 // Linux follows at most this many symbolic links in a path.
 	var wantedDirs []string
 	for range maxSymlinks {
 		directory := filepath.Dir(path)
@@ -197,7 +203,9 @@ func (w *dirWatcher) watchPath(path string) {
 	}
 	w.directories = w.directories[:0]
 	for _, directory := range wantedDirs {
-		if w.watcher.Add(directory) == nil { // Always add it, because the directory may have been recreated.
+		// Add the watch even if the directory was watched before. The directory may have been deleted and recreated,
+		// which removes the old watch.
+		if w.watcher.Add(directory) == nil {
 			w.directories = append(w.directories, directory)
 		}
 	}

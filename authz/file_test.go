@@ -65,7 +65,7 @@ func (w *watchFixture) stop() {
 		if err != nil {
 			w.t.Errorf("Run: got %v, want nil", err)
 		}
-		w.runResult <- nil // Allow stop to be called again.
+		w.runResult <- nil // Put a result back, so that a second call of stop does not block.
 	case <-time.After(poll.Timeout):
 		w.t.Error("Run did not return")
 	}
@@ -148,7 +148,8 @@ func TestFileChanges(t *testing.T) {
 	must(t, os.Remove(path))
 	w.waitForError(": cannot be read: no such file or directory")
 	w.checkOnlyAllowed("b")
-	writeFile(t, path, policyAllowingB) // The contents are unchanged, but the recovery must be reported.
+	// Write the policy that is already active. The watcher must still report a successful load, to clear the error.
+	writeFile(t, path, policyAllowingB)
 	w.waitForLoad(true)
 	w.checkOnlyAllowed("b")
 

@@ -71,7 +71,7 @@ func (d *modelDefinition) validate() error {
 	return d.checkMatcher()
 }
 
-// These expressions find function calls and regular expression operators in a matcher.
+// These regular expressions find function calls and regular expression operators in the matcher of a Casbin model.
 var (
 	functionCallPattern   = regexp.MustCompile(`([A-Za-z_][A-Za-z0-9_.]*)\s*\(`)
 	regexpOperatorPattern = regexp.MustCompile(`[=!]~`)

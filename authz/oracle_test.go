@@ -25,7 +25,8 @@ type scenario struct {
 // channelAlphabet holds the tokens from which test channels are built. Rules never use the last token, "z".
 var channelAlphabet = []string{"a", "b", "al", "z"}
 
-// maxPatternTokens is the maximum number of tokens in a rule or subscription. Channels may have one more.
+// maxPatternTokens is the maximum number of tokens in a generated rule or subscription. Generated channels without
+// wildcards may be one token longer.
 const maxPatternTokens = 3
 
 func randomScenario(r *rand.Rand) scenario {
@@ -47,7 +48,7 @@ func randomScenario(r *rand.Rand) scenario {
 	for range r.IntN(2) {
 		s.loginRoles = append(s.loginRoles, pick("1", "2", "3"))
 	}
-	// These subjects are invalid in a policy.
+	// Drop the rules whose subject would make the policy invalid.
 	s.rules = slices.DeleteFunc(s.rules, func(r authz.Rule) bool { return r.Subject == "" || r.Subject == "x*" })
 	return s
 }
@@ -154,7 +155,8 @@ func (s scenario) subjects() map[string]bool {
 	for _, c := range s.loginRoles {
 		all["role:"+c] = true
 	}
-	for range s.bindings { // The number of bindings bounds the depth of inheritance.
+	// A chain of inherited roles cannot be longer than the number of bindings, so this many passes find all roles.
+	for range s.bindings {
 		for _, l := range s.bindings {
 			if all[l[0]] {
 				all[l[1]] = true
@@ -218,7 +220,8 @@ func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 // TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
 // checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
-	remainingChecks := tier.Pick(10_000, 1_000, 100_000) // Casbin is very slow under the race detector.
+	// The test runs fewer checks under the race detector, which makes Casbin very slow.
+	remainingChecks := tier.Pick(10_000, 1_000, 100_000)
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})
 	if err != nil {
@@ -303,17 +306,19 @@ func TestMatchesPlainCasbin(t *testing.T) {
 			}
 			for range tier.Pick(100, 20, 300) {
 				sc := randomScenario(r)
-				if len(sc.rules) == 0 || sc.identity == "" { // Casbin treats the empty name as a real subject.
+				// Skip empty policies and anonymous clients. Plain Casbin would treat the empty identity as an ordinary
+				// name.
+				if len(sc.rules) == 0 || sc.identity == "" {
 					continue
 				}
-				sc.loginRoles = nil // Casbin only knows the roles from the policy.
+				sc.loginRoles = nil // Plain Casbin has no roles from a login, only those that the policy assigns.
 				if name == "no roles" {
 					sc.bindings = nil
 				}
 				mustLoad(t, a, sc.policy())
 				s, err := a.Session(sc.identity, nil)
 				if err != nil {
-					continue // The identity was rejected.
+					continue // Authorizer.Session rejected the identity, so there are no decisions to compare.
 				}
 				enforcer := newPlainEnforcer(t, text, sc)
 				for range 10 {

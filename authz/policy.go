@@ -4,10 +4,12 @@ import "slices"
 
 // compiledPolicy is a policy that has been indexed for evaluation. It is immutable and safe for concurrent use.
 type compiledPolicy struct {
-	engine             *engine
-	hasDefaultMatcher  bool // If true, rules match only by subject, resource, action and channel.
-	rules              []Rule
-	rulesBySubject     map[string][]int32 // Indexes into rules. With a custom matcher, all rules are listed under "*".
+	engine            *engine
+	hasDefaultMatcher bool // If true, rules match only by subject, resource, action and channel.
+	rules             []Rule
+	// rulesBySubject maps a subject to the indexes of its rules in the rules field. If the model has a custom matcher,
+	// all rules are listed under "*".
+	rulesBySubject     map[string][]int32
 	rolesByMember      map[string][]string
 	bindingCount       int
 	hasPlaceholderDeny map[string]bool // The subjects that have a deny rule containing {sub}.
@@ -31,7 +33,8 @@ func compile(e *engine, def *modelDefinition, parsed *parsedPolicy) (*compiledPo
 		r := &p.rules[i]
 		subject := r.Subject
 		if !p.hasDefaultMatcher {
-			subject = matchAny // A custom matcher may interpret the subject in any way.
+			// A custom matcher may apply a rule to any subject, so the rule must be a candidate for every request.
+			subject = matchAny
 		}
 		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
 		if r.Effect == effectDeny && r.hasPlaceholder() {
@@ -48,7 +51,8 @@ func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 		bindingRows[i] = []string{binding.member, binding.role}
 	}
 	rows := make([][]string, len(p.rules))
-	ruleByRow := make(map[*string]Rule, len(rows)) // Keyed by the address of the row's first field.
+	// Each rule is keyed by the address of the first field of its Casbin row, which identifies the row after sorting.
+	ruleByRow := make(map[*string]Rule, len(rows))
 	for i, r := range p.rules {
 		rows[i] = r.casbinRow()
 		ruleByRow[&rows[i][0]] = r

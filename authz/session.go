@@ -12,7 +12,7 @@ type Session struct {
 	identity   string
 	roles      []string // The roles from the login, with rolePrefix added.
 
-	// Guarded by mu.
+	// mu guards permissions and the decision cache in it.
 	mu          sync.Mutex
 	permissions *sessionPermissions
 }

@@ -56,7 +56,8 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	// Create an enforcer first, so that its memory is not attributed to the session.
+	// The first decision allocates a Casbin enforcer. Do that before measuring, so that the enforcer does not count as
+	// memory of the session.
 	s.Allowed(authz.Write, "events", "a")
 	before := heapInUse()
 	tail := strings.Repeat("x", 500)
@@ -86,7 +87,9 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 		wg.Go(func() {
 			for i := 0; !done.Load(); i++ {
 				if i%64 == 0 {
-					runtime.Gosched() // Otherwise each load would have to wait for this goroutine to be preempted.
+					// Yield regularly. Otherwise the goroutine that loads policies would only run when this busy loop
+					// is preempted.
+					runtime.Gosched()
 				}
 				before := loadSeq.Load()
 				got := s.Allowed(authz.Action(1+i%2), "events", fmt.Sprintf("c%d", (i+g)%20))
@@ -105,7 +108,8 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 		mustLoad(t, a, []string{denyPolicy, allowPolicy}[i%2])
 		checkedBefore := checkedDecisions.Load()
 		loadSeq.Store(2*i + 2)
-		// Let the goroutines run under this policy for a moment, and until they have checked at least one decision.
+		// Keep this policy active for at least 200 microseconds, and until the goroutines have checked a decision under
+		// it.
 		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checkedDecisions.Load() == checkedBefore; {
 			runtime.Gosched()
 		}

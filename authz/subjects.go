@@ -41,7 +41,9 @@ type subjectSet struct {
 	identity string
 	names    []string // The identity, then the roles from the login, then the inherited roles.
 	nameSet  map[string]struct{}
-	denyAll  bool // A deny rule with {sub} applies, but the identity is not a valid channel token.
+	// denyAll is true if a deny rule with {sub} applies but the identity is not a valid channel token. The denied
+	// channel is then undefined, so all requests are denied.
+	denyAll bool
 }
 
 // resolveSubjects returns the identity, its roles and all roles that they inherit under the policy.
@@ -53,7 +55,7 @@ func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subje
 	for _, role := range roles {
 		s.add(role)
 	}
-	for i := 0; i < len(s.names); i++ { // The loop appends to s.names.
+	for i := 0; i < len(s.names); i++ { // The loop appends inherited roles to s.names and visits them too.
 		for _, role := range p.rolesByMember[s.names[i]] {
 			s.add(role)
 		}

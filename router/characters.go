@@ -28,10 +28,11 @@ func checkRunes(s string) error {
 	}
 	for _, c := range s {
 		switch {
-		case c < ' ' || c >= 0x7f && c < 0xa0: // C0, DEL and C1.
+		case c < ' ' || c >= 0x7f && c < 0xa0: // These are the Unicode control characters: C0, DEL and C1.
 			return controlCharError(c)
 		case c == utf8.RuneError:
-			// At startup, JetStream interprets a stored subject with this character as a corrupt index.
+			// U+FFFD is rejected because JetStream, when it restarts, takes a stored subject with this character as a
+			// sign of a corrupt index.
 			return errReplacementChar
 		}
 	}

@@ -30,11 +30,11 @@ type Config struct {
 // Only Topic may be empty. In that case a topic channel must not start with "$" or "_", and its first token must not be
 // "stomp" or the first token of another prefix.
 type Subjects struct {
-	Topic   string // Topic is the prefix of /topic/; default empty.
-	Store   string // Store is the prefix of /topic-store/; default "stomp.store.".
-	Queue   string // Queue is the prefix of /queue/; default "stomp.queue.".
-	Command string // Command is the prefix of /command/; default "stomp.command.".
-	Query   string // Query is the prefix of /query/; default "stomp.query.".
+	Topic   string // Topic is the NATS subject prefix for /topic/ destinations; default empty.
+	Store   string // Store is the NATS subject prefix for /topic-store/ destinations; default "stomp.store.".
+	Queue   string // Queue is the NATS subject prefix for /queue/ destinations; default "stomp.queue.".
+	Command string // Command is the NATS subject prefix for /command/ destinations; default "stomp.command.".
+	Query   string // Query is the NATS subject prefix for /query/ destinations; default "stomp.query.".
 }
 
 // DefaultConfig returns a Config with the default value of each field.
@@ -101,8 +101,9 @@ func (c Config) validate() error {
 // destination is rejected.
 var patternBySetting = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
 
-// prefixesOverlap reports whether a subject could start with both prefixes. An empty topic prefix never overlaps,
-// because topic channels may then not start with the first token of another prefix.
+// prefixesOverlap reports whether a subject could start with both prefixes. The empty prefix, which only topics can
+// have, never counts as overlapping. With an empty topic prefix, the parser rejects topics that would collide with
+// another prefix.
 func prefixesOverlap(a, b string) bool {
 	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }

@@ -60,7 +60,8 @@ func splitKeyPattern(key string) (natsKey, filter string) {
 // more tokens. The running time is at most proportional to the product of the two lengths.
 func MatchesKey(pattern, key string) bool {
 	patternTokens, keyTokens := strings.Split(pattern, "."), strings.Split(key, ".")
-	retryPatternPos, retryKeyPos := -1, 0 // Where to backtrack to: just after the most recent "#".
+	// These positions are where matching resumes after a mismatch: just after the most recent "#" in the pattern.
+	retryPatternPos, retryKeyPos := -1, 0
 	patternPos, keyPos := 0, 0
 	for keyPos < len(keyTokens) {
 		switch {

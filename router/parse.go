@@ -8,10 +8,10 @@ import (
 // Limits on a destination. They are stricter than those of NATS, to keep policies, logs and control lines short.
 const (
 	maxDestinationLength = 512 // In bytes.
-	maxTokens            = 32  // The number of tokens in a channel.
+	maxTokens            = 32  // The maximum number of tokens in a channel.
 
 	stackBufferSize  = 128   // Names of up to this many bytes are assembled on the stack.
-	maxSubjectLength = 1_024 // In bytes. Only escaping can make a subject exceed this limit.
+	maxSubjectLength = 1_024 // In bytes. A subject can only exceed this limit if escaping lengthens it.
 )
 
 // Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrDestination].
@@ -155,7 +155,8 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 // are converted to NATS syntax, and wildcard reports whether there were any.
 func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, wildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
-	b := append(stackBuf[:0], prefix...) // The channel is a suffix of the subject, so they share one allocation.
+	// The prefix and the channel are built as one string, so that Route.Subject and Route.Channel share one allocation.
+	b := append(stackBuf[:0], prefix...)
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
 		if n > maxTokens {
@@ -219,7 +220,7 @@ func (r *Router) ParentRoute(route Route) (Route, bool) {
 	}
 	wildcard := strings.Contains("."+channel+".", ".*.")
 	if rest, isExchange := strings.CutPrefix(channel, exchangeChannelPrefix); isExchange && route.Pattern == Events {
-		// A key must follow the exchange name.
+		// The parent route is only valid if a routing key remains after the exchange name.
 		return r.exchangeRoute(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".")
 	}
 	var parent Route

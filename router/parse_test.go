@@ -377,7 +377,7 @@ func TestLengths(t *testing.T) {
 	_, err = r.Parse("/topic/"+strings.Repeat("\u20ac", 169), send)
 	checkParseError(t, err, `"/topic/`+strings.Repeat("\u20ac", 19)+`"...`, "it has 514 octets, the limit is 512")
 
-	// The search for a character boundary terminates even if there are only continuation bytes.
+	// Truncating the destination for the error message must also work if it consists only of UTF-8 continuation bytes.
 	_, err = r.Parse(strings.Repeat("\xbf", 600), send)
 	checkParseError(t, err, `"`+strings.Repeat("?", 60)+`"...`, "it has 600 octets, the limit is 512")
 
@@ -390,7 +390,7 @@ func TestLengths(t *testing.T) {
 	checkParseError(t, err, quoteLikeError(tokens+"/b"), "it has more than 32 tokens")
 	_, err = r.Parse("/reply/a"+strings.Repeat("/a", 32), subscribe)
 	checkParseError(t, err, quoteLikeError("/reply/a"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
-	// An unknown prefix counts as a token.
+	// An unknown prefix is part of the channel, so it counts toward the limit of 32 tokens.
 	_, err = r.Parse("x"+strings.Repeat("/a", 32), send)
 	checkParseError(t, err, quoteLikeError("x"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
 }

@@ -91,7 +91,9 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		if !strings.HasPrefix(route.Channel, "stomp.exchange.") || isDirect != strings.HasPrefix(route.Channel, "stomp.exchange.amq%2Edirect.") || isDirect && hasWildcard {
 			fail("a separate namespace for the exchange, without wildcards for amq.direct")
 		}
-		return route, true // Skip the round trip, because MESSAGE frames echo the subscriber's spelling.
+		// Exchange routes need no round-trip check, because their MESSAGE frames repeat the destination as the
+		// subscriber wrote it.
+		return route, true
 	}
 	if route.Pattern == router.Events && r.IsReserved(route.Subject) {
 		fail("no reserved topic")
@@ -124,7 +126,9 @@ func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 		t.Fatalf("Destination(%v, %q): got none, want one for every parsed subject", route.Pattern, route.Subject)
 	}
 	if len(destination) > 512 {
-		return // The destination grew beyond the limit because the sender had used a shorter alias of its prefix.
+		// The sender used a short alias of the prefix. With the primary prefix the destination is too long to be parsed
+		// again.
+		return
 	}
 	if reparsed, err := r.Parse(destination, router.Send); err != nil || reparsed != route {
 		t.Fatalf("Parse(Destination): got %+v, %v for %q, want %+v", reparsed, err, destination, route)

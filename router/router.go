@@ -61,8 +61,10 @@ const (
 // Route is a parsed destination. It does not reference the memory of the parsed string, so it is safe to retain. Routes
 // can be compared with ==.
 type Route struct {
-	Pattern  Pattern
-	Channel  string // Channel is dot-separated and may end in ">". For a private pattern it is the name.
+	Pattern Pattern
+	// Channel is the destination's name without its prefix. Its tokens are separated by dots and may be wildcards. For
+	// Reply, TempQueue and TempTopic it is the name of the private destination.
+	Channel  string
 	Subject  string // Subject is the NATS subject; empty for Reply, TempQueue, TempTopic and User.
 	Wildcard bool   // Wildcard reports whether the channel has a "*" or ">" token. It is false for Send.
 	// LeadingWildcard reports whether the subject starts with a wildcard and thus also matches reserved subjects.
@@ -106,9 +108,9 @@ func (r Route) UsesDots(original string) bool {
 // Router parses destinations. It is immutable and safe for concurrent use.
 type Router struct {
 	subjectPrefixes [patternEnd]string // The subject prefix of each pattern.
-	reservedTokens  []string           // First tokens of subjects that a topic without a prefix must not use.
-	barePattern     Pattern            // For destinations without a slash. 0 rejects them.
-	defaultPattern  Pattern            // For destinations with an unknown prefix. 0 rejects them.
+	reservedTokens  []string           // First tokens that topics must not use if their subject prefix is empty.
+	barePattern     Pattern            // The pattern of destinations without a slash; 0 rejects them.
+	defaultPattern  Pattern            // The pattern of destinations with an unknown prefix; 0 rejects them.
 	bindings        []parsedBinding
 }
 

@@ -14,7 +14,9 @@ func Covers(pattern, narrower string) bool {
 	for {
 		token, rest, isLast := cutPattern(pattern)
 		if token == ">" {
-			return true // narrower has a token left, or the previous iteration would have returned.
+			// ">" needs at least one token. narrower still has one, because the loop returns as soon as narrower runs
+			// out.
+			return true
 		}
 		narrowToken, narrowRest, narrowIsLast := cutPattern(narrower)
 		switch {
@@ -58,7 +60,9 @@ func Merge(patterns []string) []string {
 		for i := 0; i < len(mergedPatterns); {
 			if Overlap(mergedPatterns[i], next) {
 				next = narrowestCoveringPattern(mergedPatterns[i], next)
-				mergedPatterns, i = slices.Delete(mergedPatterns, i, i+1), 0 // Start over, since next has become wider.
+				// next now matches more subjects and may overlap with patterns that were already checked, so restart
+				// the loop.
+				mergedPatterns, i = slices.Delete(mergedPatterns, i, i+1), 0
 			} else {
 				i++
 			}

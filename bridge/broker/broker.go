@@ -55,7 +55,7 @@ type Broker struct {
 	syncer          *fsync.Syncer // nil if natstomp does not sync the store itself
 	streamsToRepair []string      // streams that may end in an incomplete batch after an unclean stop
 	watermarksMu    sync.Mutex
-	watermarks      DeliveryWatermarks // guarded by watermarksMu after Start
+	watermarks      DeliveryWatermarks // guarded by watermarksMu once Start has returned
 	loginOption     nats.Option        // nil if the embedded server requires no login
 
 	// These fields are only set for an external NATS server.
@@ -74,7 +74,8 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	}
 	if cfg.External() {
 		if err := b.startExternal(); err != nil {
-			_, _ = b.shutdown(startTimeout) // No data has been stored yet, so the result does not matter.
+			// A broker that failed to start has stored no data, so a shutdown error can be ignored.
+			_, _ = b.shutdown(startTimeout)
 			return nil, err
 		}
 		return b, nil
@@ -84,7 +85,8 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		err = b.connectEmbedded()
 	}
 	if err != nil {
-		_, _ = b.shutdown(startTimeout) // No data has been stored yet, so the result does not matter.
+		// A broker that failed to start has stored no data, so a shutdown error can be ignored.
+		_, _ = b.shutdown(startTimeout)
 		if b.lock != nil {
 			err = errors.Join(err, b.lock.release())
 		}
@@ -99,7 +101,8 @@ func (b *Broker) conns() [numRoles]*Conn {
 	return [...]*Conn{DataRole: b.Data, ControlRole: b.Control, WildcardRole: b.Wildcard}
 }
 
-// ConnsByRole returns the connections by role name: "data", "control" and "wide".
+// ConnsByRole returns the three connections. The keys are "data" for Broker.Data, "control" for Broker.Control and
+// "wide" for Broker.Wildcard.
 func (b *Broker) ConnsByRole() map[string]*Conn {
 	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WildcardRole.String(): b.Wildcard}
 }
@@ -110,7 +113,9 @@ func (b *Broker) ConnsByRole() map[string]*Conn {
 const writeBufferSize = 256 << 10
 
 func (b *Broker) connectEmbedded() error {
-	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == "" // A config file may add leaf nodes or accounts.
+	// Reusing reply subjects is only safe if each request gets at most one PubAck. A NATS config file can add leaf
+	// nodes or accounts with a second stream of the same name, so reuse is disabled if there is such a file.
+	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == ""
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		if b.loginOption != nil {
@@ -184,8 +189,8 @@ func (b *Broker) checkConnected() error {
 		}
 		if b.connGroup != nil {
 			if reason := b.connGroup.lastError(); reason != nil {
-				// The cause is not wrapped, so that callers cannot mistake it for an error of the STOMP client's
-				// connection.
+				// The cause is included as text only. If it were wrapped, callers could mistake a network error of the
+				// NATS connection for an error of the STOMP client's connection.
 				return fmt.Errorf("%w: %s is %s: %s", ErrNotReady, nc.Opts.Name, nc.Status(), reason.Error())
 			}
 		}

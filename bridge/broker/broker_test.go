@@ -110,7 +110,8 @@ func TestWatermarksRecordCleanStop(t *testing.T) {
 	if m := loadWatermarks(b); !m.Clean || m.Delivered["Q_a"] != 7 {
 		t.Errorf("after a clean stop: %+v", m)
 	}
-	// Read the file while the broker is running, because a killed process would leave it in this state.
+	// Read the watermarks file while the broker is running. Its current contents are what the next start would find if
+	// the process were killed now.
 	contents, err := os.ReadFile(filepath.Join(cfg.Embedded.StoreDir, "natstomp-marks.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +179,8 @@ func TestClientPortTaken(t *testing.T) {
 		}
 	}
 	cfg.Embedded.Listen = "off"
-	stopBroker(t, startBroker(t, cfg), nil) // The failed start must have released the store.
+	// A new start only succeeds if the failed start has released the lock on the store directory.
+	stopBroker(t, startBroker(t, cfg), nil)
 }
 
 func TestUsersProtectTheClientPort(t *testing.T) {

@@ -40,8 +40,8 @@ const inboxIDLength = 10
 // Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
 	*nats.Conn
-	guard   *reconnectGuard // nil for an in-process connection, which cannot break
-	denials *denialTracker  // nil for an in-process connection, which has all permissions
+	guard   *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
+	denials *denialTracker  // records permission errors; nil for an in-process connection, which has none
 
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.
@@ -53,7 +53,7 @@ type Conn struct {
 
 	flusher   flusher
 	requests  requestTable
-	timeout   time.Duration // for requests and flushes
+	timeout   time.Duration // how long a request or flush may wait for the server
 	aborted   chan struct{} // closed by AbortPending
 	abortOnce sync.Once
 	closed    chan struct{}
@@ -77,8 +77,8 @@ func newConn(timeout time.Duration) *Conn {
 
 func (c *Conn) start(nc *nats.Conn) error {
 	c.Conn = nc
-	// The prefix is not _INBOX, because subscribers of a stored topic would then see this subject as the message's
-	// reply-to.
+	// The prefix avoids the usual "_INBOX". natstomp would treat a reply subject under _INBOX as the sender's reply
+	// address, and show it to the subscribers of a stored topic in the reply-to header.
 	c.requests.inboxPrefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
 	sub, err := nc.Subscribe(c.requests.inboxPrefix+"*", c.handleResponse)
 	if err != nil {
@@ -86,7 +86,8 @@ func (c *Conn) start(nc *nats.Conn) error {
 	}
 	c.wg.Go(c.runFlushes)
 	c.wg.Go(c.runTimeouts)
-	return sub.SetPendingLimits(-1, -1) // The number of pending requests already limits the responses.
+	// The inbox needs no buffer limit, because it gets only about one response for each pending request.
+	return sub.SetPendingLimits(-1, -1)
 }
 
 // AbortPending fails all current and future requests and flushes with ErrStopped. It is called during shutdown.
@@ -158,6 +159,7 @@ func mapPublishError(err error) error {
 			return err
 		}
 	}
-	// The cause is not wrapped, so that callers cannot mistake it for an error of the STOMP client's connection.
+	// The cause is included as text only. If it were wrapped, callers could mistake a network error of the NATS
+	// connection for an error of the STOMP client's connection.
 	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
 }

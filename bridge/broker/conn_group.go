@@ -42,9 +42,11 @@ type connGroup struct {
 	log     *slog.Logger
 	members [numRoles]*groupMember
 
-	mu           sync.Mutex
-	targetHost   string     // guarded by mu; host:port of the server that all connections should use
-	moveAttempts int        // guarded by mu; forced reconnects since all connections were on one server
+	mu         sync.Mutex
+	targetHost string // guarded by mu; host:port of the server that all connections should use
+	// moveAttempts counts the attempts to force connections onto the target server since all connections were last on
+	// the same server. It is guarded by mu.
+	moveAttempts int
 	onConnect    func(Role) // guarded by mu
 }
 
@@ -52,7 +54,7 @@ type groupMember struct {
 	role Role
 	conn *Conn
 
-	// Guarded by connGroup.mu.
+	// connGroup.mu guards nc and all fields after it.
 	nc                *nats.Conn // the connection that conn wraps; nil until it is known
 	connected         bool
 	serverID          string
@@ -160,12 +162,12 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 	generation := m.conn.Generation()
 	serverID, host := nc.ConnectedServerId(), hostPort(nc.ConnectedUrl())
 	if serverID == "" {
-		return // The connection is down again. This method runs again after the reconnect.
+		return // The connection is already down again. nats.go calls handleConnect after the next reconnect.
 	}
 	g.mu.Lock()
 	if m.conn.Generation() != generation {
 		g.mu.Unlock()
-		return // The connection broke in the meantime.
+		return // The connection broke after its server ID was read, so that ID is out of date.
 	}
 	m.nc, m.connected, m.serverID, m.lastHost, m.reconnectAttempts, m.lastErr = nc, true, serverID, host, 0, nil
 	if !slices.ContainsFunc(g.members[:], func(o *groupMember) bool { return o != m && o.connected && o.lastHost == g.targetHost }) {
@@ -175,7 +177,7 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 	onConnect := g.onConnect
 	g.mu.Unlock()
 	for _, nc := range connsToReconnect {
-		// Fails only on a closed connection.
+		// ForceReconnect fails only if the connection is closed, and a closed connection need not move.
 		_ = nc.ForceReconnect()
 	}
 	if notify && onConnect != nil {
@@ -198,7 +200,7 @@ func (g *connGroup) connsToMove() []*nats.Conn {
 	for _, m := range g.members {
 		if m.connected && m.serverID != targetID {
 			connsToReconnect = append(connsToReconnect, m.nc)
-			// Mark the connection now, so that it is not forced to reconnect twice.
+			// Mark the connection as down now, so that another call of connsToMove does not force a second reconnect.
 			m.connected = false
 		}
 		anyDisconnected = anyDisconnected || !m.connected

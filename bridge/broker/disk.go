@@ -30,9 +30,11 @@ type diskMonitor struct {
 	dirAtStart os.FileInfo // used to detect that the directory was replaced
 	startedAt  time.Time
 
-	availableBytes  atomic.Int64 // how much may be stored until the next refresh
-	refreshedAt     atomic.Int64 // in nanoseconds since startedAt
-	maxRejectedSize atomic.Int64 // size of the largest message rejected since the last successful check
+	availableBytes atomic.Int64 // bytes that may be stored before free space is measured again
+	refreshedAt    atomic.Int64 // time of the last measurement, in nanoseconds since startedAt
+	// maxRejectedSize is the size in bytes of the largest message that did not fit on the disk. checkFreeSpace resets
+	// it once a message of that size fits again.
+	maxRejectedSize atomic.Int64
 }
 
 func newDiskMonitor(storeDir string) (*diskMonitor, error) {

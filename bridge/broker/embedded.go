@@ -92,8 +92,8 @@ func (b *Broker) awaitReady(ctx context.Context, logger *serverLog) error {
 	if !b.srv.JetStreamEnabled() {
 		return errors.New("embedded NATS: JetStream could not be enabled")
 	}
-	// A config file that defines accounts enables JetStream per account, and cannot name the global account that
-	// natstomp uses.
+	// If the config file defines accounts, JetStream is only enabled for the accounts that ask for it. The file cannot
+	// configure the global account, which natstomp uses, so JetStream is enabled for that account here.
 	if account := b.srv.GlobalAccount(); account != nil && !account.JetStreamEnabled() {
 		if err := account.EnableJetStream(nil, nil); err != nil {
 			return fmt.Errorf("embedded NATS: JetStream of natstomp's own account: %w", err)
@@ -146,7 +146,8 @@ func setListen(opts *server.Options, listenAddress string) error {
 	if err != nil {
 		return fmt.Errorf("nats.embedded.listen %q: %w", listenAddress, err)
 	}
-	// The server only logs an error if the port is in use, so check the port first.
+	// If the client port is in use, nats-server only logs an error. Listening on the port briefly detects the conflict,
+	// so that it can be returned to the caller.
 	l, err := net.Listen("tcp", listenAddress)
 	if err != nil {
 		return fmt.Errorf("nats.embedded.listen: %w; if a NATS server runs there, use it with --nats-url nats://%s, "+
@@ -156,7 +157,8 @@ func setListen(opts *server.Options, listenAddress string) error {
 		return err
 	}
 	if port == 0 {
-		port = server.RANDOM_PORT // Let the server pick a port. The port of the check above may be in use by now.
+		// Port 0 asks for any free port, which nats-server spells RANDOM_PORT.
+		port = server.RANDOM_PORT
 	}
 	opts.Host, opts.Port = host, port
 	return nil

@@ -110,11 +110,13 @@ func (e *externalNATS) options() ([]nats.Option, error) {
 	c := e.cfg
 	opts := []nats.Option{
 		nats.RetryOnFailedConnect(true),
-		nats.IgnoreAuthErrorAbort(), // Credentials may be renewed while natstomp runs.
+		// Keep reconnecting after a rejected login, because the credentials may be renewed while natstomp runs.
+		nats.IgnoreAuthErrorAbort(),
 		nats.Timeout(dialTimeout),
 		nats.PingInterval(pingInterval),
 		nats.MaxPingsOutstanding(maxPingsOutstanding),
-		nats.FlusherTimeout(maxPingsOutstanding * pingInterval), // A blocked write holds the connection's lock.
+		// Limit how long a write to the socket may block, because nats.go holds the connection's lock during the write.
+		nats.FlusherTimeout(maxPingsOutstanding * pingInterval),
 	}
 	if c.Creds != "" || c.NKey != "" || c.User != "" || c.Token != "" {
 		opts = append(opts, clearCredentials)

@@ -121,7 +121,8 @@ func (c *Conn) flushOnce() {
 	f.mu.Lock()
 	if shouldRetry {
 		n, err = 0, ErrTimeout
-		for !wasPaused && n < len(f.waiters) && now.After(f.waiters[n].deadline) { // The waiters are ordered by deadline.
+		// The waiters are ordered by deadline, so the expired waiters are at the front.
+		for !wasPaused && n < len(f.waiters) && now.After(f.waiters[n].deadline) {
 			n++
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// compactionInterval is how often the embedded server looks for blocks that are worth compacting. The server also syncs
-// at this interval, but natstomp relies on its own fsync.Syncer for that.
+// compactionInterval is how often the embedded server looks for message block files that are worth compacting. The
+// server also syncs its files at this interval, but durability depends only on natstomp's own fsync.Syncer.
 const compactionInterval = time.Minute
 
 // jetStreamDir returns the directory in which the embedded server stores its streams.
@@ -71,7 +71,8 @@ var errUnknownPubAck = errors.New("the PubAck names no stream, so the message ca
 // holdPubAck delays the PubAck m until the acknowledged message is on disk, and then calls release. An error response
 // is delayed too, because it may report that the message is already stored.
 func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
-	if len(m.Data) == 0 { // A status such as "no responders" acknowledges no message.
+	// An empty response is a server status such as "no responders". No message was stored, so no sync is needed.
+	if len(m.Data) == 0 {
 		release(nil)
 		return
 	}

@@ -39,7 +39,7 @@ func TestFailedSyncIsReported(t *testing.T) {
 		t.Run(durability, func(t *testing.T) {
 			t.Parallel()
 			if durability == config.DurabilityOS {
-				tier.Full(t) // Waits for the background sync.
+				tier.Full(t) // This case waits for the background sync, which runs only once a second.
 			}
 			cfg := fsyncConfig(t)
 			cfg.Embedded.Durability = durability

@@ -44,7 +44,8 @@ func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report f
 		if ctx.Err() != nil {
 			return
 		}
-		// While NATS is not ready the state of the store is unknown, and Ready reports the cause.
+		// If NATS is not ready, the check says nothing about the store, so its result is not reported. Broker.Ready
+		// reports that failure instead.
 		if !errors.Is(err, ErrNotReady) {
 			report(err)
 		}
@@ -92,8 +93,8 @@ func (b *Broker) streamErrors() []string {
 	var descriptions []string
 	for _, e := range b.srv.Healthz(&server.HealthzOptions{Details: true}).Errors {
 		switch {
-		case e.Type == server.HealthzErrorAccount: // A leftover directory of an account that is no longer configured.
-		case strings.HasPrefix(e.Stream, "."): // The files of a deleted stream, which are still being removed.
+		case e.Type == server.HealthzErrorAccount: // Ignore the leftover directory of an account that was removed.
+		case strings.HasPrefix(e.Stream, "."): // Ignore the files of a deleted stream, which are still being removed.
 		default:
 			descriptions = append(descriptions, e.Error)
 		}

@@ -49,13 +49,15 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 	if err := os.WriteFile(found[0], nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// The server gives a deleted stream's directory a leading dot while it removes the files, which can take a long
-	// time.
+	// Simulate a deleted stream whose files are still being removed. The server renames the directory of such a stream
+	// to a name with a leading dot. WatchStore must not report it.
 	if err := os.Mkdir(filepath.Join(found[0], "..", "..", ".GONE"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	body := make([]byte, 1<<20)
-	for range 64 { // The write fails when the server has to create the next block.
+	// Publish until the current block file is full. The server then fails to create the next block in the removed
+	// directory.
+	for range 64 {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		_, err = b.JS.Publish(ctx, "A", body, jetstream.WithRetryAttempts(0))
 		cancel()
@@ -77,8 +79,8 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got %v, want the write error of A", report)
 		}
-		// The server does not respond to a failed write, so the timeout above may only mean that the server was slow
-		// and the block is not full yet. Keep publishing to fill the block.
+		// A publish that timed out does not prove that the write failed: the server may just have been slow. Keep
+		// publishing, so that the block file fills up and a write does fail.
 		if err := b.Data.Publish("A", body); err != nil {
 			t.Fatal(err)
 		}

@@ -43,20 +43,23 @@ func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) er
 	if err != nil {
 		return err
 	}
-	storedBatchSize, _ := strconv.ParseUint(lastMsg.Header.Get(BatchSequenceHeader), 10, 64) // 0 if not part of a batch
+	// The position of the stream's last message in its batch equals the number of stored messages of that batch. It is
+	// 0 if the message is not part of a batch.
+	storedBatchSize, _ := strconv.ParseUint(lastMsg.Header.Get(BatchSequenceHeader), 10, 64)
 	id := lastMsg.Header.Get(BatchIDHeader)
 	if id == "" || storedBatchSize == 0 || storedBatchSize > lastMsg.Sequence || lastMsg.Header.Get(BatchCommitHeader) != "" {
 		return nil
 	}
 	b.log.Warn("a transaction was on disk in part only, which is removed", "stream", info.Config.Name, "messages", storedBatchSize)
-	// Delete the last message last, so that the next start still recognizes the batch if this start is interrupted.
+	// The messages are deleted in ascending order. If this cleanup is interrupted, the stream still ends with a message
+	// of the incomplete batch, so the next start finds the batch again.
 	for sequence := lastMsg.Sequence - storedBatchSize + 1; sequence <= lastMsg.Sequence; sequence++ {
 		m, err := s.GetMsg(ctx, sequence)
 		switch {
 		case err != nil || m.Header.Get(BatchIDHeader) != id:
 		case m.Header.Get(jetstream.MsgIDHeader) != "" && time.Since(m.Time) < info.Config.Duplicates+startTimeout:
-			// Keep the message. The server remembers its id and would drop it as a duplicate when the client resends
-			// it.
+			// This message is not deleted, because the server still remembers its deduplication ID. The server would
+			// drop the client's resent copy as a duplicate, and the message would be lost.
 		default:
 			err = s.DeleteMsg(ctx, sequence)
 		}

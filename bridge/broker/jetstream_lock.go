@@ -16,7 +16,7 @@ type lockedJetStream struct {
 	jetstream.JetStream
 	awaitDurable func(ctx context.Context, stream string) error
 	seed         maphash.Seed
-	locks        [64]sync.RWMutex // selected by a hash of the stream name
+	locks        [64]sync.RWMutex // each stream uses the lock selected by a hash of its name
 }
 
 func newLockedJetStream(js jetstream.JetStream, awaitDurable func(context.Context, string) error) *lockedJetStream {

@@ -62,7 +62,7 @@ func (b *Broker) chooseReplicas(ctx context.Context) (int, error) {
 		return strconv.Atoi(b.cfg.Replicas)
 	}
 	if b.Data.ConnectedClusterName() == "" {
-		return 1, nil // A single server needs no warning.
+		return 1, nil // A server without a cluster can hold only one replica.
 	}
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
@@ -113,6 +113,7 @@ func isPlacementError(err error) bool {
 func isServerTooOld(version string) bool {
 	var actualParts, minimumParts [3]int
 	n, _ := fmt.Sscanf(version, "%d.%d.%d", &actualParts[0], &actualParts[1], &actualParts[2])
-	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &minimumParts[0], &minimumParts[1], &minimumParts[2]) // The constant is well-formed.
+	// Parsing cannot fail, because minVersion is a well-formed constant.
+	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &minimumParts[0], &minimumParts[1], &minimumParts[2])
 	return n > 1 && slices.Compare(actualParts[:], minimumParts[:]) < 0
 }

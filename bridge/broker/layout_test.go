@@ -129,7 +129,8 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 			done := make(chan struct{})
 			publishers.Go(func() {
 				for {
-					// A deleted stream may drop a message without a response, so the loop waits for a sync instead.
+					// The loop does not wait for the PubAck, because a stream that is being deleted may never send it.
+					// AwaitDurable paces the loop instead.
 					b.Data.RequestAsync(&nats.Msg{Subject: "s"}, func(_ *nats.Msg, err error) {
 						if errors.Is(err, broker.ErrStore) {
 							t.Errorf("publish: %v", err)

@@ -56,7 +56,8 @@ func WatchPolicy(ctx context.Context, js jetstream.JetStream, replicas int, onCh
 	if err != nil {
 		return fmt.Errorf("bucket %s: %w", PolicyBucket, err)
 	}
-	defer func() { _ = w.Stop() }() // If this fails, the subscription ends with the connection.
+	// An error from Stop is harmless, because closing the connection also removes the watcher's subscription.
+	defer func() { _ = w.Stop() }()
 	for {
 		select {
 		case e, ok := <-w.Updates():

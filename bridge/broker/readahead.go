@@ -38,7 +38,7 @@ func newReadAheadConn(nc net.Conn) net.Conn {
 type readAheadConn struct {
 	net.Conn
 	wg            sync.WaitGroup
-	writeDeadline time.Time // owned by the writer
+	writeDeadline time.Time // only accessed by the goroutine that writes, so it needs no lock
 
 	mu           sync.Mutex
 	stateChanged sync.Cond
@@ -85,7 +85,7 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 		for c.offset == len(c.buf) && c.err == nil {
 			c.stateChanged.Wait()
 		}
-		// Yield to the server, so that this read returns more data.
+		// Let the server's goroutine run and write more, so that this Read returns a larger chunk.
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()

@@ -69,10 +69,11 @@ type guardedDialer struct {
 
 // Dial implements nats.CustomDialer.
 func (d guardedDialer) Dial(network, address string) (net.Conn, error) {
-	// Only the parity of the previous connection's number matters, so adding 1 works as well as subtracting 1.
+	// publishesInFlight is indexed by the generation modulo 2. Adding 1 to the current generation therefore selects the
+	// same counter as the previous generation.
 	if previousGeneration := d.guard.generation.Load() + 1; d.guard.publishesInFlight[previousGeneration%2].Load() > 0 {
-		// Do not wait for the publish here: it needs the lock that nats.go holds during Dial. nats.go will dial again
-		// soon.
+		// Waiting here for the publish to finish would deadlock: the publish needs the connection lock, which nats.go
+		// holds during Dial. Dial fails instead, and nats.go retries shortly.
 		return nil, errPublishInFlight
 	}
 	c, err := d.baseDialer.Dial(network, address)

@@ -36,7 +36,9 @@ type requestTable struct {
 }
 
 type requestSlot struct {
-	replySubject string // in a free slot, empty if the subject cannot be reused
+	// replySubject is the subject on which the response arrives. A free slot keeps the subject only if the next request
+	// may reuse it.
+	replySubject string
 	stream       string // the only stream that may respond; if empty, any response counts
 	ageInTicks   int    // number of timeout checks since the request was sent
 	done         func(*nats.Msg, error)
@@ -65,7 +67,7 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 	if r.stopped {
 		r.mu.Unlock()
 		done(nil, ErrStopped)
-		return r.inboxPrefix + "-" // This subject matches no slot.
+		return r.inboxPrefix + "-" // The request has already failed, so it gets a reply subject that matches no slot.
 	}
 	defer r.mu.Unlock()
 	if len(r.freeSlots) == 0 {
@@ -109,7 +111,8 @@ func (c *Conn) expectsResponses() bool {
 // complete finishes a request with a response or an error, unless the request is already finished.
 func (r *requestTable) complete(reply string, response *nats.Msg, err error) {
 	slotText, _, _ := strings.Cut(reply[len(r.inboxPrefix):], "-")
-	slot, _ := strconv.ParseUint(slotText, 36, 64) // A malformed index is harmless: the whole subject is compared below.
+	// A parse error can be ignored. The slot is only used if its reply subject equals reply.
+	slot, _ := strconv.ParseUint(slotText, 36, 64)
 	r.mu.Lock()
 	if slot >= uint64(len(r.slots)) || r.slots[slot].done == nil || r.slots[slot].replySubject != reply || !isFromStream(response, r.slots[slot].stream) {
 		r.mu.Unlock()

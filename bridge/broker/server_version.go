@@ -32,9 +32,9 @@ func configureSync(opts *server.Options, durability string, o Options) (useSynce
 	}
 	switch {
 	case !isVerified:
-		// Durability "os" needs SyncAlways too. Without SyncAlways, the server does not sync the metadata of streams
-		// and consumers. It also renames a rewritten block without syncing it first. A power cut could then lose far
-		// more than the last second.
+		// SyncAlways is set for durability "os" as well as "fsync". Without it, the server does not sync the metadata
+		// of streams and consumers, and it renames a compacted block file without syncing it first. A power cut could
+		// then lose far more than the last second of messages.
 		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
 	case !fsync.Supported:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second

@@ -46,7 +46,8 @@ func (b *Broker) DeleteWatermark(stream string) error {
 	if _, ok := b.watermarks.Delivered[stream]; !ok {
 		return nil
 	}
-	maxDeliveredSeqs := maps.Clone(b.watermarks.Delivered) // LoadWatermarks has returned the old map to its caller.
+	// The map is copied before it is changed, because the caller of LoadWatermarks may still be reading it.
+	maxDeliveredSeqs := maps.Clone(b.watermarks.Delivered)
 	delete(maxDeliveredSeqs, stream)
 	b.watermarks.Delivered = maxDeliveredSeqs
 	return writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: maxDeliveredSeqs})

@@ -94,7 +94,8 @@ func TestQueues(t *testing.T) {
 	if list, err := m.Queues(t.Context()); err != nil || len(list) != 4 {
 		t.Errorf("got %+v, %v, want no bound queue whose consumer is missing", list, err)
 	}
-	// Publish before creating the consumer. An existing consumer counts a message only some time after the PubAck.
+	// The messages are published before the consumer is created, so that its pending count includes them at once. An
+	// existing consumer would count them only some time after the PubAck.
 	publish(t, js, "orders.new", 2)
 	publish(t, js, "orders.old", 5)
 	workers := jetstream.ConsumerConfig{Durable: "workers", FilterSubject: "orders.new", AckPolicy: jetstream.AckExplicitPolicy}
@@ -137,7 +138,8 @@ func TestRates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The rates are measured over at least 250 ms, and at most over the time since the first call.
+	// The exact measurement interval is unknown, so the test accepts a range of rates. The interval is at least 250 ms
+	// and at most the time since the first call of Queues.
 	minRate, ratio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].OutRate/list[0].InRate
 	if list[0].InRate < minRate || list[0].InRate > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
 		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])

@@ -115,7 +115,7 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 		q := &queues[i]
 		previous := baseline.queues[q.Stream+" "+q.Consumer]
 		if !previous.Created.Equal(q.Created) || previous.Stored > q.Stored || previous.Removed > q.Removed {
-			previous = Queue{} // The queue was created or recreated after the baseline.
+			previous = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
 		}
 		q.InRate, q.OutRate = float64(q.Stored-previous.Stored)/seconds, float64(q.Removed-previous.Removed)/seconds
 	}
@@ -198,9 +198,9 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 	return Queue{}, false
 }
 
-// excludeInternalMessages corrects the message counts of the queues. A queue's stream may also hold natstomp's own
-// bookkeeping messages, which must not be counted. Each of those has its own subject, so a stream with several messages
-// and only one subject needs no correction.
+// excludeInternalMessages subtracts natstomp's own bookkeeping messages from the message counts of the queues. Each
+// bookkeeping message has a subject of its own. A stream with several messages and only one subject therefore holds no
+// such message and is skipped.
 func (m *Monitor) excludeInternalMessages(ctx context.Context, queues []Queue) error {
 	apiCalls, ctx := errgroup.WithContext(ctx)
 	apiCalls.SetLimit(maxConcurrentCalls)

@@ -17,7 +17,7 @@ func AbsentServers(queues []Queue) []string {
 	for i := range queues {
 		c := queues[i].cluster
 		if c == nil || c.Leader == "" {
-			continue // Only a leader knows the state of the replicas.
+			continue // Without a stream leader, JetStream has no information about the replicas.
 		}
 		activeByServer[c.Leader] = true
 		for _, r := range c.Replicas {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// listRetryDelay is the delay before a page is requested again because some streams did not respond. They may be
-	// electing a leader.
+	// listRetryDelay is the delay before a page of the stream list is requested again. A page is requested again if
+	// some of its streams did not respond, for example during a leader election.
 	listRetryDelay = 100 * time.Millisecond
 	// maxStreamsInError limits how many unresponsive streams an error message names.
 	maxStreamsInError = 5

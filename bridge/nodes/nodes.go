@@ -178,7 +178,7 @@ func (g *Group) removeNode(name string) {
 func (g *Group) handleRequest(m *nats.Msg) {
 	handler := g.handlers[strings.TrimPrefix(m.Subject, requestPrefix)]
 	if handler == nil {
-		return // The request comes from another version of natstomp.
+		return // Ignore unknown requests, which a node with another natstomp version may send.
 	}
 	data := handler(m.Data)
 	if data == nil {
@@ -239,7 +239,9 @@ func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (re
 			return nil, nil, fmt.Errorf("asking all nodes: %w", ctx.Err())
 		}
 		if name, isGone := strings.CutPrefix(m.Subject, inbox+probeReplyInfix); isGone {
-			delete(awaitedNodes, name) // The only reply to a probe is the server's "no responders".
+			// This message is the "no responders" status for the probe sent to that node. The node has disconnected, so
+			// its response is no longer awaited.
+			delete(awaitedNodes, name)
 			g.removeNode(name)
 			continue
 		}

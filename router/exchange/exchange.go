@@ -115,7 +115,8 @@ func (e *Exchange) matchingTargets(key string) (targets []Target) {
 // RouteDynamic, call Add for each destination of the message, then read Targets.
 type Expansion struct {
 	Exchanges Set
-	// Authorize checks the permission to write to a destination that an exchange forwards to, and completes its route.
+	// Authorize is called for each destination that an exchange forwards to. It returns an error if the client may not
+	// write to the destination. It may modify the Target.
 	Authorize func(*Target) error
 	// RouteDynamic returns the destinations that a dynamic exchange chooses for the message.
 	RouteDynamic func(*Exchange, Target) ([]Target, error)
@@ -159,8 +160,8 @@ func (x *Expansion) Add(t Target) error {
 	}
 	x.depth--
 	if !e.AcceptsSubscribers() {
-		// Record the exchange only after following it. Otherwise a cycle would look like a duplicate, and the message
-		// would be dropped without an error.
+		// The exchange is marked as visited only after the message has been routed through it. A cycle is then reported
+		// as an error instead of being skipped as a duplicate.
 		x.Intermediates = append(x.Intermediates, t)
 	}
 	return nil
@@ -189,7 +190,8 @@ func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target,
 // checkCycles returns an error if the bindings could forward a message back to a destination that it has already passed
 // through.
 func (s Set) checkCycles() error {
-	// A route maps to false while the destinations reachable from it are being visited.
+	// isFinished holds the state of a depth-first search. A route maps to false while the search is still following it,
+	// so reaching that route again means that there is a cycle.
 	isFinished := make(map[router.Route]bool)
 	var visit func(t Target) error
 	visit = func(t Target) error {

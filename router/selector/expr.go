@@ -78,8 +78,8 @@ func (e *unaryMinusExpr) eval(m Message) value {
 	return x
 }
 
-// comparisonExpr compares two values. The result is unknown if either is NULL. Values that cannot be compared are
-// unequal.
+// comparisonExpr compares two values. The result is unknown if either value is NULL. Values of incompatible types count
+// as unequal.
 type comparisonExpr struct {
 	operator    string
 	left, right expr

@@ -34,7 +34,9 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		if s == nil || len(text) > selector.MaxLength/4 || strings.Contains(text, ":") {
-			return // The selector is empty, is too long to extend, or may have a prefix, which cannot be nested.
+			// The rest of the test embeds the selector in larger expressions. That is not possible if the selector is
+			// empty or very long, or if it may start with an ActiveMQ prefix, which ends with a colon.
+			return
 		}
 		m := parseHeaders(headerList)
 		matches := s.Match(m)

@@ -135,7 +135,8 @@ func (l *lexer) scanWord() token {
 		return isIdentifierStart(r) || unicode.IsDigit(r) || r == '-' && l.allowHyphens
 	})
 	t := token{kind: tokenIdentifier, offset: l.offset, text: l.text[l.offset : len(l.text)-len(rest)]}
-	// The length check keeps a word with the Turkish dotless ı, whose upper case is I, from becoming a keyword.
+	// strings.ToUpper turns the Turkish dotless ı into the shorter ASCII letter I. Comparing the lengths keeps a word
+	// such as "ın" from being read as the keyword IN.
 	if upper := strings.ToUpper(t.text); len(upper) == len(t.text) && keywords[upper] {
 		t.kind, t.text = tokenKeyword, upper
 	}

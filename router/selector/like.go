@@ -83,7 +83,8 @@ func (p *likePattern) match(text string) bool {
 			if isRuneStart {
 				advanceMask |= p.anyCharSteps[w]
 			} else {
-				stayMask |= p.anyCharSteps[w] // A _ also consumes the continuation bytes of its character.
+				// The wildcard _ matches a whole character, so its state stays active on UTF-8 continuation bytes.
+				stayMask |= p.anyCharSteps[w]
 			}
 			old := states[w]
 			states[w] = (old<<1|carry)&advanceMask | old&stayMask

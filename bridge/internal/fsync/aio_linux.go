@@ -46,8 +46,8 @@ const cmdFdatasync = 3
 //nolint:gosec // Package unix has no functions for these calls.
 func (a *aio) submit(paths []string) {
 	if a.context == 0 {
-		// If io_setup fails, io_submit fails too. The individual syncs that follow still benefit from the writeback
-		// started below.
+		// An error from io_setup is ignored. io_submit then fails too, and the Syncer falls back to syncing each file
+		// separately.
 		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, maxParallelSyncs, uintptr(unsafe.Pointer(&a.context)), 0)
 	}
 	var requests []*iocb
@@ -56,8 +56,8 @@ func (a *aio) submit(paths []string) {
 		if err != nil {
 			continue
 		}
-		// Start the writeback of all files first, so that their space is allocated before the first journal commit. The
-		// sync reports any error.
+		// Start writing every file to disk before any sync is submitted. The file system then allocates space for all
+		// files before its first journal commit, so one commit covers them all. A write error is reported by the sync.
 		_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		requests = append(requests, &iocb{data: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
 	}
@@ -66,7 +66,8 @@ func (a *aio) submit(paths []string) {
 		a.paths, a.pendingSyncCount = paths, submittedCount
 	}
 	for _, request := range requests {
-		_ = unix.Close(int(request.fd)) // The kernel holds its own reference until the sync is done.
+		// The kernel keeps its own reference to the file until the sync is done, so the descriptor can be closed now.
+		_ = unix.Close(int(request.fd))
 	}
 }
 
@@ -81,7 +82,8 @@ func (a *aio) await() (syncedIndexes []int, err error) {
 		if errno == unix.EINTR {
 			continue
 		}
-		if errno != 0 { // A sync may have failed, and the kernel will not report that again.
+		// The results of the syncs are lost. The kernel reports a failed sync only once, so assume that one has failed.
+		if errno != 0 {
 			a.close()
 			return nil, os.NewSyscallError("io_getevents", errno)
 		}
@@ -100,7 +102,8 @@ func (a *aio) await() (syncedIndexes []int, err error) {
 // close releases the kernel's AIO context.
 func (a *aio) close() {
 	if a.context != 0 {
-		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // Fails only if the context does not exist.
+		// io_destroy fails only if the context does not exist, in which case there is nothing to release.
+		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0)
 		*a = aio{}
 	}
 }

@@ -51,7 +51,8 @@ func TestRoundOverManyStreams(t *testing.T) {
 		names[i] = fmt.Sprint("Q", i)
 		createQueue(t, js, names[i])
 		publish(t, js, names[i], 1, 100)
-		// Backdate the directories. Recently modified directories are listed again at every sync.
+		// Give the directories an old modification time. The Syncer does not trust its cached listing of a recently
+		// modified directory, and would read the directory again at every sync.
 		for _, sub := range []string{"", "msgs", "obs"} {
 			if err := os.Chtimes(filepath.Join(store, globalStreamsDir, names[i], sub), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
 				t.Fatal(err)

@@ -17,10 +17,12 @@ type trackedDir struct {
 	path       string
 	shouldSync func(name string) bool // selects the files that must be synced
 
-	infoAtLastListing os.FileInfo            // the directory's metadata at the last listing; nil before the first listing
-	listingValid      bool                   // true if all listed files were synced and any later change will alter the directory's metadata
-	fileNames         []string               // the selected files, with the newest block last
-	infoAtLastSync    map[string]os.FileInfo // the metadata of each file at its last sync, by file name
+	infoAtLastListing os.FileInfo // the directory's metadata at the last listing; nil before the first listing
+	// listingValid is true if fileNames can be trusted while the directory's metadata is unchanged. That requires that
+	// all listed files were synced, and that any later change gives the directory a new modification time.
+	listingValid   bool
+	fileNames      []string               // the selected files, with the newest block last
+	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name
 }
 
 // syncError is the error of a failed sync. It means that written data may be lost.
@@ -94,7 +96,7 @@ func (d *trackedDir) sync() (relisted bool, err error) {
 	}
 	names := d.fileNames
 	if !relisted && len(names) > 0 {
-		names = names[len(names)-1:] // Only the newest block can have grown.
+		names = names[len(names)-1:] // JetStream appends only to the newest block, so the other files need no sync.
 	}
 	for _, name := range names {
 		if err := d.syncFile(name); err != nil {
@@ -107,7 +109,8 @@ func (d *trackedDir) sync() (relisted bool, err error) {
 // syncFile syncs a file if it has changed since its last sync.
 func (d *trackedDir) syncFile(name string) error {
 	path := d.filePath(name)
-	info, err := os.Stat(path) // Stat first, so that the next sync covers data written during this sync.
+	// Stat runs before the sync. If the file grows during the sync, the next call then sees a change and syncs again.
+	info, err := os.Stat(path)
 	if err == nil && isUnchanged(d.infoAtLastSync[name], info) {
 		return nil
 	}

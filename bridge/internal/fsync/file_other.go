@@ -30,14 +30,14 @@ func InMemory(string) (bool, error) { return false, nil }
 // after a failed fsync.
 func DropPageCache(string) error { return nil }
 
-// rewriteGuard is a no-op on this platform. See rewrite_linux.go.
-type rewriteGuard struct{}
+// compactionGuard is a no-op on this platform. See rewrite_linux.go.
+type compactionGuard struct{}
 
-func newRewriteGuard() *rewriteGuard { return nil }
+func newCompactionGuard() *compactionGuard { return nil }
 
-func (*rewriteGuard) protect(*trackedDir) error { return nil }
+func (*compactionGuard) protect(*trackedDir) error { return nil }
 
-func (*rewriteGuard) close() {}
+func (*compactionGuard) close() {}
 
 func enableSyncWrites(string) error { return nil }
 

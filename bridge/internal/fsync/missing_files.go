@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// maxSyncAttempts is how many times a sync is attempted for a file stream whose files are missing. An attempt can
-	// only miss the files of a healthy stream if a new purge starts at that very moment.
+	// maxSyncAttempts is how many times a stream is synced before its missing files count as an error. The files of a
+	// healthy stream are only missing during a purge, so every attempt would have to coincide with a new purge.
 	maxSyncAttempts = 20
 	// memoryStreamRecheckInterval is how long the Syncer remembers that a stream is stored in memory, so that it need
 	// not ask the server at every sync.

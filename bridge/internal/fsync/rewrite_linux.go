@@ -12,13 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// When more than half of a block has been consumed, JetStream compacts it: it writes a new file, renames that over the
-// old block, and syncs it only later. XFS may persist the rename before the contents, so a power cut can destroy all
-// messages of the block, however old they are. ext4, btrfs and ZFS persist the contents first.
+// JetStream compacts a message block file when more than half of it has been consumed. It writes a new file, renames
+// the new file over the old block, and syncs it only later. XFS may persist the rename before the contents, so a power
+// cut can destroy all messages of the block, however old they are. ext4, btrfs and ZFS persist the contents first and
+// are safe.
 //
-// On other file systems this package therefore sets the sync attribute on the blocks directory. New files inherit it,
-// which makes their writes synchronous. Ordinary new blocks inherit it too, which would only make them slow. It is
-// cleared on them as soon as inotify reports the file, or at the next sync.
+// On all other file systems, this package sets the sync attribute (chattr +S) on the directory of the blocks. New files
+// inherit the attribute, which makes writes to them synchronous. Ordinary new blocks do not need the attribute and
+// would be slow with it. The attribute is therefore cleared on such a block when inotify reports its creation, or at
+// the next sync.
 
 const (
 	// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
@@ -26,8 +28,8 @@ const (
 	zfsMagic      = 0x2fc12fc1
 )
 
-// rewriteGuard makes JetStream's writes to compacted blocks synchronous. It is safe for concurrent use.
-type rewriteGuard struct {
+// compactionGuard makes JetStream's writes to compacted blocks synchronous. It is safe for concurrent use.
+type compactionGuard struct {
 	fd      int      // the file descriptor of the inotify instance
 	inotify *os.File // the inotify(7) instance; nil if none was available
 	wg      sync.WaitGroup
@@ -36,23 +38,25 @@ type rewriteGuard struct {
 	watchedDirs map[int]string // guarded by mu; the watched directories by watch descriptor; nil after close
 }
 
-// newRewriteGuard starts a rewriteGuard. The caller must close it.
-func newRewriteGuard() *rewriteGuard {
+// newCompactionGuard starts a compactionGuard, which keeps a power cut from destroying a block file that JetStream has
+// just compacted. The caller must close it.
+func newCompactionGuard() *compactionGuard {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
-		return &rewriteGuard{}
+		return &compactionGuard{}
 	}
-	r := &rewriteGuard{fd: fd, inotify: os.NewFile(uintptr(fd), "inotify"), watchedDirs: make(map[int]string)}
+	r := &compactionGuard{fd: fd, inotify: os.NewFile(uintptr(fd), "inotify"), watchedDirs: make(map[int]string)}
 	r.wg.Go(r.run)
 	return r
 }
 
 // protect watches a blocks directory, sets the sync attribute on it, and clears the attribute on its newest block. Call
 // it whenever the directory is new or its list of blocks may have changed.
-func (r *rewriteGuard) protect(blocks *trackedDir) error {
+func (r *compactionGuard) protect(blocks *trackedDir) error {
 	r.mu.Lock()
 	if r.watchedDirs != nil {
-		// Without a watch, the next sync clears the attribute of a new block.
+		// A failure to add the watch is harmless. The sync attribute of a new block is then cleared at the next sync
+		// instead of immediately.
 		if watchDescriptor, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil {
 			r.watchedDirs[watchDescriptor] = blocks.path
 		}
@@ -65,14 +69,15 @@ func (r *rewriteGuard) protect(blocks *trackedDir) error {
 }
 
 // run clears the sync attribute on each new block until close is called.
-func (r *rewriteGuard) run() {
+func (r *compactionGuard) run() {
 	buffer := make([]byte, 4096)
 	for {
 		n, err := r.inotify.Read(buffer)
 		if err != nil {
 			return
 		}
-		// An event consists of the watch descriptor, a mask, a cookie, the length of the name, and the name.
+		// An inotify event consists of the watch descriptor, a mask, a cookie, the length of the file name, and the
+		// file name.
 		for event := buffer[:n]; len(event) > 0; {
 			watch, mask := int(binary.NativeEndian.Uint32(event)), binary.NativeEndian.Uint32(event[4:])
 			end := unix.SizeofInotifyEvent + binary.NativeEndian.Uint32(event[12:])
@@ -85,19 +90,20 @@ func (r *rewriteGuard) run() {
 			}
 			r.mu.Unlock()
 			if isWatched && strings.HasSuffix(name, ".blk") {
-				_ = setSyncAttribute(filepath.Join(path, name), false) // The next sync retries and reports any error.
+				// If clearing the attribute fails, the next sync tries again and reports the error.
+				_ = setSyncAttribute(filepath.Join(path, name), false)
 			}
 		}
 	}
 }
 
 // close stops watching for new blocks. protect can still be called afterwards.
-func (r *rewriteGuard) close() {
+func (r *compactionGuard) close() {
 	r.mu.Lock()
 	r.watchedDirs = nil
 	r.mu.Unlock()
 	if r.inotify != nil {
-		_ = r.inotify.Close() // The file was only read.
+		_ = r.inotify.Close() // An inotify descriptor has no data to flush, so the error is ignored.
 	}
 	r.wg.Wait()
 }

@@ -43,7 +43,9 @@ func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
 	if !hasSyncAttribute(t, filepath.Join(msgs, "1.blk")) {
 		t.Error("a compacted block lacks the sync attribute")
 	}
-	nextFile := filepath.Join(msgs, "1.new") // The next compaction creates this file, possibly before any sync.
+	// Create the file that JetStream would write when it compacts the block again. The file must inherit the sync
+	// attribute even though no sync has run since the first compaction.
+	nextFile := filepath.Join(msgs, "1.new")
 	if err := os.WriteFile(nextFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +56,7 @@ func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
 
 func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
 	t.Parallel()
-	r := newRewriteGuard()
+	r := newCompactionGuard()
 	defer r.close()
 	if r.inotify == nil {
 		t.Skip("no inotify instance is available")
@@ -82,7 +84,9 @@ func TestConsumerStateHasSyncAttribute(t *testing.T) {
 	consume(t, c, 10)
 	stateFile := filepath.Join(dir, globalStreamsDir+"Q", "obs", "d", "o.dat")
 	poll.True(t, "the consumer's state file has the sync attribute", func() bool {
-		publish(t, js, "Q", 1, 100) // JetStream writes the state file some time after an ack.
+		// Each poll publishes and acks another message, because JetStream writes the consumer's state file only after
+		// acks.
+		publish(t, js, "Q", 1, 100)
 		consume(t, c, 1)
 		return hasSyncAttribute(t, stateFile)
 	})

@@ -12,9 +12,11 @@ import (
 
 // stream tracks which files of one JetStream stream are on disk.
 type stream struct {
-	dir          string
-	rewriteGuard *rewriteGuard // nil if the file system writes a file's data before renaming it; see rewrite_linux.go
-	lastRoundAt  time.Time     // guarded by Syncer.mu; start of the last round that included the stream
+	dir string
+	// compactionGuard protects compacted block files from a power cut. It is nil if the file system needs no
+	// protection, because it writes a file's data before renaming the file.
+	compactionGuard *compactionGuard
+	lastRoundAt     time.Time // guarded by Syncer.mu; start of the last round that included the stream
 
 	// inMemoryUntil is the time until which the stream is assumed to be a memory stream without asking the server
 	// again. Only syncAwaitedStream uses the field, so it needs no lock.
@@ -28,14 +30,14 @@ type stream struct {
 }
 
 // newStream returns the tracker for the stream in the directory path.
-func newStream(path string, guard *rewriteGuard) *stream {
+func newStream(path string, guard *compactionGuard) *stream {
 	return &stream{
-		dir:          path,
-		configFiles:  trackedDir{path: path, shouldSync: isMetaFile},
-		blocks:       trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
-		consumersDir: trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
-		consumers:    make(map[string]*trackedDir),
-		rewriteGuard: guard,
+		dir:             path,
+		configFiles:     trackedDir{path: path, shouldSync: isMetaFile},
+		blocks:          trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
+		consumersDir:    trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
+		consumers:       make(map[string]*trackedDir),
+		compactionGuard: guard,
 	}
 }
 
@@ -80,7 +82,8 @@ func (st *stream) statGrownBlock() os.FileInfo {
 // fs.ErrNotExist if the stream has no directory or no block. The caller must hold st.mu.
 func (st *stream) sync(withConsumers bool) error {
 	err := st.syncChanges(withConsumers)
-	if err != nil { // The next sync must check all files, including those that this sync did not reach.
+	// A failed sync may have skipped files. Invalidating the directory listings makes the next sync check every file.
+	if err != nil {
 		st.configFiles.listingValid, st.blocks.listingValid, st.consumersDir.listingValid = false, false, false
 	}
 	return err
@@ -115,10 +118,10 @@ func (st *stream) syncBlocks() error {
 	if names := st.blocks.fileNames; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
 		return fs.ErrNotExist
 	}
-	if err != nil || !relisted || st.rewriteGuard == nil {
+	if err != nil || !relisted || st.compactionGuard == nil {
 		return err
 	}
-	return st.rewriteGuard.protect(&st.blocks)
+	return st.compactionGuard.protect(&st.blocks)
 }
 
 // syncConsumers syncs the files of new consumers. It syncs the state of existing consumers only if withState is set,
@@ -156,7 +159,9 @@ func (d *trackedDir) isRecreatedConsumer() bool {
 // syncNewConsumer syncs all files of a consumer that is not tracked yet, and returns its tracker.
 func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
 	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanentFile}
-	if st.rewriteGuard != nil { // JetStream keeps replacing the consumer's state file by renaming.
+	// JetStream updates a consumer's state file by renaming a new file over it. Synchronous writes keep a power cut
+	// from leaving the renamed file empty.
+	if st.compactionGuard != nil {
 		if err := enableSyncWrites(d.path); err != nil {
 			return nil, err
 		}
@@ -173,7 +178,8 @@ func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
 // After a power cut, these streams end with the last message that reached the disk. Other streams may appear to end
 // earlier: JetStream removes a consumed block, and the record of that removal in the next block may have been lost.
 func StreamsWithData(storeDir string) (names []string) {
-	// The directory may not exist yet. The server reports other errors.
+	// A read error is ignored. The directory does not exist before the first start, and the server reports any other
+	// problem when it opens the store.
 	streams, _ := os.ReadDir(filepath.Join(storeDir, globalStreamsDir))
 	for _, st := range streams {
 		blocks := trackedDir{path: filepath.Join(storeDir, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}

@@ -25,13 +25,13 @@ const (
 	maxParallelSyncs = 64
 	// maxBackgroundSyncs is how many streams the background sync handles at a time.
 	maxBackgroundSyncs = 4
-	// The next round of syncs is delayed while more PubAcks are expected. A PubAck that just misses a round would have
-	// to wait for two syncs. The delay is the duration of the previous round divided by commitDelayDivisor, but at
-	// least minCommitDelay.
+	// minCommitDelay and commitDelayDivisor determine how long the Syncer waits for more PubAcks before a round of
+	// syncs. Waiting helps because a PubAck that just misses a round has to wait for two rounds. The delay is the
+	// duration of the previous round divided by commitDelayDivisor, but at least minCommitDelay.
 	minCommitDelay     = 100 * time.Microsecond
 	commitDelayDivisor = 4
-	// maxCommitDelayFactor limits the factor by which the delay before a round of syncs is multiplied. The factor is
-	// the number of streams in the previous round.
+	// maxCommitDelayFactor caps the growth of the delay before a round of syncs. The delay is multiplied by the number
+	// of streams in the previous round, but by no more than this value.
 	maxCommitDelayFactor = 8
 	// maxCommitDelay limits the delay before a round of syncs, which would otherwise be long after one very slow sync.
 	maxCommitDelay = 50 * time.Millisecond
@@ -55,12 +55,14 @@ var (
 // Syncer syncs the streams of a JetStream store to disk. It serves waiters in rounds: each round syncs every stream
 // that has waiters once. It is safe for concurrent use.
 type Syncer struct {
-	dir                string
-	rewriteGuard       *rewriteGuard // nil if the file system writes a file's data before renaming it; see rewrite_linux.go
+	dir string
+	// compactionGuard protects compacted block files from a power cut. It is nil if the file system needs no
+	// protection, because it writes a file's data before renaming the file.
+	compactionGuard    *compactionGuard
 	expectsMorePubAcks func() bool
 	lookupStream       LookupFunc
 	firstErr           atomic.Pointer[error]
-	aio                aio // owned by runRounds
+	aio                aio // only used by the runRounds goroutine, so it needs no lock
 
 	wake chan struct{}
 	stop chan struct{}
@@ -96,7 +98,7 @@ func startSyncer(dir string, expectsMorePubAcks func() bool, lookup LookupFunc, 
 		streams: make(map[string]*stream), waiters: make(map[string][]func(error)),
 	}
 	if !orderedRenames {
-		s.rewriteGuard = newRewriteGuard()
+		s.compactionGuard = newCompactionGuard()
 	}
 	s.wg.Go(s.runRounds)
 	s.wg.Go(s.runBackgroundSync)
@@ -146,7 +148,7 @@ func (s *Syncer) Wait(name string, done func(error)) {
 func (s *Syncer) trackStream(relativePath string) *stream {
 	st := s.streams[relativePath]
 	if st == nil {
-		st = newStream(filepath.Join(s.dir, relativePath), s.rewriteGuard)
+		st = newStream(filepath.Join(s.dir, relativePath), s.compactionGuard)
 		s.streams[relativePath] = st
 	}
 	return st
@@ -165,7 +167,8 @@ func (s *Syncer) runRounds() {
 		}
 		s.waitForMorePubAcks(max(minCommitDelay, delay))
 		start := time.Now()
-		// The delay shrinks gradually, so that a single short round does not cut the next delay short.
+		// The delay before the next round follows the duration of this round. It falls by at most half per round, so
+		// that one unusually fast round has little effect.
 		if streams := s.runRound(); streams > 0 {
 			delay = max(delay/2, time.Since(start)/commitDelayDivisor*time.Duration(min(streams, maxCommitDelayFactor)))
 			delay = min(delay, maxCommitDelay)
@@ -236,7 +239,8 @@ func (s *Syncer) syncNewestBlocks(streams []*stream) (syncedStreams []*stream) {
 	}
 	s.aio.submit(paths)
 	onlyBlockChanged := make([]bool, len(grownStreams))
-	for i, st := range grownStreams { // Check the directories while the disk is busy.
+	// While the kernel syncs the blocks, check whether files were added, replaced or removed in each stream.
+	for i, st := range grownStreams {
 		onlyBlockChanged[i] = st.hasSameFiles()
 	}
 	syncedIndexes, err := s.aio.await()
@@ -287,7 +291,7 @@ func (s *Syncer) sync(st *stream, withConsumers bool) error {
 		if _, err = os.Stat(s.dir); err == nil {
 			return ErrFilesNotFound
 		}
-		err = &syncError{err} // The whole store has disappeared.
+		err = &syncError{err} // The store directory itself is missing, which counts as a failed sync.
 	}
 	if syncErr := (*syncError)(nil); errors.As(err, &syncErr) {
 		s.Fail(err)
@@ -303,7 +307,9 @@ func (s *Syncer) runBackgroundSync() {
 	for {
 		select {
 		case <-tick.C:
-			streams, _ := s.listStreams() // The next tick retries. Err reports permanent failures.
+			// An error is ignored, because the next tick lists the streams again. Syncer.Err reports permanent
+			// failures.
+			streams, _ := s.listStreams()
 			s.mu.Lock()
 			streams = slices.DeleteFunc(streams, func(st *stream) bool { return time.Since(st.lastRoundAt) < minIdleForBackgroundSync })
 			s.mu.Unlock()
@@ -361,8 +367,8 @@ func (s *Syncer) Stop() error {
 	s.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()
-	if s.rewriteGuard != nil {
-		s.rewriteGuard.close()
+	if s.compactionGuard != nil {
+		s.compactionGuard.close()
 	}
 	if err := s.syncStore(true); err != nil {
 		return err

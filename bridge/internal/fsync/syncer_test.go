@@ -84,7 +84,7 @@ func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 		}
 		for _, entry := range entries {
 			if !d.shouldSync(entry.Name()) {
-				continue // JetStream may remove other entries, such as the directory of a purge, at any time.
+				continue // Skip entries that are never synced, because JetStream may remove them at any time.
 			}
 			info, err := entry.Info()
 			if err != nil {
@@ -270,14 +270,14 @@ func TestMissingStoreDirectoryFails(t *testing.T) {
 	}
 }
 
-// TestMissingFiles checks the result for a stream without message blocks, for each response of the server.
+// TestMissingFiles checks the result of syncing a stream that has no message blocks, for each result of the LookupFunc.
 func TestMissingFiles(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name      string
 		kind      StreamKind
 		lookupErr error
-		isPurging bool // the block appears during the lookup
+		isPurging bool // if true, the missing block file is created during the stream lookup, as after a purge
 		want      error
 	}{
 		{name: "file stream", kind: FileStream, want: ErrFilesNotFound},

@@ -223,9 +223,10 @@ func (b *Bridge) filterBatch(sends []Send, now time.Time) (sendsToStore []Send, 
 	return sendsToStore, nil
 }
 
-// prepareBatch builds the NATS messages of a batch, and returns their stream, the messages and their size in bytes. It
-// counts the batch plus extraMessageCount messages against the stream's limit on unconfirmed messages. If the returned
-// stream is nil, prepareBatch has already called done.
+// prepareBatch builds the NATS messages of a batch. It returns their stream, the messages and their size in bytes.
+//
+// It reserves room in the stream's publish window for these messages and for extraMessageCount more. On failure it
+// calls done and returns a nil stream.
 func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
 	sends, err := b.filterBatch(sends, now)
 	size := 0

@@ -43,7 +43,7 @@ func sessionOf(c *session.Conn) *Session {
 	if c == nil || c.Transport() == traffic.Local {
 		return nil
 	}
-	return c.Handle().(*Session)
+	return c.HostHandle().(*Session)
 }
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can

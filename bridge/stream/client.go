@@ -260,7 +260,7 @@ type Stats struct {
 	Expired uint64
 	// Retries counts the retransmissions of messages and batches to be stored.
 	Retries uint64
-	// LostStreams counts how often a stream was deleted from outside natstomp, or lost messages in a server restart.
+	// LostStreams counts the streams that were deleted from outside natstomp or that lost messages in a server restart.
 	LostStreams uint64
 	// Drops counts the messages that a CorePublisher dropped because NATS was unavailable.
 	Drops uint64

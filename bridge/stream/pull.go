@@ -103,7 +103,7 @@ type puller struct {
 	// turnRequested is true while the puller waits for, or holds, permission to read one page of a backlog.
 	turnRequested bool
 	endTurn       func() // lets the next reader of a backlog start; nil unless this puller is admitted
-	pageRequested bool   // the puller has requested the page of backlog that it was admitted to read
+	pageRequested bool   // a large backlog is read in turns, and the pull for the current turn has been sent
 	lastActivity  time.Time
 	retryTimer    <-chan time.Time // if not nil, no pull is sent until it fires
 }

@@ -44,10 +44,10 @@ func DialWebSocketWithClient(client *http.Client, url string, header http.Header
 
 // webSocketConn adapts a WebSocket to net.Conn. A goroutine copies the incoming messages into a pipe.
 type webSocketConn struct {
-	net.Conn   // The reading end of the pipe.
-	pipeWriter net.Conn
-	ws         *websocket.Conn
-	receiver   sync.WaitGroup
+	net.Conn      // The reading end of the pipe.
+	pipeWriter    net.Conn
+	ws            *websocket.Conn
+	receiveLoopWG sync.WaitGroup
 
 	mu                sync.Mutex
 	invalidMessageErr error // Guarded by mu. Set when the server sends an invalid message.
@@ -56,7 +56,7 @@ type webSocketConn struct {
 func newWebSocketConn(ws *websocket.Conn) *webSocketConn {
 	s := &webSocketConn{ws: ws}
 	s.Conn, s.pipeWriter = net.Pipe()
-	s.receiver.Go(s.receiveLoop)
+	s.receiveLoopWG.Go(s.receiveLoop)
 	return s
 }
 
@@ -136,7 +136,7 @@ func (s *webSocketConn) SetWriteDeadline(time.Time) error { return nil }
 func (s *webSocketConn) Close() error {
 	err := s.ws.CloseNow()
 	_ = s.Conn.Close()
-	s.receiver.Wait()
+	s.receiveLoopWG.Wait()
 	return err
 }
 

@@ -24,7 +24,7 @@ const (
 	ScopeSubscribeReply                      // SUBSCRIBE to /reply, /temp-queue or /temp-topic
 	ScopeSubscribeUser                       // SUBSCRIBE to /user
 	ScopeSendTopic                           // SEND to a topic, a user or a reply destination
-	ScopeSendStored                          // SEND to /topic-store
+	ScopeSendTopicStore                      // SEND to /topic-store
 	ScopeSendQueue                           // SEND to a queue
 	ScopeSendBoundQueue                      // SEND to a queue listed in destinations.bindings
 	ScopeSendRequest                         // SEND to /command or /query
@@ -184,15 +184,15 @@ var unsupportedHeaders = []struct {
 		"a message is sent once, repeat the SEND",
 	},
 
-	{ScopeSendStored, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a stored topic does not suppress duplicates, use /queue"},
-	{ScopeSendStored, []string{"expires", "expiration"}, "messages of a stored topic are kept for store.max_age"},
+	{ScopeSendTopicStore, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a stored topic does not suppress duplicates, use /queue"},
+	{ScopeSendTopicStore, []string{"expires", "expiration"}, "messages of a stored topic are kept for store.max_age"},
 	{
-		ScopeSendStored,
+		ScopeSendTopicStore,
 		[]string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
 		"messages of a stored topic are not delayed, use /queue",
 	},
 	{
-		ScopeSendStored,
+		ScopeSendTopicStore,
 		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is stored once, repeat the SEND",
 	},

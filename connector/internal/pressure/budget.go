@@ -146,8 +146,8 @@ func (b *Budget) shortfall(w *waiter) int {
 	return b.reservedBytes + w.size - limit
 }
 
-// deficit returns how many bytes must be released, and since when they have been needed. If the Budget is over its
-// limit, the size is the excess. Otherwise it is the number of bytes that the first waiter lacks.
+// deficit returns how many bytes must be released and when the shortage began. If usage exceeds the limit, size is the
+// excess. Otherwise size is the number of bytes that the first waiting caller still needs.
 func (b *Budget) deficit() (size int, neededSince time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -20,7 +20,7 @@ type Queue struct {
 	slots        []Slot
 	headIndex    int       // the index in slots of the oldest pending slot
 	headNumber   uint64    // the slot number of slots[headIndex]
-	PendingBytes int       // the total Size of the pending slots
+	PendingBytes int       // signaled when completed slots leave the queue, and when the connection closes
 	SpaceFreed   sync.Cond // signaled by the connection after it pops slots, and when it closes
 }
 

@@ -73,8 +73,8 @@ func (s *subscription) clientID() string {
 // ID returns the id of the connection, which is unique across all nodes.
 func (c *Conn) ID() string { return c.id }
 
-// Handle returns the value that Env.NewHandle created for this connection.
-func (c *Conn) Handle() any { return c.hostHandle }
+// HostHandle returns the value that Env.NewHandle created for this connection.
+func (c *Conn) HostHandle() any { return c.hostHandle }
 
 // RemoteAddr returns the address of the client.
 func (c *Conn) RemoteAddr() net.Addr { return c.netConn.RemoteAddr() }

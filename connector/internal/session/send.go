@@ -171,7 +171,7 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
 			err = headers.CheckSupported(f, headers.ScopeSendBoundQueue)
 		}
 	case router.Store:
-		err = headers.CheckSupported(f, headers.ScopeSendStored)
+		err = headers.CheckSupported(f, headers.ScopeSendTopicStore)
 	case router.Commands, router.Queries:
 		return headers.CheckSupported(f, headers.ScopeSendRequest)
 	default:

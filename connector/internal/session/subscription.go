@@ -83,7 +83,7 @@ type subscription struct {
 	replacedBy              *subscription         // the explicit subscription that replaced this implicit subscription
 	lastMsgNum              uint64                // the number of the newest message; the last part of its message id
 	pendingAcks             map[uint64]pendingAck // deliveries that await the client's ack, by message number
-	ackFloor                uint64                // with ack:client, no message up to this number awaits an ack
+	ackFloor                uint64                // with ack:client, all deliveries numbered up to ackFloor are settled
 	unackedCount            int                   // the number of deliveries that still need an ack to JetStream
 	lastAckAt               time.Time             // when the client last sent an ACK or NACK
 	timedOutMsgNums         []uint64              // the numbers of messages whose ack timeout has expired

@@ -434,10 +434,10 @@ func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 
 // sendPlannedAcks sends the acks in unsentPlan, and then calls the Settled hook for every ack in fullPlan. The hooks
 // run last, so that they do not delay a redelivery.
-func (c *Conn) sendPlannedAcks(unsentPlan, fullPlan commitPlan, done func(error)) {
-	ackDone := stream.AfterAll(len(unsentPlan.acks)+1, done)
-	for i, ack := range unsentPlan.acks {
-		c.sendConfirmedAcks(ack, unsentPlan.deliveries[i], ackDone)
+func (c *Conn) sendPlannedAcks(remainingAcks, fullPlan commitPlan, done func(error)) {
+	ackDone := stream.AfterAll(len(remainingAcks.acks)+1, done)
+	for i, ack := range remainingAcks.acks {
+		c.sendConfirmedAcks(ack, remainingAcks.deliveries[i], ackDone)
 	}
 	for i, ack := range fullPlan.acks {
 		ack.notifySettled(fullPlan.deliveries[i])

@@ -77,10 +77,10 @@ func (l *loader) load(explicitFile string) (Loaded, error) {
 
 // sourceNames returns the sorted names of the variables (kind fromEnv) or flags (kind fromFlag) whose values are in
 // effect.
-func (l *loader) sourceNames(kind int) []string {
+func (l *loader) sourceNames(sourceKind int) []string {
 	var names []string
 	for _, s := range l.sources {
-		if s.kind == kind {
+		if s.kind == sourceKind {
 			names = append(names, s.name)
 		}
 	}

@@ -121,7 +121,7 @@ type accessRequest struct {
 	action   authz.Action
 	resource string
 	channel  string
-	words    []string // the request as the user wrote it
+	args     []string // the request as the user wrote it
 }
 
 // accessRequestSyntax describes the syntax of an access request, for error messages.
@@ -140,7 +140,7 @@ func parseAccessRequest(words []string, source *settings.Source) (request access
 	if request.action, ok = authz.ParseAction(words[0]); !ok {
 		return request, fmt.Errorf("action %q is not one of read, write", words[0])
 	}
-	request.words = words
+	request.args = words
 	if isDestination {
 		config, err := source.Config()
 		if err == nil {
@@ -170,7 +170,7 @@ func splitAccessRequest(text string) []string {
 	return []string{action, rest}
 }
 
-func (request accessRequest) String() string { return strings.Join(request.words, " ") }
+func (request accessRequest) String() string { return strings.Join(request.args, " ") }
 
 // explain returns the policy's decision on the request for the given session.
 func (request accessRequest) explain(session *authz.Session) authz.Explanation {

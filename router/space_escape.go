@@ -2,10 +2,9 @@ package router
 
 import "strings"
 
-// A NATS subject cannot contain a space, so a space in a channel is encoded as "%20". Text that already looks like an
-// encoded space gets an extra "25" after its "%": "%20" becomes "%2520", which in turn becomes "%252520". Other percent
-// signs are unchanged. Each subject thus corresponds to exactly one channel, and a native client that writes "%20"
-// addresses a space.
+// A NATS subject cannot contain a space, so a space in a channel is encoded as "%20". To keep the encoding reversible,
+// a literal "%20" is encoded as "%2520", a literal "%2520" as "%252520", and so on. Other percent signs are unchanged.
+// A native client therefore writes "%20" to address a space.
 
 // escapeSpaces returns channel as it appears in a NATS subject. It does not allocate unless channel contains a space or
 // a percent sign.

@@ -27,7 +27,8 @@ const (
 	// those that start with router.UserRoot, but contain the session ID in place of the user name.
 	sessionSubjectPrefix = "_natstomp.session."
 
-	// topicHeader holds the subject of a topic. The recipient's subscriptions to that topic also get the message.
+	// topicHeader is the name of the optional header that carries Message.Topic. If it is set, the recipient also gets
+	// the message on its subscriptions to that topic.
 	topicHeader = "Nats-Stomp-Topic"
 	// nodeHeader holds the ID of the sending node. That node ignores the message when it comes back from NATS, because
 	// it delivers to its own clients directly.

@@ -45,12 +45,12 @@ func perVersionDest(destination string) func(string) string {
 	return func(version string) string { return destination + "/v" + strings.ReplaceAll(version, ".", "") }
 }
 
-// subscriberFactory returns a function that connects a receiver and subscribes it to destination. nameValue holds extra
-// SUBSCRIBE headers as alternating names and values.
-func subscriberFactory(destination func(string) string, nameValue ...string) func(*headerTest, string) *rig.Client {
+// subscriberFactory returns a function that connects a receiver and subscribes it to destination. headerPairs holds
+// extra SUBSCRIBE headers as alternating names and values.
+func subscriberFactory(destination func(string) string, headerPairs ...string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version, "client-id", version)
-		c.SendWithReceipt("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, nameValue...)...)
+		c.SendWithReceipt("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, headerPairs...)...)
 		return c
 	}
 }

@@ -26,9 +26,9 @@ func TestAuditLog(t *testing.T) {
 		c.Authz.Policy = policy
 		c.Limits.Body, c.Limits.PendingBytes, c.Limits.Heartbeat = 256<<10, 256<<10, 200*time.Millisecond
 	})
-	loginAs := func(sub string, nameValue ...string) *rig.Client {
+	loginAs := func(sub string, headerPairs ...string) *rig.Client {
 		c := srv.dial(rig.DialOptions{})
-		c.Login(append(nameValue, "passcode", newToken(t, tokens.Values{"sub": sub}))...)
+		c.Login(append(headerPairs, "passcode", newToken(t, tokens.Values{"sub": sub}))...)
 		return c
 	}
 	clientByLogMessage := map[string]*rig.Client{} // the client that caused each audit message

@@ -47,19 +47,19 @@ func (srv *server) setUpExpiringSession(setup func(expiry time.Time, dial dialFu
 type dialFunc func(rig.DialOptions) *stompclient.Conn
 
 // connectWithToken sends CONNECT with the given headers and a token for user that is valid until expiry.
-func connectWithToken(t *testing.T, c *stompclient.Conn, user string, expiry time.Time, nameValue ...string) error {
+func connectWithToken(t *testing.T, c *stompclient.Conn, user string, expiry time.Time, headerPairs ...string) error {
 	t.Helper()
 	token := newToken(t, tokens.Values{"sub": user, "exp": expiry.Unix()})
-	_, err := c.Connect("1.2", append(nameValue, "passcode", token)...)
+	_, err := c.Connect("1.2", append(headerPairs, "passcode", token)...)
 	return err
 }
 
 // loginWithExpiringToken opens a session with a token that expires in a second or two, and returns the client and the
 // expiry time.
-func (srv *server) loginWithExpiringToken(transport, user string, nameValue ...string) (*rig.Client, time.Time) {
+func (srv *server) loginWithExpiringToken(transport, user string, headerPairs ...string) (*rig.Client, time.Time) {
 	srv.t.Helper()
 	return srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
-		return connectWithToken(srv.t, dial(rig.DialOptions{Listener: transport}), user, expiry, nameValue...)
+		return connectWithToken(srv.t, dial(rig.DialOptions{Listener: transport}), user, expiry, headerPairs...)
 	})
 }
 

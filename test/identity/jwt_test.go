@@ -35,9 +35,9 @@ type loginAttempt struct {
 	err      error
 }
 
-func (attempt *loginAttempt) connect(nameValue ...string) {
+func (attempt *loginAttempt) connect(headerPairs ...string) {
 	if attempt.conn, attempt.err = attempt.server.tryDial(attempt.opts); attempt.err == nil {
-		attempt.response, attempt.err = attempt.conn.Connect("1.2", nameValue...)
+		attempt.response, attempt.err = attempt.conn.Connect("1.2", headerPairs...)
 	}
 }
 

@@ -118,10 +118,10 @@ func (srv *server) closeAll() {
 }
 
 // login opens a session over TCP with the given CONNECT headers.
-func (srv *server) login(nameValue ...string) *rig.Client {
+func (srv *server) login(headerPairs ...string) *rig.Client {
 	srv.t.Helper()
 	c := srv.dial(rig.DialOptions{})
-	c.Login(nameValue...)
+	c.Login(headerPairs...)
 	return c
 }
 

@@ -16,12 +16,12 @@ import (
 )
 
 // failLogin sends a CONNECT with wrong credentials and returns how long the ERROR took.
-func (srv *server) failLogin(localAddr net.Addr, nameValue ...string) time.Duration {
+func (srv *server) failLogin(localAddr net.Addr, headerPairs ...string) time.Duration {
 	srv.t.Helper()
 	c := srv.dial(rig.DialOptions{LocalAddr: localAddr})
 	defer c.Close()
 	start := time.Now()
-	c.SendCommand("CONNECT", append(nameValue, "accept-version", "1.2")...)
+	c.SendCommand("CONNECT", append(headerPairs, "accept-version", "1.2")...)
 	c.ExpectError(auth.RefusedText)
 	return time.Since(start)
 }

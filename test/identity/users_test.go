@@ -161,9 +161,9 @@ func TestClientCertificate(t *testing.T) {
 	badPasscodeClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
 	badPasscodeClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
 	badPasscodeClient.ExpectError(auth.RefusedText)
-	roleNamedClient := srv.dial(dialOptionsWithCert("role:admin"))
-	roleNamedClient.SendCommand("CONNECT", "accept-version", "1.2")
-	roleNamedClient.ExpectError(auth.RefusedText)
+	clientWithRoleAsCertName := srv.dial(dialOptionsWithCert("role:admin"))
+	clientWithRoleAsCertName.SendCommand("CONNECT", "accept-version", "1.2")
+	clientWithRoleAsCertName.ExpectError(auth.RefusedText)
 	for name, cert := range map[string]tls.Certificate{
 		"an untrusted certificate": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", certExpiry),
 		"an expired certificate":   rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(-time.Second)),

@@ -64,7 +64,7 @@ func TestConnect(t *testing.T) {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			variants := connectVariants[c.String()]
-			reportedEvents := c.start(t, srv, "connect", options{Variants: variants}).wait(t)
+			reportedEvents := c.start(t, srv, "connect", options{Variants: variants}).waitUntilFinished(t)
 			for _, v := range variants {
 				headers := reportedEvents.expectOne(t, "connected", v.Name).Headers
 				version := v.Name[:3]
@@ -122,7 +122,7 @@ func TestFanOut(t *testing.T) {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			ch := uniqueChannel(t)
-			reportedEvents := c.start(t, srv, "fan_out", options{Channel: ch, Count: messageCount}).wait(t)
+			reportedEvents := c.start(t, srv, "fan_out", options{Channel: ch, Count: messageCount}).waitUntilFinished(t)
 			for _, version := range stompVersions {
 				messages := reportedEvents.filter("message", "sub-"+version)
 				checkBodies(t, messages, numberStrings(0, messageCount))
@@ -184,7 +184,7 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 	largeBody := bytes.Repeat([]byte("\x00\n\r\x00MESSAGE\n\n\xff\xfe:\\c"), 1<<20/16)[:1<<20]
 	bodies := [][]byte{allBytes, {}, largeBody, []byte("\x00"), []byte("\n"), []byte("h\u00e9llo \u4e16\u754c")}
 	ch := uniqueChannel(t)
-	reportedEvents := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).wait(t)
+	reportedEvents := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).waitUntilFinished(t)
 	for _, prefix := range []string{"/topic/", "/queue/"} {
 		var got [][]byte
 		for _, m := range reportedEvents.filter("message", "") {
@@ -216,7 +216,7 @@ func TestReceipts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
+		reportedEvents := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
 		var requestedReceipts, got []string
 		for _, e := range reportedEvents.filter("asked", "client") {
 			requestedReceipts = append(requestedReceipts, e.Text)
@@ -241,7 +241,7 @@ func TestSubscriptionActiveAfterReceipt(t *testing.T) {
 	srv := testserver.Start(t)
 	const messageCount = 50
 	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "live", options{Version: version, Channel: uniqueChannel(t), Count: messageCount}).wait(t)
+		reportedEvents := c.start(t, srv, "live", options{Version: version, Channel: uniqueChannel(t), Count: messageCount}).waitUntilFinished(t)
 		checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, messageCount))
 	})
 }
@@ -261,7 +261,7 @@ func TestHeartBeat(t *testing.T) {
 	}
 	for name, s := range sessionsByName {
 		t.Run(name, func(t *testing.T) {
-			reportedEvents := s.wait(t)
+			reportedEvents := s.waitUntilFinished(t)
 			heartBeatHeader, found := reportedEvents.expectOne(t, "connected", "client").Headers["heart-beat"]
 			heartBeatCounts := reportedEvents.expectOne(t, "idled", "client").Headers
 			receivedBeats, errIn := strconv.Atoi(heartBeatCounts["in"])
@@ -312,7 +312,7 @@ func TestNoHeartBeat(t *testing.T) {
 			case <-idleSession.done:
 			case <-time.After(idleDuration):
 			}
-			reportedEvents := idleSession.wait(t)
+			reportedEvents := idleSession.waitUntilFinished(t)
 			if got := reportedEvents.expectOne(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {
 				t.Errorf("heart-beat is %q, want 0,0", got)
 			}

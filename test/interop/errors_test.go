@@ -45,7 +45,7 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 	for _, f := range cases {
 		o.InvalidActions = append(o.InvalidActions, f.invalidAction)
 	}
-	reportedEvents := c.start(t, srv, "errors", o).wait(t)
+	reportedEvents := c.start(t, srv, "errors", o).waitUntilFinished(t)
 	for _, f := range cases {
 		e := reportedEvents.expectOne(t, "error", f.Name)
 		errorText := e.Headers["message"]

@@ -72,7 +72,7 @@ func TestHeaders(t *testing.T) {
 		}
 		// If a header is repeated, the first value wins.
 		sentHeaders = append(sentHeaders, headerPair{"x-repeated", "first"}, headerPair{"x-repeated", "second"})
-		reportedEvents := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sentHeaders}).wait(t)
+		reportedEvents := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sentHeaders}).waitUntilFinished(t)
 
 		for _, receiver := range stompVersions {
 			checkHeaders(t, c, version, receiver, reportedEvents.expectOne(t, "message", "sub-"+receiver).Headers, sentHeaders)

@@ -97,8 +97,8 @@ func TestMixed(t *testing.T) {
 					consumer.waitForEvents(t, "ready", 1)
 					p[0].start(t, srv, "publish", options{
 						Version: version, Destination: destination, Messages: sentMessages,
-					}).wait(t)
-					checkSamples(t, consumer.wait(t).filter("message", "consumer"), sentMessages, destination)
+					}).waitUntilFinished(t)
+					checkSamples(t, consumer.waitUntilFinished(t).filter("message", "consumer"), sentMessages, destination)
 				})
 			}
 		}
@@ -124,10 +124,10 @@ func TestMixedCompeting(t *testing.T) {
 	for n := range len(allClients) * messagesPerConsumer {
 		messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 	}
-	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
+	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).waitUntilFinished(t)
 	counts := newDeliveryCounter()
 	for _, s := range consumerSessions {
-		got := s.wait(t).filter("message", "consumer")
+		got := s.waitUntilFinished(t).filter("message", "consumer")
 		checkConsumeDuration(t, got)
 		for _, m := range got {
 			counts.add(m.Body, m.Headers["redelivered"] != "true")
@@ -167,7 +167,7 @@ func TestLostConsumer(t *testing.T) {
 			for n := range messageCount {
 				messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 			}
-			goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
+			goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).waitUntilFinished(t)
 			lostConsumer := tt.consumer.start(t, srv, "hold", options{Channel: ch, Count: messageCount})
 			lostConsumer.waitForEvents(t, "holding", 1)
 			replacementConsumer := goStomp{}.start(t, srv, "consume", options{
@@ -181,7 +181,7 @@ func TestLostConsumer(t *testing.T) {
 			if err := tt.breakConsumer(lostConsumer); err != nil {
 				t.Fatal(err)
 			}
-			got := replacementConsumer.wait(t).filter("message", "consumer")
+			got := replacementConsumer.waitUntilFinished(t).filter("message", "consumer")
 			checkDeliveries(t, got, numberStrings(0, messageCount), repeatInt(messageCount, 2)...)
 			// The server disconnects a hung consumer after two seconds without heart-beats.
 			minDelayMS, maxDelayMS := 0.0, float64(maxFailoverDelay.Milliseconds())

@@ -79,7 +79,7 @@ func TestNativeTopicSubscriber(t *testing.T) {
 		sentMessages := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
 		c.start(t, srv, "publish", options{
 			Version: version, Destination: "/topic/" + ch, Messages: sentMessages,
-		}).wait(t)
+		}).waitUntilFinished(t)
 		for i, want := range sentMessages {
 			got, err := sub.NextMsg(poll.Timeout)
 			if err != nil {
@@ -121,7 +121,7 @@ func TestNativeTopicPublisher(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := consumer.wait(t).filter("message", "consumer")
+		got := consumer.waitUntilFinished(t).filter("message", "consumer")
 		checkSamples(t, got, natsSamples(c, version), "/topic/"+ch)
 		for _, m := range got {
 			for _, name := range []string{"redelivered", "Nats-Msg-Id", "nats-msg-id"} {
@@ -159,7 +159,7 @@ func TestNativeQueuePublisher(t *testing.T) {
 				t.Fatalf("stored in stream %q, want %q", ack.Stream, want)
 			}
 		}
-		got := consumer.wait(t).filter("message", "consumer")
+		got := consumer.waitUntilFinished(t).filter("message", "consumer")
 		checkSamples(t, got, natsSamples(c, version), "/queue/"+ch)
 		for _, m := range got {
 			if redeliveredHeader, found := m.Headers["redelivered"]; found || m.Headers["x-delivery-count"] != "1" {
@@ -179,7 +179,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 		sentMessages := natsSamples(c, version)
 		c.start(t, srv, "publish", options{
 			Version: version, Destination: "/queue/" + ch, Messages: sentMessages,
-		}).wait(t)
+		}).waitUntilFinished(t)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
@@ -220,7 +220,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 		if err := m.Nak(); err != nil {
 			t.Fatal(err)
 		}
-		checkDeliveries(t, consumer.wait(t).filter("message", "consumer"), []string{"requeued"}, 2)
+		checkDeliveries(t, consumer.waitUntilFinished(t).filter("message", "consumer"), []string{"requeued"}, 2)
 		info, err := queueConsumer.Info(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -284,7 +284,7 @@ func TestNativeCompeting(t *testing.T) {
 		t.Fatalf("the native consumer: %v", err)
 	}
 	for _, s := range consumerSessions {
-		got := s.wait(t).filter("message", "consumer")
+		got := s.waitUntilFinished(t).filter("message", "consumer")
 		checkConsumeDuration(t, got)
 		for _, m := range got {
 			counts.add(m.Body, m.Headers["redelivered"] != "true")
@@ -323,13 +323,13 @@ func TestNativeWildcard(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := multiTokenSub.wait(t).filter("message", "consumer")
+		got := multiTokenSub.waitUntilFinished(t).filter("message", "consumer")
 		checkBodies(t, got, []string{"a", "a.b", "a.b.c"})
 		for i, want := range []string{"a", "a/b", "a/b/c"} {
 			if got, want := got[i].Headers["destination"], "/topic/"+ch+"/"+want; got != want {
 				t.Errorf("destination is %q, want %q", got, want)
 			}
 		}
-		checkBodies(t, singleTokenSub.wait(t).filter("message", "consumer"), []string{"a.b"})
+		checkBodies(t, singleTokenSub.waitUntilFinished(t).filter("message", "consumer"), []string{"a.b"})
 	})
 }

@@ -76,7 +76,7 @@ func testAckModes(t *testing.T, srv *testserver.Server, c client, version string
 	if version == "1.0" {
 		modes = modes[:2]
 	}
-	reportedEvents := c.start(t, srv, "ack_modes", options{Version: version, Channel: uniqueChannel(t), AckModes: modes}).wait(t)
+	reportedEvents := c.start(t, srv, "ack_modes", options{Version: version, Channel: uniqueChannel(t), AckModes: modes}).waitUntilFinished(t)
 	requeuedBodiesByMode := map[string][]string{"client": numberStrings(5, 10), "client-individual": {"0", "2", "4", "6", "8"}}
 	for _, mode := range modes {
 		firstDeliveries := reportedEvents.filter("message", "first:"+mode)
@@ -121,7 +121,7 @@ func TestCompetingConsumers(t *testing.T) {
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		reportedEvents := c.start(t, srv, "competing", options{
 			Version: version, Channel: uniqueChannel(t), Count: messageCount, ConsumerCount: consumerCount,
-		}).wait(t)
+		}).waitUntilFinished(t)
 		var allBodies []string
 		for n := range consumerCount {
 			got := reportedEvents.filter("message", "consumer-"+strconv.Itoa(n))
@@ -169,7 +169,7 @@ func TestNack(t *testing.T) {
 	}
 	for name, s := range sessionsByName {
 		t.Run(name, func(t *testing.T) {
-			reportedEvents := s.wait(t)
+			reportedEvents := s.waitUntilFinished(t)
 			messages := reportedEvents.filter("message", "consumer")
 			checkDeliveries(t, messages, []string{"a", "b", "a", "a"}, 1, 1, 2, 3)
 			nacks := reportedEvents.filter("nack", "consumer")
@@ -205,7 +205,7 @@ func TestReconnectWithUnacked(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
+		reportedEvents := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
 		checkDeliveries(t, reportedEvents.filter("message", "first"), numberStrings(0, 10), repeatInt(10, 1)...)
 		secondConnMessages := reportedEvents.filter("message", "second")
 		checkDeliveries(t, secondConnMessages, append(numberStrings(3, 10), "end"), append(repeatInt(7, 2), 1)...)
@@ -232,7 +232,7 @@ func testTransactions(t *testing.T, srv *testserver.Server, c client, version st
 	}
 	ch := uniqueChannel(t)
 	reportedEvents := c.start(t, srv, "transactions",
-		options{Version: version, Channel: ch, UnackedCount: len(unackedBodies)}).wait(t)
+		options{Version: version, Channel: ch, UnackedCount: len(unackedBodies)}).waitUntilFinished(t)
 	for _, destination := range []string{"/queue/" + ch + "/queue", "/topic/" + ch + "/topic"} {
 		var got events
 		for _, m := range reportedEvents.filter("message", "consumer") {

@@ -116,7 +116,7 @@ func TestMicroServiceAnswers(t *testing.T) {
 			}
 			es := c.start(t, srv, "request", options{
 				Version: version, Destination: "/" + pattern + "/" + ch, ReplyTo: "/reply/double", Count: rpcRequestCount,
-			}).wait(t)
+			}).waitUntilFinished(t)
 			checkReplies(t, es, func(n int) (string, map[string]string) {
 				wantExecutedHeader := map[string]string{"query even": "", "query odd": "", "command even": "true", "command odd": "false"}
 				if n%2 == 1 {
@@ -153,7 +153,7 @@ func TestClientRepliesToNative(t *testing.T) {
 				t.Errorf("request %d: got %q with the headers %v, want %q with by", n, got, m.Header, want)
 			}
 		}
-		responder.wait(t)
+		responder.waitUntilFinished(t)
 		start := time.Now()
 		if _, err := nc.Request("stomp.query."+toSubject(ch), nil, poll.Timeout); !errors.Is(err, nats.ErrNoResponders) || time.Since(start) > poll.Timeout/2 {
 			t.Errorf("after the responder left: got %v after %v, want %v at once", err, time.Since(start), nats.ErrNoResponders)
@@ -175,8 +175,8 @@ func TestClientsReplyToEachOther(t *testing.T) {
 					ch := uniqueChannel(t)
 					responderSession := responder.start(t, srv, "respond", options{Destination: pattern + ch, Count: rpcRequestCount})
 					responderSession.waitForEvents(t, "ready", 1)
-					es := requester.start(t, srv, "request", options{Destination: pattern + ch, ReplyTo: replyDest, Count: rpcRequestCount}).wait(t)
-					for _, e := range responderSession.wait(t).filter("message", "responder") {
+					es := requester.start(t, srv, "request", options{Destination: pattern + ch, ReplyTo: replyDest, Count: rpcRequestCount}).waitUntilFinished(t)
+					for _, e := range responderSession.waitUntilFinished(t).filter("message", "responder") {
 						if replyTo := e.Headers["reply-to"]; !strings.HasPrefix(replyTo, "/reply/") || strings.Contains(replyTo, "mine") {
 							t.Errorf("got reply-to %q, want an opaque address", replyTo)
 						}
@@ -208,8 +208,8 @@ func TestImplicitReplyAddress(t *testing.T) {
 		destination, replyDest := "/"+pattern+"/"+uniqueChannel(t), "/temp-queue/answers"
 		responderSession := goStomp{}.start(t, srv, "respond", options{Destination: destination, Count: rpcRequestCount})
 		responderSession.waitForEvents(t, "ready", 1)
-		es := c.start(t, srv, "request_implicitly", options{Destination: destination, ReplyTo: replyDest, Count: rpcRequestCount}).wait(t)
-		responderSession.wait(t)
+		es := c.start(t, srv, "request_implicitly", options{Destination: destination, ReplyTo: replyDest, Count: rpcRequestCount}).waitUntilFinished(t)
+		responderSession.waitUntilFinished(t)
 		want := map[string]bool{}
 		for n := range rpcRequestCount {
 			want[fmt.Sprintf("%d%d", n, n)] = true

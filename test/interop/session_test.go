@@ -88,9 +88,9 @@ func (s *session) waitForEvents(t *testing.T, kind string, count int) events {
 	}
 }
 
-// wait waits for the scenario to finish and returns all its events. It fails the test if the scenario fails or times
-// out.
-func (s *session) wait(t *testing.T) events {
+// waitUntilFinished waits for the scenario to finish and returns all its events. It fails the test if the scenario
+// fails or times out.
+func (s *session) waitUntilFinished(t *testing.T) events {
 	t.Helper()
 	timeout := time.NewTimer(2 * poll.Timeout)
 	defer timeout.Stop()

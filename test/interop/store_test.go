@@ -18,11 +18,11 @@ func TestStoreReplay(t *testing.T) {
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		ch := uniqueChannel(t)
 		sentMessages := natsSamples(c, version)
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).wait(t)
+		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).waitUntilFinished(t)
 		got := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: len(sentMessages),
 			Headers: []headerPair{{"x-start", "first"}},
-		}).wait(t).filter("message", "consumer")
+		}).waitUntilFinished(t).filter("message", "consumer")
 		checkSamples(t, got, sentMessages, "/topic-store/"+ch)
 		for _, m := range got {
 			if m.Headers["x-seq"] == "" || m.Headers["timestamp"] == "" || m.Headers["redelivered"] != "" {
@@ -48,11 +48,11 @@ func TestStoreDurable(t *testing.T) {
 				sentMessages = append(sentMessages, outgoingMessage{Body: []byte(body)})
 			}
 			publishOptions := options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages[:3]}
-			c.start(t, srv, "publish", publishOptions).wait(t)
-			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(0, 3))
+			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
+			checkBodies(t, c.start(t, srv, "consume", consumeOptions).waitUntilFinished(t).filter("message", "consumer"), numberStrings(0, 3))
 			publishOptions.Messages = sentMessages[3:]
-			c.start(t, srv, "publish", publishOptions).wait(t)
-			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(3, 6))
+			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
+			checkBodies(t, c.start(t, srv, "consume", consumeOptions).waitUntilFinished(t).filter("message", "consumer"), numberStrings(3, 6))
 		}
 	})
 }
@@ -69,15 +69,15 @@ func TestTopicDurable(t *testing.T) {
 			publishOptions := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
 			firstConsumer := c.start(t, srv, "consume", consumeOptions)
 			firstConsumer.waitForEvents(t, "ready", 1)
-			c.start(t, srv, "publish", publishOptions).wait(t)
-			checkBodies(t, firstConsumer.wait(t).filter("message", "consumer"), numberStrings(0, 1))
+			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
+			checkBodies(t, firstConsumer.waitUntilFinished(t).filter("message", "consumer"), numberStrings(0, 1))
 			publishOptions.Messages = nil
 			for _, body := range numberStrings(1, 5) {
 				publishOptions.Messages = append(publishOptions.Messages, outgoingMessage{Body: []byte(body)})
 			}
-			c.start(t, srv, "publish", publishOptions).wait(t)
+			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
 			consumeOptions.Count = 4
-			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(1, 5))
+			checkBodies(t, c.start(t, srv, "consume", consumeOptions).waitUntilFinished(t).filter("message", "consumer"), numberStrings(1, 5))
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestNativeStorePublisher(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := consumer.wait(t).filter("message", "consumer")
+		got := consumer.waitUntilFinished(t).filter("message", "consumer")
 		checkSamples(t, got, append(natsSamples(c, version), natsSamples(c, version)...), "/topic-store/"+ch)
 	})
 }
@@ -127,7 +127,7 @@ func TestNativeStoreConsumer(t *testing.T) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
 		sentMessages := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).wait(t)
+		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).waitUntilFinished(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
 		orderedConsumer, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + toSubject(ch)}})
@@ -167,7 +167,7 @@ func TestNativeStoreDurable(t *testing.T) {
 			}
 		}
 		publish("0")
-		checkBodies(t, consumer.wait(t).filter("message", "consumer"), []string{"0"})
+		checkBodies(t, consumer.waitUntilFinished(t).filter("message", "consumer"), []string{"0"})
 
 		publish("1")
 		publish("2")
@@ -181,7 +181,7 @@ func TestNativeStoreDurable(t *testing.T) {
 		if err := m.DoubleAck(ctx); err != nil {
 			t.Fatal(err)
 		}
-		checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), []string{"2"})
+		checkBodies(t, c.start(t, srv, "consume", consumeOptions).waitUntilFinished(t).filter("message", "consumer"), []string{"2"})
 	})
 }
 

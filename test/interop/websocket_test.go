@@ -46,7 +46,7 @@ func TestWebSocketMessages(t *testing.T) {
 		forClients(t, webSocketClients, []string{tt.name}, func(t *testing.T, c client, _ string) {
 			reportedEvents := c.start(t, srv, "bodies", options{
 				Channel: strings.ReplaceAll(uniqueChannel(t), "_", "-"), Bodies: tt.bodies, ChunkSize: tt.chunkSize, Binary: tt.binary,
-			}).wait(t)
+			}).waitUntilFinished(t)
 			got := reportedEvents.filter("message", "client")
 			if len(got) != 2*len(tt.bodies) {
 				t.Fatalf("%d messages, want %d", len(got), 2*len(tt.bodies))
@@ -88,10 +88,10 @@ func TestOrigin(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, tt.args...)
-			reportedEvents := tt.allowedPage.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).wait(t)
+			reportedEvents := tt.allowedPage.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).waitUntilFinished(t)
 			checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 3))
 
-			reportedEvents = tt.rejectedPage.start(t, srv, "refused", options{}).wait(t)
+			reportedEvents = tt.rejectedPage.start(t, srv, "refused", options{}).waitUntilFinished(t)
 			reportedEvents.expectOne(t, "refused", "client")
 			if closeReason := reportedEvents.expectOne(t, "disconnected", "client").Text; closeReason != "close 1006" {
 				t.Errorf("the connection ended with %q, want close 1006", closeReason)
@@ -129,7 +129,7 @@ func TestOldBrowserClients(t *testing.T) {
 		tests := map[string]func(*testing.T, *testserver.Server, client, string){
 			"ack modes": testAckModes, "transactions": testTransactions, "errors": testErrors,
 			"live": func(t *testing.T, srv *testserver.Server, c client, version string) {
-				reportedEvents := c.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 20}).wait(t)
+				reportedEvents := c.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 20}).waitUntilFinished(t)
 				checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 20))
 				checkUpgrade(t, reportedEvents, "subscriber", tt.subprotocol)
 				if got := reportedEvents.expectOne(t, "connected", "subscriber").Headers["version"]; got != version {

@@ -85,8 +85,8 @@ func processJob(srv *testserver.Server) (job int, err error) {
 	sendFrames := func(queue string) []stompclient.Frame {
 		return slices.Repeat([]stompclient.Frame{rig.Send(queue, fmt.Sprintf("%s|%1000s", input.Body, ""), "transaction", "t")}, messagesPerQueue)
 	}
-	txFrame := func(command string, nameValue ...string) []stompclient.Frame {
-		return []stompclient.Frame{rig.Frame(command, append(nameValue, "transaction", "t")...)}
+	txFrame := func(command string, headerPairs ...string) []stompclient.Frame {
+		return []stompclient.Frame{rig.Frame(command, append(headerPairs, "transaction", "t")...)}
 	}
 	for _, f := range slices.Concat(
 		txFrame("BEGIN"), txFrame("ACK", "id", input.Get("ack")), sendFrames(leftQueue), sendFrames(rightQueue), txFrame("COMMIT"),

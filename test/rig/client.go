@@ -21,21 +21,21 @@ func NewClient(tb testing.TB, conn *stompclient.Conn) *Client {
 	return &Client{conn, tb}
 }
 
-// Connect opens a STOMP 1.2 session to addr. nameValue holds extra CONNECT headers as alternating names and values.
-func Connect(tb testing.TB, addr string, nameValue ...string) *Client {
+// Connect opens a STOMP 1.2 session to addr. headerPairs holds extra CONNECT headers as alternating names and values.
+func Connect(tb testing.TB, addr string, headerPairs ...string) *Client {
 	tb.Helper()
-	return ConnectVersion(tb, addr, "1.2", nameValue...)
+	return ConnectVersion(tb, addr, "1.2", headerPairs...)
 }
 
 // ConnectVersion is like [Connect], but sends version as the accept-version header.
-func ConnectVersion(tb testing.TB, addr, version string, nameValue ...string) *Client {
+func ConnectVersion(tb testing.TB, addr, version string, headerPairs ...string) *Client {
 	tb.Helper()
 	conn, err := stompclient.Dial(addr)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	c := NewClient(tb, conn)
-	if _, err := c.Connect(version, nameValue...); err != nil {
+	if _, err := c.Connect(version, headerPairs...); err != nil {
 		tb.Fatal(err)
 	}
 	return c
@@ -43,12 +43,12 @@ func ConnectVersion(tb testing.TB, addr, version string, nameValue ...string) *C
 
 // Open is like [Connect], but returns an error instead of failing the test, so any goroutine may call it. The caller
 // must close the connection.
-func Open(addr string, nameValue ...string) (*stompclient.Conn, error) {
+func Open(addr string, headerPairs ...string) (*stompclient.Conn, error) {
 	c, err := stompclient.Dial(addr)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.Connect("1.2", nameValue...); err != nil {
+	if _, err := c.Connect("1.2", headerPairs...); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
@@ -56,9 +56,9 @@ func Open(addr string, nameValue ...string) (*stompclient.Conn, error) {
 }
 
 // Login sends CONNECT for STOMP 1.2 with the extra headers, and returns the CONNECTED frame.
-func (c *Client) Login(nameValue ...string) stompclient.Frame {
+func (c *Client) Login(headerPairs ...string) stompclient.Frame {
 	c.tb.Helper()
-	f, err := c.Connect("1.2", nameValue...)
+	f, err := c.Connect("1.2", headerPairs...)
 	if err != nil {
 		c.tb.Fatal(err)
 	}
@@ -66,9 +66,9 @@ func (c *Client) Login(nameValue ...string) stompclient.Frame {
 }
 
 // SendCommand builds a frame with [Frame] and sends it.
-func (c *Client) SendCommand(command string, nameValue ...string) {
+func (c *Client) SendCommand(command string, headerPairs ...string) {
 	c.tb.Helper()
-	c.SendFrame(Frame(command, nameValue...))
+	c.SendFrame(Frame(command, headerPairs...))
 }
 
 // SendFrame sends a frame.
@@ -88,9 +88,9 @@ func (c *Client) SendRaw(text string) {
 }
 
 // SendWithReceipt is like [Client.SendCommand], but requests a receipt and expects it as the next frame.
-func (c *Client) SendWithReceipt(command string, nameValue ...string) {
+func (c *Client) SendWithReceipt(command string, headerPairs ...string) {
 	c.tb.Helper()
-	c.SendFrameWithReceipt(Frame(command, nameValue...))
+	c.SendFrameWithReceipt(Frame(command, headerPairs...))
 }
 
 // SendFrameWithReceipt is like [Client.SendFrame], but requests a receipt and expects it as the next frame.
@@ -102,15 +102,15 @@ func (c *Client) SendFrameWithReceipt(f stompclient.Frame) {
 }
 
 // Publish sends a SEND frame without waiting for a receipt.
-func (c *Client) Publish(destination, body string, nameValue ...string) {
+func (c *Client) Publish(destination, body string, headerPairs ...string) {
 	c.tb.Helper()
-	c.SendFrame(Send(destination, body, nameValue...))
+	c.SendFrame(Send(destination, body, headerPairs...))
 }
 
 // Subscribe subscribes and waits for the receipt.
-func (c *Client) Subscribe(id, destination string, nameValue ...string) {
+func (c *Client) Subscribe(id, destination string, headerPairs ...string) {
 	c.tb.Helper()
-	c.SendFrameWithReceipt(Subscribe(id, destination, nameValue...))
+	c.SendFrameWithReceipt(Subscribe(id, destination, headerPairs...))
 }
 
 // ReadAny returns the next frame, whatever its command is.

@@ -134,13 +134,13 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, produc
 	for n := 0; ; n++ {
 		var bodies []string
 		var frames []byte
-		addMessage := func(nameValue ...string) {
+		addMessage := func(headerPairs ...string) {
 			body := fmt.Sprintf("%s message %d.%d", producerName, n, len(bodies))
 			delay := r.IntN(maxDelayMillis) + 1
 			tracker.recordSend(body, time.Now().Add(time.Duration(delay)*time.Millisecond))
 			bodies = append(bodies, body)
-			nameValue = append(nameValue, "x-delay", strconv.Itoa(delay))
-			frames = append(frames, rig.Send(queue, []byte(body), nameValue...).Encode("1.2")...)
+			headerPairs = append(headerPairs, "x-delay", strconv.Itoa(delay))
+			frames = append(frames, rig.Send(queue, []byte(body), headerPairs...).Encode("1.2")...)
 		}
 		receipt := fmt.Sprint("r", n)
 		switch n % 4 {

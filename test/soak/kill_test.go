@@ -42,7 +42,7 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	r := rand.New(rand.NewPCG(1, 2)) // The seed can be fixed, because goroutine scheduling already makes every run different.
 	for round := range killCount() {
 		h.receiptCount(true)
-		group := startKillLoad(srv, h, round)
+		loadClients := startKillLoad(srv, h, round)
 		minReceipts := 100 + r.IntN(1_000)
 		poll.Until(t, func() error {
 			if n := h.receiptCount(false); n < minReceipts {
@@ -53,7 +53,7 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 		srv.Kill()
 		// Wait until all clients have read what is left in their sockets. Otherwise a redelivery after the restart
 		// could be recorded before the first delivery.
-		if err := group.wait(); err != nil {
+		if err := loadClients.wait(); err != nil {
 			t.Fatal(err)
 		}
 		if err := srv.Restart(); err != nil {

@@ -33,11 +33,11 @@ func (w *worker) subscribeAtRandom() {
 	w.subscribe("prefetch-count", strconv.Itoa(1+w.model.rand.IntN(60)))
 }
 
-func (w *worker) subscribe(nameValue ...string) {
+func (w *worker) subscribe(headerPairs ...string) {
 	if w.conn == nil {
 		w.conn = rig.Connect(w.model.t, w.model.srv.ListenerAddr("tcp"))
 	}
-	w.sendStep(rig.Subscribe("s", modelQueue, append(nameValue, "ack", w.ackMode)...))
+	w.sendStep(rig.Subscribe("s", modelQueue, append(headerPairs, "ack", w.ackMode)...))
 }
 
 // sendStep buffers f and counts it as a step of the test.
@@ -265,9 +265,9 @@ func (w *worker) ackOrNackAtRandom(transaction string) (updateModel func()) {
 // acknowledge sends an ACK or NACK for a random unacked message. It returns a function that applies the result to the
 // model. If transaction is empty, acknowledge has already called that function. Otherwise the caller must call it on
 // commit.
-func (w *worker) acknowledge(command, transaction string, nameValue ...string) (updateModel func()) {
+func (w *worker) acknowledge(command, transaction string, headerPairs ...string) (updateModel func()) {
 	i := w.model.rand.IntN(len(w.unacked))
-	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, nameValue...)...)
+	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, headerPairs...)...)
 	firstIndex := i
 	if w.ackMode == "client" {
 		firstIndex = 0
@@ -280,7 +280,7 @@ func (w *worker) acknowledge(command, transaction string, nameValue ...string) (
 			case command == "ACK":
 				w.model.markDone(msg.modelMessage, "it is acknowledged")
 				continue
-			case slices.Contains(nameValue, "requeue"):
+			case slices.Contains(headerPairs, "requeue"):
 				msg.isRejected = true
 			default:
 				msg.lastFailure = "nack"

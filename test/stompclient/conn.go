@@ -41,9 +41,10 @@ func (c *Conn) NetConn() net.Conn { return c.nc }
 func (c *Conn) Version() string { return c.version }
 
 // Connect sends CONNECT and returns the CONNECTED frame. It omits the accept-version header if acceptVersion is empty.
-// nameValue holds extra headers as alternating names and values. Any other response, or none within 10 s, is an error.
-func (c *Conn) Connect(acceptVersion string, nameValue ...string) (Frame, error) {
-	f := New("CONNECT", nameValue...)
+// headerPairs holds extra headers as alternating names and values. Any other response, or none within 10 s, is an
+// error.
+func (c *Conn) Connect(acceptVersion string, headerPairs ...string) (Frame, error) {
+	f := New("CONNECT", headerPairs...)
 	if acceptVersion != "" {
 		f.Headers = append(f.Headers, Header{"accept-version", acceptVersion})
 	}

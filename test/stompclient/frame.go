@@ -17,15 +17,15 @@ type Frame struct {
 	Body    []byte
 }
 
-// New returns a frame with the given command and headers. nameValue holds alternating names and values, and New panics
-// if its length is odd.
-func New(command string, nameValue ...string) Frame {
-	if len(nameValue)%2 != 0 {
+// New returns a frame with the given command and headers. headerPairs holds alternating names and values, and New
+// panics if its length is odd.
+func New(command string, headerPairs ...string) Frame {
+	if len(headerPairs)%2 != 0 {
 		panic("stompclient: a header name without a value")
 	}
 	f := Frame{Command: command}
-	for i := 0; i < len(nameValue); i += 2 {
-		f.Headers = append(f.Headers, Header{nameValue[i], nameValue[i+1]})
+	for i := 0; i < len(headerPairs); i += 2 {
+		f.Headers = append(f.Headers, Header{headerPairs[i], headerPairs[i+1]})
 	}
 	return f
 }

@@ -18,8 +18,8 @@ type trackedDir struct {
 	shouldSync func(name string) bool // selects the files that must be synced
 
 	infoAtLastListing os.FileInfo // the directory's metadata at the last listing; nil before the first listing
-	// listingValid is true if fileNames can be trusted while the directory's metadata is unchanged. That requires that
-	// all listed files were synced, and that any later change gives the directory a new modification time.
+	// listingValid means that fileNames can be reused until the directory's metadata changes. It is false if a listed
+	// file could not be synced, or if the modification time is too recent to reveal another change.
 	listingValid   bool
 	fileNames      []string               // the selected files, with the newest block last
 	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// maxRefusals is the number of distinct ERROR frames (refusals) that a node remembers for the admin API.
-const maxRefusals = 100
+// maxRememberedRefusals is the number of distinct ERROR frames (refusals) that a node remembers for the admin API.
+const maxRememberedRefusals = 100
 
 // Refusal describes an ERROR frame that was sent to a client one or more times.
 type Refusal struct {
@@ -48,7 +48,7 @@ func (l *Refusals) Add(r Refusal) {
 		r.Count += l.list[i].Count
 		l.list = slices.Delete(l.list, i, i+1)
 	}
-	l.list = slices.Insert(l.list[:min(len(l.list), maxRefusals-1)], 0, r)
+	l.list = slices.Insert(l.list[:min(len(l.list), maxRememberedRefusals-1)], 0, r)
 }
 
 // List returns a copy of the refusals, newest first.

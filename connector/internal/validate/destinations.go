@@ -164,8 +164,8 @@ func (v *validator) checkQueuePattern(path, pattern string) {
 	}
 }
 
-// invalidQueueReason returns the reason why channel is not a valid queue name, or "" if it is valid. The caller has
-// replaced any wildcards in channel. The reason quotes configuredName, the text from the configuration.
+// invalidQueueReason returns the reason why channel is not a valid queue name, or "" if it is valid. The channel must
+// not contain wildcards. configuredName is the original text from the configuration and is only used in the message.
 func (v *validator) invalidQueueReason(configuredName, channel string) string {
 	if channel == "" {
 		return "is empty"

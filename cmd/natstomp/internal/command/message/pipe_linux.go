@@ -31,8 +31,8 @@ func newOutputPipe(w io.Writer) *outputPipe {
 	}
 	p := &outputPipe{int(f.Fd())}
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETPIPE_SZ, os.Getpagesize()); err != nil {
-		// Shrinking fails if the pipe already holds more than a page. Without a one-page buffer, sub cannot detect that
-		// the pipe is empty, so it treats the output as an ordinary file.
+		// Shrinking fails if the pipe already holds more than a page. A larger pipe can be writable without being
+		// empty, so the output is then treated as an ordinary file.
 		return nil
 	}
 	return p

@@ -10,7 +10,7 @@ import (
 // authFailureCodes lists the label values of the metric that counts failed logins.
 var authFailureCodes = []string{
 	auth.CodePasscode, auth.CodeNoToken, auth.CodeMalformed, auth.CodeKey, auth.CodeSignature,
-	auth.CodeExpired, auth.CodeEarly, auth.CodeClaims, auth.CodeIdentity, auth.CodeUnavailable,
+	auth.CodeExpired, auth.CodeEarly, auth.CodeClaims, auth.CodeInvalidIdentity, auth.CodeUnavailable,
 }
 
 // newMetrics creates the server's Prometheus metrics.

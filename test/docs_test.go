@@ -64,13 +64,13 @@ func TestDocumentedDefaults(t *testing.T) {
 		defaults[m[1]] = m[2]
 	}
 	const key, value = "`([a-z_]+\\.[a-z_.]+)`", `(\d[\d,]*(?: (?:KiB|MiB|GiB|octets|ms|s|min|minutes|h)\b)?)`
-	found := 0
+	checkedDefaults := 0
 	check := func(page, key, value string) {
 		want, ok := defaults[key]
 		if !ok {
 			return // The setting has no default.
 		}
-		found++
+		checkedDefaults++
 		if got := strings.NewReplacer(",", "", " octets", "", " minutes", "m", " min", "m", " ", "").Replace(value); got != want {
 			t.Errorf("%s: the default of %s is %s, not %s", page, key, want, value)
 		}
@@ -91,8 +91,8 @@ func TestDocumentedDefaults(t *testing.T) {
 			check(page, m[2], m[1])
 		}
 	}
-	if found < 20 {
-		t.Errorf("only %d defaults were found", found)
+	if checkedDefaults < 20 {
+		t.Errorf("only %d defaults were found", checkedDefaults)
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package redo makes operations atomic that span several JetStream streams, or that combine publishes with acks.
 // JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends to
-// several streams or contains ACKs, for moving a message to its dead-letter queue, and for redriving it.
+// several streams or combines SENDs with ACKs, for moving a message to its dead-letter queue, and for redriving it.
 //
 // It works like a redo log. [Log.Commit] takes a [Transaction] through these steps:
 //

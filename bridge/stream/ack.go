@@ -197,9 +197,9 @@ func AfterAll(n int, done func(error)) func(error) {
 			errs = append(errs, err)
 		}
 		n--
-		isLastCall := n == 0
+		allResultsReceived := n == 0
 		mu.Unlock()
-		if isLastCall {
+		if allResultsReceived {
 			done(errors.Join(errs...))
 		}
 	}

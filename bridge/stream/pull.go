@@ -102,8 +102,8 @@ type puller struct {
 	pullsExceedCredit  bool // more messages are requested than the receiver has credit for
 	// turnRequested is true while the puller waits for, or holds, permission to read one page of a backlog.
 	turnRequested bool
-	endTurn       func() // lets the next reader of a backlog start; nil unless this puller is admitted
-	pageRequested bool   // a large backlog is read in turns, and the pull for the current turn has been sent
+	endTurn       func() // ends this puller's turn to read a large backlog; nil if it has no turn
+	pageRequested bool   // the pull for the current turn has been sent
 	lastActivity  time.Time
 	retryTimer    <-chan time.Time // if not nil, no pull is sent until it fires
 }

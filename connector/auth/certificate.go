@@ -14,7 +14,7 @@ func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 	// Parse the raw subject instead of using cert.Subject, which would reorder the attributes of the name.
 	var subject pkix.RDNSequence
 	if rest, err := asn1.Unmarshal(cert.RawSubject, &subject); err != nil || len(rest) > 0 {
-		return Identity{}, newRefusedError(CodeIdentity, "certificate: no distinguished name")
+		return Identity{}, newRefusedError(CodeInvalidIdentity, "certificate: no distinguished name")
 	}
 	name := subject.String()
 	switch {
@@ -26,7 +26,7 @@ func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 		name = cert.DNSNames[0]
 	}
 	if err := CheckName(name); err != nil {
-		return Identity{}, newRefusedError(CodeIdentity, "certificate: the name "+err.Error())
+		return Identity{}, newRefusedError(CodeInvalidIdentity, "certificate: the name "+err.Error())
 	}
 	return Identity{Name: name, Expires: cert.NotAfter, Source: SourceCertificate}, nil
 }

@@ -23,7 +23,7 @@ func (c claims) time(name string) time.Time {
 // refused and the remaining claims are not tried.
 func (c claims) clientName(claimNames []string) (string, error) {
 	if c.isRefreshToken() {
-		return "", newRefusedError(CodeIdentity, "token: it is for the issuer, not for us")
+		return "", newRefusedError(CodeInvalidIdentity, "token: it is for the issuer, not for us")
 	}
 	for _, claim := range claimNames {
 		value, ok := c[claim]
@@ -32,14 +32,14 @@ func (c claims) clientName(claimNames []string) (string, error) {
 		}
 		name, ok := value.(string)
 		if !ok {
-			return "", newRefusedError(CodeIdentity, "token: the identity is no text")
+			return "", newRefusedError(CodeInvalidIdentity, "token: the identity is no text")
 		}
 		if err := CheckName(name); err != nil {
-			return "", newRefusedError(CodeIdentity, "token: the identity "+err.Error())
+			return "", newRefusedError(CodeInvalidIdentity, "token: the identity "+err.Error())
 		}
 		return name, nil
 	}
-	return "", newRefusedError(CodeIdentity, "token: no claim names the client")
+	return "", newRefusedError(CodeInvalidIdentity, "token: no claim names the client")
 }
 
 // isRefreshToken reports whether the token declares itself a refresh, offline or logout token. Issuers sign these with

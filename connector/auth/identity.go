@@ -69,16 +69,16 @@ type RefusedError struct {
 
 // The values of RefusedError.Code.
 const (
-	CodePasscode    = "passcode"    // unknown user or wrong passcode
-	CodeNoToken     = "no_token"    // no token was presented
-	CodeMalformed   = "malformed"   // not a token, or one that is unacceptable regardless of its signature
-	CodeKey         = "key"         // no key matches the token
-	CodeSignature   = "signature"   // the token was signed with another key, or modified
-	CodeExpired     = "expired"     // the token has expired
-	CodeEarly       = "early"       // the token is not valid yet
-	CodeClaims      = "claims"      // wrong audience or issuer, an invalid claim, or too long a lifetime
-	CodeIdentity    = "identity"    // the identity is missing, invalid or not the expected one
-	CodeUnavailable = "unavailable" // the credentials could not be checked
+	CodePasscode        = "passcode"    // unknown user or wrong passcode
+	CodeNoToken         = "no_token"    // no token was presented
+	CodeMalformed       = "malformed"   // not a token, or one that is unacceptable regardless of its signature
+	CodeKey             = "key"         // no key matches the token
+	CodeSignature       = "signature"   // the token was signed with another key, or modified
+	CodeExpired         = "expired"     // the token has expired
+	CodeEarly           = "early"       // the token is not valid yet
+	CodeClaims          = "claims"      // wrong audience or issuer, an invalid claim, or too long a lifetime
+	CodeInvalidIdentity = "identity"    // the identity is missing, invalid or not the expected one
+	CodeUnavailable     = "unavailable" // the credentials could not be checked
 )
 
 // Error returns RefusedText, which is safe to send to the client.

@@ -120,7 +120,7 @@ func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
 	s := mustNewService(t, jwtConfig(t), c)
 	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": nil})
 	for _, creds := range []auth.Credentials{{Login: "alice", Passcode: anonymousToken}, {ClientID: "alice", Passcode: anonymousToken}, {Login: "alice", Token: anonymousToken}} {
-		if code := requireRefused(t, s, creds); code != auth.CodeIdentity {
+		if code := requireRefused(t, s, creds); code != auth.CodeInvalidIdentity {
 			t.Errorf("%+v: got code %s", creds, code)
 		}
 	}

@@ -153,7 +153,7 @@ func (s *Service) Refresh(ctx context.Context, current Identity, token string) (
 	case err != nil:
 		return Identity{}, err
 	case refreshedIdentity.Name != current.Name:
-		return Identity{}, newRefusedError(CodeIdentity, "token: of another identity")
+		return Identity{}, newRefusedError(CodeInvalidIdentity, "token: of another identity")
 	}
 	return refreshedIdentity, nil
 }

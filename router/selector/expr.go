@@ -38,8 +38,8 @@ func (deliveryModeExpr) eval(m Message) value {
 	return stringValue("NON_PERSISTENT")
 }
 
-// arithmeticExpr is a binary arithmetic operation. It always uses floating point, so division does not truncate, as in
-// ActiveMQ.
+// arithmeticExpr is a binary arithmetic operation. It always uses floating point, so 7/2 is 3.5. ActiveMQ does the
+// same.
 type arithmeticExpr struct {
 	operator    byte
 	left, right expr

@@ -92,7 +92,7 @@ func TestReportSubprotocols(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	// The accept-version header decides the STOMP version, not the subprotocol (Q7).
+	// The accept-version header decides the STOMP version, not the subprotocol (report Q7 in reports_test.go).
 	for offered, version := range map[string]string{"v10.stomp": "1.2", "v12.stomp": "1.0", "": "1.1"} {
 		ws := dialWebSocket(t, srv, strings.Fields(offered)...)
 		ws.sendText("CONNECT\naccept-version:" + version + "\n\n\x00")

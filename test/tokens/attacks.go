@@ -148,11 +148,11 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 		"DEL": "a\x7fb", "C1": "a\u0085b", "tab": "\t", "role": "role:admin", "star": "*", "greater": ">", "long": strings.Repeat("a", 10<<10),
 		"257 bytes": strings.Repeat("a", 257), "replaced": "a\ufffdb",
 	} {
-		addWithClaims("J12 sub "+name, auth.CodeIdentity, Values{"sub": sub})
+		addWithClaims("J12 sub "+name, auth.CodeInvalidIdentity, Values{"sub": sub})
 	}
-	add("J12 half a surrogate", SignRaw(t, hmacSigner, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeIdentity)
-	addWithClaims("J12 bad ClientID beside a good sub", auth.CodeIdentity, Values{"ClientID": ""})
-	addWithClaims("J12 bad client_id beside a good sub", auth.CodeIdentity, Values{"client_id": 7})
+	add("J12 half a surrogate", SignRaw(t, hmacSigner, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeInvalidIdentity)
+	addWithClaims("J12 bad ClientID beside a good sub", auth.CodeInvalidIdentity, Values{"ClientID": ""})
+	addWithClaims("J12 bad client_id beside a good sub", auth.CodeInvalidIdentity, Values{"client_id": 7})
 	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unixTimeAfter(24*time.Hour + 31*time.Second)})
 	add("J14 crit", Sign(t, now, hmacSigner, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformed)
 	add("J14 crit empty", Sign(t, now, hmacSigner, Values{"crit": []string{}}, nil), auth.CodeMalformed)
@@ -161,8 +161,8 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for _, typ := range []string{"logout+jwt", "dpop+jwt", "JWE", "application/secevent+jwt"} {
 		add("J15 typ "+typ, Sign(t, now, hmacSigner, Values{"typ": typ}, nil), auth.CodeMalformed)
 	}
-	addWithClaims("J15 refresh token", auth.CodeIdentity, Values{"typ": "Refresh"})
-	addWithClaims("J15 refresh token", auth.CodeIdentity, Values{"token_use": "refresh"})
+	addWithClaims("J15 refresh token", auth.CodeInvalidIdentity, Values{"typ": "Refresh"})
+	addWithClaims("J15 refresh token", auth.CodeInvalidIdentity, Values{"token_use": "refresh"})
 	addWithClaims("J16 17 KiB", auth.CodeMalformed, Values{"x": strings.Repeat("x", 13<<10)})
 	add("J16 dots", strings.Repeat(".", 1<<20), auth.CodeMalformed)
 	add("J16 few dots", strings.Repeat(".", 1<<10), auth.CodeMalformed)

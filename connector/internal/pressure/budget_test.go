@@ -31,7 +31,7 @@ func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 		if !hasReturned(firstTake) || hasReturned(secondTake) || hasReturned(thirdTake) {
 			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large reservations", hasReturned(firstTake), hasReturned(secondTake), hasReturned(thirdTake))
 		}
-		if smallTake := f.takeAsync(60*kib, nil); !hasReturned(smallTake) {
+		if smallReservation := f.takeAsync(60*kib, nil); !hasReturned(smallReservation) {
 			t.Error("a small reservation had to wait")
 		}
 		f.budget.Add(-200 * kib)

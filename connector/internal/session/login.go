@@ -119,7 +119,7 @@ func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
 		return ErrStopping // The credentials may be valid: the shutdown may have interrupted their verification.
 	}
-	code := auth.CodeIdentity
+	code := auth.CodeInvalidIdentity
 	var refusedErr *auth.RefusedError
 	reason := cause.Error()
 	if errors.As(cause, &refusedErr) {

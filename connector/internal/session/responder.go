@@ -22,7 +22,7 @@ const requestChannelPrefix = "q"
 // incomingRequest is a request that the client has received and not replied to yet.
 type incomingRequest struct {
 	sub          *subscription
-	replySubject string // empty if the request was rejected because its subscription closed
+	replySubject string // where to send the reply; cleared when sub is closed
 	deadline     time.Time
 }
 
@@ -84,10 +84,10 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.framesBeforeReceipt = req.Append(s.appendHead(s.framesBeforeReceipt, ""), address)
+		s.framesBeforeReceipt = req.Append(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), address)
 		return ""
 	}
-	c.outbox.Commit(frame.Message, 1, req.Append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+req.Size()), ""), address))
+	c.outbox.Commit(frame.Message, 1, req.Append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxHeadSize()+req.Size()), ""), address))
 	return ""
 }
 

@@ -141,7 +141,7 @@ func (s *subscription) DeliverStored(headersAndBody []byte) bool {
 		if s.mode != ackAuto {
 			s.ackWindow.Add(s.lastMsgNum + 1)
 		}
-		c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), ""), headersAndBody...))
+		c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), ""), headersAndBody...))
 	}
 	c.mu.Unlock()
 	if accepted {

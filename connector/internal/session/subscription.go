@@ -132,13 +132,13 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 	return nil
 }
 
-// maxHeadSize returns the most bytes that appendHead appends, not counting OriginHeader.
+// maxHeadSize returns the most bytes that appendDeliveryHeaders appends, not counting OriginHeader.
 func (s *subscription) maxHeadSize() int { return len(s.framePrefix) + len(s.ackPrefix) + 2*20 + 1 }
 
-// appendHead assigns the next message number, and appends the start of a MESSAGE frame to dst: the command and the
-// subscription, message-id and ack headers. For the host application it also appends OriginHeader. The caller holds
-// conn.mu.
-func (s *subscription) appendHead(dst []byte, origin string) []byte {
+// appendDeliveryHeaders assigns the next message number, and appends the start of a MESSAGE frame to dst: the command
+// and the subscription, message-id and ack headers. For the host application it also appends OriginHeader. The caller
+// holds conn.mu.
+func (s *subscription) appendDeliveryHeaders(dst []byte, origin string) []byte {
 	s.lastMsgNum++
 	s.conn.traffic.MessagesDelivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
@@ -217,14 +217,14 @@ func (s *subscription) queueMessage(headersAndBody []byte, shared bool, origin s
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.framesBeforeReceipt = append(s.appendHead(s.framesBeforeReceipt, origin), headersAndBody...)
+		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, origin), headersAndBody...)
 		return
 	}
 	size := s.maxHeadSize()
 	if !shared {
 		size += len(headersAndBody)
 	}
-	b := s.appendHead(c.outbox.Buffer(size), origin)
+	b := s.appendDeliveryHeaders(c.outbox.Buffer(size), origin)
 	if shared {
 		c.outbox.Commit(frame.Message, 1, b)
 		c.outbox.AppendShared(headersAndBody)
@@ -274,7 +274,7 @@ func (s *subscription) acceptQueueMessage(headersAndBody []byte, d stream.Delive
 	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) {
 		return false
 	}
-	c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), d.Origin), headersAndBody...))
 	s.unackedCount++
 	c.unackedCount++
 	c.unackedBytes += d.Size

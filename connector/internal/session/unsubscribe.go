@@ -15,8 +15,8 @@ import (
 // maxClosedSubs limits the size of Conn.closedSubs.
 const maxClosedSubs = 256
 
-// handleUnsubscribe handles UNSUBSCRIBE. The RECEIPT is sent after the last MESSAGE, once the requeue of the unacked
-// messages has been sent to NATS.
+// handleUnsubscribe handles UNSUBSCRIBE. It sends the RECEIPT after the last MESSAGE, and after it has requeued the
+// unacked messages.
 func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	s, err := c.findSubscription(f)
 	if s == nil || supportsDurables(s.route.Pattern) {

@@ -144,32 +144,60 @@ func (c Config) embeddedListenAddress() string {
 // These aliases name the types used in [Config], so that a host application only needs to import this package. See
 // package [config] for their documentation.
 type (
-	Listeners       = config.Listeners
-	Listener        = config.Listener
-	TLSListener     = config.TLSListener
-	AdminListener   = config.AdminListener
-	WSListener      = config.WSListener
-	Auth            = config.Auth
-	JWT             = config.JWT
-	Authz           = config.Authz
-	NATS            = config.NATS
-	NATSTLS         = config.NATSTLS
-	EmbeddedNATS    = config.EmbeddedNATS
-	Destinations    = config.Destinations
-	Subjects        = config.Subjects
-	Binding         = config.Binding
-	Exchange        = config.Exchange
+	// Listeners is an alias of [config.Listeners].
+	Listeners = config.Listeners
+	// Listener is an alias of [config.Listener].
+	Listener = config.Listener
+	// TLSListener is an alias of [config.TLSListener].
+	TLSListener = config.TLSListener
+	// AdminListener is an alias of [config.AdminListener].
+	AdminListener = config.AdminListener
+	// WSListener is an alias of [config.WSListener].
+	WSListener = config.WSListener
+	// Auth is an alias of [config.Auth].
+	Auth = config.Auth
+	// JWT is an alias of [config.JWT].
+	JWT = config.JWT
+	// Authz is an alias of [config.Authz].
+	Authz = config.Authz
+	// NATS is an alias of [config.NATS].
+	NATS = config.NATS
+	// NATSTLS is an alias of [config.NATSTLS].
+	NATSTLS = config.NATSTLS
+	// EmbeddedNATS is an alias of [config.EmbeddedNATS].
+	EmbeddedNATS = config.EmbeddedNATS
+	// Destinations is an alias of [config.Destinations].
+	Destinations = config.Destinations
+	// Subjects is an alias of [config.Subjects].
+	Subjects = config.Subjects
+	// Binding is an alias of [config.Binding].
+	Binding = config.Binding
+	// Exchange is an alias of [config.Exchange].
+	Exchange = config.Exchange
+	// ExchangeBinding is an alias of [config.ExchangeBinding].
 	ExchangeBinding = config.ExchangeBinding
-	Limits          = config.Limits
-	Queues          = config.Queues
-	QueueSetting    = config.QueueSetting
-	Store           = config.Store
-	RPC             = config.RPC
-	Transactions    = config.Transactions
-	Log             = config.Log
-	Tracing         = config.Tracing
-	Size            = config.Size
-	Secret          = config.Secret
-	FieldError      = config.FieldError
-	FieldErrors     = config.FieldErrors
+	// Limits is an alias of [config.Limits].
+	Limits = config.Limits
+	// Queues is an alias of [config.Queues].
+	Queues = config.Queues
+	// QueueSetting is an alias of [config.QueueSetting].
+	QueueSetting = config.QueueSetting
+	// Store is an alias of [config.Store].
+	Store = config.Store
+	// RPC is an alias of [config.RPC].
+	RPC = config.RPC
+	// Transactions is an alias of [config.Transactions].
+	Transactions = config.Transactions
+	// Log is an alias of [config.Log].
+	Log = config.Log
+	// Tracing is an alias of [config.Tracing].
+	Tracing = config.Tracing
+	// Size is an alias of [config.Size].
+	Size = config.Size
+	// Secret is an alias of [config.Secret].
+	Secret = config.Secret
+	// FieldError is an alias of [config.FieldError].
+	FieldError = config.FieldError
+	// FieldErrors is an alias of [config.FieldErrors].
+	FieldErrors = config.FieldErrors
 )

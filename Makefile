@@ -68,9 +68,8 @@ race-binary:
 test: binary
 	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST)
 
-# Most of these tests wait more than they compute, so three packages run at once even on two cores.
 test-full: race-binary
-	TEST_BINARY='$(RACE_BINARY)' $(GOTEST) -race -p 3 -timeout 10m $(LOAD) $(END_TO_END) $(FAST)
+	TEST_BINARY='$(RACE_BINARY)' $(GOTEST) -race -timeout 10m $(LOAD) $(END_TO_END) $(FAST)
 
 test-long: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m $(FAST) $(END_TO_END) $(LOAD)

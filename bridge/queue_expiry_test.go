@@ -38,7 +38,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 // TestExpiryCountsFromNodeCrash checks that the expiry period of a queue starts when the node with its only
 // subscription is lost, even if that subscription had been idle for a long time.
 func TestExpiryCountsFromNodeCrash(t *testing.T) {
-	tier.Full(t)
+	tier.Long(t)
 	t.Parallel()
 	const expiry = 10 * time.Second
 	srv := startExternalNATS(t)

@@ -30,7 +30,7 @@ func TestEagerDeletionExternal(t *testing.T) {
 // TestQueuesExpireDuringOutage lets another node delete a disconnected node's queues. After the reconnect, the
 // subscription and the pending SENDs must continue on recreated queues. The old queues must not count as lost.
 func TestQueuesExpireDuringOutage(t *testing.T) {
-	tier.Full(t)
+	tier.Long(t) // The outage lasts over 10 s and must end within the publish timeout.
 	t.Parallel()
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, withExpiry(3*time.Second))

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // startFakeService starts a TCP server that sends greeting, reads one line, sends response and closes the connection.
@@ -35,6 +36,7 @@ func startFakeService(t *testing.T, greeting, response string) string {
 
 // TestWrongProtocolHints checks that the client commands name the protocol of a port that does not match the URL.
 func TestWrongProtocolHints(t *testing.T) {
+	tier.Full(t) // The server must respond within the real timeout of the protocol probe.
 	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"

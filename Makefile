@@ -75,9 +75,9 @@ test-long: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m $(FAST) $(END_TO_END) $(LOAD)
 	$(MAKE) bench-smoke
 
-# These tests spend most of their time waiting for clients.
+# Some of these tests bound elapsed time, so the packages run one at a time.
 interop: binary
-	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
+	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
 
 upgrade-check: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m ./bridge/... $(LOAD)

@@ -107,7 +107,7 @@ func TestMixed(t *testing.T) {
 
 // TestMixedCompeting checks that consumers of all libraries can share one queue without losing or duplicating messages.
 func TestMixedCompeting(t *testing.T) {
-	t.Parallel()
+	// The test bounds elapsed time, so it does not run in parallel with other tests.
 	srv := testserver.Start(t)
 	const messagesPerConsumer = 50
 	ch := uniqueChannel(t)
@@ -139,7 +139,7 @@ func TestMixedCompeting(t *testing.T) {
 // TestLostConsumer checks that the unacked messages of a consumer that crashes or hangs are redelivered to another
 // consumer.
 func TestLostConsumer(t *testing.T) {
-	t.Parallel()
+	// The test bounds elapsed time, so it does not run in parallel with other tests.
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
 	const messageCount = 20
 	sendSignal := func(sig syscall.Signal) func(s *session) error {

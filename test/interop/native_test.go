@@ -234,7 +234,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 // TestNativeCompeting checks that STOMP consumers of all libraries and a native consumer can share a queue's durable
 // JetStream consumer.
 func TestNativeCompeting(t *testing.T) {
-	t.Parallel()
+	// The test bounds elapsed time, so it does not run in parallel with other tests.
 	srv := testserver.Start(t)
 	const messagesPerConsumer = 40
 	_, js := natstest.Connect(t, srv.NATSURL)

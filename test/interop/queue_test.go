@@ -115,7 +115,7 @@ func checkConsumeDuration(t *testing.T, messages events) {
 
 // TestCompetingConsumers checks that a queue distributes its messages among all consumers, in order and exactly once.
 func TestCompetingConsumers(t *testing.T) {
-	t.Parallel()
+	// The test bounds elapsed time, so it does not run in parallel with other tests.
 	srv := testserver.Start(t)
 	const messageCount, consumerCount = 400, 4
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
@@ -202,7 +202,7 @@ const maxFailoverDelay = 1000 * time.Millisecond
 
 // TestReconnectWithUnacked checks that unacked messages are promptly redelivered after a connection reset.
 func TestReconnectWithUnacked(t *testing.T) {
-	t.Parallel()
+	// The test bounds elapsed time, so it does not run in parallel with other tests.
 	srv := testserver.Start(t)
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		reportedEvents := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)

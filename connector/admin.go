@@ -15,8 +15,8 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// withAdminAuth wraps next with the access checks of the admin listener. If listeners.admin.tokens is set, the checks
-// include token authentication.
+// withAdminAuth wraps next in a handler that decides which requests may use the admin listener. If the setting
+// listeners.admin.tokens is not empty, operators can authenticate with one of those tokens.
 func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.

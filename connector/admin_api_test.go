@@ -37,7 +37,8 @@ func TestOverview(t *testing.T) {
 			ReadOnly bool `json:"reads_only"`
 		}
 	}
-	// Poll the overview, because a metrics sample omits the round-trip time if NATS responds too slowly.
+	// Repeat the request until the newest statistics sample contains the NATS round-trip time. The server leaves that
+	// value out of a sample if its ping to NATS times out.
 	poll.True(t, "a sample has the NATS round-trip time", func() bool {
 		if err := json.Unmarshal([]byte(adminGet(t, s, "/api/v1/overview", 200)), &overview); err != nil {
 			t.Fatal(err)
@@ -55,7 +56,8 @@ func TestOverview(t *testing.T) {
 	}
 }
 
-// TestTopics checks that the admin API counts the subscribers of a topic together, however they spell its name.
+// TestTopics checks the list of topics in the admin API. Two spellings of the same topic, such as /topic/a/b and
+// /topic/a.b, must appear as one entry that counts the subscribers of both.
 func TestTopics(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
@@ -119,7 +121,9 @@ func TestTail(t *testing.T) {
 		t.Fatalf("got %q, want an empty line once the subscription is active", lines.Text())
 	}
 	c := connectViaServe(t, s)
-	longBody := "x" + strings.Repeat("ä", 10_000) // The size limit falls inside a two-byte character.
+	// The tail endpoint truncates a body at 16 KiB. The leading "x" makes that cut fall in the middle of a two-byte
+	// "ä".
+	longBody := "x" + strings.Repeat("ä", 10_000)
 	roundTrip(t, c, rig.Send("/topic/a", "none", "n", "1", "receipt", "1"), "RECEIPT")
 	roundTrip(t, c, rig.Send("/topic/a", longBody, "n", "2", "receipt", "2"), "RECEIPT")
 	roundTrip(t, c, rig.Send("/topic/b", "\xff", "n", "3", "receipt", "3"), "RECEIPT")

@@ -102,8 +102,8 @@ func TestStopDuringLogin(t *testing.T) {
 	})
 }
 
-// TestTokenExpiresAfterClockIsSetBack checks that a session ends when its token expires, even if the expiry timer first
-// fired too early. A timer fires too early when the system clock is set back.
+// TestTokenExpiresAfterClockIsSetBack simulates setting the system clock back, which makes a session's expiry timer
+// fire while the token is still valid. It checks that the session is still closed later, when the token really expires.
 func TestTokenExpiresAfterClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, func(cfg *connector.Config) {
@@ -148,8 +148,9 @@ func TestRevocationClosesStalledClient(t *testing.T) {
 	})
 }
 
-// TestDeletingDurableRequiresPermission checks that deleting a durable subscription requires read permission for its
-// destination, whether UNSUBSCRIBE names that destination, another one or none.
+// TestDeletingDurableRequiresPermission checks that a client can delete a durable subscription only if it may read the
+// subscription's destination. The client must not be able to bypass this by omitting the destination header of
+// UNSUBSCRIBE, or by naming another destination.
 func TestDeletingDurableRequiresPermission(t *testing.T) {
 	t.Parallel()
 	const allowBoth = "p, *, events_store, secret, *, allow\np, *, events_store, open, *, allow\n"

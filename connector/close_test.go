@@ -18,7 +18,8 @@ import (
 // bytes afterwards, such as a heart-beat. Closing a socket with unread input causes a TCP reset, which would discard
 // the RECEIPT.
 func TestDisconnectDoesNotResetConnection(t *testing.T) {
-	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
+	// has only a short time to read the last frames, which may not be enough on a busy machine.
 	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
@@ -27,7 +28,8 @@ func TestDisconnectDoesNotResetConnection(t *testing.T) {
 		c.subscribe("/queue/bye", "auto")
 		disconnect := stompclient.New("DISCONNECT", "receipt", "bye").Encode("1.2")
 		if i%2 == 0 {
-			// Send more than the server reads at once, so that some input is always unread.
+			// Append more heart-beats than the server reads at once, so that the socket has unread input when the
+			// server handles DISCONNECT.
 			disconnect = append(disconnect, bytes.Repeat([]byte("\n"), 256<<10)...)
 		}
 		if err := c.Write(disconnect); err != nil {
@@ -49,7 +51,8 @@ func TestDisconnectDoesNotResetConnection(t *testing.T) {
 // TestHalfClosedClientGetsResponses checks that a client that has closed its sending side, as netcat does, still
 // receives the responses to all its frames.
 func TestHalfClosedClientGetsResponses(t *testing.T) {
-	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
+	// has only a short time to read the last frames, which may not be enough on a busy machine.
 	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)

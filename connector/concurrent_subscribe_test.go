@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// TestConcurrentSubscribersSeeOwnMessages checks that each client receives a message that it sends right after
-// subscribing, even if other clients subscribe to the topic at the same time. The clients share one NATS subscription,
-// so the server must not publish their messages until that subscription exists.
+// TestConcurrentSubscribersSeeOwnMessages has several clients subscribe to a new topic at the same time and immediately
+// send a message to it. It checks that each client receives its own message. The clients share one NATS subscription,
+// so the server must wait for that subscription to exist before it publishes any of the messages.
 func TestConcurrentSubscribersSeeOwnMessages(t *testing.T) {
 	t.Parallel()
 	const rounds = 100

@@ -33,8 +33,8 @@ func TestDefaultPatternWarning(t *testing.T) {
 		if got := countWarnings(); got != 1 || countWarnings(`"destination":"/foo/bar"`, `"default_pattern":"events"`) != 1 {
 			t.Errorf("got %d lines, want one about /foo/bar:\n%s", got, srv.Log)
 		}
-		// The server warns about a limited number of distinct destinations. It then logs that further warnings are
-		// omitted.
+		// Send to more distinct destinations than the server warns about. At the limit, the server must stop warning
+		// and log that it has done so.
 		c := srv.dial()
 		for i := range 1_100 {
 			c.send(fmt.Sprintf("/many/%d", i), nil)

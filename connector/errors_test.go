@@ -19,8 +19,8 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// TestErrorText checks that clients see the kind of a NATS error but not its text, which may contain stream names and
-// file paths.
+// TestErrorText checks that a NATS error is reported to the client with a generic description. The original error text
+// must stay hidden, because it may contain stream names and file paths.
 func TestErrorText(t *testing.T) {
 	t.Parallel()
 	storageFullErr := &jetstream.APIError{Code: 500, ErrorCode: 10047, Description: "insufficient storage in /var/lib"}
@@ -43,8 +43,9 @@ func TestErrorText(t *testing.T) {
 	}
 }
 
-// TestErrorTextsNeedNoEscaping checks that no client error text in the source code contains a colon or a backslash,
-// since those would be replaced by "?" in the ERROR frame. It scans the source to cover errors that no test triggers.
+// TestErrorTextsNeedNoEscaping checks that the error messages for clients contain no colon or backslash. The server
+// would replace these characters with "?" in the ERROR frame. The test scans the source code, so it also covers errors
+// that no other test triggers.
 func TestErrorTextsNeedNoEscaping(t *testing.T) {
 	t.Parallel()
 	textCount := 0
@@ -88,16 +89,16 @@ func TestErrorTextsNeedNoEscaping(t *testing.T) {
 							checkLiterals(fset, arg)
 						}
 					}
-				// Composite literals without a type include the rows of the table of unsupported headers, which hold
-				// error texts.
+				// The rows of the table of unsupported headers contain error messages. In the source code, these rows
+				// are composite literals without a type name.
 				case *ast.CompositeLit:
 					if n.Type == nil {
 						for _, element := range n.Elts {
 							checkLiterals(fset, element)
 						}
 					}
-				// Key-value pairs include the Text field of a ClientError and the hints that explain why a header is
-				// rejected.
+				// Error messages also occur as values in key-value pairs, for example as the Text field of a
+				// ClientError or as the hint for a rejected header.
 				case *ast.KeyValueExpr:
 					checkLiterals(fset, n.Value)
 				}

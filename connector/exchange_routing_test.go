@@ -23,8 +23,9 @@ func TestBindingKeyWildcards(t *testing.T) {
 	}
 }
 
-// TestHostExchangeReceivesRoutingKey checks that an exchange function sees its own routing key, whether the message
-// reaches it through a binding or a composite destination.
+// TestHostExchangeReceivesRoutingKey checks the destination that the host application's routing function sees. The
+// destination must name the function's own exchange and routing key. This must also hold if another exchange forwarded
+// the message, or if the client sent it to a comma-separated list of destinations.
 func TestHostExchangeReceivesRoutingKey(t *testing.T) {
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {

@@ -69,8 +69,8 @@ func TestExchanges(t *testing.T) {
 			func() { publish(t, srv.Server.Server, tt.to, nil, "x") },
 		}[:map[bool]int{true: 1, false: 3}[strings.Contains(tt.to, "jobs")]] {
 			if strings.HasPrefix(tt.to, "/exchange/topic/") {
-				// Skip the topic exchange, because the client subscribes to it. The code after this loop tests that
-				// exchange.
+				// Messages to the topic exchange are tested after this loop. They need separate handling, because the
+				// sending client subscribes to that exchange and receives a copy.
 				continue
 			}
 			send()

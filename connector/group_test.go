@@ -19,7 +19,8 @@ import (
 // message is either read by one member or counted as lost. It also checks that no MESSAGE follows the RECEIPT of
 // UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
-	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
+	// has only a short time to read the last frames, which may not be enough on a busy machine.
 	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
@@ -37,7 +38,8 @@ func TestLeavingAGroup(t *testing.T) {
 		for {
 			f, err := permanentMember.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
-				// The reader stops at the RECEIPT for the member's DISCONNECT, or when the connection fails.
+				// Stop reading when the RECEIPT for DISCONNECT arrives at the end of the test, or when the connection
+				// fails.
 				return
 			}
 			record(f)
@@ -78,7 +80,8 @@ func TestLeavingAGroup(t *testing.T) {
 		}
 		waysToLeave[i%len(waysToLeave)](c)
 		for f := c.ReadAny(); ; f = c.ReadAny() {
-			// The messages end with a RECEIPT if the client left by itself, or with an ERROR if it was disconnected.
+			// The first frame after the messages is a RECEIPT if the client unsubscribed or sent DISCONNECT. It is an
+			// ERROR if the server disconnected the client.
 			if f.Command != "MESSAGE" {
 				break
 			}

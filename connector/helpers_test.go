@@ -111,7 +111,8 @@ func (c *client) sendConfirmed(destination string, bodies ...[]byte) {
 	c.t.Helper()
 	for i, body := range bodies {
 		if i == len(bodies)-1 {
-			c.send(destination, body, "receipt", "stored") // Receipts are ordered, so one confirms all.
+			// The server confirms frames in order, so the receipt for the last message also confirms the earlier ones.
+			c.send(destination, body, "receipt", "stored")
 			c.ExpectReceipt("stored")
 			return
 		}

@@ -13,8 +13,9 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestBlockedHookDoesNotDelayRequeue checks that a requeued or dead-lettered message reaches the next consumer while
-// the hook that reports the event is still running.
+// TestBlockedHookDoesNotDelayRequeue checks that a blocked Unsubscribed or Settled hook does not hold back messages. A
+// client unsubscribes, disconnects or sends a NACK, and its hook blocks. The requeued or dead-lettered message must
+// still reach the next consumer.
 func TestBlockedHookDoesNotDelayRequeue(t *testing.T) {
 	t.Parallel()
 	const queue, durable = "/queue/a", "/topic-store/a"
@@ -52,8 +53,8 @@ func TestBlockedHookDoesNotDelayRequeue(t *testing.T) {
 	}
 }
 
-// TestMetadataCannotSetContentLength checks that user metadata cannot add a content-length header to CONNECTED. Clients
-// and the WebSocket transport would wait for a body that never arrives.
+// TestMetadataCannotSetContentLength checks that user metadata cannot add a content-length header to CONNECTED. With
+// that header, clients and the WebSocket transport would wait for a body that never arrives.
 func TestMetadataCannotSetContentLength(t *testing.T) {
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
@@ -99,8 +100,8 @@ func TestLoginHookTimeout(t *testing.T) {
 	})
 }
 
-// TestShutdownInterruptsHook checks that a client whose hook is interrupted by a shutdown receives no ERROR, so that it
-// will reconnect.
+// TestShutdownInterruptsHook shuts the server down while a hook is running for a client. It checks that the client
+// receives no ERROR frame, because an ERROR could keep the client from reconnecting.
 func TestShutdownInterruptsHook(t *testing.T) {
 	t.Parallel()
 	hookCalled, disconnectErr := make(chan struct{}, 1), make(chan error, 1)
@@ -193,7 +194,7 @@ func TestDisconnectFlushesPublishedMessages(t *testing.T) {
 	}, func(t *testing.T, srv *node) {
 		c := srv.dial()
 		c.subscribe("/topic/notices", "auto")
-		notices := numberedBodies(3, 300<<10) // More than fits in one write.
+		notices := numberedBodies(3, 300<<10) // These messages do not fit in a single socket write.
 		for _, body := range notices {
 			publish(t, srv.Server.Server, "/topic/notices", nil, string(body))
 		}

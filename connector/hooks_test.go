@@ -127,8 +127,9 @@ func TestDisconnectedHookReceivesCause(t *testing.T) {
 		} {
 			c := srv.openPipe()
 			c.Login("heart-beat", "1000,0")
-			// Wait until the session is blocked in a read. If the pipe were closed earlier, the session would fail to
-			// set its read deadline and report that error as the cause.
+			// Let the server's session block in a read before the client disconnects. If the pipe closed earlier,
+			// setting the read deadline would fail, and the Disconnected hook would receive that error instead of the
+			// expected one.
 			synctest.Wait()
 			tt.disconnect(c)
 			_ = c.Close()
@@ -223,8 +224,8 @@ func TestDecisionHooks(t *testing.T) {
 	})
 }
 
-// TestSlowHooks checks that a blocked hook delays only its own session, and that this session still completes. Each
-// hook blocks for 9 s, which is less than any timeout involved.
+// TestSlowHooks checks that a slow hook delays only its own session, and that the delayed session still completes
+// normally. Each hook sleeps for 9 s, which is too short to trigger any of the server's timeouts.
 func TestSlowHooks(t *testing.T) {
 	t.Parallel()
 	const hookDelay = 9 * time.Second
@@ -262,8 +263,8 @@ func TestSlowHooks(t *testing.T) {
 				for range 100 {
 					runSession(srv, "quick")
 				}
-				// The synctest clock advances only when all goroutines are blocked, so any elapsed time means that the
-				// quick sessions had to wait.
+				// The fake clock of synctest advances only when all goroutines are blocked. If any time has passed, the
+				// other sessions must have waited for the slow hook.
 				if elapsed := time.Since(start); elapsed > 0 {
 					t.Errorf("other sessions took %v while a hook blocked", elapsed)
 				}

@@ -235,7 +235,8 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 
 // TestSlowHandler checks that limits.write_stall does not apply to the handlers of the host application.
 func TestSlowHandler(t *testing.T) {
-	// This test does not run in parallel, because its very short limits.write_stall could expire on a busy machine.
+	// This test does not run in parallel with others. It sets a write timeout (limits.write_stall) of only 20 ms, which
+	// could expire by accident on a busy machine.
 	tier.Full(t)
 	c := embeddedConfig(t)
 	c.Limits.WriteStall = 20 * time.Millisecond
@@ -243,7 +244,8 @@ func TestSlowHandler(t *testing.T) {
 	got := make(inbox, 100)
 	subscribe(t, s, "/topic/x", nil, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "0" {
-			// Block the handler for much longer than limits.write_stall, which would disconnect a network client.
+			// Block for ten times the write timeout. A network client that stopped reading for so long would be
+			// disconnected.
 			time.Sleep(10 * c.Limits.WriteStall)
 		}
 		return got.handle(ctx, m)
@@ -261,7 +263,8 @@ func TestSlowHandler(t *testing.T) {
 // TestHostSubscriptionReportsSlowConsumer checks that a topic subscription whose buffer overflows ends with a "slow
 // consumer" error.
 func TestHostSubscriptionReportsSlowConsumer(t *testing.T) {
-	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
+	// has only a short time to read the last frames, which may not be enough on a busy machine.
 	tier.Full(t)
 	t.Parallel()
 	c := embeddedConfig(t)

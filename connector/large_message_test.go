@@ -89,9 +89,8 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 }
 
 // TestStalledClientMemoryIsBounded checks the server's memory use for a client that has many subscriptions and does not
-// read. The messages held for all its subscriptions together must not exceed limits.unacked_bytes, apart from those
-// already in flight when the limit is reached. This must hold even if each message is larger than one subscription's
-// share of the limit.
+// read. All its subscriptions together may hold only limits.unacked_bytes of messages, plus a few messages that were
+// already in flight. The test uses large messages, so one message per subscription would far exceed that limit.
 func TestStalledClientMemoryIsBounded(t *testing.T) {
 	// This test does not run in parallel, because other tests would distort its heap measurement.
 	tier.Full(t)

@@ -51,7 +51,9 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 				if got := srv.LateAcks(); got != 1 {
 					t.Errorf("%d late ACKs are counted after the rejected duplicate, want 1", got)
 				}
-				_ = otherConsumer.Close() // Close without an ACK. The message must still be in the queue.
+				// Close the consumer without acking the redelivery. The first client's late ACK or NACK must not have
+				// removed the message, so a third consumer receives it.
+				_ = otherConsumer.Close()
 				thirdConsumer := srv.dial()
 				thirdConsumer.subscribe("/queue/late", "auto")
 				if got, want := thirdConsumer.ExpectFrame("MESSAGE").Get("x-delivery-count"), "3"; got != want {
@@ -62,8 +64,9 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 	}
 }
 
-// TestCumulativeAckCoversTimedOutMessage checks that a cumulative ACK also covers an earlier message whose ack timeout
-// has expired, so that a further ACK for that message is an error.
+// TestCumulativeAckCoversTimedOutMessage lets the ack timeout of a message expire and then acks a later message in
+// ack:client mode. It checks that this cumulative ACK also counts as the ACK for the timed-out message. Acking the
+// timed-out message again must therefore be an error.
 func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -77,7 +80,8 @@ func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	producer.sendConfirmed("/queue/late", []byte("1"))
 	secondMessage := c.ExpectFrame("MESSAGE")
 	c.SendCommand("ACK", "id", secondMessage.Get("ack"), "receipt", "both")
-	// On a slow machine the second message may also time out and be redelivered before the RECEIPT.
+	// Skip any MESSAGE frames that precede the RECEIPT. On a slow machine, the ack timeout of the second message may
+	// expire too, which causes a redelivery.
 	f := c.readSkipping("MESSAGE")
 	if f.Command != "RECEIPT" || f.Get("receipt-id") != "both" {
 		t.Fatalf("got %s, want the RECEIPT", f)
@@ -135,8 +139,8 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 	}
 }
 
-// TestAckForForgottenSubscription checks that an ACK is not an error even if its subscription ended so long ago that
-// the session no longer remembers its deliveries.
+// TestAckForForgottenSubscription checks that the server accepts an ACK for a subscription that ended long ago. The
+// test ends 300 subscriptions in a row, so that the session no longer remembers the messages of the first one.
 func TestAckForForgottenSubscription(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, nil, func(t *testing.T, srv *node) {
@@ -155,8 +159,9 @@ func TestAckForForgottenSubscription(t *testing.T) {
 	})
 }
 
-// TestCommitFailsIfAckCoversTimedOutDelivery checks that COMMIT fails if a cumulative ACK in the transaction covers a
-// delivery that has timed out. Another client may have received that message in the meantime.
+// TestCommitFailsIfAckCoversTimedOutDelivery checks that COMMIT fails if the transaction contains a cumulative ACK that
+// covers a message whose ack timeout has expired. The commit would be unsafe, because another client may have received
+// that message in the meantime.
 func TestCommitFailsIfAckCoversTimedOutDelivery(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, srv *node) {
@@ -174,8 +179,9 @@ func TestCommitFailsIfAckCoversTimedOutDelivery(t *testing.T) {
 	})
 }
 
-// TestCommitWithUnknownOutcome checks that COMMIT fails, and its ACKs have no effect, if the server cannot determine
-// whether the transaction was already committed.
+// TestCommitWithUnknownOutcome sends a COMMIT with an x-dedup-id while NATS is unavailable, so the server cannot look
+// up whether that ID was already committed. It checks that the COMMIT fails and that the ACK in the transaction has no
+// effect.
 func TestCommitWithUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, nil, func(t *testing.T, srv *node) {

@@ -24,8 +24,8 @@ var errUnsupportedInMemory = errors.New("the backend in memory does not do this"
 // MemoryBackend is a backend without NATS, for tests of session behavior. It implements topics and queues, and encodes
 // messages as the real backend does. All operations except queue deliveries are synchronous.
 //
-// Features that depend on JetStream are missing. Calls for requests and stored topics panic, because the embedded
-// Backend is nil.
+// Features that depend on JetStream are missing. The methods for request-reply and stored topics are not implemented
+// and panic when called.
 type MemoryBackend struct {
 	backend.Backend
 	router *router.Router
@@ -142,7 +142,8 @@ func matchesSubject(filter, subject string) bool {
 	}
 }
 
-// memorySender publishes to topics. Requests and replies panic, because the embedded Sender is nil.
+// memorySender publishes to the topics of a MemoryBackend. It does not implement the Sender methods for requests and
+// replies, which panic when called.
 type memorySender struct {
 	backend.Sender
 	backend *MemoryBackend
@@ -347,7 +348,8 @@ func (p *memoryPull) deliverNext() bool {
 	encodedMessage := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
 	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
 	if !p.receiver.DeliverQueue(encodedMessage, d) {
-		// No client received this message, but its next delivery is still marked as redelivered.
+		// The subscription refused the message, so requeue it. The next delivery is marked as redelivered, although no
+		// client has seen the message.
 		p.queue.requeue(m.Sequence)
 		return false
 	}

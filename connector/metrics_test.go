@@ -86,10 +86,12 @@ func TestMetrics(t *testing.T) {
 	for range 3 {
 		roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/topic/t"), "MESSAGE")
 	}
+	// Wait for both the frame counter and the pending-bytes gauge, because the server updates the gauge slightly later
+	// than the counter.
 	poll.True(t, "the last frame is counted", func() bool {
 		scrape := adminGet(t, s, "/metrics", 200)
 		return strings.Contains(scrape, "\n"+`natstomp_frames_sent_total{command="MESSAGE"} 4`+"\n") &&
-			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n") // The server updates this gauge after the frame counter.
+			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n")
 	})
 	expectMetrics(t, s,
 		`natstomp_connections{transport="tcp",version="1.2"} 2`,
@@ -164,8 +166,9 @@ func dialFirstListener(t *testing.T, s *connector.Server) *stompclient.Conn {
 	return c
 }
 
-// TestFramesBeforeTheReceiptAreCountedOnce checks that a MESSAGE is counted once if it is held back until the RECEIPT
-// for its SUBSCRIBE has been sent.
+// TestFramesBeforeTheReceiptAreCountedOnce sends to a topic right after subscribing to it, so the server may have to
+// hold the MESSAGE until it has sent the RECEIPT for SUBSCRIBE. It checks that the metrics count such a MESSAGE only
+// once.
 func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
@@ -193,7 +196,8 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 }
 
 func TestRegisterer(t *testing.T) {
-	// This test needs a fast machine, because a scrape omits the queue metrics if collecting them takes too long.
+	// The test is skipped under -short because it depends on timing. On a busy machine, collecting the queue metrics
+	// can time out, and the scrape then omits them.
 	tier.Full(t)
 	t.Parallel()
 	c := embeddedConfig(t)
@@ -382,7 +386,8 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 			t.Errorf("%s: documented labels %q, got %q", f.GetName(), row[1], labels)
 		}
 	}
-	// Ignore the documentation of the per-queue metrics, because /metrics does not export them.
+	// Cut off the part of the page that documents per-queue metrics. They are served by a separate endpoint and do not
+	// appear in /metrics.
 	serverSection, _, _ := strings.Cut(string(page), "### Single queues")
 	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(serverSection, -1) {
 		if !exportedMetrics[m[1]] {

@@ -35,8 +35,8 @@ const (
 	embeddedHeaderReserve = 1 << 20
 	// minNATSStopTimeout is the time that NATS is always given to stop, even if the Shutdown deadline is earlier.
 	minNATSStopTimeout = 5 * time.Second
-	// processExitReserve is how long before the Shutdown deadline NATS must have stopped, so that the process has time
-	// to exit.
+	// processExitReserve is the time reserved for the process to exit. NATS must stop this long before the deadline of
+	// the context passed to Shutdown.
 	processExitReserve = 500 * time.Millisecond
 )
 
@@ -240,11 +240,12 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	return nil
 }
 
-// stopBridge stops the components that use NATS and then stops NATS. In between, it saves how far each queue has been
-// delivered, so that the next start can mark redeliveries. It collects these positions even if ctx is already done.
+// stopBridge stops the components that use NATS and then stops NATS. It also saves the position of the last delivered
+// message of each queue, even if ctx is already done. The next start uses these positions to decide which messages to
+// mark as redelivered.
 //
-// NATS may take until the deadline of ctx to stop. NATS always gets at least minNATSStopTimeout, because the shutdown
-// is unclean if NATS cannot save its state.
+// NATS may take until shortly before the deadline of ctx to stop. It always gets at least minNATSStopTimeout, because
+// it needs time to save its state for a clean shutdown.
 func (s *Server) stopBridge(ctx context.Context) error {
 	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()

@@ -108,7 +108,8 @@ func TestClientsBehindProxies(t *testing.T) {
 		t.Errorf("got %d connections, and the log\n%s", len(clients), log)
 	}
 
-	// The admin listener treats proxied clients as remote, so they must authenticate.
+	// Requests that reach the admin listener through a proxy count as requests from another machine. They can read the
+	// health probes but need authentication for the admin API.
 	for path, want := range map[string]int{"/readyz": http.StatusOK, "/api/v1/connections": http.StatusUnauthorized} {
 		resp, err := httpClient.Get("http://" + startProxy(t, headerV1, srv.ListenerAddr("admin")) + path)
 		if err != nil {

@@ -77,8 +77,9 @@ func mountSmallDisk(t *testing.T, size string) string {
 	return dir
 }
 
-// TestFullDisk checks that the server reports a full disk and recovers when space is freed. The disk is first filled
-// with messages, which a consumer then acks, and afterwards with an unrelated file, which is then removed.
+// TestFullDisk checks that the server reports a full disk and recovers when space is freed. In the first round,
+// messages fill the disk and a consumer frees the space by acking them. In the second round, an unrelated file fills
+// the disk and the test removes it.
 func TestFullDisk(t *testing.T) {
 	// This test is slow, because it waits for the server's periodic check of the message store.
 	tier.Full(t)

@@ -13,8 +13,8 @@ import (
 
 func TestStreamNameCollisionIsRejected(t *testing.T) {
 	t.Parallel()
-	// These two queues map to the same JetStream stream name. A stream name abbreviates a long queue name with a 32-bit
-	// hash, and these names have the same hash.
+	// A long queue name is shortened with a 32-bit hash to form the name of its JetStream stream. These two queue names
+	// were chosen to have the same hash, so they map to the same stream.
 	existingQueue, collidingQueue := "/queue/"+strings.Repeat("v", 60)+"21701", "/queue/"+strings.Repeat("v", 60)+"141902"
 	const wantError = "its stream's name is taken"
 	srv := startNode(t, nil)
@@ -41,7 +41,8 @@ func TestStreamNameCollisionIsRejected(t *testing.T) {
 // TestCommitWithUnstorableMessageHasNoEffect checks that no message of a transaction is published if NATS cannot accept
 // its last message.
 func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
-	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
+	// has only a short time to read the last frames, which may not be enough on a busy machine.
 	tier.Full(t)
 	t.Parallel()
 	const topic, queue = "/topic/part", "/queue/part"
@@ -115,8 +116,9 @@ func TestGroupWithNoLocalIsRejected(t *testing.T) {
 	member.expectSequence(0, 19) // The only remaining member receives all messages.
 }
 
-// TestUnencodableIDIsRejected checks that a receipt, subscription or transaction ID is rejected if the STOMP version
-// cannot encode it. The client could not match a response in which the ID was altered or missing.
+// TestUnencodableIDIsRejected checks that the server rejects a receipt, subscription or transaction ID with characters
+// that the connection's STOMP version cannot encode. The server could not send such an ID back unchanged, so the client
+// would not recognize the response.
 func TestUnencodableIDIsRejected(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, nil, func(t *testing.T, srv *node) {

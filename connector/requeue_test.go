@@ -10,11 +10,12 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestSlowConsumerMessagesAreRequeuedImmediately checks that the server requeues the messages that it has not yet
-// written to a slow consumer with ack:auto. The server must do so immediately, without waiting for the blocked write to
-// that client to finish.
+// TestSlowConsumerMessagesAreRequeuedImmediately has the server disconnect an ack:auto client as a slow consumer. It
+// checks that the queue messages not yet written to that client are requeued at once, while the write to its socket is
+// still blocked.
 func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
-	// This test needs a fast machine, because the server waits only briefly for a client to read its final frames.
+	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
+	// has only a short time to read the last frames, which may not be enough on a busy machine.
 	tier.Full(t)
 	t.Parallel()
 	const (
@@ -36,8 +37,9 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	}
 
 	seenNumbers := make(map[int]bool)
-	// countRequeued counts the messages that the other consumer has received. It ignores the first maxWriteBatch
-	// messages, because the server may already be writing those to the slow client.
+	// countRequeued counts the messages that the other consumer has received. It does not count the first maxWriteBatch
+	// messages of the queue. The server may already be writing those to the slow client, and then it does not requeue
+	// them.
 	countRequeued := func() (n int) {
 		for i := maxWriteBatch; i < messages; i++ {
 			if seenNumbers[i] {
@@ -113,8 +115,8 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 				producer.sendConfirmed(queue, []byte(fmt.Sprint(messages)))
 				nextConsumer := srv.dial()
 				nextConsumer.subscribe(queue, "auto", "prefetch-count", "1000")
-				// The first number can be above zero, because ack:auto messages that were written to the reset
-				// connection are not redelivered.
+				// The redelivery does not start at message 0. With ack:auto, the messages that the server had already
+				// written to the previous consumer count as acked.
 				firstNumber := messageNumber(t, nextConsumer.ExpectFrame("MESSAGE"))
 				nextConsumer.expectSequence(firstNumber+1, messages)
 				// Closing this connection requeues no messages, because the client uses ack:auto and has read them all.
@@ -142,8 +144,9 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	}
 }
 
-// TestUnsubscribeWakesBlockedSubscriptions checks that UNSUBSCRIBE immediately resumes the subscriptions that were
-// blocked by the connection's unacked limit. Only the long tier checks that this happens before their periodic retry.
+// TestUnsubscribeWakesBlockedSubscriptions lets one subscription use up the connection's limit on unacked messages,
+// which blocks a second subscription. It checks that the second subscription resumes when the first is unsubscribed.
+// With TEST_LONG=1, it also checks that this happens at once and not only at the periodic retry after 5 s.
 func TestUnsubscribeWakesBlockedSubscriptions(t *testing.T) {
 	t.Parallel()
 	const (

@@ -15,10 +15,12 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestShutdownDoesNotRedeliverUnacked checks that messages requeued during a shutdown are not delivered to other
-// sessions that are about to close, which would increase their delivery count.
+// TestShutdownDoesNotRedeliverUnacked shuts the server down while clients hold unacked messages. It checks that the
+// requeued messages are not delivered to other clients during the shutdown. Such deliveries would needlessly increase
+// the messages' delivery count.
 func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	const consumers, perConsumer = 5, 10
@@ -45,7 +47,8 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 	shutdownDone := make(chan struct{})
 	go func() { defer close(shutdownDone); srv.Stop() }()
 	for _, c := range append(clients, producer) {
-		if err := c.ExpectClose(poll.Timeout); err != nil { // No frame may arrive before the close.
+		// The server must close the connection without sending any further frame.
+		if err := c.ExpectClose(poll.Timeout); err != nil {
 			t.Error(err)
 		}
 	}
@@ -72,11 +75,12 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 	}
 }
 
-// TestFailedStartKeepsWatermarks checks that failed starts do not change the watermarks, which record how far each
-// queue has been delivered. After the next successful start, exactly the messages that may have been delivered before
-// are marked as redelivered.
+// TestFailedStartKeepsWatermarks checks that a failed start does not change the watermarks, which record the last
+// delivered message of each queue. The next successful start must mark a message as redelivered only if it may have
+// been delivered before.
 func TestFailedStartKeepsWatermarks(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	occupiedListener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -32,7 +32,7 @@ import (
 // [Server.Start] and stop it with [Server.Shutdown]. A Server cannot be restarted. Its methods are safe for concurrent
 // use.
 type Server struct {
-	// New sets the fields in this group.
+	// The fields in this group are initialized by New.
 	cfg         Config
 	log         *slog.Logger
 	audit       *slog.Logger
@@ -44,7 +44,7 @@ type Server struct {
 	memoryGuard *pressure.Guard // nil if memory_limit is not configured
 	sockJS      *listen.SockJS  // the SockJS sessions served by the Server.SockJS handler
 
-	// Start sets the fields in this group.
+	// The fields in this group are initialized by Start.
 	broker         *broker.Broker
 	bridge         *bridge.Bridge
 	redoLog        *redo.Log

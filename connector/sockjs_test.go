@@ -104,7 +104,8 @@ func (resp sockJSResponse) readUntil(text string) sockJSResponse {
 func (resp sockJSResponse) drain() { _, _ = io.Copy(io.Discard, resp.lines) }
 
 func TestSockJSRequests(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	const allowedOrigin = "https://app.example"
@@ -149,9 +150,11 @@ func TestSockJSSetting(t *testing.T) {
 	}
 }
 
-// TestSockJSSessionFixation checks that an attacker who makes a victim's browser open a SockJS session is not logged in
-// as the victim. The credentials come from the request that carries CONNECT. The handler runs in the host application's
-// HTTP/2 server.
+// TestSockJSSessionFixation simulates an attacker who makes a victim's browser open a SockJS session and then sends
+// CONNECT on that session. The attacker must not be logged in with the victim's cookie. The server must take the
+// credentials from the request that carries CONNECT, and not from the request that opened the session.
+//
+// The test also covers mounting the SockJS handler in a host application's HTTP/2 server.
 func TestSockJSSessionFixation(t *testing.T) {
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
@@ -180,10 +183,11 @@ func TestSockJSSessionFixation(t *testing.T) {
 	}
 }
 
-// TestSockJSBehindMiddleware checks that streaming works behind middleware that cannot flush. Each response then
-// carries a single frame.
+// TestSockJSBehindMiddleware checks that SockJS streaming works behind HTTP middleware whose ResponseWriter does not
+// support Flush. Each response must then end after a single frame.
 func TestSockJSBehindMiddleware(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, nil)
@@ -206,8 +210,8 @@ func TestSockJSLimits(t *testing.T) {
 	firstStream.readUntil("limits.body").readUntil("c[1008,")
 
 	_, site = startSockJS(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	// The 1 s limits.connect_timeout also limits how long the server waits for the HTTP request headers. On a slow
-	// machine the request can therefore fail before a session is opened, so retry it.
+	// The test sets limits.connect_timeout to 1 s, and the server also uses that timeout for reading HTTP request
+	// headers. On a slow machine a request can time out before it opens a SockJS session, so the request is retried.
 	poll.Until(t, func() error {
 		resp, err := site.client.Get(site.url + "/0/a/eventsource")
 		if err != nil {
@@ -221,10 +225,11 @@ func TestSockJSLimits(t *testing.T) {
 	})
 }
 
-// TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages, and the ack:auto
-// messages that no request has fetched.
+// TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages. It also checks that an
+// ack:auto message is requeued if the client has not yet fetched it with a polling request.
 func TestSockJSRequeuesOnClose(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	srv, site := startSockJS(t, func(*connector.Config) {})
@@ -252,10 +257,11 @@ func TestSockJSRequeuesOnClose(t *testing.T) {
 	otherConsumer.ExpectMessage("not fetched")
 }
 
-// TestSockJSShutdown checks that a shutdown sends a close frame to streaming clients and ends all requests, including
-// one whose client does not read and one whose body never ends.
+// TestSockJSShutdown checks that a shutdown sends a SockJS close frame to streaming clients and ends all HTTP requests.
+// That includes a request whose client has stopped reading the response, and a POST whose body is never completed.
 func TestSockJSShutdown(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })

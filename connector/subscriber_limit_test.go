@@ -30,8 +30,8 @@ func TestSubscriberLimitPerDestination(t *testing.T) {
 		firstClient.Subscribe("3", destination)
 		expectRejected("limits.subscribers is 2")
 	}
-	// The limit on subscribers does not apply to reply destinations or to the host application. It is also counted
-	// separately for each user's /user destination, even if the names are equal.
+	// These subscriptions must succeed although the limit on subscribers has been reached. Bob's /user/a/b is counted
+	// separately from Ann's. Reply destinations and the host application are exempt from the limit.
 	srv.dialAs("bob").Subscribe("1", "/user/a/b")
 	for range 3 {
 		srv.dialAs("ann").Subscribe("1", "/reply/r")

@@ -58,7 +58,8 @@ func checkDelivery(t *testing.T, sender, receiver *client, topic string) {
 }
 
 func TestTLSListener(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	srv, issuer, files := startTLSNode(t, nil)
@@ -128,7 +129,8 @@ func TestPlaintextOnTLSPort(t *testing.T) {
 
 // TestFailedHandshakeLogIsRateLimited checks that the log limiter also applies to failed TLS handshakes.
 func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
-	// This test needs a fast machine, because all handshakes must fail within one interval of the log rate limiter.
+	// The test is skipped under -short because it depends on timing. All handshakes must fail before the log rate
+	// limiter starts a new interval, or more of them would be logged.
 	tier.Full(t)
 	t.Parallel()
 	srv, _, _ := startTLSNode(t, nil)
@@ -144,7 +146,7 @@ func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
 		_, _ = io.Copy(io.Discard, nc) // This returns when the handshake has failed.
 		_ = nc.Close()
 	}
-	srv.Stop() // Stopping logs the number of suppressed records.
+	srv.Stop() // Stopping the server makes it log how many records the rate limiter suppressed.
 	log := srv.Log.String()
 	if n := strings.Count(log, "the client does not speak TLS"); n != maxLogged {
 		t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, attempts, maxLogged)

@@ -245,7 +245,8 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 
 // TestPresenceAndDisconnectAcrossNodes checks that each of two nodes can list and disconnect the sessions of the other.
 func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
-	// This test is slow, because Shutdown waits one second for clients that are still connected.
+	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
+	// their connections.
 	tier.Full(t)
 	t.Parallel()
 	firstNode, nc := startWithNativeClient(t, nil)

@@ -66,7 +66,9 @@ func TestEveryKeyHasInvalidCase(t *testing.T) {
 		"auth.jwt.issuer", "auth.jwt.audience", "auth.jwt.roles_claim", // These keys accept any text.
 		// These keys accept any path.
 		"authz.policy", "listeners.tls.client_ca_file", "listeners.admin.client_ca_file", "log.audit", "nats.embedded.config_file",
-		"nats.tls.ca_file", "nats.url", // Errors in these keys are tested with their enclosing YAML sections.
+		// An error in nats.tls.ca_file is reported under the path nats.tls. Invalid values of nats.url have their own
+		// test cases.
+		"nats.tls.ca_file", "nats.url",
 	}
 	for _, path := range leafKeyPaths(reflect.TypeFor[connector.Config](), "") {
 		if !testedPaths[path] && !slices.Contains(exemptPaths, path) {

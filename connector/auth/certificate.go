@@ -6,10 +6,11 @@ import (
 	"encoding/asn1"
 )
 
-// identityFromCertificate returns the identity in a verified client certificate. The name is the first of these that
-// the certificate has: a URI, an email address, a DNS name, the distinguished name (RFC 2253 form).
+// identityFromCertificate returns the identity in a verified client certificate. The client's name is the certificate's
+// URI, email address, DNS name or distinguished name (RFC 2253 form), in that order of preference.
 //
-// The common name alone is never used, because any CA may issue the same common name to a different subject.
+// The common name alone is never used, because it is not unique: a CA may issue the same common name to different
+// subjects.
 func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 	// Parse the raw subject instead of using cert.Subject, which would reorder the attributes of the name.
 	var subject pkix.RDNSequence

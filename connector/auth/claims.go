@@ -55,9 +55,11 @@ func (c claims) isRefreshToken() bool {
 	return false
 }
 
-// roles returns the roles in a claim, which is either a list of strings or one space-separated string like "scope" (RFC
-// 8693, 4.2). An empty list, null or a missing claim means no roles. A malformed role is an error and is not skipped,
-// because the policy may have a deny rule for that role.
+// roles returns the roles listed in the named claim. The claim is either a list of strings or one space-separated
+// string, as the "scope" claim is (RFC 8693, 4.2). An empty list, null or a missing claim means no roles.
+//
+// A malformed role is an error. Skipping it would be unsafe, because a deny rule for that role would no longer apply to
+// the client.
 func (c claims) roles(claim string) ([]string, error) {
 	value, ok := c.lookup(claim)
 	if !ok || value == nil || claim == "" {

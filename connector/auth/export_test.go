@@ -64,7 +64,8 @@ func (s FairSemaphore) WaiterCount() int {
 	return n
 }
 
-// QueueCounts returns the number of per-address queues and the length of the round-robin order.
+// QueueCounts returns the lengths of waitersByAddr and addrOrder. Each of them has one entry per client address with
+// waiting callers.
 func (s FairSemaphore) QueueCounts() (queueCount, orderLen int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,14 +7,15 @@ import (
 	"sync"
 )
 
-// fairSemaphore limits the number of concurrent password checks, each of which takes about 100 ms of CPU. Waiters are
-// served round-robin by client address, so an address that tries passwords in bulk delays other addresses by at most
-// one check. The semaphore's memory use is proportional to the number of waiters.
+// fairSemaphore limits the number of concurrent password checks, each of which takes about 100 ms of CPU. When all
+// slots are taken, the waiting callers are grouped by client address, and the addresses take turns. An attacker who
+// tries many passwords from one address therefore delays another client by at most one check. Memory use is
+// proportional to the number of waiting callers.
 type fairSemaphore struct {
 	mu            sync.Mutex
 	freeSlots     int                          // guarded by mu; number of unused slots
 	waitersByAddr map[netip.Addr][]chan<- bool // guarded by mu; the waiters of each address, oldest first
-	addrOrder     []netip.Addr                 // guarded by mu; the keys of waitersByAddr, round-robin
+	addrOrder     []netip.Addr                 // guarded by mu; the waiting addresses, in order of service
 }
 
 func newFairSemaphore(slots int) *fairSemaphore {

@@ -41,8 +41,8 @@ const (
 
 // Identity describes an authenticated client. The policy, durable subscriptions and the audit log use its Name.
 type Identity struct {
-	// Name is the client's name, unmodified, in UTF-8. It passes CheckName unless Source is SourceNone. With SourceNone
-	// and SourceHost it may be empty.
+	// Name is the client's name in UTF-8, exactly as it was presented. The name satisfies CheckName, except with
+	// SourceNone, where it is not validated. It may be empty if Source is SourceNone or SourceHost.
 	Name string
 	// Roles are the roles from the token or the users file, without the "role:" prefix.
 	Roles []string
@@ -71,12 +71,12 @@ type RefusedError struct {
 const (
 	CodePasscode        = "passcode"    // unknown user or wrong passcode
 	CodeNoToken         = "no_token"    // no token was presented
-	CodeMalformed       = "malformed"   // not a token, or one that is unacceptable regardless of its signature
+	CodeMalformed       = "malformed"   // not a token, or a token with an unacceptable format or header
 	CodeKey             = "key"         // no key matches the token
 	CodeSignature       = "signature"   // the token was signed with another key, or modified
 	CodeExpired         = "expired"     // the token has expired
 	CodeEarly           = "early"       // the token is not valid yet
-	CodeClaims          = "claims"      // wrong audience or issuer, an invalid claim, or too long a lifetime
+	CodeClaims          = "claims"      // wrong audience or issuer, invalid claim, or excessive lifetime
 	CodeInvalidIdentity = "identity"    // the identity is missing, invalid or not the expected one
 	CodeUnavailable     = "unavailable" // the credentials could not be checked
 )

@@ -263,7 +263,7 @@ func TestLoginThrottle(t *testing.T) {
 			t.Errorf("2 s later, refusal %d: got %v", n+1, got)
 		}
 	}
-	// An address that fails at most five logins per second never gets a delayed response.
+	// Five failed logins per second are within the allowed rate, so the throttle must never delay these responses.
 	for range 50 {
 		c.advance(200 * time.Millisecond)
 		if got := throttle.RecordFailure(b); got != 0 {

@@ -50,7 +50,7 @@ func (i *fakeIssuer) setHandler(handler http.HandlerFunc) {
 }
 
 func (i *fakeIssuer) serveKeySet(set []byte) {
-	// The write error is ignored. If the write fails, the service gets no keys and the test fails on that.
+	// The write error can be ignored. After a failed write the service under test has no keys, which fails the test.
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(set) })
 }
 
@@ -169,8 +169,9 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 	}
 }
 
-// TestUnknownKeyIDLimitsFetches checks that a flood of tokens with unknown key IDs causes one fetch a minute, and that
-// the URLs in their headers are never requested.
+// TestUnknownKeyIDLimitsFetches sends a flood of tokens with unknown key IDs. It checks that the service fetches the
+// key set only once a minute. It also checks that the service never requests the key URLs (jku and x5u) in the tokens'
+// headers.
 func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -202,8 +203,9 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	}
 }
 
-// TestKeyRotationWithSameKeyID checks that a new key is picked up when it has the old key ID or none. It also checks
-// that a flood of bad signatures causes one fetch a minute and does not delay tokens with a known key.
+// TestKeyRotationWithSameKeyID checks that the service fetches the issuer's new key even if the token reuses the old
+// key ID or has no key ID. It then sends a flood of tokens with bad signatures. The flood must cause only one fetch of
+// the key set and must not delay a valid token.
 func TestKeyRotationWithSameKeyID(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -337,7 +339,8 @@ func TestKeySetFile(t *testing.T) {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, nil, nil)})
 		return err == nil
 	})
-	// Wait for LoadError to return nil. Reload installs the new keys first and clears the error afterwards.
+	// Reload installs the new keys before it clears the error of the previous load, so LoadError may still return that
+	// error for a moment.
 	poll.Until(t, s.LoadError)
 	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, nil, nil)})
 }
@@ -397,8 +400,8 @@ func TestCertificateAsKey(t *testing.T) {
 	}
 }
 
-// TestRefetchAfterOutdatedFetch checks that a login triggers a second fetch of the key set if the first fetch started
-// before the issuer published the token's key.
+// TestRefetchAfterOutdatedFetch starts a login while a fetch of the key set is in progress. That fetch returns an old
+// key set without the token's key. The test checks that the service fetches the key set again and accepts the token.
 func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -415,8 +418,8 @@ func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	var isVerifying atomic.Bool
 	s, err := auth.NewWithClock(i.config(t), func() time.Time {
 		if isVerifying.Load() {
-			// The verifier reads the clock to check the age of its keys, so this call shows that verification has
-			// started.
+			// The service calls this clock function when it verifies a token, to check the age of its keys. The test
+			// uses the call as a signal that verification has started.
 			signalVerifyStarted()
 		}
 		return c.Now()

@@ -93,7 +93,8 @@ func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, er
 		return v.verifyWithKeys(rawToken, v.keys(), header)
 	}
 	for fetchCount := 0; ; fetchCount++ {
-		// Get the channel before reading the keys, so that refetch notices a load of new keys that finishes in between.
+		// loadDone is closed when the next load of the key set finishes. It must be obtained before the token is
+		// verified, so that refetch can tell whether new keys arrived during the verification.
 		loadDone := v.keySet.nextLoadDone()
 		claims, err := v.verifyWithKeys(rawToken, v.keys(), header)
 		// If no known key verifies the token, fetch the key set and try again, at most twice. One fetch is not always
@@ -170,9 +171,11 @@ type tokenHeader struct {
 	keyID     *string // nil if the header has no kid
 }
 
-// checkTokenFormat returns the header of a token, without checking the signature. It refuses some tokens that the JWT
-// library would accept: oversized tokens, tokens with duplicate JSON names (which different parsers read differently),
-// and tokens whose header requires more than a signature check.
+// checkTokenFormat returns the header of a token, without checking the signature. It is stricter than the JWT library
+// and also refuses:
+//   - oversized tokens;
+//   - tokens with duplicate JSON names, which different parsers read differently;
+//   - tokens whose header asks for an unsupported feature, such as encryption or compression.
 func checkTokenFormat(rawToken string) (tokenHeader, error) {
 	switch {
 	case rawToken == "":
@@ -197,8 +200,9 @@ func checkTokenFormat(rawToken string) (tokenHeader, error) {
 	return checkHeader(headerFields)
 }
 
-// isInvalidTokenChar reports whether r cannot occur in a token. Base64 decoders skip line breaks, so without this check
-// several strings would decode to the same token.
+// isInvalidTokenChar reports whether r is neither a base64url character nor a dot. Tokens with such characters must be
+// refused before decoding. The base64 decoder silently skips line breaks, so it would accept many spellings of the same
+// token.
 func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
 // decodeObject decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
@@ -234,7 +238,8 @@ func decodeObject(part string) (map[string]json.RawMessage, error) {
 	return members, nil
 }
 
-// checkHeader refuses any token that is not a plain signed JWT, regardless of its signature.
+// checkHeader returns the algorithm and the key ID from a token's header. It returns an error if the algorithm is
+// unsupported or the token is not an ordinary signed JWT, for example an encrypted, compressed or nested token.
 func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
 	for _, name := range []string{"crit", "b64", "enc", "zip"} {
 		if _, ok := headerFields[name]; ok {
@@ -251,7 +256,8 @@ func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
 	if _, isSupported := minSecretLenByAlgorithm[h.algorithm]; !isSupported {
 		return tokenHeader{}, newRefusedError(CodeMalformed, "token: its algorithm is not accepted")
 	}
-	// Refuse tokens that declare another type, such as logout tokens (RFC 8725, 3.11).
+	// The typ header must be absent or name a JWT or an access token. Other types, such as logout tokens, must not be
+	// usable for logging in (RFC 8725, 3.11).
 	switch strings.TrimPrefix(strings.ToLower(typ), "application/") {
 	case "", "jwt", "at+jwt":
 	default:
@@ -266,8 +272,8 @@ func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
 // maxUnixTime is the last second of the year 9999, as Unix time.
 const maxUnixTime = 253402300799
 
-// checkTimeClaims refuses time claims that are not numbers or are out of range. The JWT library would convert them to
-// an arbitrary time.
+// checkTimeClaims returns an error if the exp, nbf or iat claim is not a number or is out of range. Without this check,
+// the JWT library would convert such a value to an arbitrary time.
 func checkTimeClaims(payload map[string]json.RawMessage) error {
 	for _, name := range []string{"exp", "nbf", "iat"} {
 		value, ok := payload[name]

@@ -31,7 +31,7 @@ type keyring struct {
 	fetch         func(context.Context) ([]byte, error)
 	now           func() time.Time
 	log           *slog.Logger
-	fetchRequests chan struct{} // buffered for one request; wakes run
+	fetchRequests chan struct{} // asks the run goroutine for a fetch; buffers one request
 
 	mu                sync.Mutex
 	keys              []jwtKey      // guarded by mu
@@ -154,12 +154,12 @@ func (k *keyring) nextLoadDone() <-chan struct{} {
 	return k.loadDone
 }
 
-// refetch fetches the keys again after a token failed verification. The issuer may have published a new key, even under
-// an old key ID. refetch waits until the fetch finishes or ctx is done. It reports whether the caller should verify the
-// token again.
+// refetch fetches the key set again after a token has failed verification, in case the issuer has published a new key.
+// It waits until the fetch finishes or ctx is done, and reports whether the caller should verify the token again. All
+// calls together trigger at most one fetch per minute.
 //
-// Failed tokens trigger at most one fetch per minute in total. The caller must get loadDone from nextLoadDone before
-// reading the keys.
+// loadDone must be the channel that nextLoadDone returned before the caller read the keys. refetch uses it to detect
+// that newer keys have already arrived.
 func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 	if k.url == nil {
 		return false
@@ -171,7 +171,8 @@ func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 		return true
 	case !k.hasAttemptedLoad || k.isFetching: // A fetch is in progress, or the first one is about to start.
 	case k.now().Sub(k.lastOnDemandFetch) >= minOnDemandInterval:
-		// Set isFetching before the fetch starts, so that later callers wait for it instead of requesting another.
+		// Set isFetching now, although the run goroutine has not started the fetch yet. Later calls of refetch then
+		// wait for this fetch.
 		k.lastOnDemandFetch, k.isFetching = k.now(), true
 		k.requestFetch()
 	default:

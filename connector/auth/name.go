@@ -18,8 +18,8 @@ const (
 )
 
 // CheckName returns an error if name is not a valid client name. A valid name is 1 to 256 bytes of UTF-8, does not
-// start with "role:", and is not "*" or ">". It contains no control characters and no U+FFFD, which indicates a lossy
-// conversion.
+// start with "role:", and is not "*" or ">". It contains no control characters. It also must not contain the
+// replacement character U+FFFD, which is a sign that the name was damaged by a character set conversion.
 func CheckName(name string) error {
 	if err := checkNameOrRole(name); err != nil {
 		return err
@@ -33,8 +33,9 @@ func CheckName(name string) error {
 	return nil
 }
 
-// checkNameOrRole applies the rules that client names and roles share. Unlike a name, a role may start with any text,
-// because the policy puts rolePrefix in front of the role.
+// checkNameOrRole applies the rules that client names and roles have in common: the text must be 1 to 256 bytes of
+// UTF-8, without control characters or U+FFFD. It does not reject the prefix "role:", which is forbidden only in client
+// names.
 func checkNameOrRole(text string) error {
 	switch {
 	case text == "":

@@ -13,7 +13,8 @@ import (
 // Mode is the authentication method.
 type Mode string
 
-// The authentication modes. In every mode, a client certificate identifies a client that presents no passcode or token.
+// The authentication modes. In every mode, a client that presents a TLS certificate but no passcode or token is
+// identified by its certificate.
 const (
 	// ModeNone accepts every client under the name that it claims.
 	ModeNone Mode = "none"
@@ -119,9 +120,11 @@ func Check(cfg Config) error {
 	return fmt.Errorf("there is no mode %q", cfg.Mode)
 }
 
-// Authenticate returns the client's identity or a *RefusedError. A passcode or token must be valid even if the client
-// also has a certificate; the certificate is used only if there is neither. Authenticate may block, at most until ctx
-// is done, while other password checks are running or while keys are being fetched.
+// Authenticate returns the client's identity or a *RefusedError. If the client presents a passcode or a token, that
+// credential must be valid. A client certificate is used only if the client presents neither.
+//
+// Authenticate may block while other password checks are running or while keys are being fetched. It stops waiting when
+// ctx is done.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	token := c.Passcode
 	if token == "" {
@@ -142,8 +145,9 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	return Identity{Name: name, Source: SourceNone}, nil
 }
 
-// Refresh verifies a token that is meant to extend the session of current. The token must name the same identity.
-// Otherwise, and in modes without tokens, Refresh returns a *RefusedError and the session should stay unchanged.
+// Refresh verifies a new token with which a logged-in client extends its session, and returns the token's identity. The
+// name in the token must equal current.Name. Refresh returns a *RefusedError if the token is invalid, the name differs,
+// or the mode is not ModeJWT. The caller should then leave the session unchanged.
 func (s *Service) Refresh(ctx context.Context, current Identity, token string) (Identity, error) {
 	if s.tokenVerifier == nil {
 		return Identity{}, newRefusedError(CodeNoToken, "tokens are not used")
@@ -168,8 +172,9 @@ func (s *Service) Recheck(i Identity) (Identity, error) {
 	return s.users.recheck(i)
 }
 
-// Run reloads changed files and refreshes the key set from its URL until ctx is done. Only Run fetches keys. If Run is
-// not running, Authenticate blocks on a token with an unknown key until the context of that call is done.
+// Run reloads changed files and refreshes the key set from its URL until ctx is done. Authenticate relies on Run to
+// fetch keys. If Run is not running, a call of Authenticate with a token that needs a new key blocks until the call's
+// context is done.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	if s.tokenVerifier != nil && s.tokenVerifier.keySet != nil {
@@ -238,8 +243,8 @@ func (s *Service) Reload() error {
 	return nil
 }
 
-// LoadError returns the reason why the latest file or key set is not in use, or nil. Logins continue with the previous
-// users or keys in the meantime.
+// LoadError returns the error from the last attempt to load the users file, the key files or the key set, or nil if the
+// attempt succeeded. After a failed load, clients are still authenticated with the previous users or keys.
 func (s *Service) LoadError() error {
 	s.mu.Lock()
 	err := s.reloadErr

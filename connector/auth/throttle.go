@@ -11,7 +11,8 @@ const (
 	undelayedFailuresPerSecond = 5
 	// maxDelay is the longest delay of the response to a failed login.
 	maxDelay = time.Second
-	// maxTrackedAddresses bounds the memory of a LoginThrottle. Further addresses share one token bucket.
+	// maxTrackedAddresses is the maximum number of client addresses that a LoginThrottle tracks separately, to bound
+	// its memory. All further addresses are throttled together, as if they were one address.
 	maxTrackedAddresses = 10_000
 )
 
@@ -53,8 +54,8 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	if bucketFullAt.Before(now) {
 		bucketFullAt = now
 	}
-	// Each failure moves bucketFullAt further into the future. It is capped at two seconds from now, so that an address
-	// is no longer throttled two seconds after its last failure.
+	// Each failure takes a token from the address's bucket, which postpones the time at which the bucket is full again.
+	// That time is capped at two seconds from now, so throttling ends at most two seconds after the last failure.
 	bucketFullAt = bucketFullAt.Add(costPerFailure)
 	if latestFullAt := now.Add(time.Second + maxDelay); bucketFullAt.After(latestFullAt) {
 		bucketFullAt = latestFullAt

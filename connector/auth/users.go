@@ -28,8 +28,8 @@ type userStore struct {
 
 	mu          sync.Mutex
 	usersByName map[string]user        // guarded by mu
-	loginCache  map[string]cachedLogin // guarded by mu; by user name, only for users in usersByName
-	dummyHash   []byte                 // guarded by mu; unknown names are checked against this hash
+	loginCache  map[string]cachedLogin // guarded by mu; recently verified logins, by user name
+	dummyHash   []byte                 // guarded by mu; used in place of an unknown user's hash
 }
 
 // cachedLogin records a passcode that was verified recently.
@@ -41,7 +41,7 @@ type cachedLogin struct {
 // openUserStore reads the users file and returns a store for it.
 func openUserStore(path string, now func() time.Time) (*userStore, error) {
 	u := &userStore{file: watchedFile{path: path}, now: now, bcryptSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
-	_, _ = rand.Read(u.digestKey[:]) // Never fails.
+	_, _ = rand.Read(u.digestKey[:]) // crypto/rand.Read never returns an error.
 	return u, u.reload()
 }
 
@@ -71,8 +71,9 @@ func (u *userStore) replaceUsers(byName map[string]user) error {
 			cost = max(cost, c)
 		}
 	}
-	// Passcodes of unknown users are compared with a dummy hash that has the highest bcrypt cost of any real user. An
-	// unknown name is then not refused faster, so response times do not reveal which names exist.
+	// The passcode of an unknown user is compared with this dummy hash, which has the highest bcrypt cost in the users
+	// file. Refusing an unknown user then takes at least as long as refusing a wrong passcode. An attacker therefore
+	// cannot recognize unknown names by a fast response.
 	dummyHash, err := bcrypt.GenerateFromPassword(u.digestKey[:], cost)
 	if err != nil {
 		return fmt.Errorf("users file: %w", err)

@@ -63,15 +63,15 @@ func TestUsers(t *testing.T) {
 			t.Errorf("%q %q: got code %s", tt.login, tt.passcode, code)
 		}
 	}
-	// "bobb" + "uilder" is the same string as bob's valid login and passcode joined. The login cache must not confuse
-	// the two pairs.
+	// The valid login "bob" with passcode "builder" and the invalid login "bobb" with passcode "uilder" both
+	// concatenate to "bobbuilder". The login cache must still tell them apart.
 	requireRefused(t, s, auth.Credentials{Login: "bobb", Passcode: "uilder"})
 	// A bearer token is not a substitute for the passcode in ModeUsers.
 	requireRefused(t, s, auth.Credentials{Login: "alice", Token: "wonderland"})
 }
 
-// TestLoginCache checks that verified passcodes are cached for five minutes, as keyed digests, with at most one entry
-// per user.
+// TestLoginCache checks that a verified passcode is cached for five minutes. The cache must hold at most one entry per
+// user, and must store an HMAC of the passcode instead of the passcode itself.
 func TestLoginCache(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -102,7 +102,8 @@ func TestLoginCache(t *testing.T) {
 	c.advance(5*time.Minute - time.Nanosecond)
 	login(0)
 	c.advance(time.Nanosecond)
-	// The cached login expires five minutes after the bcrypt comparison, even though it was used just now.
+	// Five minutes have passed since the passcode was verified, so this login needs a new bcrypt comparison. Using the
+	// cached login in between did not extend its lifetime.
 	login(1)
 	login(1)
 }
@@ -218,8 +219,8 @@ func TestUsersFileErrors(t *testing.T) {
 	}
 }
 
-// TestFairSemaphoreRoundRobin checks that a waiter from one address waits for only one waiter from a busy address, not
-// for all of them.
+// TestFairSemaphoreRoundRobin checks that client addresses take turns at the semaphore. If an attacker has queued many
+// requests, a request from another address must wait for only one of them.
 func TestFairSemaphoreRoundRobin(t *testing.T) {
 	t.Parallel()
 	sem := auth.NewFairSemaphore(1)

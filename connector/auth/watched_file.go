@@ -22,8 +22,8 @@ type watchedFile struct {
 	path string
 
 	mu sync.Mutex
-	// loadedInfo describes the file as it was when it was last read or reported as changed. It is nil if the file was
-	// missing. It is guarded by mu.
+	// loadedInfo is the file's metadata at the last read, or at the last poll that reported a change. It is nil if the
+	// file was missing then. It is guarded by mu.
 	loadedInfo os.FileInfo
 	polledInfo os.FileInfo // guarded by mu; the file's metadata at the previous poll
 }
@@ -52,8 +52,8 @@ func (w *watchedFile) read() ([]byte, error) {
 	return text, nil
 }
 
-// pollChanged reports whether the file differs from the version that was last read. Each change is reported once. The
-// file must first be the same in two consecutive polls, so that a half-written file is not loaded.
+// pollChanged reports whether the file has changed since it was last read. It reports each change once, and only after
+// two consecutive polls have seen the same metadata. That delay prevents loading a file that is still being written.
 func (w *watchedFile) pollChanged() bool {
 	info, err := os.Stat(w.path)
 	if err != nil {
@@ -66,7 +66,8 @@ func (w *watchedFile) pollChanged() bool {
 	if !isUnchangedSinceLastPoll || isSameFileVersion(info, w.loadedInfo) {
 		return false
 	}
-	w.loadedInfo = info // Do not report this version again, even if loading it fails.
+	// Record the new metadata now, so that the change is reported only once even if the caller fails to load the file.
+	w.loadedInfo = info
 	return true
 }
 

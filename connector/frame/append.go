@@ -4,10 +4,14 @@ import "strconv"
 
 const headerContentLength = "content-length"
 
-// Representable reports whether a header can be encoded in version v so that the receiver decodes the same bytes. An
-// empty name and a NUL byte are never representable. STOMP 1.0 and 1.1 cannot represent a CR, and STOMP 1.0 also cannot
-// represent an LF, or a colon in a name. The zero Version follows the rules of [V10]. Pass V10 for the headers of
-// CONNECT, STOMP and CONNECTED, which are never escaped.
+// Representable reports whether a header can be encoded in version v so that the receiver decodes the same bytes. The
+// following cannot be represented:
+//   - in all versions, an empty name or a NUL byte;
+//   - in STOMP 1.0 and 1.1, a CR;
+//   - in STOMP 1.0, an LF, or a colon in a name.
+//
+// The zero Version follows the rules of [V10]. Pass V10 for the headers of CONNECT, STOMP and CONNECTED, which are
+// never escaped.
 func Representable[N, V ~string | ~[]byte](v Version, name N, value V) bool {
 	nameEscapes, valueEscapes := v.escapeTables()
 	return len(name) > 0 && canEncode(nameEscapes, name) && canEncode(valueEscapes, value)

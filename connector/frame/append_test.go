@@ -93,8 +93,8 @@ func TestAppend(t *testing.T) {
 
 func inAllVersions(s string) [3]string { return [3]string{s, s, s} }
 
-// TestAppendToFullSlice checks that AppendHeader omits an unrepresentable header even if the slice was reallocated
-// before the offending byte was reached.
+// TestAppendToFullSlice passes AppendHeader a slice with little spare capacity and a header whose last byte cannot be
+// encoded. It checks that the partly appended header is removed, even if appending it reallocated the slice.
 func TestAppendToFullSlice(t *testing.T) {
 	for spareCapacity := range 12 {
 		dst := append(make([]byte, 0, 2+spareCapacity), "ab"...)

@@ -10,9 +10,11 @@ const (
 	maxBulkBufferSize  = 64 << 10 // The largest size to which a stream of small frames can grow the buffer.
 	smallSizeThreshold = 2 << 10  // A read or a frame of up to this many bytes counts as small.
 	smallReadsToShrink = 8        // The buffer shrinks after this many consecutive small reads.
-	bufferSlack        = 2 << 10  // Extra bytes allocated beyond the largest size that the current frame can reach.
+	// bufferSlack is the number of spare bytes that the buffer gets when it grows to the full size of a frame.
+	bufferSlack = 2 << 10
 
-	// maxEmptyReads is the number of consecutive reads that may return neither data nor an error.
+	// maxEmptyReads is the number of consecutive reads without data after which the decoder gives up with
+	// io.ErrNoProgress.
 	maxEmptyReads = 100
 )
 
@@ -50,10 +52,12 @@ type buffer struct {
 
 	start, end int // data[start:end] has not been decoded yet.
 
-	lastReadFilledBuffer bool  // The last read filled the buffer.
-	framesSinceRead      int   // The number of frames decoded since the last read.
-	smallReadCount       int   // The number of consecutive small reads into an empty buffer.
-	pendingErr           error // A read error that is held back until the data read with it is decoded.
+	lastReadFilledBuffer bool // The last read filled the buffer.
+	framesSinceRead      int  // The number of frames decoded since the last read.
+	smallReadCount       int  // The number of consecutive small reads into an empty buffer.
+	// pendingErr is an error that the reader returned together with data. It is reported after that data has been
+	// decoded.
+	pendingErr error
 }
 
 // fill reads from the reader once and appends the bytes to the undecoded data. It may move that data within the buffer.
@@ -109,8 +113,9 @@ func (b *buffer) makeRoom(maxFrameSize int) error {
 	return b.resize(size, frameSize)
 }
 
-// shrinkWhenIdle shrinks the buffer to minBufferSize. If the buffer holds a large partial frame, shrinkWhenIdle instead
-// reports to the limiter that the frame needs the whole buffer.
+// shrinkWhenIdle shrinks the buffer to minBufferSize while no data is arriving. The buffer cannot shrink if it holds a
+// large, partly received frame. In that case shrinkWhenIdle tells the MemoryLimiter that the frame occupies the whole
+// buffer.
 func (b *buffer) shrinkWhenIdle() error {
 	switch {
 	case len(b.data) == minBufferSize:
@@ -143,7 +148,8 @@ func (b *buffer) nextSize(maxFrameSize int) int {
 	size, bufferedBytes := len(b.data), b.end-b.start
 	switch {
 	case bufferedBytes == size:
-		// Grow with the bytes received, not with the declared content-length, which a peer could inflate.
+		// The current frame fills the buffer, so the buffer must grow. It grows by at most a factor of two per step.
+		// Jumping to the frame's declared content-length would let a peer use up memory without sending the data.
 		return max(min(2*size, maxFrameSize+bufferSlack), size+1)
 	case size > maxBulkBufferSize && bufferedBytes < maxBulkBufferSize:
 		return maxBulkBufferSize

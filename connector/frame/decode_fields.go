@@ -12,7 +12,8 @@ func (d *Decoder) decodeHeader(lineStart, lineEnd int) error {
 		return &LimitError{Name: limitHeaders, Max: d.limits.Headers, Got: len(d.headerSpans) + 1}
 	}
 	line := d.in.data[d.in.start+lineStart : d.in.start+lineEnd]
-	// Split at the first colon, because many clients send unescaped colons in values, in all versions.
+	// The first colon separates the name from the value. Further colons are accepted as part of the value, because many
+	// clients do not escape them even where their STOMP version requires it.
 	colonIndex := bytes.IndexByte(line, ':')
 	if colonIndex <= 0 {
 		return d.malformedHeaderError(line, colonIndex)

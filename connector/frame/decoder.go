@@ -2,8 +2,8 @@ package frame
 
 import "io"
 
-// A Decoder reads frames from a byte stream, however the bytes are split across reads. It is not safe for concurrent
-// use.
+// A Decoder reads frames from a byte stream. A frame may arrive in several reads, and one read may contain several
+// frames. A Decoder is not safe for concurrent use.
 //
 // Its buffer is 4 KiB at first and grows to 64 KiB while the peer sends at a high rate. A larger frame grows the buffer
 // further, but only until the next frame is read. See [ErrIdle] for releasing memory when the peer stops sending.
@@ -15,7 +15,7 @@ type Decoder struct {
 	// The fields in this group describe the frame that is being decoded. Their offsets count from the frame's first
 	// byte, which is at in.start in the buffer.
 	command            Command
-	pos                int // The offset of the first byte not yet decoded, or just past the NUL of a complete frame.
+	pos                int // The offset of the next byte to decode.
 	headerSpans        []headerSpan
 	headerBytes        int // The total length in bytes of the header lines decoded so far.
 	contentLengthIndex int // The index in headerSpans of the first content-length header, or -1.
@@ -69,8 +69,8 @@ func (d *Decoder) Decode(f *Frame) error {
 	return nil
 }
 
-// maxRetainedHeaders is the largest capacity of the header slices that a decoder reuses for the next frame. Larger
-// slices are released.
+// maxRetainedHeaders limits the memory that a decoder keeps between frames. If its header slices have grown beyond this
+// many elements, the decoder releases them instead of reusing them.
 const maxRetainedHeaders = 64
 
 // reset clears the state of the previous frame.

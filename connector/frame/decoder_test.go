@@ -14,7 +14,7 @@ import (
 // decodeCase describes an input stream, the frames expected from it and the error that ends decoding.
 type decodeCase struct {
 	name     string
-	versions []frame.Version // If empty, the case runs in all versions and without a version.
+	versions []frame.Version // If empty, the case runs in every version and also with no version set.
 	in       string
 	want     []string
 	err      string // If empty, io.EOF is expected.

@@ -5,8 +5,11 @@ import "bytes"
 // unrepresentable marks a byte in an escapeTable that the version cannot encode.
 const unrepresentable = 0xff
 
-// escapeTable describes how a version encodes each byte of a header name or value. An entry is 0 if the byte is written
-// unchanged, unrepresentable if it cannot be written, and otherwise the letter that follows the backslash.
+// escapeTable describes how a STOMP version encodes each byte of a header name or value. The entry for a byte is one
+// of:
+//   - 0, if the byte is written unchanged;
+//   - the constant unrepresentable, if the byte cannot be written;
+//   - the letter of the byte's escape sequence, such as 'n' for an LF.
 type escapeTable [256]byte
 
 // These are the escape tables of STOMP 1.0, which has no escape sequences. It cannot represent an LF, or a colon in a

@@ -113,8 +113,9 @@ func trimForVersion(v frame.Version, value string) string {
 	return value
 }
 
-// FuzzEscape checks that a representable header survives a round trip, that any other header is omitted, and that the
-// decoder agrees with referenceUnescape.
+// FuzzEscape checks the escaping of headers. A header that the STOMP version can represent must be unchanged after
+// encoding and decoding, and any other header must be omitted. The decoder must also unescape values exactly as
+// referenceUnescape does.
 func FuzzEscape(f *testing.F) {
 	for _, s := range []string{"plain", `\\`, `\n\c\r`, `\`, `a\`, `\d`, `\\n`, "a:b", "a\nb", "a\rb", "\x00", "\\\xff", `c\\d\c\\\n`, "é\\c"} {
 		f.Add(s, "value")

@@ -130,8 +130,8 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestEndlessFrameIsRejectedEarly checks that the decoder reads and buffers at most 4 KiB beyond the applicable limit
-// when a frame never ends.
+// TestEndlessFrameIsRejectedEarly feeds the decoder frames that never end. It checks that the decoder gives up after
+// reading and buffering at most 4 KiB more than the size limit allows.
 func TestEndlessFrameIsRejectedEarly(t *testing.T) {
 	limits := frame.Limits{Headers: 64, HeaderLine: 8 << 10, HeaderBytes: 60 << 10, Body: 1 << 20}
 	preConnectLimits := limits
@@ -202,8 +202,8 @@ func TestDeclaredLengthDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestPreviousFrameIsReleased checks that Decode clears the references to the previous frame's memory, even in a header
-// slice that the caller still holds.
+// TestPreviousFrameIsReleased checks that Decode clears the previous frame's headers and body, even if the caller still
+// holds the header slice. Stale references would keep the old read buffer from being garbage collected.
 func TestPreviousFrameIsReleased(t *testing.T) {
 	var in bytes.Buffer
 	in.WriteString("SEND\na:b\n\nx\x00SEND\n\n" + strings.Repeat("x", 100_000))

@@ -17,9 +17,11 @@ import (
 // recordedConn holds the bytes that a client sent on one connection, with one chunk per read or WebSocket message.
 type recordedConn [][]byte
 
-// loadCaptures reads testdata/c2s.tsv, which was recorded from real clients, and returns the connections by capture
-// name. The columns are the capture name, the time in seconds, the kind, the byte count and the bytes as a Go string
-// literal. Each CONNECT or STOMP frame starts a new connection.
+// loadCaptures reads testdata/c2s.tsv, which holds traffic recorded from real STOMP clients. It returns the connections
+// of each capture, keyed by capture name. Each CONNECT or STOMP frame starts a new connection.
+//
+// The file's columns are the capture name, the time in seconds, the kind of data (tcp, text or binary), the byte count,
+// and the bytes as a Go string literal.
 func loadCaptures(t *testing.T) map[string][]recordedConn {
 	t.Helper()
 	file, err := os.Open("testdata/c2s.tsv")

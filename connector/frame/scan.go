@@ -82,8 +82,9 @@ func (d *Decoder) decodeCommand() error {
 	}
 }
 
-// commandError returns the error for an invalid command line. nulIndex is the index of a NUL in line, or -1. isComplete
-// reports whether the line end was found. If the line has neither a NUL nor a line end, it is reported as too long.
+// commandError returns the error for a frame whose first line is not a valid command. nulIndex is the index of the
+// first NUL in line, or -1 if there is none. isComplete is true if the end of the line was found. A line with neither a
+// NUL nor a line end is reported as too long.
 func (d *Decoder) commandError(line []byte, nulIndex int, isComplete bool) error {
 	switch {
 	case nulIndex == 0:
@@ -126,16 +127,18 @@ func (d *Decoder) readHeaderLine() (lineStart, lineEnd int, err error) {
 			return lineStart, lineStart + len(line), nil
 		}
 		scanOffset = end
-		// Let the buffer grow by an extra quarter of the bytes decoded so far. Otherwise a frame with many headers
-		// would cause a reallocation for every line.
+		// The header line is incomplete, so read more. The size passed to readMore leaves room for this line plus a
+		// quarter of the bytes decoded so far. Without that extra room, a frame with many headers would reallocate the
+		// buffer for every line.
 		if err := d.readMore(d.pos + min(d.pos/4+maxLineLength, d.limits.HeaderBytes-d.headerBytes) + len("\r\n")); err != nil {
 			return 0, 0, err
 		}
 	}
 }
 
-// lineTooLongError returns the error for a header line that exceeds limit, which is the smaller of Limits.HeaderLine
-// and the remainder of Limits.HeaderBytes.
+// lineTooLongError returns the error for a header line that is longer than limit. If limit is less than
+// Limits.HeaderLine, the line has exceeded the total for all header lines, so the error names Limits.HeaderBytes
+// instead.
 func (d *Decoder) lineTooLongError(limit int) error {
 	if limit < d.limits.HeaderLine {
 		return &LimitError{Name: limitHeaderBytes, Max: d.limits.HeaderBytes}

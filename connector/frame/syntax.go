@@ -25,9 +25,9 @@ func syntaxErrorf(format string, args ...any) *SyntaxError {
 // maxQuotedLength is the maximum number of input bytes that an error message quotes.
 const maxQuotedLength = 32
 
-// quoteInput returns b in quotes, truncated to maxQuotedLength bytes. It replaces invalid UTF-8 and unprintable
-// characters with "?". It also replaces colons and backslashes, because many clients would display them in the escaped
-// form that they have in the header of an ERROR frame.
+// quoteInput formats client input for an error message. It returns b in quotes, truncated to maxQuotedLength bytes,
+// with "?" in place of invalid UTF-8 and unprintable characters. Colons and backslashes are replaced too. They would be
+// escaped in the header of the ERROR frame, and many clients display that header without unescaping it.
 func quoteInput(b []byte) string {
 	isTruncated := len(b) > maxQuotedLength
 	if isTruncated {

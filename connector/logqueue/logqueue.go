@@ -12,8 +12,8 @@ import (
 )
 
 // maxQueuedRecords is the maximum number of records waiting in the queue, not counting the batch that is being written.
-// The limit is high because at shutdown thousands of disconnects are logged faster than a file accepts the lines. Each
-// record takes less than 512 bytes.
+// The limit is high because a shutdown logs thousands of disconnects at once, faster than they can be written to a
+// file. Each record takes less than 512 bytes.
 const maxQueuedRecords = 16_384
 
 // Handler is a slog.Handler that passes records to a target handler, in order, from a separate goroutine. A record is
@@ -134,8 +134,9 @@ func (q *queue) writeLoop() {
 			q.mu.Unlock()
 			return
 		}
-		// Any dropped records are newer than the records in this batch, because dropping starts only when the queue is
-		// full. The warning about the drops is therefore written after the batch.
+		// Take all queued records as one batch, along with the count of dropped records. Records are dropped when the
+		// queue is full, so they are newer than this batch. The warning about them is therefore written after the
+		// batch.
 		q.pendingRecords, q.unreportedDrops = nil, 0
 		q.mu.Unlock()
 		failedWrites, lastWriteOK := uint64(0), false

@@ -76,8 +76,9 @@ func TestBlockedWriter(t *testing.T) {
 		for i := range lines {
 			log.Info("line", "n", i)
 			if i == 0 {
-				// Wait until the writer goroutine blocks on the first record. If it started later, it would empty a
-				// full queue once, and records would be dropped in two separate ranges instead of one.
+				// Wait until the writer goroutine has taken the first record and blocked. The test expects one
+				// contiguous range of dropped records. A writer that started late could empty the full queue and split
+				// that range in two.
 				synctest.Wait()
 			}
 		}
@@ -105,8 +106,8 @@ func TestBlockedWriter(t *testing.T) {
 	})
 }
 
-// TestBurst checks that the queue holds one record for each of the default maximum of 10,000 clients, even if the
-// writer is blocked.
+// TestBurst checks that the queue holds 10,000 records without dropping any while the writer is blocked. That is one
+// record per client at the default connection limit.
 func TestBurst(t *testing.T) {
 	out := faultyWriter{unblock: make(chan struct{})}
 	h := logqueue.New(textHandler(&out))

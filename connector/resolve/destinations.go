@@ -15,8 +15,8 @@ func RouterConfig(d config.Destinations) router.Config {
 	return c
 }
 
-// TopicSubjects returns the NATS subjects that cover the given topics. For a topic that ends in a wildcard, such as
-// "a.>", it also returns the subject of the parent, "a". Invalid topics are skipped.
+// TopicSubjects returns the NATS subjects for the given topics. A topic such as "a.>" also includes its parent "a",
+// which the NATS wildcard does not match, so both subjects are returned. Invalid topics are skipped.
 func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 	for _, topic := range topics {
 		route, err := r.Parse(topic, router.Subscribe)
@@ -31,7 +31,8 @@ func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 	return subjects
 }
 
-// Exchanges compiles the configured exchanges, and adds a dynamic exchange for each key of hostExchanges.
+// Exchanges compiles the exchanges in the configuration into an exchange.Set. It also adds an exchange for each key of
+// hostExchanges. Those exchanges have no bindings, because a function of the host application routes their messages.
 func Exchanges(r *router.Router, d config.Destinations, hostExchanges map[string]bool) (exchange.Set, error) {
 	var specs []exchange.Spec
 	for name := range hostExchanges {

@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// PolicyTarget returns the resource and channel for which a policy is checked when a client sends to (authz.Write) or
-// subscribes to (authz.Read) a destination. An empty resource means that the destination needs no permission. If the
-// destination is invalid, the error is the same as for a SEND or SUBSCRIBE frame.
+// PolicyTarget returns the resource and the channel that a policy rule must match to allow an action on a destination.
+// The action is authz.Write for sending and authz.Read for subscribing. An empty resource means that the destination
+// needs no permission. For an invalid destination, the error is the one that a SEND or SUBSCRIBE frame would cause.
 func PolicyTarget(d config.Destinations, action authz.Action, destination string) (resource, channel string, err error) {
 	r, err := router.New(RouterConfig(d))
 	if err != nil {

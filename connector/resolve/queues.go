@@ -113,8 +113,8 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 	}
 }
 
-// DeclaredQueues returns the set of channels of the entries of queues.declare. Each entry is a destination or a
-// channel.
+// DeclaredQueues converts the entries of the setting queues.declare to a set of channels, which are queue names without
+// the /queue/ prefix. Each entry may be written as a destination or as a channel.
 func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	declared := make(map[string]bool, len(names))
 	for _, name := range names {
@@ -127,7 +127,8 @@ func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	return declared, nil
 }
 
-// DeclaredRoute is like QueueRoute for an entry of queues.declare. It adds the name of that setting to the error.
+// DeclaredRoute returns the route of a queue that is listed in the setting queues.declare. It is like QueueRoute, but
+// its error starts with "queues.declare:".
 func DeclaredRoute(r *router.Router, name string) (router.Route, error) {
 	route, err := QueueRoute(r, name)
 	if err != nil {

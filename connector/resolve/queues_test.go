@@ -54,8 +54,8 @@ func TestQueueSettings(t *testing.T) {
 	}
 }
 
-// TestQueuesOnExternalNATSAreUnlimitedByDefault checks that a queue on an external NATS server has a size limit only if
-// a limit is configured, because a limit reserves storage.
+// TestQueuesOnExternalNATSAreUnlimitedByDefault checks that a queue on an external NATS server has no size limit unless
+// one is configured. A default limit would make JetStream reserve that much storage for every queue.
 func TestQueuesOnExternalNATSAreUnlimitedByDefault(t *testing.T) {
 	q := config.DefaultQueues()
 	q.Settings = []config.QueueSetting{{Queue: "set", MaxBytes: 5 << 20}}

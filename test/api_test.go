@@ -103,7 +103,7 @@ func memberNames(typ ast.Expr) (names []string) {
 		members = typ.Methods.List
 	}
 	for _, member := range members {
-		if len(member.Names) == 0 { // An embedded type.
+		if len(member.Names) == 0 { // A member without a name is an embedded type.
 			names = append(names, types.ExprString(member.Type))
 		}
 		for _, name := range member.Names {

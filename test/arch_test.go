@@ -23,7 +23,7 @@ const (
 	maxCommentColumns = 120 // a tab counts as four columns
 	maxStructFields   = 40
 
-	// The limits for packages do not count _test.go files.
+	// The following limits apply to whole packages. Files that end in _test.go are not counted.
 	maxPackageLines   = 4_000
 	maxSessionLines   = 6_000
 	maxConnectorLines = 3_500
@@ -156,7 +156,7 @@ func checkImport(name, imported string) error {
 		return nil
 	}
 	if host, _, _ := strings.Cut(imported, "/"); !strings.Contains(host, ".") {
-		return nil // The standard library.
+		return nil // A path without a domain name belongs to the standard library, which is always allowed.
 	}
 	library := ""
 	for candidate := range libraryUsers {
@@ -180,7 +180,7 @@ func matchesAny(patterns []string, pkg string) bool {
 	})
 }
 
-// TestImportRules checks that the tables allow and forbid the imports that matter most.
+// TestImportRules checks that the import rules allow or forbid the most important imports as intended.
 func TestImportRules(t *testing.T) {
 	for _, tt := range []struct {
 		file, imported string

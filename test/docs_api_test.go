@@ -13,7 +13,8 @@ func TestMigrationPagesUseRealNames(t *testing.T) {
 	if err != nil || len(pages) != 3 {
 		t.Fatalf("got the pages %q, %v", pages, err)
 	}
-	names := map[string]bool{"Write": true, "Read": true} // The values of authz.Action.
+	// names holds the Go names that the pages may use. Write and Read are the values of authz.Action.
+	names := map[string]bool{"Write": true, "Read": true}
 	for _, name := range append(exportedNames(t, "connector"), exportedNames(t, "connector/config")...) {
 		names[name[strings.LastIndex(name, ".")+1:]] = true
 	}

@@ -21,7 +21,8 @@ func TestDocLinks(t *testing.T) {
 			t.Errorf("docs/README.md has no link to %s", name)
 		}
 	}
-	link := regexp.MustCompile(`\]\(([^):]*?)(?:#([^)]*))?\)`) // Links with a colon are external.
+	// The pattern skips link targets that contain a colon, because those are external URLs.
+	link := regexp.MustCompile(`\]\(([^):]*?)(?:#([^)]*))?\)`)
 	for _, page := range append(pages, "../README.md") {
 		for _, m := range link.FindAllStringSubmatch(readFile(t, page), -1) {
 			target := page

@@ -3,9 +3,9 @@ package test
 // allowedImports lists, for each product package, the packages of this module that it may import. A package that is not
 // listed may import none. A path that ends in "/..." stands for all packages below it.
 //
-// Imports point one way: cmd, connector, bridge, router. The exceptions are connector/frame and connector/config, which
-// import no other package of the module and may be used from anywhere. No package below connector imports connector
-// itself, so a session cannot reach the Server.
+// Imports point one way: from cmd to connector to bridge to router. The exceptions are connector/frame and
+// connector/config, which import no other package of the module and may be used from anywhere. No package below
+// connector imports connector itself, so a session cannot reach the Server.
 var allowedImports = map[string][]string{
 	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/logqueue"},
 	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame"},

@@ -20,8 +20,8 @@ type auditFile struct {
 	lastWriteFailed bool     // guarded by mu
 }
 
-// openAuditFile opens the file named by log.audit. It returns nil if path is empty; logger, reopen and close accept a
-// nil receiver.
+// openAuditFile opens the audit log at path, which is the value of the log.audit setting. It returns nil if path is
+// empty. The methods logger, reopen and close can be called on a nil *auditFile.
 func openAuditFile(path string) (*auditFile, error) {
 	if path == "" {
 		return nil, nil
@@ -41,7 +41,8 @@ func (a *auditFile) logger() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(a, nil))
 }
 
-// Write implements io.Writer. The first of a series of failed writes is reported in the process log.
+// Write implements io.Writer. It reports a failed write in the process log. Further failures are not logged until a
+// write has succeeded again.
 func (a *auditFile) Write(line []byte) (int, error) {
 	a.mu.Lock()
 	n, err := a.file.Write(line)
@@ -60,7 +61,9 @@ func (a *auditFile) reopen() error {
 	if a == nil {
 		return nil
 	}
-	a.mu.Lock() // Lock before creating the file, so that no line goes to the old file once the new file is visible.
+	// Take the lock before creating the new file. Otherwise a concurrent Write could still append to the old file after
+	// a log rotation tool has seen the new file appear.
+	a.mu.Lock()
 	defer a.mu.Unlock()
 	f, err := os.OpenFile(filepath.Clean(a.path), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {

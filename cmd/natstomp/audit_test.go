@@ -21,7 +21,8 @@ func TestAuditFile(t *testing.T) {
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	log.Info("second") // This line still goes to the renamed file.
+	// The log has not been reopened yet, so this record goes to the renamed file.
+	log.Info("second")
 	if err := a.reopen(); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +36,8 @@ func TestAuditFile(t *testing.T) {
 	if err := a.reopen(); err == nil {
 		t.Error("a directory was opened as the audit log")
 	}
-	log.Info("fourth") // This line goes to the previous file, which has been deleted.
+	// Reopening has failed, so this record goes to the file that is still open, although that file has been deleted.
+	log.Info("fourth")
 	if err := a.close(); err != nil {
 		t.Error(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestBench checks that bench receives, counts and times every message that it sends, for each pattern, and that it
-// reports errors.
+// TestBench runs the bench command with each messaging pattern, such as topic and queue. It checks that the command
+// receives, counts and times every message that it sends, and that it reports errors.
 func TestBench(t *testing.T) {
 	t.Parallel()
 	_, urls := startTestServer(t)

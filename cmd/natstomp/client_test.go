@@ -62,7 +62,8 @@ func TestSubAcksOnlyPrintedMessages(t *testing.T) {
 		}
 	}
 	wantCode, wantStderr, flags := 1, "no message within --timeout (3s): got 3 of 9", []string{"--count", "9", "--timeout", "3s"}
-	// In short mode, ask only for the three messages that the queue holds, so that sub does not wait for its timeout.
+	// The queue holds three messages. With -short, the sub command asks for exactly three, so that it exits at once
+	// instead of waiting for its timeout.
 	if testing.Short() {
 		wantCode, wantStderr, flags = 0, "subscribed", []string{"--count", "3"}
 	}
@@ -172,7 +173,7 @@ func TestConnectionFailures(t *testing.T) {
 	runAndCheck(t, 1, "connection refused", "pub", "--url", "tcp://"+unusedAddress, "/topic/x")
 }
 
-// TestSilentServer checks that sub fails if the server offers heart-beats but does not send them.
+// TestSilentServer checks that the sub command fails if the server offers heart-beats but does not send them.
 func TestSilentServer(t *testing.T) {
 	t.Parallel()
 	url, _ := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
@@ -184,8 +185,9 @@ func TestSilentServer(t *testing.T) {
 	runAndCheck(t, 1, "the server was silent for 100ms", "sub", "--url", url, "/topic/x", "--heartbeat", "50ms")
 }
 
-// TestSubSendsHeartbeats checks that the heart-beat interval is negotiated separately for each direction. The server
-// asks for frequent heart-beats, while its own interval is so long that it never has to send any.
+// TestSubSendsHeartbeats checks that the sub command sends heart-beats at the interval that the server asks for. The
+// server announces a much longer interval for its own heart-beats and never sends any. The command must negotiate the
+// two directions separately.
 func TestSubSendsHeartbeats(t *testing.T) {
 	t.Parallel()
 	l := listenLoopback(t)

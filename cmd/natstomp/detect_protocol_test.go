@@ -34,9 +34,12 @@ func startFakeService(t *testing.T, greeting, response string) string {
 	return l.Addr().String()
 }
 
-// TestWrongProtocolHints checks that the client commands name the protocol of a port that does not match the URL.
+// TestWrongProtocolHints connects the client commands to ports that speak a different protocol than the URL says. It
+// checks that the error message names the protocol that the port really speaks.
 func TestWrongProtocolHints(t *testing.T) {
-	tier.Full(t) // The server must respond within the real timeout of the protocol probe.
+	// The commands give up detecting the protocol after a real timeout, which a slow machine could exceed. The test is
+	// therefore skipped with -short.
+	tier.Full(t)
 	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"
@@ -72,9 +75,12 @@ func TestWrongProtocolHints(t *testing.T) {
 		{"tcp://" + addresses["ws"], addresses["ws"] + " speaks HTTP" + defaultPortHint + "; STOMP over WebSocket has a URL such as ws://" + addresses["ws"] + "/stomp\n"},
 		{"tcp://" + addresses["TLS"], addresses["TLS"] + " speaks TLS" + defaultPortHint + "; STOMP over TLS has a URL such as tls://" + addresses["TLS"] + "\n"},
 		{"tls://" + addresses["tcp"], addresses["tcp"] + " speaks STOMP without TLS and WebSocket: write tcp://" + addresses["tcp"] + "\n"},
-		{"ws://" + addresses["SSH"], "failed to WebSocket dial"}, // An unknown protocol gets no hint.
+		// natstomp does not recognize SSH, so it reports the plain connection error without a hint.
+		{"ws://" + addresses["SSH"], "failed to WebSocket dial"},
 		{"tcp://" + addresses["silent"], "the server closed the connection\n"},
-		{"tls://" + addresses["TLS"], "certificate"}, // The protocol matches, so the original error is reported.
+		// The port speaks TLS, as the URL says. The command therefore reports the certificate error and gives no hint
+		// about the protocol.
+		{"tls://" + addresses["TLS"], "certificate"},
 	} {
 		for _, command := range []string{"pub", "sub", "request"} {
 			var stdout, stderr strings.Builder

@@ -21,9 +21,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDocumentedCommands runs the sh code blocks of several documentation pages in order, in a directory that holds the
-// pages' named code blocks as files. This includes setting up a server that requires client certificates and connecting
-// to it.
+// TestDocumentedCommands checks that the shell commands on several documentation pages work. It runs the sh code blocks
+// of each page in order. A code block that has a file name is first written to a file, so that the commands can use it.
+// One page sets up a server that requires client certificates and connects to it.
 // It covers report FR-124 (see test/field/reports_test.go).
 func TestDocumentedCommands(t *testing.T) {
 	tier.Full(t)
@@ -39,7 +39,8 @@ func TestDocumentedCommands(t *testing.T) {
 		if strings.Count(commands, "natstomp ") < 5 {
 			t.Fatalf("%s: only these commands were found:\n%s", page, commands)
 		}
-		// Each page stops the server that it starts. The trap stops the server if a command fails before that.
+		// The commands of each page start a server and stop it at the end. If a command fails in between, this shell
+		// trap stops the server.
 		const cleanupTrap = "trap 'test ! -e natstomp.pid || kill $(cat natstomp.pid) 2> end.log || true' EXIT\n"
 		script := "exec sh -eu commands.sh\n-- commands.sh --\n" + cleanupTrap + commands
 		for name, text := range files {
@@ -89,7 +90,8 @@ func TestDocumentedUsers(t *testing.T) {
 	}
 }
 
-// readCodeBlocks returns the concatenated sh code blocks of a page in docs/, and the code blocks that have a file name.
+// readCodeBlocks reads a page in docs/. It returns the page's sh code blocks joined into one script. It also returns
+// the code blocks that are labeled with a file name, keyed by that name.
 func readCodeBlocks(t *testing.T, page string) (commands string, files map[string]string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page+".md"))

@@ -20,11 +20,11 @@ func gcPercent(liveBytes uint64) int {
 	return min(max(int(100*minHeapGoal/max(liveBytes, 1<<20))-100, minGCPercent), maxGCPercent)
 }
 
-// tuneGC adjusts GOGC to the size of the live heap, now and after each collection. memory_limit and GOMEMLIMIT still
-// take precedence.
+// tuneGC adjusts GOGC to the size of the live heap, now and after each garbage collection. The memory_limit setting and
+// GOMEMLIMIT still take precedence.
 //
-// A server that only forwards messages has about 2 MiB of live data. With the default GOGC, that server would collect
-// every few thousand messages and lose a tenth of its throughput.
+// A server that only forwards messages has about 2 MiB of live data. With the default GOGC, that server would run the
+// garbage collector every few thousand messages and lose a tenth of its throughput.
 func tuneGC(currentPercent int) {
 	liveSamples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(liveSamples)
@@ -32,8 +32,10 @@ func tuneGC(currentPercent int) {
 	if newPercent != currentPercent { // SetGCPercent stops the world, so avoid needless calls.
 		debug.SetGCPercent(newPercent)
 	}
-	// Run tuneGC again after the next garbage collection, by attaching it as a cleanup to an unreachable dummy object.
-	// The dummy is a pointer because the runtime packs tiny pointer-free objects together, and a live neighbor could
-	// then keep the dummy from being freed.
+	// Schedule tuneGC to run again after the next garbage collection. The runtime calls this cleanup when it frees the
+	// dummy object, which is unreachable from the start.
+	//
+	// The dummy must contain a pointer. The runtime packs tiny objects without pointers into shared blocks, and frees a
+	// block only when all of its objects are unreachable.
 	runtime.AddCleanup(new(*byte), tuneGC, newPercent)
 }

@@ -130,9 +130,9 @@ func (c *runningCommand) waitSubscribed(t *testing.T) {
 	})
 }
 
-// startFakeBroker starts a STOMP server for one connection. The server records each received frame in the returned
-// channel and replies with the frames that respond returns. If respond returns nil for CONNECT, the server sends
-// CONNECTED. The server also sends a RECEIPT for each frame that requests one.
+// startFakeBroker starts a STOMP server that accepts one connection. The server puts each frame that it receives on the
+// returned channel. It then calls respond and sends the resulting frames to the client. If respond returns nil for
+// CONNECT, the server sends CONNECTED. The server also sends a RECEIPT for each frame that requests one.
 func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (url string, frames chan frame.Frame) {
 	t.Helper()
 	l := listenLoopback(t)

@@ -17,7 +17,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	poll.Timeout = 30 * time.Second // Each script step starts a process, which can be slow.
+	// Each step of a test script starts a process, which can be slow, so wait longer than by default.
+	poll.Timeout = 30 * time.Second
 	testscript.Main(m, map[string]func(){"natstomp": main})
 }
 

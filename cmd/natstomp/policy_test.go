@@ -38,7 +38,7 @@ func TestShippedPolicies(t *testing.T) {
 			t.Errorf("%s: got code %d:\n%s", file, code, out)
 		}
 	}
-	// Removing any line of the example policy must make its test file fail.
+	// Check that the tests in example.yaml cover the whole example policy: they must fail when any one rule is removed.
 	text, err := os.ReadFile("example.csv")
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +100,8 @@ func TestPolicyDocs(t *testing.T) {
 			}
 			checkCommand(t, "policy test table.yaml", "table.yaml: good, 6 decisions\n")
 		case "text":
-			// The only text block allowed is the example of "natstomp policy push", which test/cluster covers.
+			// This test cannot run code blocks of type "text". The page may have such a block only for the example of
+			// "natstomp policy push", which is tested in test/cluster.
 			if !strings.HasPrefix(text, "$ natstomp policy push ") {
 				t.Errorf("this block is not tested:\n%s", text)
 			}

@@ -70,8 +70,8 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-// TestRequestWithRealServer checks request against a real server, with a STOMP client that responds to a command and a
-// host application that responds to a queue message.
+// TestRequestWithRealServer runs the request command against a real server. A STOMP client responds to a request sent
+// to a /command/ destination. The host application responds to a request sent to a queue.
 func TestRequestWithRealServer(t *testing.T) {
 	t.Parallel()
 	s, urls := startTestServer(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/natstomp/natstomp/connector/logqueue"
 )
 
-// stopTimeout limits a graceful shutdown.
+// stopTimeout is the longest time that a graceful shutdown may take.
 const stopTimeout = 10 * time.Second
 
 // errForcedStop means that a second signal interrupted the graceful shutdown.
@@ -76,7 +76,8 @@ func serve(p cli.Process, config settings.Loaded, signals, reloadSignals <-chan 
 	logQueue := logqueue.New(logger.Handler())
 	defer logQueue.Flush(cli.WriteTimeout)
 	log := slog.New(logQueue)
-	// Libraries log through the default logger. Replace it, so that a full stderr pipe cannot block them either.
+	// Third-party libraries write to the default logger. Route their records through the log queue as well, so that a
+	// library does not block when stderr is a full pipe.
 	slog.SetDefault(log)
 	for _, w := range config.Warnings {
 		log.Warn("configuration", "warning", w)

@@ -35,8 +35,8 @@ func launchServer(dir string) (srv *testserver.Server, coreLayout string, err er
 // startOnServerCore calls start, which must start a server process. It returns a description of the cores that the
 // server and the clients run on.
 //
-// The test process is pinned to serverCore during the call and to loadCore afterwards. The server inherits the first
-// affinity, so its runtime sees only one core.
+// During the call, the test process is pinned to serverCore. The server inherits that CPU affinity, so its Go runtime
+// sees only one core. Afterwards the test process, which runs the clients, moves to loadCore.
 func startOnServerCore(start func() error) (coreLayout string, err error) {
 	unpinnedReason := ""
 	if runtime.NumCPU() < 2 {

@@ -24,11 +24,15 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// BenchmarkDurable measures the cost of durability "fsync". It compares one producer's receipt rate with the PubAck
-// rate of a NATS server that syncs every write, and with RabbitMQ if it is installed. As root, all servers share a new
-// ext4 file system. Otherwise they use the temporary directory.
+// BenchmarkDurable measures the cost of durability "fsync". It measures how many messages per second natstomp confirms
+// to one producer. It compares this rate with a NATS server that syncs every write, and with RabbitMQ if that is
+// installed.
+//
+// When the benchmark runs as root, all servers store their data on a new ext4 file system. Otherwise they use the
+// temporary directory.
 func BenchmarkDurable(b *testing.B) {
-	// This call is needed only for its side effect: starting the shared server chooses and prints the CPU cores to use.
+	// This benchmark does not use the shared server. It starts that server anyway, because doing so assigns the CPU
+	// cores and prints the assignment.
 	getServer(b)
 	dir := durableDir(b)
 	servers := []durableServer{startNatstomp(b, dir), startSyncAlwaysNATS(b, dir)}
@@ -90,8 +94,9 @@ func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight
 	}
 }
 
-// durableDir returns a directory on a new ext4 file system with a journal, which is the most common setup. Without
-// root, or in a smoke run, it returns an ordinary temporary directory.
+// durableDir returns a directory on a new ext4 file system with a journal, which is the most common setup. It returns
+// an ordinary temporary directory instead if the process is not root, or if the run only checks that the benchmarks
+// work.
 func durableDir(b *testing.B) string {
 	b.Helper()
 	if os.Geteuid() != 0 || isSmokeRun() {
@@ -161,7 +166,7 @@ func startRabbitMQ(b *testing.B, dir string) durableServer {
 		}
 	})
 	return durableServer{"rabbitmq", func(p *pipeline, stored *messageCounter, queues, window int) error {
-		// Only RabbitMQ needs this header to store a message on disk.
+		// RabbitMQ stores a message on disk only if it has the header persistent:true. natstomp needs no such header.
 		return connectSTOMPProducer(p, stored, broker.Address(), "persistent:true\n", queues, window)
 	}}
 }
@@ -183,8 +188,9 @@ func connectSTOMPProducer(p *pipeline, storedCounter *messageCounter, address, h
 	p.startReader(func() error { return countReceipts(c.NetConn(), storedCounter) })
 	var frames []byte
 	names, nextQueue := queueNames(queueCount), 0
-	// Each batch is a slice of frames that may start at any queue, so frames needs queueCount entries beyond
-	// maxInFlight.
+	// The SEND frames are encoded in advance, cycling through the queues. Each write takes up to maxInFlight
+	// consecutive frames and may start at the frame of any queue. The extra queueCount frames leave room for that
+	// offset.
 	frameCount := maxInFlight + queueCount
 	for i := range frameCount {
 		frames = append(frames, encodeSendFrames(1, "/queue/"+names[i%queueCount], "receipt:1\n"+headers)...)
@@ -215,7 +221,8 @@ func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 	}
 	b.Cleanup(func() {
 		_ = cmd.Process.Signal(os.Interrupt)
-		_ = cmd.Wait() // The error only reports the interrupt signal.
+		// The error of Wait is ignored, because it only says that the process was interrupted.
+		_ = cmd.Wait()
 	})
 	poll.Until(b, func() error {
 		nc, err := net.Dial("tcp", address)

@@ -50,8 +50,9 @@ type latencyMeter struct {
 	startTime time.Time
 	// sentAt is a ring buffer of send times, indexed by message number. Each is in nanoseconds since startTime.
 	sentAt [1024]atomic.Int64
-	// latencyMicros holds one latency per message, in microseconds. It needs no lock, because the sender reads it only
-	// after the receiver has appended the latencies and then counted the messages.
+	// latencyMicros holds one latency per message, in microseconds. It needs no lock. The receiver appends a latency
+	// before it counts the message as received, and the sender reads the slice only after all messages have been
+	// counted.
 	latencyMicros []float64
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// bulkMessageCount is the number of messages in the backlog, which is enough to outlast the measurement.
-	// bulkReaderCount is the number of subscribers that read the backlog concurrently.
+	// bulkMessageCount is the number of stored messages in the backlog. It is so large that the readers do not reach
+	// the end during the measurement. bulkReaderCount is the number of subscribers that read the backlog concurrently.
 	bulkMessageCount, bulkReaderCount = 100_000, 20
 )
 

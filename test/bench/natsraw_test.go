@@ -59,8 +59,8 @@ func (s *natsScanner) scan(r io.Reader) (natsMessageCounts, error) {
 	}
 }
 
-// predictSize finds the size of the message at the start of b without parsing it. That works only if the message is
-// complete and repeats the previous MSG line. Otherwise predictSize returns 0.
+// predictSize is a fast path that avoids parsing. If b starts with a complete message whose MSG line equals that of the
+// previous message, predictSize returns the message's size. Otherwise it returns 0.
 func (s *natsScanner) predictSize(b []byte) int {
 	size := len(s.lastLine) + s.lastBodySize + len("\r\n")
 	if len(s.lastLine) > 0 && len(b) >= size && string(b[:len(s.lastLine)]) == string(s.lastLine) {

@@ -19,7 +19,9 @@ type messageCounter struct {
 	receivedCount atomic.Int64
 	wakeAtCount   atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
 	countReached  chan struct{}
-	onReceive     func(from, to int64) // optional; called with the range [from, to) of new message numbers
+	// onReceive, if set, is called when messages arrive. Messages are numbered from 0, and [from, to) is the range of
+	// the new messages.
+	onReceive func(from, to int64)
 }
 
 func newMessageCounter() *messageCounter {

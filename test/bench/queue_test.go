@@ -17,7 +17,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// queueLoad describes the workload of a queue benchmark. The STOMP and nats.go pipelines use the same one.
+// queueLoad describes the workload of a queue benchmark. The STOMP clients and the nats.go clients run the same
+// workload.
 type queueLoad struct {
 	name          string
 	maxInFlight   int // maximum number of outstanding receipts or PubAcks
@@ -74,9 +75,11 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	}
 }
 
-// BenchmarkQueueCeiling estimates the best throughput that any protocol front end can reach when it shares a core with
-// its NATS server, as natstomp does. It runs the nats.go clients alternately on the server's core and, as in
-// BenchmarkQueue, on a separate core. It then compares natstomp with both results.
+// BenchmarkQueueCeiling estimates an upper bound for the queue throughput of natstomp, which shares one CPU core with
+// its embedded NATS server. The bound is the throughput of nats.go clients that also run on the server's core.
+//
+// The benchmark also runs the nats.go clients on a separate core, as BenchmarkQueue does. It compares natstomp with
+// both results.
 func BenchmarkQueueCeiling(b *testing.B) {
 	srv := getServer(b)
 	if !sharedServer.isPinnedToCore {
@@ -117,7 +120,7 @@ type queuePipeline struct {
 
 // queueResults holds the measurements of one pipeline.
 type queueResults struct {
-	storeRates, consumeRates []float64 // messages per second, one value per turn
+	storeRates, consumeRates []float64 // messages per second, one value per measurement
 	// receiptLatencies holds the microseconds from each SEND to its RECEIPT. It is filled only if maxInFlight is 1.
 	receiptLatencies []float64
 }
@@ -306,7 +309,7 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 			return err
 		}
 	}
-	// The producer has its own connection, as it does in the STOMP pipeline.
+	// The nats.go producer gets its own connection, because the STOMP producer that it is compared with has one too.
 	producer, err := connectNATS(q.pipeline, srv.NATSURL)
 	if err != nil {
 		return err

@@ -24,11 +24,11 @@ func isSmokeRun() bool {
 	return f != nil && strings.HasSuffix(f.Value.String(), "x")
 }
 
-// runRounds calls round as often as -benchtime requires. The argument of round says how long to measure each kind of
-// client. If -benchtime is a duration, runRounds calls round at least minRounds times, so that the median is
-// meaningful.
+// runRounds calls round as often as -benchtime requires. It passes to round the time for which each kind of client
+// should be measured. If -benchtime is a duration, there are at least minRounds calls, so that the median of the
+// results is meaningful.
 func runRounds(b *testing.B, round func(time.Duration)) {
-	// One operation is a round of fixed duration, so ns/op is meaningless.
+	// Each benchmark iteration runs for a fixed time, so ns/op is meaningless. Reporting 0 hides it from the output.
 	defer func() { b.ReportMetric(0, "ns/op") }()
 	if isSmokeRun() {
 		for b.Loop() {

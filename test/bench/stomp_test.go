@@ -25,8 +25,8 @@ type stompScanner struct {
 	buf                        []byte
 	unparsedStart, unparsedEnd int
 
-	// These fields describe the previous MESSAGE. Its "head" is the command and the headers. The next MESSAGE probably
-	// has the same layout, so predictSize uses these fields to avoid parsing it.
+	// lastHeadSize and lastBodySize are the sizes of the previous MESSAGE's head (command and headers) and body. The
+	// next MESSAGE probably has the same sizes, which lets predictSize skip parsing it.
 	lastHeadSize, lastBodySize int
 	lastHeadSuffix             []byte // the bytes from the content-length header to the start of the body
 }
@@ -79,8 +79,8 @@ func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
 	}
 }
 
-// predictSize finds the size of the frame at the start of b without parsing it. That works only for a complete MESSAGE
-// with the same layout as the previous MESSAGE. Otherwise predictSize returns 0.
+// predictSize is a fast path that avoids parsing. If b starts with a complete MESSAGE that has the same layout as the
+// previous MESSAGE, predictSize returns the frame's size. Otherwise it returns 0.
 func (s *stompScanner) predictSize(b []byte) int {
 	size := s.lastHeadSize + s.lastBodySize + 1
 	if s.lastHeadSize > 0 && len(b) >= size && b[size-1] == 0 && string(b[:len(messagePrefix)]) == messagePrefix &&
@@ -219,8 +219,8 @@ func countSTOMPMessages(nc net.Conn, scanner *stompScanner, counter *messageCoun
 	}
 }
 
-// roundRobinSender returns a function that writes the first n messages in batch to the next connection in conns. batch
-// must hold batchSize encoded messages of equal size.
+// roundRobinSender returns a function that sends n messages. Each call writes the first n messages of batch to one of
+// conns, using the connections in turn. batch must hold batchSize encoded messages of equal size.
 func roundRobinSender(conns []net.Conn, batch []byte, batchSize int) func(n int) error {
 	nextConn, messageSize := 0, len(batch)/batchSize
 	return func(n int) error {

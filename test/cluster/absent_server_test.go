@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestAbsentServer checks that the status command names a killed server of the NATS cluster, even if clients are not
-// affected.
+// TestAbsentServer kills one server of a NATS cluster. It checks that the status command names the missing server, even
+// though clients are not affected.
 func TestAbsentServer(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

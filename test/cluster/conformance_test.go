@@ -18,12 +18,14 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// scriptGroups are the groups of conformance scripts that involve NATS.
+// scriptGroups names the directories of conformance scripts whose behavior depends on NATS.
 var scriptGroups = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "return", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
 
-// excludedScripts lists the conformance scripts that cannot run in this package. Most of them use topics outside their
-// ${id} prefix, which the NATS permissions do not cover. One script is excluded because it waits for 30 s. Scripts that
-// set queues.expires are excluded because they would delete the queues of other scripts.
+// excludedScripts lists the conformance scripts that cannot run in this package, for one of three reasons:
+//   - The script uses a topic whose name does not start with the script's unique ${id}. The NATS permissions in this
+//     test do not cover such topics.
+//   - The script waits for 30 s.
+//   - The script sets queues.expires, which would delete the queues of other scripts.
 var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared"}
 
 // TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
@@ -32,8 +34,9 @@ func TestConformance(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	scripts := loadCoreScripts(t)
-	// natstomp needs NATS permissions for every topic that the scripts use. The scripts about stored and virtual topics
-	// use these fixed names in addition to their own prefix.
+	// natstomp needs NATS permissions for every topic that the scripts use. Most topics start with a script's unique
+	// name and are added by the following loop. The three names here are fixed; the scripts about stored and virtual
+	// topics use them.
 	topics := []string{`"kept.>", "also.>", "VirtualTopic.>"`}
 	for name := range scripts {
 		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))

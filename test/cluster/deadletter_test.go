@@ -29,8 +29,11 @@ type nackingConsumer struct {
 	deadLetterSeqs map[string]map[string]bool
 }
 
-// run sends messageCount messages, nacks them until all are dead-lettered, and checks how often each was delivered. If
-// injectFailure is not nil, run calls it once for every messageCount deliveries, until it returns false.
+// run sends messageCount messages and nacks them until all are dead-lettered. It then checks how often each message was
+// delivered.
+//
+// If injectFailure is not nil, run calls it each time that another messageCount deliveries have arrived. The calls stop
+// once injectFailure returns false.
 func (nacker *nackingConsumer) run(t *testing.T, messageCount int, injectFailure func(i int) (callAgain bool)) {
 	t.Helper()
 	c := rig.Connect(t, nacker.srv.TCPAddr)
@@ -47,8 +50,8 @@ func (nacker *nackingConsumer) run(t *testing.T, messageCount int, injectFailure
 		}
 		nacker.handleNextMessage(t)
 	}
-	// Send a final "end" message to the nacked queue and to the dead-letter queue, and read until both have arrived.
-	// Any extra delivery arrives before them and is counted.
+	// Detect surplus deliveries: send a final "end" message to the nacked queue and to the dead-letter queue, and read
+	// until both have arrived. A surplus delivery would arrive before "end" and be counted.
 	c = rig.Connect(t, nacker.srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send(nackedQueue, "end"))
 	c.SendFrameWithReceipt(rig.Send(deadLetterQueue, "end"))
@@ -93,12 +96,14 @@ func (nacker *nackingConsumer) handleNextMessage(t *testing.T) {
 		if nacker.deadLetterSeqs[body] == nil {
 			nacker.deadLetterSeqs[body] = map[string]bool{}
 		}
-		// A redelivery has the same x-seq, so only a message that was stored twice adds a second entry.
+		// Record the message's stream sequence (x-seq). A redelivery repeats the same sequence, so two different
+		// sequences for one body mean that the message was dead-lettered twice.
 		nacker.deadLetterSeqs[body][f.Get("x-seq")] = true
 	} else if nacker.deliveries[body]++; body != "end" {
 		command = "NACK"
 	}
-	_ = nacker.conn.Send(stompclient.New(command, "id", f.Get("ack"))) // The next read detects a closed connection.
+	// A send error is ignored. If the connection is closed, the next call fails to read and reconnects.
+	_ = nacker.conn.Send(stompclient.New(command, "id", f.Get("ack")))
 }
 
 // TestAlwaysNacked checks that a message that is always nacked is delivered queues.max_deliveries times and then
@@ -136,13 +141,14 @@ func TestAlwaysNacked(t *testing.T) {
 	})
 }
 
-// TestNackedByManyConsumers has a series of consumers each nack one message and disconnect with other messages
-// prefetched. It checks that no message is dead-lettered, however often it was prefetched and requeued.
+// TestNackedByManyConsumers checks that a message is not dead-lettered just because it was prefetched and requeued many
+// times. Consumers connect one after another. Each nacks one message and then disconnects, which requeues its other
+// prefetched messages.
 func TestNackedByManyConsumers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const messages = 500
-	// The long delay keeps a nacked message from reaching a second consumer.
+	// With a redelivery delay of 10 minutes, a nacked message is not delivered again during the test.
 	srv := testserver.Start(t, "--queues-redelivery-delay", "10m", "--queues-redelivery-delay-max", "10m")
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
@@ -185,9 +191,11 @@ func TestNackedByManyConsumers(t *testing.T) {
 	}
 }
 
-// TestKillDuringDeadLetter kills a node while it dead-letters a message. Each round lets the node send one more NATS
-// message before the kill. Another node must complete or repeat the operation, so that the message is dead-lettered
-// exactly once.
+// TestKillDuringDeadLetter kills a node while it moves a message to the dead-letter queue. Another node must complete
+// or repeat the move, so that the message is dead-lettered exactly once.
+//
+// A move consists of several messages to NATS. The test runs many rounds and kills the node one message later in each,
+// so that every step of the move is interrupted.
 func TestKillDuringDeadLetter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -233,8 +241,9 @@ func TestKillDuringDeadLetter(t *testing.T) {
 	_ = nacker.conn.Close()
 }
 
-// TestCommitOverKilledLeaders kills stream leaders while a worker runs transactions that each ack one message and send
-// it to four destinations. It checks that every message reaches each destination exactly once.
+// TestCommitOverKilledLeaders kills the leaders of JetStream streams while a worker runs transactions. Each transaction
+// acks one message and sends its body to four destinations. The test checks that every message reaches each destination
+// exactly once.
 func TestCommitOverKilledLeaders(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -258,7 +267,8 @@ func TestCommitOverKilledLeaders(t *testing.T) {
 		}
 	}()
 	for _, stream := range []string{"natstomp_redo", rig.QueueStream("steps.in"), rig.QueueStream("steps.a")} {
-		for range 3 { // Before each kill, let the worker finish three connections with several transactions each.
+		// Before killing a stream leader, wait until the worker has run three batches of transactions.
+		for range 3 {
 			if err := <-results; err != nil {
 				t.Log(err)
 			}

@@ -31,8 +31,9 @@ func TestDelayOverCutLinks(t *testing.T) {
 	sub.SendFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
 	for i := range 6 {
 		time.Sleep(500 * time.Millisecond)
-		// The proxy holds back data during a pause. The pause is long enough that natstomp resends the data. It is also
-		// short enough that the original data still arrives, so NATS receives duplicates.
+		// Alternate between two failures. In even rounds, the proxy holds back all traffic for long enough that
+		// natstomp resends its requests. The original requests still arrive afterwards, so NATS receives duplicates. In
+		// odd rounds, the proxy closes the connection, which loses the data in flight.
 		interrupt, duration := proxy.Pause, 900*time.Millisecond
 		if i%2 == 1 {
 			interrupt, duration = proxy.DisconnectAndPause, 100*time.Millisecond

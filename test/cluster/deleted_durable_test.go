@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDeletingDurableDoesNotFlagOthers deletes a durable subscription that has a consumer. It checks that natstomp does
-// not mistake this for a NATS restart: new messages for another durable subscription must not be flagged as
-// redelivered.
+// TestDeletingDurableDoesNotFlagOthers deletes a durable subscription while a client is consuming it. natstomp must not
+// mistake the deletion for a NATS restart, after which it would mark stored messages as redelivered. The test checks
+// that a new message for another durable subscription has no redelivered header.
 func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -21,7 +21,8 @@ func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	unaffectedConsumer.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
 	deletedConsumer.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
 	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
-	// The unacked message fills the prefetch limit of 1, so natstomp stops pulling messages for this subscription.
+	// This message stays unacked for now. The subscription has a prefetch limit of 1, so natstomp fetches no further
+	// message for it until the ack.
 	firstMessage := unaffectedConsumer.ReadAny()
 	deletedConsumer.ReadAny()
 	deleter.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))

@@ -4,6 +4,6 @@
 //
 // Each test process builds nats-server once, from the module version that natstomp embeds.
 //
-// The tests run in make test-long. Only TestSessionOverAnOutage and TestTopicDurablesInACluster, which kills a stream
-// leader, also run in make test-full.
+// The tests run in make test-long. Two of them also run in make test-full: TestSessionOverAnOutage and
+// TestTopicDurablesInACluster.
 package cluster

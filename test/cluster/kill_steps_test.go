@@ -33,8 +33,8 @@ func startNATSForKillTests(t *testing.T) *natsServer {
 	return startSingleNATS(t, "")
 }
 
-// countingProxy is a proxy in front of NATS that parses the client's protocol and forwards only a limited number of
-// published messages.
+// countingProxy is a proxy between natstomp and NATS. It counts the messages that natstomp publishes, and stops
+// forwarding them when a limit is reached.
 type countingProxy struct {
 	listener           net.Listener
 	target             string
@@ -105,8 +105,9 @@ func (p *countingProxy) serve(client net.Conn) {
 	}
 }
 
-// startNodeToKill starts a node behind a countingProxy. The proxy kills the node when its limit of published messages
-// is reached. The caller must call Kill in any case, to wait for the process to exit.
+// startNodeToKill starts a node that connects to NATS through a countingProxy. The proxy kills the node when the node
+// publishes more messages than the proxy's limit allows. The caller must still call Kill, which waits for the process
+// to exit.
 func startNodeToKill(t *testing.T, n *natsServer) (*testserver.Server, *countingProxy) {
 	t.Helper()
 	proxy := newCountingProxy(t, n.url()[len("nats://"):])
@@ -116,8 +117,8 @@ func startNodeToKill(t *testing.T, n *natsServer) (*testserver.Server, *counting
 	return nodeToKill, proxy
 }
 
-// readAckResponse reads the response to an ACK, NACK or COMMIT of a worker with a prefetch of 1. It skips the next
-// MESSAGE, which may arrive first.
+// readAckResponse reads the server's response to an ACK, NACK or COMMIT. The worker must have a prefetch limit of 1.
+// Its next MESSAGE may arrive before the response, and is then skipped.
 func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 	f, err := worker.Read(poll.Timeout)
 	if f.Command == "MESSAGE" {
@@ -126,12 +127,14 @@ func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 	return f, err
 }
 
-// TestKillDuringCommit kills a node during a COMMIT. Each round lets the node send one more NATS message before the
-// kill. The transaction acks one message and sends it to three queues and a stored topic.
+// TestKillDuringCommit kills a node during a COMMIT and checks that every message still reaches each destination
+// exactly once. The transaction acks one message and sends its body to three queues and a stored topic.
 //
-// The client then repeats the transaction on another node. If the killed node had stored a redo record (the list of the
-// transaction's operations), the other node also completes the original commit. Every message must still reach each
-// destination exactly once.
+// A commit consists of several messages to NATS. The test runs many rounds and kills the node one message later in
+// each, so that every step of the commit is interrupted.
+//
+// After the kill, the client repeats the transaction on another node. The killed node may already have stored a redo
+// record, which lists the transaction's operations. In that case the other node also completes the original commit.
 func TestKillDuringCommit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -205,8 +208,9 @@ func TestKilledAfterCommit(t *testing.T) {
 	c.ExpectMessage("next")
 }
 
-// transactionFrames returns a transaction that acks job and sends its body to all outputDestinations. If dedupID is
-// set, the COMMIT requests a receipt and can safely be repeated.
+// transactionFrames returns the frames of a transaction that acks job and sends its body to all outputDestinations. If
+// dedupID is not empty, the COMMIT carries it as x-dedup-id and requests a receipt. The server then applies the
+// transaction only once, even if the client repeats it.
 func transactionFrames(job stompclient.Frame, dedupID string) []stompclient.Frame {
 	frames := []stompclient.Frame{rig.Frame("BEGIN", "transaction", "t"), rig.Frame("ACK", "id", job.Get("ack"), "transaction", "t")}
 	for _, destination := range outputDestinations {

@@ -18,9 +18,9 @@ import (
 // election takes 5 to 7 s.
 const maxReceiptGap = 12 * time.Second
 
-// TestClusterKill kills two servers of a NATS cluster in turn under load: the leader of the queue's stream, and the
-// server that a publishing node is connected to. It checks that queues and topics keep working and that no client is
-// disconnected.
+// TestClusterKill kills servers of a NATS cluster under load. It first kills and restarts the leader of the queue's
+// stream. It then does the same to the server that a publishing node is connected to. Queues and topics must keep
+// working, and no client may be disconnected.
 func TestClusterKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -58,8 +58,8 @@ func TestClusterKill(t *testing.T) {
 	}
 }
 
-// TestQueueFailover kills the node that serves a queue's consumer. It checks that a consumer on another node receives
-// new messages at once, and the unacked message after the ack wait.
+// TestQueueFailover kills a node whose client holds an unacked queue message. A consumer on another node must receive
+// new messages at once. It must also receive the unacked message when JetStream's ack timeout expires.
 func TestQueueFailover(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -108,8 +108,8 @@ func testDurableFailover(t *testing.T, destination string) {
 		pub.SendFrameWithReceipt(rig.Send(destination, body))
 	}
 	clientA.SendFrame(stompclient.New("ACK", "id", clientA.ReadAny().Get("ack")))
-	// natstomp requests message 2 only after it has forwarded the ACK for message 1. The arrival of message 2 therefore
-	// shows that the ACK has reached NATS.
+	// The prefetch limit is 1, so natstomp fetches message 2 only after it has sent the ACK for message 1 to NATS. Once
+	// message 2 arrives, the node can be killed without losing that ACK.
 	if got := clientA.ReadAny(); string(got.Body) != "2" {
 		t.Fatalf("got %s, want the second message", got)
 	}
@@ -127,9 +127,9 @@ func testDurableFailover(t *testing.T, destination string) {
 	}
 }
 
-// TestTopicDurablesInACluster creates durable topic subscriptions concurrently on two nodes and kills the leader of
-// their stream. It checks that each subscription can resume on the other node and receives the message sent after the
-// kill.
+// TestTopicDurablesInACluster creates durable topic subscriptions concurrently on two nodes. It then kills the leader
+// of the JetStream stream that stores their messages. Each subscription must be able to resume on the other node, and
+// must receive a message that is sent after the kill.
 func TestTopicDurablesInACluster(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -147,7 +147,8 @@ func TestTopicDurablesInACluster(t *testing.T) {
 			if err := c.Confirm(subscribe(i), poll.Timeout); err != nil {
 				t.Errorf("durable %d: %v", i, err)
 			}
-			// Disconnect, so that this client consumes no messages.
+			// This client only creates the durable subscription. It disconnects now, so that it does not consume the
+			// message that the test sends later.
 			if err := c.Confirm(stompclient.New("DISCONNECT"), poll.Timeout); err != nil {
 				t.Errorf("durable %d: %v", i, err)
 			}
@@ -195,8 +196,8 @@ func announcedDurability(t *testing.T, srv *testserver.Server) string {
 	return f.Get("durability")
 }
 
-// connectedNATSServer returns the NATS server that srv is connected to. That is the server named in the latest
-// reconnect log line, or else in the startup banner.
+// connectedNATSServer returns the NATS server that srv is connected to. It takes the server's address from the latest
+// reconnect in srv's log, or from the startup banner if srv has not reconnected.
 func connectedNATSServer(t *testing.T, natsServers []*natsServer, srv *testserver.Server) *natsServer {
 	t.Helper()
 	lastIndex, found := -1, (*natsServer)(nil)

@@ -15,8 +15,8 @@ func TestMain(m *testing.M) {
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		_ = flag.Set("test.parallel", "10")
 	}
-	// Messages that were lost on a broken connection are redelivered only after the ack wait of queues (30 s). The
-	// timeout must be longer than that.
+	// A queue message that was lost on a broken connection is redelivered only after JetStream's ack timeout of 30 s.
+	// The tests must be able to wait longer than that.
 	poll.Timeout = 45 * time.Second
 	rig.Main(m, nil)
 }

@@ -87,7 +87,8 @@ func (s *natsServer) start(t *testing.T) {
 	})
 }
 
-// kill sends SIGKILL, and stop sends SIGTERM. Both wait for the process to exit, and do nothing if it is not running.
+// kill sends SIGKILL to the server and waits for it to exit. The stop method does the same with SIGTERM. Neither does
+// anything if the server is not running.
 func (s *natsServer) kill() { s.signalAndWait(syscall.SIGKILL) }
 func (s *natsServer) stop() { s.signalAndWait(syscall.SIGTERM) }
 

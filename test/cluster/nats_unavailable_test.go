@@ -106,9 +106,9 @@ func TestSessionOverAnOutage(t *testing.T) {
 		rig.Send("/topic/out", "dropped too"),
 		rig.Send("/queue/out", "stored 1", "receipt", "q1"),
 		rig.Send("/topic/out", "waits 2", "receipt", "t2"),
-		stompclient.New("ACK", "id", acks[0]),                  // buffered until NATS is back
-		stompclient.New("ACK", "id", acks[1], "receipt", "a1"), // confirmed when NATS is back
-		stompclient.New("NACK", "id", acks[2], "x-delay", "0"), // buffered until NATS is back
+		stompclient.New("ACK", "id", acks[0]),                  // natstomp buffers the ACK until NATS is back.
+		stompclient.New("ACK", "id", acks[1], "receipt", "a1"), // The RECEIPT arrives when NATS is back.
+		stompclient.New("NACK", "id", acks[2], "x-delay", "0"), // natstomp buffers the NACK until NATS is back.
 		rig.Subscribe("late", "/topic/out2", "receipt", "s1"),
 		rig.Subscribe("queue", "/queue/out", "receipt", "s2"),
 		stompclient.New("BEGIN", "transaction", "tx"),
@@ -119,8 +119,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 	} {
 		c.SendFrame(f)
 	}
-	// Wait until natstomp has read the topic messages without a receipt. It drops them only if it reads them during the
-	// outage.
+	// natstomp drops a topic message that requests no receipt only if it reads the message during the outage. So wait
+	// until natstomp has read both such messages before restarting NATS.
 	poll.True(t, "the frames up to t2 are read", func() bool {
 		pendingReceipts, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
 		return err == nil && pendingReceipts >= 3
@@ -134,8 +134,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 			receipts = append(receipts, f.Get("receipt-id"))
 		case "MESSAGE":
 			bodies[f.Get("subscription")] = append(bodies[f.Get("subscription")], string(f.Body))
-			// A stream with one replica may lose its delivery state in a restart, so natstomp flags all messages stored
-			// before the restart as redelivered.
+			// When NATS restarts, a stream with one replica may forget which messages it has delivered. natstomp
+			// therefore marks every message that was stored before the restart as redelivered.
 			if sentBeforeOutage := string(f.Body) == "3" || string(f.Body) == "stored 0"; sentBeforeOutage && f.Get("redelivered") != "true" {
 				t.Errorf("got %s, want redelivered:true", f)
 			}
@@ -172,9 +172,9 @@ func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, wan
 	return err
 }
 
-// TestPublishTimeout keeps NATS unavailable for longer than nats.publish_timeout. A waiting SEND must then get an ERROR
-// with its receipt ID, and heart-beats must continue until that ERROR. It covers report FR-149 (see
-// test/field/reports_test.go).
+// TestPublishTimeout keeps NATS unavailable for longer than nats.publish_timeout. A SEND that is waiting for NATS must
+// then fail with an ERROR that has the SEND's receipt ID. Until then, the server must keep sending heart-beats.
+// It covers report FR-149 (see test/field/reports_test.go).
 func TestPublishTimeout(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

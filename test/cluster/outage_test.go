@@ -10,9 +10,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxRecoveryDelay is how soon messages must flow again after a failure has ended. The goal is 2 s, and the rest is a
-// margin for busy machines. The limit is still low enough to fail a test in which natstomp recovers only after a
-// timeout.
+// maxRecoveryDelay is how soon messages must flow again after a failure has ended. natstomp aims for 2 s, and the limit
+// adds a margin for busy machines. A test still fails if natstomp misses the end of the failure and only recovers
+// through one of its timeouts.
 const maxRecoveryDelay = 10 * time.Second
 
 // TestServerRestarts restarts a single NATS server under load, once with SIGTERM and once with SIGKILL. It checks that
@@ -39,8 +39,8 @@ func TestServerRestarts(t *testing.T) {
 	load.checkOrder(t)
 }
 
-// TestLinkCut interrupts the connection between natstomp and NATS under load. It checks that every receipted message is
-// stored, and that receipts resume soon after the connection is restored.
+// TestLinkCut interrupts the connection between natstomp and NATS under load. It checks that every message that was
+// confirmed with a RECEIPT is stored. It also checks that receipts resume soon after the connection is restored.
 func TestLinkCut(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -11,9 +11,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestOverlappingStreams starts natstomp next to an existing stream that captures some of natstomp's subjects. Each
-// kind of destination must either work or be reported as unavailable. The report must appear both in the startup log
-// and in an ERROR.
+// TestOverlappingStreams starts natstomp on a NATS server where another application's stream already captures some of
+// natstomp's subjects. Each kind of destination must either work or be reported as unavailable. If it is unavailable,
+// natstomp must log a warning at startup and send an ERROR to a client that uses it.
 func TestOverlappingStreams(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

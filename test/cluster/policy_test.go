@@ -158,7 +158,8 @@ func TestPolicyPush(t *testing.T) {
 	waitForReadiness(t, p.nodes[1], "the policy was deleted")
 	p.checkSubscriptions(sessions)
 
-	// Push a policy that revokes the permission. Both nodes must close their sessions promptly.
+	// Push a policy under which the connected clients may no longer read their topic. Both nodes must promptly
+	// disconnect these clients with an ERROR.
 	start := time.Now()
 	if out, err := p.push(rootOnlyPolicy); err != nil {
 		t.Fatalf("got %q, %v", out, err)
@@ -227,8 +228,8 @@ func (p *policyNodes) checkOutage(js jetstream.JetStream) {
 	})
 }
 
-// TestPolicyPushNeedsPermission removes the NATS permission to write the policy bucket from natstomp's user. It checks
-// that the push command fails, and that the nodes can still load a policy.
+// TestPolicyPushNeedsPermission runs natstomp as a NATS user that may not write to the key-value bucket that holds the
+// policy. It checks that the push command fails, and that the nodes can still load a policy from the bucket.
 func TestPolicyPushNeedsPermission(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -14,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestPresenceAfterAKill checks that the first presence query after a node is killed no longer lists that node's users.
+// TestPresenceAfterAKill kills a node and then asks which users are online (a presence query). Even the first such
+// query must no longer list the users of the killed node.
 func TestPresenceAfterAKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

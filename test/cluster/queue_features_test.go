@@ -34,9 +34,9 @@ func TestClusterQueueFeatures(t *testing.T) {
 	}
 }
 
-// checkQueueExpiry repeatedly connects and disconnects the only consumer of an expiring queue on nodeA, while a client
-// of nodeB sends. A connected consumer must receive every receipted message. Messages sent while there is no consumer
-// may be deleted with the queue.
+// checkQueueExpiry tests a queue that is deleted when it has had no consumer for a while. The only consumer repeatedly
+// connects to nodeA and disconnects, while a client of nodeB sends messages. While the consumer is connected, it must
+// receive every confirmed message. Messages sent in between may be deleted with the queue.
 func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream) {
 	t.Helper()
 	const rounds, messagesPerRound = 12, 4
@@ -66,7 +66,8 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 		// Vary the time without a consumer, so that the next consumer arrives before, during or after the deletion of
 		// the expired queue.
 		time.Sleep(time.Duration(i*7919%3_000) * time.Millisecond)
-		// In the middle round, wait until the expired queue is deleted, so that this case occurs at least once.
+		// In one of the rounds, wait until the expired queue has been deleted. This guarantees that the test covers the
+		// deletion at least once, whatever the timing.
 		if i == rounds/2 {
 			poll.Until(t, func() error {
 				_, err := js.Stream(t.Context(), rig.QueueStream("session"))
@@ -92,8 +93,8 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 	}
 }
 
-// checkDelayAcrossLeaderKill kills the leader of a queue's stream while its delayed messages wait for redelivery. Each
-// message must be stored once, and the last one must not arrive early.
+// checkDelayAcrossLeaderKill sends delayed messages to a queue, and kills the leader of the queue's stream before they
+// are due. Each message must be stored exactly once. The last message must not arrive before its due time.
 func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream, natsServers []*natsServer) {
 	t.Helper()
 	const messages, delay = 50, 2 * time.Second

@@ -19,7 +19,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// maxInFlight is the number of unconfirmed SENDs that a producer allows.
+// maxInFlight is the maximum number of SENDs for which a producer may be awaiting a RECEIPT.
 const maxInFlight = 40
 
 // queueLoad runs producers and consumers on one queue and records what they observe.
@@ -126,7 +126,7 @@ func (l *queueLoad) startConsumer(t *testing.T, srv *testserver.Server) {
 	})
 }
 
-// isFinished reports whether the test is closing the consumers' connections.
+// isFinished reports whether the load has ended and the test is closing the consumers' connections.
 func (l *queueLoad) isFinished() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,8 +183,8 @@ func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 		if err := errors.Join(l.errs...); err != nil {
 			t.Fatal(err)
 		}
-		// Return early while fewer messages are delivered than receipted. Comparing the bodies one by one would hold
-		// l.mu long enough to slow the consumers.
+		// Compare the counts first: if fewer messages were delivered than confirmed, some are certainly missing.
+		// Checking each body on every poll would hold l.mu for so long that the consumers would slow down.
 		if len(l.seqByBody) < len(l.receiptedBodies) {
 			return fmt.Errorf("%d of %d receipted messages were delivered", len(l.seqByBody), len(l.receiptedBodies))
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// waitForStoreStatus waits until /readyz?store contains want. It also checks that the node is still ready for clients.
+// waitForStoreStatus waits until the response of /readyz?store, which says whether messages can be stored, contains
+// want. It also checks that the node still reports itself as ready for clients.
 func waitForStoreStatus(t *testing.T, srv *testserver.Server, want string) {
 	t.Helper()
 	poll.Until(t, func() error {
@@ -26,8 +27,9 @@ func waitForStoreStatus(t *testing.T, srv *testserver.Server, want string) {
 	}
 }
 
-// TestNoQuorum kills two of three NATS servers and restarts them. It checks that the store alarm is raised even though
-// no client is sending, that it is cleared afterwards, and that messages can still be stored with one server down.
+// TestNoQuorum kills the servers of a three-server NATS cluster one by one. With one server down, messages must still
+// be stored. With two down, natstomp must report that it cannot store messages, even though no client is sending. The
+// report must clear after the servers have restarted.
 func TestNoQuorum(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

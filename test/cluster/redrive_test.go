@@ -13,9 +13,12 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestKillDuringRedrive kills a node while it redrives dead letters, that is, moves them back to their queue. Each
-// round lets the node send one more NATS message before the kill. The next node receives the same dead letters while
-// the killed node's moves are still unfinished. Each message must nevertheless return to the queue exactly once.
+// TestKillDuringRedrive kills a node while it moves dead letters back to their queue (a redrive). The next node picks
+// up the same dead letters, although the killed node has left their moves unfinished. Each message must still return to
+// the queue exactly once.
+//
+// The test runs many rounds. In each round the node may send one more message to NATS before it is killed, so that
+// every step of a redrive is interrupted.
 func TestKillDuringRedrive(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

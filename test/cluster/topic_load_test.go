@@ -14,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// topicLoad publishes to a topic on one node, one receipted message at a time, and subscribes to it on another node.
+// topicLoad publishes to a topic on one node and subscribes to the topic on another node. The publisher waits for each
+// message's RECEIPT before it sends the next message.
 type topicLoad struct {
 	stop atomic.Bool
 	wg   sync.WaitGroup

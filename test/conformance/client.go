@@ -55,8 +55,8 @@ func (r *runner) dial(name string) (*client, error) {
 	return c, nil
 }
 
-// runConnStep runs a step on a STOMP connection. steps holds one step, or several consecutive "<any" steps, whose
-// frames may arrive in any order.
+// runConnStep runs a script step that uses a STOMP connection. steps usually holds a single step. Consecutive "<any"
+// steps are passed together, because the frames that they expect may arrive in any order.
 func (r *runner) runConnStep(steps []step) error {
 	st := steps[0]
 	if !strings.HasPrefix(st.verb, "<") {
@@ -147,7 +147,8 @@ func (r *runner) buildFrame(words []string, body string) (stompclient.Frame, err
 	return f, nil
 }
 
-// ackHeaders returns the headers that identify a captured message in an ACK or NACK of the run's STOMP version.
+// ackHeaders returns the headers with which an ACK or NACK identifies a message in the current STOMP version.
+// captureName is the script variable in which an earlier step saved the message-id, such as m in "message-id:$m".
 func (r *runner) ackHeaders(captureName string) ([]stompclient.Header, error) {
 	target, ok := r.ackTargets[captureName]
 	if !ok {
@@ -203,7 +204,8 @@ func (r *runner) sendOrClose(c *client, st step) error {
 	}
 }
 
-// sendHeartbeats sends heart-beats at a fixed interval. Its arguments are the unparsed words of a beat step.
+// sendHeartbeats runs a script step such as "a beat 100ms 5", which sends 5 heart-beats, one every 100 ms. The
+// arguments are the interval and the count as written in the script.
 func (c *client) sendHeartbeats(intervalWord, countWord string) error {
 	interval, err := time.ParseDuration(intervalWord)
 	if err != nil {
@@ -224,7 +226,7 @@ func (c *client) sendHeartbeats(intervalWord, countWord string) error {
 	return nil
 }
 
-// readFrame returns the next frame, after applying the checks that hold for every frame.
+// readFrame returns the next frame. It returns an error if the frame breaks one of the general rules in checkFrame.
 func (c *client) readFrame() (stompclient.Frame, error) {
 	if c.pushedBackFrame != nil {
 		f := *c.pushedBackFrame

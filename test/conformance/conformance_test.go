@@ -19,8 +19,9 @@ import (
 
 var rewriteFlag = flag.Bool("rewrite", false, "replace failed expectations in the scripts with the frames that arrived")
 
-// These constants limit how many scripts run at once, regardless of -parallel. Ordinary scripts are CPU-bound, and
-// running more of them would only delay the timers that slow scripts depend on. Slow scripts mostly sleep.
+// These constants limit how many scripts run at once, regardless of -parallel. Scripts marked "slow" mostly sleep, so
+// many of them can run together. The other scripts are CPU-bound. Running more of those would be no faster, and would
+// disturb the timing of the slow scripts.
 const (
 	maxOrdinaryRuns = 4
 	maxSlowRuns     = 16
@@ -173,7 +174,8 @@ func TestScripts(t *testing.T) {
 	}
 	namesByID := map[string]string{}
 	for _, script := range scripts {
-		// ${id} is derived from the letters and digits of the script's name, so punctuation does not distinguish names.
+		// ${id} is the script's name with its punctuation replaced by "-". Two names that differ only in punctuation
+		// would therefore get the same ${id}.
 		id := strings.NewReplacer("/", "-", ".", "-").Replace(script.Name)
 		if conflictingName := namesByID[id]; conflictingName != "" {
 			t.Errorf("%s and %s have the same ${id}", script.Name, conflictingName)

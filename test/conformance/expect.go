@@ -78,7 +78,8 @@ func (r *runner) expectAny(c *client, steps []step) error {
 	return nil
 }
 
-// expectHeartbeat waits for a heart-beat. If the step has time bounds, as in [50ms,300ms], they count from this call.
+// expectHeartbeat waits for a heart-beat. If the step has time bounds, such as [50ms,300ms], the time is measured from
+// the start of this call.
 func (r *runner) expectHeartbeat(c *client, st step) error {
 	start := time.Now()
 	if err := c.ReadHeartbeat(poll.Timeout); err != nil {
@@ -112,11 +113,11 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// checkElapsed returns err if it is not nil. Otherwise it checks the elapsed time against the step's time bounds, such
-// as [1s,3s].
+// checkElapsed checks that an expected event occurred within the step's time bounds, such as [1s,3s]. err is the result
+// of waiting for the event. If it is not nil, checkElapsed returns it unchanged.
 //
-// The time counts from the last action, which is a step that sent data or closed a connection. An action can take long
-// on a busy machine, so checkElapsed measures from both its start and its end.
+// The time counts from the last step that sent data or closed a connection. That step can itself take long on a busy
+// machine, so checkElapsed measures from both its start and its end.
 func (r *runner) checkElapsed(st step, err error) error {
 	if err != nil {
 		return err
@@ -125,9 +126,9 @@ func (r *runner) checkElapsed(st step, err error) error {
 	return checkTimeBounds(st, now.Sub(r.lastActionStart), now.Sub(r.lastActionEnd))
 }
 
-// checkTimeBounds returns an error if the measured time violates the step's time bounds. The measured time is only
-// known to lie between minElapsed and maxElapsed. The step's upper bound is only checked in the long tier, because a
-// busy machine can exceed it.
+// checkTimeBounds returns an error if a measured time violates the step's time bounds. The measurement is imprecise:
+// the true time lies between minElapsed and maxElapsed. The step's upper bound is checked only with TEST_LONG=1,
+// because a busy machine can exceed it.
 func checkTimeBounds(st step, maxElapsed, minElapsed time.Duration) error {
 	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || tier.IsLong() && minElapsed > st.maxElapsed) {
 		return fmt.Errorf("arrived after %v to %v, want between %v and %v", minElapsed, maxElapsed, st.minElapsed, st.maxElapsed)
@@ -142,8 +143,9 @@ const errorContentType = "text/plain;charset=utf-8"
 // internalDetailsPattern matches text that an ERROR must not reveal: library errors, source locations and stream names.
 var internalDetailsPattern = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{8}`)
 
-// replacedColonPattern matches a question mark outside quotes that follows a word. The server replaces colons in ERROR
-// texts with question marks, so a match means that one of the server's own messages contains a colon.
+// replacedColonPattern detects that one of the server's error messages was written with a colon. The server replaces
+// each colon in an ERROR text with a question mark, which garbles the message. The pattern matches such a question mark
+// after a word, unless a quoted value has started before it.
 var replacedColonPattern = regexp.MustCompile(`^[^"]*\w\? `)
 
 // checkFrame applies the rules that hold for every frame with f's command. The package comment lists them.

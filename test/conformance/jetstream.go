@@ -17,7 +17,9 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 		words[i] = r.expand(w)
 	}
 	switch words[0] {
-	case "count": // Poll, because an ACK without a receipt takes effect asynchronously.
+	// The queue's message count is polled, because the server may not yet have applied an ACK that requested no
+	// receipt.
+	case "count":
 		return poll.Wait(func() error { return checkMessageCount(ctx, js, words[1], words[2]) })
 	case "gone":
 		return poll.Wait(func() error { return checkQueueDeleted(ctx, js, words[1]) })

@@ -17,7 +17,8 @@ type message struct {
 	body    []byte
 }
 
-// captures maps each variable that a step captured with $name to its header value.
+// captures holds the header values that a step has saved in script variables, by variable name. For example,
+// "message-id:$m" saves the message-id in the variable m.
 type captures map[string]string
 
 // match compares got with the headers and the body that the step expects, and returns the captured header values.
@@ -48,8 +49,9 @@ func (r *runner) match(st step, got message) (captures, error) {
 	return captured, r.matchBody(st, got)
 }
 
-// matchWord checks got against one header expectation and adds any captured value to captured. It returns the header's
-// name, or "*" for the word !*.
+// matchWord checks the headers of got against one word of a script step, such as "name:value" or "!name". If the word
+// saves the header's value in a variable, matchWord adds the value to captured. It returns the header's name. For the
+// word "!*", which forbids unlisted headers, it returns "*".
 func (r *runner) matchWord(word string, got message, captured captures) (string, error) {
 	if strings.HasPrefix(word, "!") {
 		name := r.expand(word[1:])
@@ -130,7 +132,8 @@ func lookupHeader(m message, name string) (string, bool) {
 	return stompclient.Frame{Headers: m.headers}.Lookup(name)
 }
 
-// variablePattern matches a variable that contains no other variable: ${count*text}, ${stream:channel} or ${name}.
+// variablePattern matches a script variable in one of the forms ${count*text}, ${stream:channel} and ${name}. If
+// variables are nested, it matches only the innermost.
 var variablePattern = regexp.MustCompile(`\$\{(?:([0-9]+)\*([^{}]*)|(stream:)?([^{}]+))\}`)
 
 // expand replaces the variables in s, innermost first. It records an unknown variable in r.unknownVar, which fails the

@@ -33,8 +33,8 @@ func (r *runner) runNativeStep(st step) error {
 	if err != nil {
 		return err
 	}
-	// The context lasts longer than poll.Timeout. A step that polls in vain then reports the unmet condition instead of
-	// a context error.
+	// Some steps poll for a condition for up to poll.Timeout. The context must last longer, so that a failing step
+	// reports the unmet condition instead of a context error.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*poll.Timeout)
 	defer cancel()
 	target := r.expand(st.words[0])
@@ -226,8 +226,8 @@ func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, cou
 	if err != nil {
 		return err
 	}
-	// Besides messages, the stream holds records that mark transactions as applied. They can stay for a minute and must
-	// not be counted as messages.
+	// The queue's stream also holds internal records, which mark transactions as applied and can stay for a minute.
+	// Count these records, so that they can be subtracted from the number of messages.
 	txRecordCount := uint64(len(info.State.Subjects))
 	if got := info.State.Msgs - txRecordCount; got != want {
 		return fmt.Errorf("messages in the stream: got %d, want %d%s", got, want, describeStream(ctx, stream, info))

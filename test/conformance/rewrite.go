@@ -4,7 +4,8 @@ import (
 	"strings"
 )
 
-// rewriteLine returns the step's line, changed so that it matches got. Words that already match stay as they are.
+// rewriteLine returns a corrected script line for a step whose expectation did not match the received message got. The
+// words of the line that already match stay as they are.
 func (r *runner) rewriteLine(st step, got message) string {
 	line := r.script.lines[st.line]
 	linePrefix := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
@@ -43,7 +44,8 @@ func (r *runner) rewriteWord(word string, got message) string {
 	return QuoteWord(name + ":" + r.restoreIDVariable(value))
 }
 
-// restoreIDVariable replaces the run's unique name in s with ${id}.
+// restoreIDVariable undoes the expansion of the script variable ${id}: it replaces the variable's value in s with the
+// text "${id}".
 func (r *runner) restoreIDVariable(s string) string {
 	return strings.ReplaceAll(s, r.vars["id"], "${id}")
 }

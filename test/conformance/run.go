@@ -16,11 +16,13 @@ import (
 
 // Env describes the server and the transport for a run.
 type Env struct {
-	// Server is the server under test. Only a script with the alone setting may stop it.
+	// Server is the server under test. A script may stop it only if the script has the "alone" setting, which gives it
+	// a server of its own.
 	Server *testserver.Server
 	// WebSocket makes the script run over WebSocket instead of TCP.
 	WebSocket bool
-	// IDSuffix is appended to ${id}, to separate runs of the same script and version on one server. It may be empty.
+	// IDSuffix is appended to the script variable ${id}, which scripts use in destination names. Different suffixes
+	// keep two runs of the same script on one server from sharing destinations. IDSuffix may be empty.
 	IDSuffix string
 	// Rewrite, if not nil, is called for each frame that does not match its expectation, and the run then continues. It
 	// receives the line number, counted from 0, and a replacement line that would match.
@@ -33,7 +35,7 @@ type runner struct {
 	script          *Script
 	version         string
 	vars            map[string]string
-	unknownVar      string // A variable that expand could not resolve.
+	unknownVar      string // The name of an undefined variable that the script has used, if any.
 	ackTargets      map[string]ackTarget
 	clients         []*client
 	lastActionStart time.Time // When the last step that sent data or closed a connection began.
@@ -43,7 +45,8 @@ type runner struct {
 	subs map[string]*nats.Subscription
 }
 
-// ackTarget holds the headers of a captured message that an ACK or NACK needs.
+// ackTarget holds the message-id and subscription headers of a received MESSAGE, so that a later step can ack or nack
+// it.
 type ackTarget struct{ id, subscription string }
 
 // Run runs the script in one STOMP version. It stops at the first failure and returns an error that names the line.
@@ -63,8 +66,8 @@ func Run(env Env, s *Script, version string) error {
 
 var nonAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
 
-// runID returns the value of ${id}, a single destination token. For "ack/client-one" in STOMP 1.2 it is
-// "ack-client-one-v12", followed by suffix.
+// runID returns the value of the script variable ${id}, which makes the destination names of a run unique. For the
+// script "ack/client-one" in STOMP 1.2, the value is "ack-client-one-v12" followed by suffix.
 func runID(name, version, suffix string) string {
 	return nonAlphanumeric.ReplaceAllString(name, "-") + "-v" + strings.ReplaceAll(version, ".", "") + suffix
 }
@@ -72,7 +75,7 @@ func runID(name, version, suffix string) string {
 // closeAll closes all STOMP and NATS connections of the run.
 func (r *runner) closeAll() {
 	for _, c := range r.clients {
-		_ = c.Close() // It may already be closed.
+		_ = c.Close() // The script may have closed the connection already.
 	}
 	if r.nc != nil {
 		r.nc.Close()
@@ -134,7 +137,8 @@ func (e *stepError) Error() string {
 
 func (e *stepError) Unwrap() error { return e.err }
 
-// runStep runs one step, or several consecutive "<any" steps, whose frames may arrive in any order.
+// runStep runs a step of the script. steps usually holds a single step. Consecutive "<any" steps are passed together,
+// because the frames that they expect may arrive in any order.
 func (r *runner) runStep(steps []step) error {
 	st := steps[0]
 	if st.connName != "" {

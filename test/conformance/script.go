@@ -41,12 +41,13 @@ type step struct {
 	onlyVersions []string
 	connName     string // Name of the STOMP connection. Empty if the step does not use one.
 	verb         string // The action without the connection name, such as ">", "<any", "connect" or "nats>".
-	// The time bounds of an expectation, as in a<[1s,3s]. maxElapsed is 0 if the step has none.
+	// minElapsed and maxElapsed are the earliest and latest time at which the expected event may occur. A script writes
+	// them as in "a<[1s,3s]". maxElapsed is 0 if the step has no time bounds.
 	minElapsed, maxElapsed time.Duration
 	words                  []string
 	body                   string
 	hasBody                bool
-	repeatedSteps          []step // The steps inside a repeat.
+	repeatedSteps          []step // For a "repeat" step, the steps that it repeats.
 }
 
 var stompVersions = []string{"1.0", "1.1", "1.2"}
@@ -69,8 +70,8 @@ func Load(fsys fs.FS) ([]*Script, error) {
 	return scripts, err
 }
 
-// Parse parses the text of one script. A syntax error names its line. Parse also returns an error if the script needs
-// the slow setting but does not have it.
+// Parse parses the text of one script. A syntax error includes the line number. Parse also rejects a script that waits
+// for real time or needs its own server, unless the script is marked with the "slow" setting.
 func Parse(name, text string) (*Script, error) {
 	s := &Script{Name: name, lines: strings.Split(strings.TrimSuffix(text, "\n"), "\n")}
 	n := 0
@@ -98,7 +99,8 @@ func Parse(name, text string) (*Script, error) {
 	return s, nil
 }
 
-// HasStepsOnlyFor reports whether the script has a step with a version prefix, such as [1.0 1.1], that lists version.
+// HasStepsOnlyFor reports whether the script has steps that are specific to the given STOMP version. Such a step starts
+// with a list of versions, such as [1.0 1.1].
 func (s *Script) HasStepsOnlyFor(version string) bool {
 	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.onlyVersions, version) })
 }

@@ -133,7 +133,8 @@ func TestRunPasses(t *testing.T) {
 	}
 }
 
-// TestRunFails checks that Run reports mismatches, violations of the implicit checks and script errors.
+// TestRunFails checks that Run reports three kinds of failure: a frame that does not match the script, a frame that
+// breaks a rule for all frames, and a mistake in the script itself.
 func TestRunFails(t *testing.T) {
 	t.Parallel()
 	receipt := "RECEIPT\nreceipt-id:1\n\n\x00\n"
@@ -188,7 +189,8 @@ func TestRunFails(t *testing.T) {
 	}
 }
 
-// TestRewrite checks that Env.Rewrite receives a line that matches the frame that arrived.
+// TestRewrite checks that Run calls Env.Rewrite when a frame does not match the script, and passes a corrected script
+// line that matches the frame.
 func TestRewrite(t *testing.T) {
 	t.Parallel()
 	s, err := conformance.Parse("n", scriptHeader+"a connect\na> SEND\n  a< MESSAGE x:* destination:/topic/b !ack y:1 | ho\n")

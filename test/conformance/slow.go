@@ -11,8 +11,9 @@ import (
 // maxFastScriptWait is the longest total time that a script without the "slow" setting may wait.
 const maxFastScriptWait = 500 * time.Millisecond
 
-// checkSlowSetting returns an error if the script visibly depends on real time or needs its own server, but lacks the
-// "slow" setting. It cannot detect other dependencies on time, such as a short expiry in a header.
+// checkSlowSetting returns an error if the script should be marked "slow" but is not. A script must be marked if it
+// needs its own server, has time bounds, or waits for longer than maxFastScriptWait. Other dependencies on real time,
+// such as a short expiry in a header, are not detected.
 func (s *Script) checkSlowSetting() error {
 	switch {
 	case s.Slow:
@@ -27,8 +28,9 @@ func (s *Script) checkSlowSetting() error {
 	return nil
 }
 
-// totalWait adds up the durations of the "wait", "<none" and "beat" steps, and the lower time bounds of the other
-// steps. It ignores malformed numbers, which cause an error when the step runs.
+// totalWait returns the minimum time that the steps spend waiting. It adds up the durations of the "wait", "<none" and
+// "beat" steps, and the lower time bounds of all other steps. Malformed numbers are ignored here; they cause an error
+// when the step runs.
 func totalWait(steps []step) time.Duration {
 	var total time.Duration
 	for _, st := range steps {

@@ -48,7 +48,8 @@ type composeService struct {
 	Restart         string   `yaml:"restart"`
 }
 
-// parseYAML decodes a YAML file of the repository into v. Keys that v does not have fail the test.
+// parseYAML decodes a YAML file of the repository into v. The test fails if the file has a key for which v has no
+// field.
 func parseYAML(t *testing.T, name string, v any) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repoRoot, name))
@@ -396,7 +397,8 @@ func TestDockerfile(t *testing.T) {
 // TestImageBinaryIsStatic builds the binary with the Dockerfile's command and checks that it is statically linked,
 // because the scratch image has no shared libraries. It also checks the size of the binary.
 func TestImageBinaryIsStatic(t *testing.T) {
-	tier.Long(t) // The test is slow: its unique build flags make Go recompile all dependencies.
+	// This test is slow, because the Dockerfile's build flags make Go recompile all dependencies.
+	tier.Long(t)
 	t.Parallel()
 	var buildCommand string
 	for _, words := range dockerfileInstructions(t) {

@@ -12,9 +12,11 @@ const (
 	minFreeBytes = 4 << 30
 )
 
-// StoreDir returns a temporary directory for a JetStream store, and removes it when the test ends. The directory is in
-// memory if there is enough space. JetStream syncs before it confirms a transaction and at shutdown, and on a busy disk
-// that can take longer than nats.publish_timeout. The files still survive when a server process is killed.
+// StoreDir returns a temporary directory for a JetStream store, and removes it when the test ends.
+//
+// The directory is on an in-memory file system if that has enough space. JetStream syncs its files before it confirms a
+// transaction and at shutdown. On a busy disk, a sync can take longer than nats.publish_timeout and fail the test.
+// Files on the in-memory file system still survive when a server process is killed.
 func StoreDir(tb testing.TB) string {
 	tb.Helper()
 	var fs syscall.Statfs_t

@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestAdminAuthentication checks over HTTPS that a token with the read role cannot purge a queue, and that a token with
-// the operate role or a trusted client certificate can.
+// TestAdminAuthentication checks who may purge a queue through the admin API over HTTPS. A token with the read role is
+// refused. A token with the operate role is accepted, and so is a trusted client certificate.
 func TestAdminAuthentication(t *testing.T) {
 	t.Parallel()
 	adminTokenSetting := func(name, secret, role string) string {
@@ -44,7 +44,8 @@ func TestAdminAuthentication(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--admin-url", "https://" + s.ListenerAddr("admin"), "--tls-ca", ca}, flags...)...)
 		cmd.Env = append(os.Environ(), "NATSTOMP_ADMIN_TOKEN="+token)
-		out, _ := cmd.CombinedOutput() // The callers check the output.
+		// The exit status is ignored, because the test checks the command's output instead.
+		out, _ := cmd.CombinedOutput()
 		return string(out)
 	}
 	if out := purge("looks"); !strings.Contains(out, "this token is for looking only") {

@@ -95,5 +95,7 @@ func TestBackupAndRestore(t *testing.T) {
 		}
 	}
 	c.Publish("/queue/orders", "five")
-	c.ExpectMessage("five") // The message "four" was sent after the backup and must not arrive.
+	// The message "four" was sent after the backup, so the restore must have removed it. If it were still in the queue,
+	// it would arrive before "five".
+	c.ExpectMessage("five")
 }

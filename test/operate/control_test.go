@@ -13,7 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// startExtraNode starts another node on the NATS server of the shared nodes. It stops when the test ends.
+// startExtraNode starts an additional node that uses the same NATS server as the two nodes that all tests share. The
+// node stops when the test ends.
 func startExtraNode(t *testing.T, args ...string) *node {
 	t.Helper()
 	firstNode, _ := sharedNodes(t)
@@ -36,8 +37,8 @@ func (n *node) listConnections(args ...string) (ids []string, total int) {
 	return ids, page.Total
 }
 
-// TestConnectionsOfAllNodes checks that any node can search, page through, show and kick the connections of all nodes,
-// and that the list reports a node that does not respond.
+// TestConnectionsOfAllNodes checks that the connections commands work across nodes. Any node must be able to search,
+// page through, show and kick the connections of all nodes. If a node does not respond, the list must say so.
 func TestConnectionsOfAllNodes(t *testing.T) {
 	firstNode, secondNode := sharedNodes(t)
 	extraNode := startExtraNode(t)

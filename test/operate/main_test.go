@@ -21,7 +21,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// prefillClientCount is the number of clients that concurrently create the queues with which the shared nodes start.
+// prefillClientCount is the number of clients that concurrently create the initial queues of the shared test nodes.
 const prefillClientCount = 8
 
 // queueCount returns the number of queues that are created and filled when the shared nodes start.
@@ -42,7 +42,9 @@ var sharedState struct {
 }
 
 func TestMain(m *testing.M) {
-	poll.Timeout = 45 * time.Second // Recovering the work of a killed node takes up to 20 s.
+	// Some tests kill a node, and the other nodes need up to 20 s to take over its unfinished work. The timeout must be
+	// well above that.
+	poll.Timeout = 45 * time.Second
 	rig.Main(m, func() error {
 		var errs []error
 		for _, s := range []*testserver.Server{sharedState.secondNode, sharedState.firstNode} {

@@ -47,7 +47,7 @@ func parseSeries(scrape string) map[string][]string {
 }
 
 // scrapeMetrics waits until the node reports at least minQueues queues, and returns its server metrics and per-queue
-// metrics. On a busy machine the node may serve cached totals for 20 s.
+// metrics. It has to wait because the node caches the number of queues, for up to 20 s on a busy machine.
 func (n *node) scrapeMetrics(minQueues int) (serverMetrics, queueMetrics string) {
 	n.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
@@ -110,8 +110,8 @@ func TestMetricsCardinality(t *testing.T) {
 		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
 	}
 	for name, lines := range parseSeries(queueMetrics) {
-		// The server exports at most 1,000 series per metric. The long test tier exceeds this limit, because it starts
-		// with 1,000 queues and other tests add more.
+		// The server exports at most 1,000 series per metric, however many queues exist. With TEST_LONG=1 there are
+		// more than 1,000 queues, so this limit takes effect.
 		const maxSeries = 1_000
 		if len(lines) < queueCount() || len(lines) > maxSeries {
 			t.Errorf("%s has %d series, want %d to %d", name, len(lines), queueCount(), maxSeries)
@@ -119,8 +119,8 @@ func TestMetricsCardinality(t *testing.T) {
 	}
 	firstNodeMetrics, _ := firstNode.scrapeMetrics(queueCount())
 	for _, scrape := range []string{serverMetrics, firstNodeMetrics} {
-		// The server caches this total and may have computed it while the queues were still being filled. The test
-		// therefore accepts a value that is lower than the real number of messages.
+		// The server caches the total number of messages, and may have computed it while the queues were still being
+		// filled. The test therefore accepts a value that is lower than the real number.
 		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(queueCount()/2) {
 			t.Errorf("got %v messages, want those of all queues", got)
 		}

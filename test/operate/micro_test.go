@@ -38,7 +38,8 @@ func TestMicroDiscovery(t *testing.T) {
 			for range nodes {
 				response, err := responses.NextMsg(poll.Timeout / 4)
 				if err != nil {
-					return false // The newest node may not have subscribed yet.
+					// A node that has just started may not be listening for discovery requests yet, so try again.
+					return false
 				}
 				var info micro.Info
 				if err := json.Unmarshal(response.Data, &info); err != nil || info.Name != "natstomp" || info.Version == "" || info.Metadata["node"] == "" {

@@ -108,7 +108,8 @@ func TestRedriveKilled(t *testing.T) {
 		remainingDeadLetters := secondNode.countDeadLetters("killed")
 		t.Logf("the command: %v; %d dead letters are left", commandErr, remainingDeadLetters)
 		if commandErr == nil || remainingDeadLetters < messageCount/2 {
-			break // Stop killing nodes, because too few dead letters remain to interrupt another redrive.
+			// Too few dead letters remain for another redrive to last until its node is killed, so stop here.
+			break
 		}
 	}
 	poll.True(t, "no dead letter is left", func() bool {
@@ -130,8 +131,9 @@ func TestRedriveKilled(t *testing.T) {
 	secondNode.run("queues", "purge", "killed")
 }
 
-// TestRedriveSkipsTopicMessages checks that a redrive leaves the dead letters of topics in place, and that it releases
-// an exclusive dead-letter queue afterwards.
+// TestRedriveSkipsTopicMessages checks that "queues redrive" moves only the dead letters that came from a queue. Dead
+// letters that came from a topic must stay in the dead-letter queue. That queue allows only one consumer here, so the
+// test also checks that a client can subscribe to it after the redrive.
 func TestRedriveSkipsTopicMessages(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "natstomp.yaml")

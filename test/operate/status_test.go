@@ -27,8 +27,8 @@ func (n *node) waitForOutput(command string, want ...string) {
 	})
 }
 
-// TestStatus checks that the status command reports a nearly full queue and a denied client of another node, and the
-// loss of the NATS connection.
+// TestStatus checks that the status command reports three problems: a nearly full queue, a denied SEND on another node,
+// and the loss of the NATS connection.
 func TestStatus(t *testing.T) {
 	t.Parallel()
 	policy := rig.WriteFile(t, "policy.csv", "p, *, queues, shop.*, *, allow\n")

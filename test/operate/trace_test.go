@@ -50,9 +50,9 @@ func startTracedNodes(t *testing.T) *tracedNodes {
 	return n
 }
 
-// expectSpans waits until the children of one span equal want. parentHeader is the traceparent header that identifies
-// that span. Each element of want is a child's name, destination, tracestate and error, separated by spaces. The
-// elements must be sorted.
+// expectSpans waits until a span has exactly the child spans in want. parentHeader is the traceparent header that
+// identifies the parent span. Each element of want describes one child by its name, destination, tracestate and error,
+// separated by spaces. The elements must be sorted.
 func (n *tracedNodes) expectSpans(t *testing.T, parentHeader string, want ...string) {
 	t.Helper()
 	poll.Until(t, func() error {

@@ -11,9 +11,11 @@ import (
 
 const interval = 5 * time.Millisecond
 
-// Timeout is how long a test waits for something that must happen. Only a failing test waits that long. It is shorter
-// than the ack wait of queues (30 s), so a test cannot pass by waiting for a redelivery. A package that needs more time
-// sets it in TestMain.
+// Timeout is how long a test waits for something that must happen. Only a failing test waits that long. A package that
+// needs more time sets Timeout in TestMain.
+//
+// JetStream redelivers an unacked queue message after 30 s. Timeout is shorter, so that such a redelivery cannot hide a
+// lost message.
 var Timeout = 20 * time.Second
 
 // Wait calls condition until it returns nil. After Timeout it gives up and returns the last error.

@@ -22,8 +22,8 @@ const (
 	jobsPerWorker    = 120
 	messagesPerQueue = 20 // number of messages that a transaction sends to each queue
 
-	// One transaction acks a job from inputQueue and sends to leftQueue and rightQueue. A second transaction sends only
-	// to singleTargetQueue.
+	// Each job runs two transactions. The first acks the job's message from inputQueue and sends to leftQueue and
+	// rightQueue. The second sends only to singleTargetQueue.
 	inputQueue, leftQueue, rightQueue, singleTargetQueue = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
 )
 
@@ -97,7 +97,8 @@ func processJob(srv *testserver.Server) (job int, err error) {
 		}
 	}
 	f, err := c.Read(poll.Timeout)
-	// The next job may arrive before the RECEIPT. It can be skipped, because closing the connection requeues it.
+	// The MESSAGE of the next job may arrive before the RECEIPT. Skip that MESSAGE; the server requeues it when the
+	// connection closes.
 	if f.Command == "MESSAGE" {
 		f, err = c.Read(poll.Timeout)
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// disk is a simulated block device. It is the only file of a FUSE file system and is mounted through a loop device.
+// disk is a simulated block device. A FUSE file system serves it as a single file, which the test attaches to a loop
+// device and mounts.
 type disk struct {
 	fs.Inode
 	failWrites atomic.Bool   // makes every write fail with EIO
@@ -26,8 +27,8 @@ type disk struct {
 	log     []operation // guarded by mu
 }
 
-// operation is a write or a flush on the simulated disk. A flush has no data. When a flush completes, all writes that
-// were logged before it started are durable.
+// operation is a write or a flush in the log of the simulated disk. A flush has no data. A flush makes all writes
+// durable that were logged before the flush started.
 type operation struct {
 	time   time.Time
 	data   []byte
@@ -121,8 +122,8 @@ type cacheSurvivalMode int
 const (
 	keepNone cacheSurvivalMode = iota
 	keepHalf
-	// keepHalfDuplicate behaves like keepHalf. It exists so that twice as many power cuts keep a random half of the
-	// cached writes.
+	// keepHalfDuplicate behaves like keepHalf. The simulated power cuts cycle through these modes, so listing the mode
+	// twice makes it twice as frequent as the others.
 	keepHalfDuplicate
 	keepAll
 	cacheSurvivalCount
@@ -132,11 +133,12 @@ func (s cacheSurvivalMode) String() string {
 	return [...]string{"nothing", "half", "half", "everything"}[s]
 }
 
-// simulateCuts calls f with the disk image that a power cut would leave at each of cutPoints. A cut point is a number
-// of operations, and cutPoints must be in ascending order. The image is valid until f returns.
+// simulateCuts simulates a power cut at each of cutPoints and calls f with the resulting disk image. A cut point is the
+// number of disk operations that happen before the power fails. cutPoints must be in ascending order. The image is
+// valid until f returns.
 func (d *disk) simulateCuts(cutPoints []uint64, f func(cutPoint uint64, survival cacheSurvivalMode, content []byte)) {
 	flushedImage, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
-	var unflushedWrites []int // log indexes of the writes that no flush has covered yet
+	var unflushedWrites []int // the writes that are not flushed yet, as indexes into d.log
 	replayedOps := 0
 	for i, cutPoint := range cutPoints {
 		for ; uint64(replayedOps) < cutPoint; replayedOps++ {

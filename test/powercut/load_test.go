@@ -33,14 +33,15 @@ const (
 	ackBatchInterval = 150 * time.Millisecond
 )
 
-// queueMaxBytes is the size limit of each queue. It is above 32 MiB so that JetStream uses message files of 8 MiB, as
-// it does in the default configuration. JetStream may rewrite each of these files twice.
+// queueMaxBytes is the size limit of each queue. For a limit above 32 MiB, JetStream stores messages in files of 8 MiB,
+// as it does in the default configuration. Files of that size are large enough to be compacted twice as their messages
+// are acked.
 const queueMaxBytes = "100MiB"
 
 func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
 
-// messageHistory records when a message was receipted, first delivered and first acked. The fields that end in "At"
-// hold the disk's operation count at the time of the event, or 0 if the event has not happened.
+// messageHistory records when a message was confirmed with a RECEIPT, first delivered and first acked. The fields that
+// end in "At" measure time as the number of disk operations so far. They are 0 if the event has not happened.
 type messageHistory struct {
 	queue                               int
 	receiptedAt, deliveredAt, ackSentAt uint64
@@ -51,7 +52,7 @@ type messageHistory struct {
 type workload struct {
 	disk              *disk
 	srv               *testserver.Server
-	allowedLossPeriod time.Duration // how long after its receipt a message may still be lost
+	allowedLossPeriod time.Duration // how long after its RECEIPT a power cut may still lose a message
 	// If buildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is then
 	// drained quickly.
 	buildBacklog bool
@@ -89,8 +90,8 @@ func messageNumber(body []byte) int {
 	return n
 }
 
-// run sends to a growing number of queues, half of which have a consumer. When the senders have finished, it consumes
-// all queues.
+// run generates the load. The senders start with one queue and gradually spread over all queues. Only half of the
+// queues have a consumer at first. The other half get a consumer when the senders have finished.
 func (l *workload) run(t *testing.T) {
 	t.Helper()
 	var senders, consumers sync.WaitGroup

@@ -55,12 +55,13 @@ func startDiskServer(t *testing.T, fsType, durability string) *diskServer {
 	return &diskServer{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
 }
 
-// TestPowerCuts checks that a power cut loses no confirmed message, and that every redelivery after it is flagged. With
-// durability "os", messages confirmed shortly before the cut may be lost.
+// TestPowerCuts checks that a power cut loses no confirmed message. It also checks that a message that is delivered
+// again after the cut has the redelivered header. With durability "os", messages confirmed shortly before the cut may
+// be lost.
 func TestPowerCuts(t *testing.T) {
 	for _, tt := range []struct {
 		fsType, durability string
-		allowedLossPeriod  time.Duration // how long after its receipt a message may still be lost
+		allowedLossPeriod  time.Duration // how long after its RECEIPT a power cut may still lose a message
 		cutCount           int
 		buildBacklog       bool
 	}{
@@ -103,8 +104,8 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// chooseCutPoints returns n random moments for power cuts, as disk operation counts in ascending order. A third of them
-// fall after the end of sending. If l.buildBacklog is set, all of them do.
+// chooseCutPoints returns n random moments for power cuts, in ascending order. Each moment is a number of disk
+// operations. A third of the moments are after the senders have finished. If l.buildBacklog is set, all of them are.
 func chooseCutPoints(l *workload, lastOp uint64, n int) []uint64 {
 	firstOp := lastOp
 	for _, h := range l.histories {
@@ -163,8 +164,9 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 		return r
 	}
 	defer srv.Kill()
-	// mustSurviveByQueue holds the receipted messages of each queue, by message number. The value is true if the power
-	// cut was not allowed to lose the message.
+	// mustSurviveByQueue lists, for each queue, the numbers of the messages that were confirmed but not acked before
+	// the power cut. The value for a number is true if the message must have survived. It is false if the message was
+	// confirmed so shortly before the cut that it may be lost.
 	mustSurviveByQueue := make([]map[int]bool, queueCount)
 	for number, h := range l.histories {
 		if h.receiptedAt == 0 || h.receiptedAt > cutPoint {
@@ -198,8 +200,9 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 	return r
 }
 
-// readQueue reads all messages of a queue, using a final "end" message to detect the end. It compares them with wanted
-// and adds the differences to the counts in r.
+// readQueue reads all messages of a queue and adds the lost and the redelivered messages to the counts in r. wanted
+// holds the numbers of the expected messages; a value of true means that the message must have survived the power cut.
+// To know when the queue is empty, readQueue first appends a message with the body "end".
 func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queue int, wanted map[int]bool, r *cutResult) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)

@@ -17,7 +17,7 @@ type Client struct {
 
 // NewClient wraps an open connection, and closes it when the test ends.
 func NewClient(tb testing.TB, conn *stompclient.Conn) *Client {
-	tb.Cleanup(func() { _ = conn.Close() }) // It may be closed already.
+	tb.Cleanup(func() { _ = conn.Close() }) // The test may have closed the connection already.
 	return &Client{conn, tb}
 }
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// NewFileSystem creates a file system of type fsType, ext4 or xfs, in an image file. The file may be served by a FUSE
-// program. It needs root privileges.
+// NewFileSystem creates a file system of type fsType, ext4 or xfs, in an image file. The image file may itself be on a
+// FUSE file system. NewFileSystem needs root privileges.
 func NewFileSystem(tb testing.TB, fsType, file string) {
 	tb.Helper()
 	loopDevice := runCommand(tb, "losetup", "--show", "-f", file)

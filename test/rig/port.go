@@ -10,9 +10,9 @@ import (
 
 const minPort, portCount = 20_000, 12_000
 
-// FreePorts tries ports in sequence, starting at the random portOffset, and portsTried counts the ports tried so far.
-// Moving on in sequence keeps FreePorts from returning a port that is free only because another test's server is
-// restarting.
+// FreePorts tries ports in ascending order, starting at the random portOffset. portsTried counts the ports tried so
+// far, so that no call returns a port that an earlier call has returned. Such a port could look free while the server
+// that uses it is restarting.
 var (
 	portOffset = rand.IntN(portCount) //nolint:gosec // no secret
 	portsTried atomic.Int64
@@ -32,7 +32,8 @@ func FreePorts(tb testing.TB, n int) []int {
 			}
 			continue
 		}
-		_ = l.Close() // If this fails, the caller's listen reports the port as in use.
+		// The error is ignored. If Close fails, the caller gets an "address in use" error when it listens on the port.
+		_ = l.Close()
 		ports = append(ports, port)
 	}
 	return ports

@@ -26,8 +26,9 @@ func (p Process) Getenv(name string) string {
 // URLVariable is the environment variable with the URL that the STOMP client commands connect to.
 const URLVariable = "NATSTOMP_URL"
 
-// IsClientVariable reports whether name is an environment variable of the STOMP client or admin commands. These
-// variables have the same prefix as the server settings, so the settings loader must not report them as unknown.
+// IsClientVariable reports whether name is an environment variable of the STOMP client commands or the admin commands.
+// Like the server settings, these variables start with NATSTOMP_. The settings loader skips them instead of reporting
+// them as unknown settings.
 func IsClientVariable(name string) bool {
 	switch name {
 	case URLVariable, "NATSTOMP_LOGIN", "NATSTOMP_PASSCODE", "NATSTOMP_PASSCODE_FILE",

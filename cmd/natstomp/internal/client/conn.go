@@ -33,7 +33,7 @@ type Conn struct {
 	reader     *idleTimeoutReader
 	Decoder    *frame.Decoder
 	Version    frame.Version
-	ServerName string // the server header of CONNECTED
+	ServerName string // the server's name and version, from the "server" header of CONNECTED
 	frames     chan readResult
 	closed     chan struct{}
 	wg         sync.WaitGroup
@@ -90,7 +90,7 @@ func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, tim
 		err = fmt.Errorf("no CONNECTED within %v", DialTimeout)
 	}
 	if err != nil {
-		// The error is ignored, because an expired context may have closed the socket already.
+		// The error of Close is ignored, because the socket may already have been closed when the context expired.
 		_ = socket.Close()
 	}
 	return c, heartbeatInterval, err
@@ -212,7 +212,7 @@ func (c *Conn) heartbeatLoop(interval time.Duration) {
 			_, err := c.Socket.Write([]byte{'\n'})
 			c.mu.Unlock()
 			if err != nil {
-				return // readLoop reports the broken connection.
+				return // The connection is broken. readLoop notices that too and reports the error.
 			}
 		case <-c.closed:
 			return
@@ -306,8 +306,9 @@ func Header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// DialUnmanaged is like Dial, but starts no goroutines and negotiates no heart-beats. The caller reads frames from
-// Decoder and closes Socket. The benchmark uses this to avoid a copy and a channel operation per frame.
+// DialUnmanaged is like Dial, but starts no goroutines and negotiates no heart-beats. The caller reads frames directly
+// from Conn.Decoder and must close Conn.Socket. The bench command uses DialUnmanaged to avoid a copy and a channel
+// operation per frame.
 func DialUnmanaged(ctx context.Context, t Target) (*Conn, error) {
 	c, _, err := connect(ctx, t, 0)
 	if err != nil {
@@ -316,6 +317,6 @@ func DialUnmanaged(ctx context.Context, t Target) (*Conn, error) {
 	return c, nil
 }
 
-// BeforeRead registers a function that Decoder calls each time before it reads from the socket, such as a flush of
-// buffered writes. It may only be used on a connection from DialUnmanaged.
+// BeforeRead registers a function that runs before each read from the socket, for example to flush buffered writes.
+// BeforeRead may only be used on a connection from DialUnmanaged.
 func (c *Conn) BeforeRead(f func() error) { c.reader.beforeRead = f }

@@ -17,8 +17,8 @@ const probeTimeout = 2 * time.Second
 // protocolByPrefix maps the first five bytes that a server sends in plain text to its protocol.
 var protocolByPrefix = map[string]string{"CONNE": "STOMP", "ERROR": "STOMP", "HTTP/": "HTTP", "INFO ": "NATS"}
 
-// explainDialError replaces a connection error with a hint if the port uses another protocol than the URL asks for.
-// Otherwise it returns err unchanged.
+// explainDialError checks whether a connection failed because the port speaks a different protocol than the URL says.
+// If so, it returns an error that names the port's protocol. Otherwise it returns err unchanged.
 func (t *Target) explainDialError(ctx context.Context, err error) error {
 	if ctx.Err() != nil || errors.As(err, new(*serverError)) {
 		return err
@@ -42,8 +42,8 @@ func (t *Target) explainDialError(ctx context.Context, err error) error {
 // detectProtocol probes address on new connections and returns "TLS", "STOMP", "HTTP", "NATS", or "" if it does not
 // recognize the protocol.
 func detectProtocol(ctx context.Context, address string) string {
-	// Probe for TLS first. natstomp's TLS listener replies to a plain-text CONNECT with a plain-text ERROR frame, so
-	// the plain-text probe would mistake it for a STOMP port without TLS.
+	// Try TLS before plain text. natstomp's TLS listener replies to a plain-text CONNECT with a plain-text ERROR frame.
+	// If plain text were tried first, that listener would look like a STOMP port without TLS.
 	tlsCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // The probe sends no data.
@@ -60,8 +60,8 @@ func detectProtocol(ctx context.Context, address string) string {
 		return ""
 	}
 	defer conn.Close()
-	// Send a CONNECT frame and read the first five bytes from the server. Errors are ignored: they leave prefix
-	// incomplete, so it matches no protocol.
+	// Send a CONNECT frame and read the first five bytes of the response into prefix. Errors need no handling: after an
+	// error, prefix is too short to match any known protocol.
 	var prefix strings.Builder
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetDeadline(deadline)

@@ -14,12 +14,12 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// Flags holds the command-line flags that pub, sub, request and bench share.
+// Flags holds the command-line flags that the commands pub, sub, request and bench share.
 type Flags struct {
 	Output             string // "raw" or "json"; empty unless RegisterOutput was called
 	Timeout, Heartbeat time.Duration
-	// TimeoutGrace is extra time that WithConn allows after Timeout has expired. It lets the server's error about the
-	// same timeout arrive before the client gives up.
+	// TimeoutGrace is how long WithConn keeps waiting after Timeout has expired. The server may enforce the same
+	// timeout on a request. The extra time lets the server's timeout error arrive before the client gives up.
 	TimeoutGrace time.Duration
 
 	url, virtualHost, login, passcodeFile, tokenFile string
@@ -50,8 +50,8 @@ func (f *Flags) RegisterOutput(c *cobra.Command) {
 	c.Flags().StringVar(&f.Output, "output", "raw", "`form` of what is shown: raw, the body and a line end; or json, one object on each line")
 }
 
-// Resolve validates the flags and returns the server to connect to. The caller passes the result of its own validation
-// as err. If err is not nil, Resolve returns it unchanged.
+// Resolve validates the shared flags and returns the server to connect to. The caller first validates its own flags and
+// passes any error as err. If err is not nil, Resolve returns that error unchanged.
 func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 	switch {
 	case err != nil:
@@ -68,7 +68,8 @@ func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 	return f.buildTarget(p)
 }
 
-// buildTarget combines the flags, the URL and the environment, in that order of precedence.
+// buildTarget determines the server and the credentials. A login or passcode given by a flag overrides the one in the
+// URL, which in turn overrides the environment variables.
 func (f *Flags) buildTarget(p cli.Process) (Target, error) {
 	rawURL := f.url
 	for _, name := range []string{cli.URLVariable, KubeMQURLVariable} {

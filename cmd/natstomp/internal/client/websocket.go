@@ -22,7 +22,8 @@ const closeHandshakeTimeout = time.Second
 // dialWebSocket connects to a ws or wss URL. The context limits only the opening handshake. The caller must close the
 // returned connection.
 func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Conn, error) {
-	var socket net.Conn // the most recently dialed connection; redirects can cause several
+	// socket is the most recently dialed connection. An HTTP redirect can cause more than one dial.
+	var socket net.Conn
 	dialer := &net.Dialer{}
 	recordSocket := func(conn net.Conn, err error) (net.Conn, error) {
 		socket = conn
@@ -49,7 +50,8 @@ func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Con
 		}
 		return nil, err
 	}
-	ws.SetReadLimit(-1) // The STOMP decoder is responsible for size limits.
+	// Turn off the WebSocket library's limit on the message size. Size limits are left to the STOMP decoder.
+	ws.SetReadLimit(-1)
 	c := &webSocketConn{Conn: socket, ws: ws}
 	c.pipeReader, c.pipeWriter = net.Pipe()
 	c.wg.Go(c.readLoop)
@@ -152,10 +154,12 @@ func (c *webSocketConn) SetDeadline(t time.Time) error {
 // closeHandshakeTimeout. Close may be called more than once and concurrently with Read and Write.
 func (c *webSocketConn) Close() error {
 	c.closeOnce.Do(func() {
-		_ = c.pipeReader.Close() // Unblocks Read and readLoop.
+		// Closing the pipe wakes Read and readLoop if they are blocked on it.
+		_ = c.pipeReader.Close()
 		abortTimer := time.AfterFunc(closeHandshakeTimeout, func() { _ = c.Conn.Close() })
 		defer abortTimer.Stop()
-		_ = c.ws.Close(websocket.StatusNormalClosure, "") // Closes the socket even if the handshake fails.
+		// The error can be ignored, because ws.Close closes the socket even if the closing handshake fails.
+		_ = c.ws.Close(websocket.StatusNormalClosure, "")
 		c.wg.Wait()
 	})
 	return nil

@@ -47,8 +47,8 @@ func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
 	return conn, server
 }
 
-// TestWebSocketSendsOneFramePerMessage checks that message boundaries do not depend on how the frames are split into
-// writes. The benchmark writes through a buffer, which both joins and splits frames.
+// TestWebSocketSendsOneFramePerMessage checks that each STOMP frame is sent as one WebSocket message, however the bytes
+// are split into Write calls. This matters for the bench command, whose buffered writer both joins and splits frames.
 func TestWebSocketSendsOneFramePerMessage(t *testing.T) {
 	t.Parallel()
 	encode := func(command frame.Command, body string, headers ...frame.Header) string {
@@ -86,8 +86,8 @@ func TestWebSocketSendsOneFramePerMessage(t *testing.T) {
 	}
 }
 
-// TestWebSocketReadsMessagesAsStream checks that Read joins text, binary, empty and large messages, and returns io.EOF
-// however the server ends the connection.
+// TestWebSocketReadsMessagesAsStream checks that Read joins text, binary, empty and large messages into one byte
+// stream. Read must return io.EOF at the end, no matter how the server closes the connection.
 func TestWebSocketReadsMessagesAsStream(t *testing.T) {
 	t.Parallel()
 	for name, closeServer := range map[string]func(*websocket.Conn) error{

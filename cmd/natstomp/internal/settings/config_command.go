@@ -168,8 +168,8 @@ func (w *yamlWriter) writeKey(path, value string) {
 	w.WriteString(indent(len(names)) + baseName(path) + ": " + value + "\n")
 }
 
-// enterSections writes the headers of the sections that contain path and are not open yet. It returns the names of all
-// sections that contain path.
+// enterSections writes the YAML lines, such as "limits:", that open the sections enclosing path. It skips the sections
+// that are already open. It returns the names of all enclosing sections.
 func (w *yamlWriter) enterSections(path string) []string {
 	names := strings.Split(path, ".")
 	names = names[:len(names)-1]

@@ -18,8 +18,8 @@ func natsVariables() map[string]string {
 	return map[string]string{"NATS_URL": "nats.url", "NATS_CREDS": "nats.creds"} //nolint:gosec // These are variable names, not credentials.
 }
 
-// loadVariables applies the environment variables whose names start with prefix. translate returns the path and value
-// that a variable sets, or an empty path to skip the variable.
+// loadVariables applies the environment variables whose names start with prefix. For each variable, translate returns
+// the path of a setting and its value. If the path is empty, the variable is skipped.
 func (l *loader) loadVariables(prefix string, translate func(name, text string) (path string, value any)) {
 	// Sorting makes the order of errors and warnings deterministic.
 	for _, entry := range slices.Sorted(slices.Values(l.environ)) {
@@ -44,8 +44,8 @@ func (l *loader) loadNATSEnv() {
 	})
 }
 
-// dropUnusedCreds ignores NATS_CREDS, with a warning, if no external NATS server is configured. Many shells have the
-// variable set for other tools.
+// dropUnusedCreds ignores the NATS_CREDS environment variable, with a warning, if no external NATS server is
+// configured. This is not an error, because users often set the variable for other NATS tools.
 func (l *loader) dropUnusedCreds() {
 	if l.sources["nats.creds"].name != "NATS_CREDS" || l.currentStringValue("nats.url") != "" || l.currentStringValue("nats.context") != "" {
 		return
@@ -74,12 +74,12 @@ type envParser struct {
 	*loader
 	keysByVariable     map[string]settingKey // all settings, by variable name
 	keysByFileVariable map[string]settingKey // secrets, by the name of their _FILE variable
-	knownVariableNames []string              // all known variables, for suggestions
-	variableByPath     map[string]string     // the variable that has set each path so far
+	knownVariableNames []string              // all valid variable names, for "did you mean" hints
+	variableByPath     map[string]string     // for each setting that is set so far, the variable that set it
 }
 
-// parseVariable returns the path and the value that a variable sets. It returns an empty path if the variable is
-// ignored or invalid, and records an error in the latter case.
+// parseVariable returns the path of the setting that an environment variable sets, and the parsed value. The path is
+// empty if the variable is ignored or invalid. For an invalid variable, parseVariable also records an error.
 func (e *envParser) parseVariable(name, text string) (string, any) {
 	if name == configVariable || cli.IsClientVariable(name) || isKubernetesServiceVariable(name, text) {
 		return "", nil
@@ -92,7 +92,9 @@ func (e *envParser) parseVariable(name, text string) (string, any) {
 			return "", nil
 		}
 		if text == "" {
-			return "", nil // An empty _FILE variable counts as unset.
+			// A variable that ends in _FILE names a file that holds a secret. Treat the variable as unset if its value
+			// is empty.
+			return "", nil
 		}
 		if text, ok = e.readSecretFile(s, k, text); !ok {
 			return "", nil

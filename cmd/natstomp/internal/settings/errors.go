@@ -75,8 +75,11 @@ func (e Errors) sort() {
 	})
 }
 
-// hasRelatedError reports whether e has an error for path, for a parent or child of path, or for the same list entry. A
-// value that failed to parse keeps its default, so a further validation error about that value would be misleading.
+// hasRelatedError reports whether e already has an error that is related to the setting at path. Related errors are
+// those for the same setting, for a parent or child, or for the same list entry.
+//
+// The loader uses this to suppress follow-up errors. A setting that failed to parse keeps its default value, and a
+// validation error about that default would be misleading.
 func (e Errors) hasRelatedError(path string) bool {
 	return slices.ContainsFunc(e, func(existingErr settingError) bool {
 		if existingErr.Path == "" || existingErr.isDuplicate {

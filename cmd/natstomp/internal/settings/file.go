@@ -17,11 +17,12 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// fileParser parses one configuration file. It walks the YAML node tree alongside the Config structs, because the YAML
-// library's decoder stops early and does not report the path of an error.
+// fileParser parses one configuration file. It walks the tree of YAML nodes itself and fills in the Config structs. The
+// YAML library's decoder is not used, because it stops before it has found all errors and does not say which setting an
+// error belongs to.
 type fileParser struct {
 	fileName   string
-	knownPaths []string          // the paths of all settings, for suggestions
+	knownPaths []string          // the paths of all settings, for "did you mean" hints
 	values     map[string]any    // the parsed values, by path
 	sources    map[string]source // the position of every key and list item, by path
 	errs       Errors
@@ -102,11 +103,13 @@ func (f *fileParser) addSyntaxError(text string, err error) {
 	f.addError(findSyntaxErrorLine(text, line), "", "", "is not YAML: "+reason, "")
 }
 
-// findSyntaxErrorLine returns the line of a syntax error, which is the first line after the longest valid YAML prefix
-// of text. The line that the YAML library reports is sometimes wrong or missing. The function therefore returns
-// reportedLine only if the search would take too long.
+// findSyntaxErrorLine returns the line number of the YAML syntax error in text. The YAML library's own line number,
+// reportedLine, is sometimes wrong or missing. The function therefore drops lines from the end of text until the
+// remainder is valid YAML, and returns the line after that remainder. It falls back to reportedLine if this search
+// would take too long.
 func findSyntaxErrorLine(text string, reportedLine int) int {
-	// Each attempt parses a prefix of the file again. The limit keeps the search well under a second.
+	// Each attempt parses the file again, with one line less. Limiting the attempts keeps the search well under a
+	// second.
 	const maxAttempts = 1500
 	lines := strings.SplitAfter(text, "\n")
 	for n := len(lines) - 1; n > 0; n-- {
@@ -130,8 +133,8 @@ func isYAML(text string) bool {
 	}
 }
 
-// readSection parses a YAML mapping into the struct v. If recordValues is true, each setting is also recorded in
-// f.values. recordValues is false inside list entries, which are recorded as part of their list.
+// readSection parses a YAML mapping into the struct v. If recordValues is true, each setting is also stored in
+// f.values. Callers pass false for a mapping inside a list, because f.values stores a list as a single value.
 func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, recordValues bool) {
 	line := n.Line
 	n = resolveAlias(n)
@@ -211,8 +214,8 @@ func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, isSec
 	}
 }
 
-// readList parses a YAML sequence into the slice v and reports whether the node is a sequence. Errors in items do not
-// affect the result, so that the remaining items can still be validated.
+// readList parses a YAML sequence into the slice v. It returns false only if the node is not a sequence. An invalid
+// item is recorded as an error, but the list is still accepted so that its other items can be validated.
 func (f *fileParser) readList(n *yaml.Node, v reflect.Value, path string, isSecret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)

@@ -14,15 +14,15 @@ func flagAliases() map[string]string {
 	return map[string]string{"context": "nats-context", "creds": "nats-creds"} //nolint:gosec // These are flag names, not credentials.
 }
 
-// settingFlag is the pflag.Value of a setting. It stores the text unparsed, so that invalid flags are reported together
-// with the errors in the file and the environment.
+// settingFlag is the pflag.Value of a setting. It stores the flag's text and leaves the parsing to the loader. The
+// loader can then report an invalid flag together with all errors in the file and the environment.
 type settingFlag struct {
 	key         settingKey
 	defaultText string
 	text        string
 	isSet       bool
-	// isApplied is set once loadFlags has applied the value. A flag shares its settingFlag with its alias, so the value
-	// could otherwise be applied twice.
+	// isApplied is set once loadFlags has applied the value. Some flags have a second name, and both names share one
+	// settingFlag. isApplied keeps loadFlags from applying the value once for each name.
 	isApplied bool
 }
 

@@ -69,7 +69,7 @@ type documentedKey struct {
 	settingKey
 	description   string
 	isInListEntry bool
-	isEntryList   bool // the setting is a list of structs, whose fields are the next keys
+	isEntryList   bool // the setting is a list of structs; the keys after this one describe their fields
 }
 
 func documentedKeys(t *testing.T) []documentedKey {
@@ -140,8 +140,9 @@ func fieldComments(t *testing.T, pkgPath string) map[string]string {
 	return comments
 }
 
-// descriptionFromComment turns a field's doc comment into a help text. It removes the leading field name and the final
-// "Default ..." sentence. If that sentence explains what the default means, the explanation is kept.
+// descriptionFromComment turns a field's doc comment into a help text. It removes the leading field name. It also
+// removes the final "Default ..." sentence, unless that sentence goes on after a colon to explain what the default
+// means.
 func descriptionFromComment(name, comment string) string {
 	text := strings.TrimPrefix(comment, name+" ")
 	for _, verb := range []string{"is ", "are ", "says "} {

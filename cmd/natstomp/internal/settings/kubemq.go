@@ -16,7 +16,7 @@ type kubeMQAlias struct {
 	path         string                                        // the setting's path, or "" if there is no equivalent
 	convert      func(l *loader, text string) (any, error)     // parses the variable's value
 	checkIgnored func(l *loader) (reason string, ignored bool) // optional; reports whether the variable has no effect
-	ignoreReason string                                        // why there is no equivalent setting
+	ignoreReason string                                        // why natstomp has no equivalent setting
 }
 
 // kubeMQAliases returns the variables of KubeMQ's STOMP connector, keyed by name without kubeMQPrefix.
@@ -91,8 +91,9 @@ func durationConverter(unit time.Duration) func(*loader, string) (any, error) {
 	}
 }
 
-// portConverter returns a converter that replaces the port of the address at path and keeps its host. KubeMQ always
-// listens on all interfaces, but natstomp does so only if configured to.
+// portConverter returns a function that turns KubeMQ's port number into a listen address. The function takes the host
+// from the current value of the setting at path. Unlike KubeMQ, natstomp thus listens on all interfaces only if it is
+// configured to.
 func portConverter(path string) func(*loader, string) (any, error) {
 	return func(l *loader, text string) (any, error) {
 		if port, err := strconv.ParseUint(text, 10, 16); err != nil || port == 0 {

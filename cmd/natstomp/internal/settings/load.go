@@ -162,8 +162,8 @@ func (l *loader) validate(config connector.Config) {
 	l.checkPolicy(config)
 }
 
-// checkListeners records an error unless at least one STOMP listener is enabled. connector.Config does not require one,
-// because a host application can run a server without listeners.
+// checkListeners records an error if all STOMP listeners are disabled. The validation of connector.Config does not
+// check this, because a Go program that embeds natstomp may run it without listeners.
 func (l *loader) checkListeners(config connector.Config) {
 	c := config.Listeners
 	for _, address := range []string{c.TCP.Address, c.TLS.Address, c.WS.Address, c.WSS.Address} {
@@ -229,7 +229,8 @@ func (l *loader) checkPolicy(config connector.Config) {
 		policyErr *authz.PolicyError
 	)
 	switch {
-	case err == nil, errors.As(err, &pathErr): // checkFiles reports unreadable files.
+	// An unreadable policy file is not reported here, because checkFiles already reports it.
+	case err == nil, errors.As(err, &pathErr):
 	case errors.As(err, &policyErr):
 		for _, f := range policyErr.Errors {
 			linePrefix := ""
@@ -267,8 +268,8 @@ func checkReadable(name string) (reason string) {
 	return ""
 }
 
-// set stores a value and its source. It replaces any value from a source of lower precedence, and forgets where the
-// items of a replaced list came from.
+// set stores the value of the setting at path, and records that the value came from s. It replaces any value from a
+// source of lower precedence. If the old value was a list, the recorded sources of its items are deleted too.
 func (l *loader) set(path string, value any, s source) {
 	l.values[path] = value
 	maps.DeleteFunc(l.sources, func(otherPath string, _ source) bool { return isDescendantPath(otherPath, path) })

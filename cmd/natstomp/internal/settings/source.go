@@ -72,8 +72,8 @@ func (s *Source) LoadAndWarn() (Loaded, error) {
 	return loadedConfig, err
 }
 
-// Config loads the configuration on first use and caches it. It is for commands that need the configuration only for
-// some of their arguments.
+// Config loads the configuration on first use and caches it. A command that does not always need the configuration can
+// thus load it only when necessary.
 func (s *Source) Config() (connector.Config, error) {
 	if s.cachedConfig == nil {
 		loaded, err := s.Load()

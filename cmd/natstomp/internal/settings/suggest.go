@@ -22,8 +22,8 @@ func suggestName(name string, knownNames []string) string {
 	return "did you mean " + closestName + "?"
 }
 
-// suggestSection returns a "did you mean" hint for a valid key that appears in the wrong section. It returns "" if
-// there are no candidates or too many.
+// suggestSection returns a "did you mean" hint for a key that was written in the wrong section of the file. The hint
+// lists the settings that have this name. The result is "" if there are no such settings or more than three.
 func suggestSection(name string, paths []string) string {
 	const maxSuggestions = 3
 	var matchingPaths []string

@@ -91,7 +91,7 @@ func parseBool(text string) (bool, error) {
 	return false, errors.New("is neither true nor false")
 }
 
-// decimalInteger matches decimal integers. It excludes leading zeros and prefixes, which YAML would read as octal or
+// decimalInteger matches decimal integers. It rejects numbers such as 010 and 0x10, which YAML would read as octal or
 // hexadecimal.
 var decimalInteger = regexp.MustCompile(`^-?(0|[1-9][0-9]*(_[0-9]+)*)$`)
 
@@ -106,7 +106,7 @@ func parseInt(text string) (int, error) {
 	return n, nil
 }
 
-// formatValue is the inverse of parseText. It omits trailing zero units of durations.
+// formatValue is the inverse of parseText. It writes durations in short form, such as "1h" instead of "1h0m0s".
 func formatValue(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:

@@ -31,7 +31,7 @@ const (
 )
 
 // Client calls the admin API of a running node. It takes the address from --admin-url, or else from the same
-// configuration that serve uses.
+// configuration that the serve command uses.
 type Client struct {
 	cli.Process
 	command      *cobra.Command
@@ -41,7 +41,7 @@ type Client struct {
 	url, tokenFile string
 	tls            cli.TLSFlags
 
-	baseURL    *url.URL // set by init
+	baseURL    *url.URL // the URL of the admin API; set by the init method
 	certName   string   // the name to verify in the server's certificate; if empty, the URL's host
 	token      string
 	httpClient *http.Client
@@ -78,8 +78,8 @@ func withTableOutput(c *cobra.Command, p cli.Process, run func(api *Client, args
 	})
 }
 
-// getOrPrint sends a GET request and decodes the response into v. With --output json it also prints the response and
-// returns printed as true, so that the caller skips its table.
+// getOrPrint sends a GET request and decodes the response into v. With --output json, it also prints the response and
+// reports printed = true. The caller must then not print a table.
 func (c *Client) getOrPrint(path string, v any) (printed bool, err error) {
 	responseBody, err := c.do(http.MethodGet, path, v)
 	if err != nil || !c.printJSON {
@@ -89,7 +89,7 @@ func (c *Client) getOrPrint(path string, v any) (printed bool, err error) {
 	return true, err
 }
 
-// init determines the URL, the TLS configuration and the token on first use.
+// init sets up the client's URL, TLS configuration and token. After one successful call, further calls do nothing.
 func (c *Client) init() error {
 	if c.httpClient != nil {
 		return nil
@@ -119,8 +119,10 @@ func (c *Client) init() error {
 	return nil
 }
 
-// urlFromConfig returns the URL of the admin listener in the configuration. Unless --tls-ca is given, urlFromConfig
-// also makes the client trust the listener's configured certificate, regardless of the host name in that certificate.
+// urlFromConfig returns the URL of the admin listener in the configuration.
+//
+// If that listener uses TLS and --tls-ca is not given, the client is set up to trust the listener's own certificate
+// file. The host name in that certificate does not have to match the URL.
 func (c *Client) urlFromConfig() (string, error) {
 	config, err := c.configSource.Config()
 	if err != nil {

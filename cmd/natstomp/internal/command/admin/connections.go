@@ -47,7 +47,7 @@ type connectionInfo struct {
 	FramesIn      uint64            `json:"frames_in"`
 	FramesOut     uint64            `json:"frames_out"`
 
-	inRate, outRate float64 // frames per second; computed by top
+	inRate, outRate float64 // frames per second; computed by the top command
 }
 
 func newConnectionsListCommand(p cli.Process) *cobra.Command {

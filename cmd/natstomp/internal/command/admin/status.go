@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// maxStatusRows limits the number of queues and the number of errors that status prints.
+// maxStatusRows limits the number of queues and the number of errors that the status command prints.
 const maxStatusRows = 10
 
 // NewStatusCommand returns the status command, which summarizes the health of a node.

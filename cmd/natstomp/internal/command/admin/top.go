@@ -34,7 +34,7 @@ const defaultRows, defaultColumns = 24, 80
 // ctrlC is the byte that a terminal in raw mode sends for Ctrl-C, instead of raising SIGINT.
 const ctrlC = 0x03
 
-// snapshotInterval is the period over which top measures rates if its output is not a terminal.
+// snapshotInterval is the period over which the top command measures rates if its output is not a terminal.
 const snapshotInterval = time.Second
 
 // NewTopCommand returns the top command, which shows connections or queues with their rates.
@@ -115,14 +115,16 @@ func (t *topState) runInteractive(screen *os.File, interval time.Duration) error
 		// Raw mode delivers each key immediately, without echo. If raw mode is unavailable, the user must press Enter
 		// after each key.
 		if state, err := term.MakeRaw(int(in.Fd())); err == nil {
-			defer func() { _ = term.Restore(int(in.Fd()), state) }() // Fails only if the terminal is gone.
+			// Restore fails only if the terminal has been closed, so its error is ignored.
+			defer func() { _ = term.Restore(int(in.Fd()), state) }()
 		}
 		go readKeys(in, keys) // This goroutine runs until the process exits.
 	}
 	if _, err := io.WriteString(screen, enterAltScreen); err != nil {
 		return err
 	}
-	defer func() { _, _ = io.WriteString(screen, leaveAltScreen) }() // Fails only if the terminal is gone.
+	// On return, switch back to the normal screen. The write fails only if the terminal has been closed.
+	defer func() { _, _ = io.WriteString(screen, leaveAltScreen) }()
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {

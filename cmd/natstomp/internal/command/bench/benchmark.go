@@ -18,8 +18,8 @@ import (
 const (
 	// writeBufferSize is the size of each client's write buffer in bytes.
 	writeBufferSize = 64 << 10
-	// maxBacklogBytes and maxBacklogMessages limit the messages in flight per subscriber, because some brokers
-	// disconnect slow consumers.
+	// maxBacklogBytes and maxBacklogMessages limit how far the publishers may get ahead of a subscriber. Without a
+	// limit the subscribers could fall far behind, and some brokers disconnect such slow consumers.
 	maxBacklogBytes, maxBacklogMessages = 4 << 20, 10_000
 	// pollInterval is the delay between checks while the benchmark waits for a condition.
 	pollInterval = 50 * time.Microsecond
@@ -35,14 +35,15 @@ type benchmark struct {
 	maxBacklog   uint64    // the maximum number of messages in flight per subscriber
 
 	sentCount, receivedCount atomic.Uint64
-	// isFinished is set when the run ends. Errors after that point come from closing the subscribers and are ignored.
+	// isFinished is set when the run ends. Later errors are ignored, because they only result from closing the
+	// subscribers' connections.
 	isFinished atomic.Bool
 
 	mu                      sync.Mutex
 	serverName              string           // guarded by mu
 	subscriberConns         []*client.Conn   // guarded by mu
 	errs                    []string         // guarded by mu
-	latency, receiptLatency latencyHistogram // guarded by mu; totals of the finished workers
+	latency, receiptLatency latencyHistogram // guarded by mu; merged from all workers that have finished
 }
 
 func newBenchmark(opts options, t client.Target, headers []frame.Header, drainTimeout time.Duration) *benchmark {
@@ -85,7 +86,8 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 	}
 	totalDuration := time.Since(start)
 	b.closeSubscribers()
-	// Wait for the subscribers before building the report, because each adds its latencies to the totals on return.
+	// Each subscriber adds its latencies to the totals when it returns. Wait for all subscribers, so that the report is
+	// complete.
 	subscribers.Wait()
 	return b.buildReport(sendDuration, totalDuration), nil
 }
@@ -130,8 +132,8 @@ func (b *benchmark) hasFailed() bool {
 
 // inFlightCount returns the number of deliveries or replies that are expected but have not arrived yet.
 func (b *benchmark) inFlightCount() uint64 {
-	// Load receivedCount before sentCount. In the opposite order, a message sent and received between the two loads
-	// could make received exceed expected.
+	// Read the received count first. If the sent count were read first, a message could be sent and received between
+	// the two reads. More messages would then seem to be received than sent.
 	received, expected := b.receivedCount.Load(), b.sentCount.Load()
 	switch {
 	case b.pattern == "rpc":

@@ -24,7 +24,7 @@ var destinationPrefixes = map[string]string{"topic": "/topic/", "queue": "/queue
 // minBodySize is the size of the send timestamp at the start of each body, in bytes.
 const minBodySize = 8
 
-// options holds the flags that are specific to bench.
+// options holds the flags that are specific to the bench command.
 type options struct {
 	pattern, destination, ackMode             string
 	publisherCount, subscriberCount, bodySize int
@@ -108,7 +108,7 @@ func (o *options) validate() error {
 	return nil
 }
 
-// Report is the result that bench prints as JSON.
+// Report is the result that the bench command prints as JSON.
 type Report struct {
 	URL                string  `json:"url"`
 	Server             string  `json:"server"`
@@ -148,7 +148,8 @@ func (b *benchmark) showProgress(ctx context.Context, p cli.Process) {
 	for {
 		select {
 		case <-ctx.Done():
-			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearRight) // Writes fail only if the terminal is gone.
+			// Erase the progress line. The write fails only if the terminal has been closed.
+			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearRight)
 			return
 		case <-ticker.C:
 		}

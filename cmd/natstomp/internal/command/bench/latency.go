@@ -25,7 +25,8 @@ func (h *latencyHistogram) ensureAllocated() {
 func (h *latencyHistogram) record(d time.Duration) {
 	h.ensureAllocated()
 	h.max = max(h.max, d)
-	_ = h.counts.RecordValue(int64(min(max(d, 0), maxTrackedLatency))) // Fails only for values out of range.
+	// RecordValue fails only for a value outside the histogram's range, and d is clamped to that range.
+	_ = h.counts.RecordValue(int64(min(max(d, 0), maxTrackedLatency)))
 }
 
 func (h *latencyHistogram) merge(other *latencyHistogram) {

@@ -30,8 +30,8 @@ func TestLatencyPercentiles(t *testing.T) {
 	}
 }
 
-// TestLatencyOutOfRange checks that negative and very long latencies are counted. The benchmark measures such latencies
-// when it receives messages that an earlier run or another client left in the destination.
+// TestLatencyOutOfRange checks that negative and very long latencies are counted. Such values occur when the
+// destination still holds messages from an earlier run or another client, whose timestamps are meaningless to this run.
 func TestLatencyOutOfRange(t *testing.T) {
 	var h latencyHistogram
 	h.record(-time.Second)

@@ -22,8 +22,8 @@ func (b *benchmark) runSubscriber(ctx context.Context, subscribeResult chan<- er
 	b.mu.Unlock()
 	headers := append([]frame.Header{client.Header("ack", b.ackMode)}, b.headers...)
 	if strings.HasPrefix(c.ServerName, "natstomp/") && strings.HasPrefix(b.destination, "/queue/bench-") {
-		// Ask natstomp to delete the generated queue after the run. Other brokers are not asked, because they would
-		// then require the auto-delete header on every SEND too.
+		// Ask natstomp to delete the generated queue after the run. The auto-delete header is sent only to natstomp.
+		// Other brokers would then require the same header on every SEND to that queue.
 		headers = append(headers, client.Header("auto-delete", "true"))
 	}
 	err = b.subscribe(c, b.destination, headers...)
@@ -58,7 +58,8 @@ func (b *benchmark) runSubscriber(ctx context.Context, subscribeResult chan<- er
 	}
 }
 
-// ackFrame returns the ACK for a MESSAGE, with the headers of all STOMP versions.
+// ackFrame returns the ACK for a MESSAGE. The ACK has the headers that STOMP 1.0, 1.1 and 1.2 each require, so it is
+// valid in all three versions.
 func ackFrame(f *frame.Frame) *frame.Frame {
 	ack := &frame.Frame{Command: frame.Ack, Headers: []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", "1")}}
 	if id, ok := f.Lookup("ack"); ok {

@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipePollInterval is how often a wait on the pipe checks whether its context is done.
+// pipePollInterval is how often outputPipe checks for a canceled context while it waits for the pipe's reader.
 const pipePollInterval = 100 * time.Millisecond
 
 // outputPipe represents stdout when stdout is a pipe. The reading process may exit without reading everything, so the
 // sub command acks a message only after the pipe has been drained.
 type outputPipe struct{ fd int }
 
-// newOutputPipe returns nil if w is not a pipe. Otherwise it shrinks the pipe's buffer to one page, so that the pipe
-// becomes writable only when it is completely empty.
+// newOutputPipe returns an outputPipe for w, or nil if w is not a pipe. It shrinks the pipe's buffer to one page. Linux
+// reports a pipe of that size as writable only when it is empty, which shows that the reader has read all output.
 func newOutputPipe(w io.Writer) *outputPipe {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -31,8 +31,8 @@ func newOutputPipe(w io.Writer) *outputPipe {
 	}
 	p := &outputPipe{int(f.Fd())}
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETPIPE_SZ, os.Getpagesize()); err != nil {
-		// Shrinking fails if the pipe already holds more than a page. A larger pipe can be writable without being
-		// empty, so the output is then treated as an ordinary file.
+		// The pipe could not be shrunk, for example because it already holds more than a page. With a larger pipe there
+		// is no way to wait until it is empty, so treat the output as an ordinary file.
 		return nil
 	}
 	return p

@@ -7,7 +7,8 @@ import (
 	"io"
 )
 
-// outputPipe is a stub. Only on Linux can sub detect whether its output has been read from a pipe.
+// outputPipe is a stub on platforms other than Linux. On Linux, the sub command uses it to detect whether the output
+// that it wrote to a pipe has been read.
 type outputPipe struct{}
 
 func newOutputPipe(io.Writer) *outputPipe { return nil }

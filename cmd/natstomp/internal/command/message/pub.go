@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// maxPendingReceipts is how many messages pub sends ahead before it waits for a RECEIPT.
+// maxPendingReceipts is how many unconfirmed messages the pub command may have before it waits for a RECEIPT.
 const maxPendingReceipts = 256
 
 // NewPubCommand returns the pub command, which sends messages.

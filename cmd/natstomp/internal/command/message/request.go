@@ -73,7 +73,8 @@ func sendRequest(ctx context.Context, c *client.Conn, destination string, header
 			return nil, err
 		}
 	}
-	// If a header is repeated, the first value counts, so the user's headers go before the defaults.
+	// STOMP uses the first value of a repeated header. The user's headers therefore come before the generated timeout
+	// and correlation-id headers, so that the user can override those.
 	sendFrame := frame.Frame{Command: frame.Send, Body: body, Headers: append([]frame.Header{
 		client.Header("destination", destination), client.Header("reply-to", replyTo),
 	}, append(extraHeaders, client.Header("correlation-id", requestID))...)}
@@ -105,7 +106,8 @@ func isRPCDestination(destination string) bool {
 	return false
 }
 
-// noReplyError returns the error for a MESSAGE that has an x-error header instead of a reply.
+// noReplyError builds the error for a failed request. The server reports the failure with a MESSAGE, f, whose x-error
+// header holds the reason.
 func noReplyError(reason string, f *frame.Frame) error {
 	text := "no reply: " + reason
 	if code := f.Get("x-error-code"); code != "" {

@@ -19,7 +19,8 @@ import (
 // errNoMessage means that no message arrived within --timeout.
 var errNoMessage = errors.New("no message within --timeout")
 
-// errOutputClosed means that the process reading sub's output has closed the pipe.
+// errOutputClosed means that the output of the sub command goes to a pipe, and the reading process has closed that
+// pipe.
 var errOutputClosed = errors.New("nobody reads the output any more")
 
 // subscriber holds the flags and the state of the sub command.
@@ -94,7 +95,8 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 	printedCount, err := s.printMessages(ctx, c)
 	switch {
 	case errors.Is(err, errOutputClosed) && s.maxMessages == 0:
-		// Without --count, a reader that exits early is not an error, as in "natstomp sub | head".
+		// The process that reads the output has exited, as in "natstomp sub | head". That is not an error unless
+		// --count asked for a certain number of messages.
 		err = nil
 	case errors.Is(err, errOutputClosed):
 		err = fmt.Errorf("%w: got %d of %d", err, printedCount, s.maxMessages)
@@ -103,8 +105,8 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 		err = nil
 	case errors.Is(err, errNoMessage):
 		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printedCount, s.maxMessages)
-	// A PathError means that writing to stdout failed. The connection still works, so go on to send DISCONNECT; the
-	// server then requeues the unprinted messages in order.
+	// A PathError means that writing to stdout failed. The connection still works, so the command disconnects normally.
+	// The server then requeues, in order, the messages that were not printed.
 	case errors.As(err, new(*fs.PathError)):
 		err = fmt.Errorf("receiving from %s: %w", destination, err)
 	case err != nil:

@@ -115,8 +115,8 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// accessRequest is an action on a channel that the policy has to decide. An empty resource means that the action needs
-// no permission.
+// accessRequest is a question to the authorization policy: may a client read or write a certain channel? A channel is a
+// destination's name without its prefix. The resource field is empty if the action needs no permission.
 type accessRequest struct {
 	action   authz.Action
 	resource string
@@ -130,8 +130,8 @@ const accessRequestSyntax = "an action and a destination, such as: read /topic/o
 // parseAccessRequest parses either "ACTION DESTINATION" or "ACTION RESOURCE CHANNEL". The first form loads the
 // configuration to map the destination to a resource and a channel.
 func parseAccessRequest(words []string, source *settings.Source) (request accessRequest, err error) {
-	// Two words are an action and a destination, unless the second word is a resource name such as "events". In that
-	// case the user meant the three-word form and left out the channel.
+	// A request of two words is normally "ACTION DESTINATION". If the second word is a resource name such as "events",
+	// the user meant "ACTION RESOURCE CHANNEL" and forgot the channel, which is an error.
 	isDestination := len(words) == 2 && authz.CheckResource(words[1]) != nil
 	if !isDestination && len(words) != 3 {
 		return request, errors.New("wanted: " + accessRequestSyntax)

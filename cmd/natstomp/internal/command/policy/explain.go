@@ -72,8 +72,8 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// formatExplanation formats a decision and the rules that were considered. Rules for other subjects are listed only if
-// showAllRules is set.
+// formatExplanation formats an authorization decision and the policy rules that were considered. Rules that are for
+// other users or roles are listed only if showAllRules is set.
 func formatExplanation(explanation authz.Explanation, file string, showAllRules bool) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n", formatDecision(explanation.Allowed), explanation.Reason)

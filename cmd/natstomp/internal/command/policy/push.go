@@ -21,7 +21,7 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// pushTimeout limits how long push waits for NATS.
+// pushTimeout limits how long the "policy push" command waits for NATS.
 const pushTimeout = 15 * time.Second
 
 func newPushCommand(p cli.Process) *cobra.Command {
@@ -73,8 +73,9 @@ const (
 	closeTimeout = 5 * time.Second
 )
 
-// pushPolicy checks a policy, stores it in the key-value bucket of the external NATS server, and returns its revision.
-// Every node with authz.kv loads it from there. pushPolicy retries until ctx is done and then returns the last error.
+// pushPolicy validates a policy and stores it in the key-value bucket of the external NATS server. Every node that has
+// authz.kv enabled loads its policy from that bucket. pushPolicy returns the revision of the stored policy. If storing
+// fails, it retries until ctx is done and then returns the last error.
 func pushPolicy(ctx context.Context, c connector.Config, fileName string, text []byte) (revision uint64, err error) {
 	if !c.NATS.External() {
 		return 0, errors.New("nats.url is empty: the policy of a server with a NATS of its own is a file (authz.policy)")

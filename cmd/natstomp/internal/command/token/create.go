@@ -14,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// createFlags holds the flags of token create.
+// createFlags holds the flags of the "token create" command.
 type createFlags struct {
 	keyFile, secretFile, algorithm, keyID, clientID string
 	roles                                           []string
@@ -95,7 +95,7 @@ func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now tim
 	if jwtConfig.MaxTokenLifetime > 0 && f.expiresIn > jwtConfig.MaxTokenLifetime {
 		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, jwtConfig.MaxTokenLifetime)
 	}
-	// A valid configuration has at least one entry in ClientIDClaims.
+	// Index 0 exists, because the configuration is only valid if ClientIDClaims is not empty.
 	nameClaim := jwtConfig.ClientIDClaims[0]
 	if slices.Contains(jwtConfig.ClientIDClaims, "sub") {
 		nameClaim = "sub"

@@ -63,7 +63,7 @@ func formatTimeClaims(claims json.RawMessage) map[string]string {
 	return timestampsByClaim
 }
 
-// verifyTimeout limits how long verify waits for a JWKS to be fetched.
+// verifyTimeout limits how long the "token verify" command waits for the verification keys (a JWKS) to be fetched.
 const verifyTimeout = 15 * time.Second
 
 func newVerifyCommand(p cli.Process) *cobra.Command {
@@ -106,8 +106,8 @@ func newVerifyCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// verifyToken authenticates with the token. It runs the service for the duration of the call, so that the service can
-// fetch its keys.
+// verifyToken checks the token as a server would, and returns the identity that it proves. The authentication service
+// runs in the background during the call, so that it can fetch the verification keys.
 func verifyToken(ctx context.Context, service *auth.Service, token string) (auth.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	done := make(chan struct{})

@@ -22,9 +22,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestReportHeartbeatsEndWithTheirConnection checks that a broken connection with heart-beats leaves no goroutine
-// behind, even if it breaks before CONNECT, during CONNECT or before the client has read CONNECTED. It covers the
-// reports FR-044, FR-054 and FR-056.
+// TestReportHeartbeatsEndWithTheirConnection checks that the server leaks no goroutine when a connection with
+// heart-beats breaks. The connections break at different times, including before CONNECT, during CONNECT and before the
+// client has read CONNECTED. The test covers the bug reports FR-044, FR-054 and FR-056, listed in reports_test.go.
 func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 	server := rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
@@ -99,7 +99,7 @@ func connectAndDrop(addresses map[string]string, i int, scenario func(*stompclie
 }
 
 // TestReportPendingFallsToZero checks that the unacked messages of a dead client are returned to JetStream immediately,
-// even if there is no other STOMP consumer. It covers the report FR-077.
+// even if there is no other STOMP consumer. It covers the bug report FR-077, listed in reports_test.go.
 func TestReportPendingFallsToZero(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -145,7 +145,8 @@ func TestReportPendingFallsToZero(t *testing.T) {
 }
 
 // TestReportReconnectLoop runs clients that keep reconnecting and repeating a rejected frame. It checks that the server
-// logs at most one line per ERROR and keeps serving another client. It covers the report Q17.
+// logs at most one line per ERROR and keeps serving another client. It covers the bug report Q17, listed in
+// reports_test.go.
 func TestReportReconnectLoop(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

@@ -28,11 +28,12 @@ type deliveryPath struct {
 	name string
 	// subscribe connects a receiver with the given STOMP version.
 	subscribe func(r *headerTest, version string) *rig.Client
-	// destination returns the destination to which the test sends the messages for the receiver with the given STOMP
-	// version. If several receivers have the same destination, each of them gets every message.
+	// destination returns the destination to which the test sends messages for one receiver. There is one receiver for
+	// each STOMP version. If several receivers have the same destination, each of them gets every message.
 	destination func(version string) string
-	sendHeaders []string // name-value pairs of the SEND headers that select this path
-	transacted  bool     // all messages are sent in one transaction
+	// sendHeaders holds the extra SEND headers that make a message take this path, as alternating names and values.
+	sendHeaders []string
+	transacted  bool // If transacted is set, the test sends all messages in one transaction.
 }
 
 // sharedDest returns a function for deliveryPath.destination that gives all STOMP versions the same destination.
@@ -109,17 +110,20 @@ func requesterFactory(replyTo, requestDest string) func(*headerTest, string) *ri
 
 // headerTest sends messages with random headers on one delivery path.
 type headerTest struct {
-	t              *testing.T
-	srv            *testserver.Server
-	rng            *rand.Rand
-	messageCount   int
-	sender         *rig.Client
-	replyAddresses map[string][]string // the reply-to address of each request, in order, by request destination
+	t            *testing.T
+	srv          *testserver.Server
+	rng          *rand.Rand
+	messageCount int
+	sender       *rig.Client
+	// replyAddresses maps each request destination to the reply-to headers of its requests, in order of arrival.
+	replyAddresses map[string][]string
 }
 
-// TestHeadersSurviveEveryPath checks on every pattern that application headers arrive byte for byte. A header may be
-// omitted only if the receiver's STOMP version cannot represent it. Every message must arrive exactly once, which shows
-// that NATS did not interpret any of the client's headers.
+// TestHeadersSurviveEveryPath checks that application headers arrive byte for byte on every messaging pattern (topic,
+// queue and so on). A header may be missing only if the receiver's STOMP version cannot represent it.
+//
+// Some messages carry NATS control headers, such as Nats-Msg-Id. If NATS acted on these headers, messages could be
+// lost, so the test also checks that every message arrives exactly once.
 func TestHeadersSurviveEveryPath(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--destinations-stored-topics", "/topic/kept/>", "--limits-durables", "0",
@@ -171,7 +175,8 @@ func (ht *headerTest) checkPath(route deliveryPath) {
 			receivedNumbers[n] = true
 			got, want := applicationHeaders(f), representableHeaders(version, sentHeaders[n])
 			for i := 0; i < len(route.sendHeaders); i += 2 {
-				// Ignore the headers that select the delivery path; the server need not forward them.
+				// The test added route.sendHeaders only to choose the delivery path. The server need not forward these
+				// headers, so leave them out of the comparison.
 				delete(got, route.sendHeaders[i])
 			}
 			if !maps.Equal(got, want) {
@@ -275,8 +280,8 @@ func randomHeaders(r *rand.Rand) []stompclient.Header {
 	return headers
 }
 
-// specialHeaderNames lists names that have a meaning in NATS, in other brokers, in HTTP, or in natstomp when they are
-// spelled in another case.
+// specialHeaderNames lists header names that the server might wrongly interpret instead of passing them on. Most have a
+// meaning in NATS, in HTTP or in other brokers. Others differ from natstomp's own headers only in letter case.
 var specialHeaderNames = strings.Fields(`Nats-Rollup Nats-Msg-Id Nats-TTL Nats-Expected-Stream Nats-Expected-Last-Sequence Nats-Expected-Last-Msg-Id
 	Nats-Expected-Last-Subject-Sequence Nats-Schedule Nats-Schedule-Target Nats-Batch-Id Nats-Batch-Sequence Nats-Batch-Commit Nats-Incr
 	Nats-Marker-Reason Nats-Service-Error Nats-Service-Error-Code Nats-Sequence Nats-Time-Stamp Nats-Subject Nats-Stream Nats-Num-Pending
@@ -315,7 +320,7 @@ func randomValue(r *rand.Rand) string {
 	switch r.IntN(8) {
 	case 0:
 		return ""
-	case 1: // These values have a meaning in NATS headers.
+	case 1: // Return a value that NATS could interpret, such as a status code or a duration.
 		natsValues := []string{"100", "204", "404", "409", "423", "503", "all", "sub", "1s", "1", "@at 2020-01-01T00:00:00Z", "0", "-1", "STORE"}
 		return natsValues[r.IntN(len(natsValues))]
 	case 2:

@@ -14,8 +14,8 @@ import (
 )
 
 // TestKeepAlive checks that TCP and WebSocket connections have TCP keep-alive enabled, with the first probe due within
-// 15 s. The server needs keep-alive to detect half-open connections. The test covers the reports FR-049, FR-141 and
-// FR-154.
+// 15 s. The server needs keep-alive to detect half-open connections. The test covers the bug reports FR-049, FR-141 and
+// FR-154, listed in reports_test.go.
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

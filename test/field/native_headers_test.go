@@ -24,8 +24,8 @@ const forgedValue = "forged"
 var brokerHeaders = strings.Fields(`message-id subscription ack destination content-length receipt transaction redelivered session server
 	heart-beat login passcode x-delivery-count x-seq x-dead-letter-reason x-dead-letter-from x-error x-error-code x-error-text x-executed x-deadline`)
 
-// affectsStorage reports whether JetStream may interpret the header when it stores a message. The tests avoid these
-// headers, because a native publisher can legitimately use them to have a message rejected.
+// affectsStorage reports whether JetStream may act on the header when it stores a message. Such a header can make
+// JetStream reject the message. The tests expect every message to arrive, so they do not send these headers.
 func affectsStorage(name string) bool {
 	return strings.HasPrefix(strings.ToLower(name), "nats-") && !slices.Contains([]string{
 		"Nats-Sequence", "Nats-Time-Stamp", "Nats-Subject", "Nats-Stream", "Nats-Num-Pending", "Nats-Last-Sequence", "Nats-Pin-Id",
@@ -91,8 +91,9 @@ type nativePath struct {
 	isBrowse, isRequest, isReply bool
 }
 
-// TestNativeHeadersAreHarmless publishes hostile headers with a native client on every pattern. It checks that STOMP
-// clients of every version receive well-formed frames with the original body and without forged broker headers.
+// TestNativeHeadersAreHarmless uses a native NATS client to publish hostile headers on every messaging pattern. STOMP
+// clients of every version must receive well-formed frames with the original body. No forged value may appear in a
+// header that only the broker may set.
 func TestNativeHeadersAreHarmless(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
@@ -183,7 +184,9 @@ func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version 
 		}
 	}
 	if p.isBrowse {
-		c.ExpectFrame("MESSAGE") // A subscription that browses a queue ends with a MESSAGE that has the header browser:end.
+		// After the last message of the queue, the server sends a browsing client one more MESSAGE, with the header
+		// browser:end.
+		c.ExpectFrame("MESSAGE")
 	}
 	c.SendWithReceipt("SEND", "destination", "/topic/barrier/"+versionToken)
 }

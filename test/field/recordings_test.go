@@ -75,8 +75,10 @@ type responseSummary struct{ command, detail string }
 
 // expectedOutcome describes how the server must react to a recording.
 type expectedOutcome struct {
-	responses       []responseSummary
-	sentBodies      []string // bodies sent to the subscribed destination, in order of their SEND or COMMIT
+	responses []responseSummary
+	// sentBodies holds the bodies that the client sent to the destination to which it subscribed. They are in the order
+	// in which their SEND or COMMIT took effect.
+	sentBodies      []string
 	sendsDisconnect bool
 	ackCount        int // number of ACK frames
 	usesClientAcks  bool
@@ -135,12 +137,12 @@ func deriveExpectation(t *testing.T, data []byte) expectedOutcome {
 // ackFramePattern matches an ACK or NACK frame.
 var ackFramePattern = regexp.MustCompile(`(?:^|\x00\n*)(N?ACK\n[^\x00]*\x00)`)
 
-// recordedIDPattern matches a header with the message id (m-1) or ack id (a-1) that the server used when the clients
-// were recorded.
+// recordedIDPattern matches a header that holds m-1 or a-1. These are the message id and the ack id that the server
+// gave to the clients when their traffic was recorded.
 var recordedIDPattern = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
 
-// segment is a part of a recording. Every segment except the first starts with an ACK or NACK frame. The test can send
-// that segment only after it has received the message that the frame refers to.
+// segment is a part of a client's recorded traffic. Every segment except the first starts with an ACK or NACK frame.
+// Before the test can send such a segment, it must receive the message to be acked or nacked.
 type segment struct {
 	messageNumber int // 1-based number of the message that the segment acks or nacks; 0 for the first segment
 	chunks        []chunk

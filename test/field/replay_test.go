@@ -32,7 +32,8 @@ const (
 var initialMessages = []string{"first", "second"}
 
 // TestReplayAgainstTheServer replays each client recording against a running server three times: with the recorded
-// write boundaries, in as few writes as possible, and byte by byte. It covers the report FR-011.
+// write boundaries, in as few writes as possible, and byte by byte. It covers the bug report FR-011, listed in
+// reports_test.go.
 //
 // The responses must be the same each time. CONNECTED must have the negotiated version, and the requested RECEIPTs must
 // arrive in order. A frame that is invalid in the client's STOMP version must cause an ERROR. The server must consume
@@ -134,7 +135,8 @@ func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
 	}
 	expectsError := r.want.responses[len(r.want.responses)-1].command == "ERROR"
 	if !r.want.sendsDisconnect && !expectsError {
-		// Append a DISCONNECT. Its receipt proves that the server has parsed the whole recording.
+		// The recorded client did not disconnect, so send a DISCONNECT for it. The RECEIPT proves that the server has
+		// parsed the whole recording.
 		r.want.responses = append(slices.Clip(r.want.responses), responseSummary{"RECEIPT", "end of the stream"})
 		if err := conn.Write([]byte("DISCONNECT\nreceipt:end of the stream\n\n\x00")); err != nil {
 			r.t.Error(err)

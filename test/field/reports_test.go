@@ -79,7 +79,8 @@ var reports = []report{
 	{id: "FR-005", tests: "frame/body-all-octets reports/fr-005-gzip-body"},
 	// Line feeds between frames broke the connection (mozes/stompest#2).
 	{id: "FR-006", tests: "frame/eols-between reports/fr-006-line-feeds-behind"},
-	// The presence of content-length changed the type of the message (easternbloc/node-stomp-client#66).
+	// A broker chose the type of a message depending on whether the frame had a content-length header
+	// (easternbloc/node-stomp-client#66).
 	{id: "FR-008", tests: "frame/body-to-nul reports/fr-008-no-length"},
 	// Clients counted the final NUL in content-length (stomp/stomp-spec#83).
 	{id: "FR-009", tests: "frame/content-length-counts-nul frame/content-length-too-small reports/fr-009-length-with-nul"},
@@ -89,19 +90,21 @@ var reports = []report{
 	{id: "FR-013", tests: "frame/body-to-nul reports/fr-013-blank-lines"},
 	// A line feed in a body was mistaken for a heart-beat if it arrived alone (jasonrbriggs/stomp.py#94).
 	{id: "FR-015", tests: "reports/fr-015-lone-line-feed"},
-	// A server mishandled CRLF and escapes, which must not be decoded in CONNECT (emqx/emqx#18504).
+	// A server mishandled CRLF line endings and escape sequences. Escape sequences must not be decoded in a CONNECT
+	// frame (emqx/emqx#18504).
 	{id: "FR-017", tests: "connect/crlf connect/not-unescaped reports/fr-017-connect-as-it-is"},
 	// ACKs failed because the server's message ids contained colons (eclipse-ee4j/openmq#1522).
 	{id: "FR-018", tests: "reports/fr-018-ids-with-colons"},
 	// An unescaped colon in a header value closed the connection (rabbitmq/rabbitmq-stomp#3).
 	{id: "FR-020", tests: "frame/raw-colons reports/fr-020-raw-colon-in-selector"},
-	// Receivers that do not unescape headers got broken URLs (openSUSE/libzypp#584).
+	// URLs in headers arrived corrupted at clients that do not decode escape sequences (openSUSE/libzypp#584).
 	{id: "FR-021", tests: "reports/fr-021-urls"},
 	// A client dropped messages because a colon in the subscription id came back escaped (stomp-js/stomp-websocket#16).
 	{id: "FR-022", tests: "escape/subscription-id"},
 	// A STOMP 1.2 client never escaped backslashes or colons (JSteunou/webstomp-client#80).
 	{id: "FR-024", tests: "escape/undefined client/backslash"},
-	// A size limit was not reset between frames, so that eventually every frame failed (vert-x3/vertx-stomp#19).
+	// A parser did not reset its byte count between frames, so eventually every frame exceeded the size limit
+	// (vert-x3/vertx-stomp#19).
 	{id: "FR-025", tests: "reports/fr-025-limits-per-frame"},
 
 	// The following reports are about version negotiation.
@@ -122,7 +125,8 @@ var reports = []report{
 
 	// Browsers slow down the timers of hidden tabs, which delays heart-beats (stomp-js/stompjs#335).
 	{id: "FR-038", tests: "reports/fr-038-slow-timers"},
-	// A server sent no heart-beats and disconnected slightly late clients (emqx/emqx#12911).
+	// A server sent no heart-beats. It also disconnected clients whose heart-beats were slightly late
+	// (emqx/emqx#12911).
 	{id: "FR-039", tests: "reports/fr-039-late-beats reports/fr-039-server-beats"},
 	// A broker disconnected a client whose heart-beats came exactly at the interval (jjeffery/stomp#11).
 	{id: "FR-041", tests: "reports/fr-039-late-beats"},
@@ -140,7 +144,8 @@ var reports = []report{
 	{id: "FR-050", notApplicable: "natstomp sends no WebSocket pings; a client behind such a load balancer must enable heart-beats"},
 	// A connection could close while heart-beats were being set up (rabbitmq/rabbitmq-server#15607).
 	{id: "FR-054", tests: "connect/abandoned test/field.TestReportHeartbeatsEndWithTheirConnection"},
-	// Heart-beat timers outlived the connection, and frames did not count as activity (hozn/coilmq#36).
+	// A broker's heart-beat timers kept running after the connection had closed. The broker also did not count ordinary
+	// frames as a sign that the client was alive (hozn/coilmq#36).
 	{id: "FR-056", tests: "heartbeat/frames-count test/field.TestReportHeartbeatsEndWithTheirConnection"},
 
 	// The following reports are about acknowledgements.
@@ -196,7 +201,8 @@ var reports = []report{
 	{id: "FR-090", tests: "temp/queue temp/subscribed-under-its-name"},
 	// Users wanted to choose the name of the reply queue (rabbitmq/rabbitmq-stomp#135).
 	{id: "FR-091", tests: "reply/subscribe reports/fr-091-named-replies"},
-	// A second process with the same durable name failed and retried forever (stompgem/stomp#101).
+	// When two processes used the same durable subscription name, the second one failed and retried forever
+	// (stompgem/stomp#101).
 	{id: "FR-094", tests: "durable/shared reports/fr-094-durable-twice"},
 	// A durable subscription could not be deleted (apache/artemis#653).
 	{id: "FR-096", tests: "durable/plain-unsubscribe durable/delete reports/fr-096-delete-durable"},
@@ -233,7 +239,8 @@ var reports = []report{
 	{id: "FR-119", tests: "authz.TestChannelMatching"},
 	// Users asked how to reload a policy on many instances (apache/casbin#40).
 	{id: "FR-121", tests: "authz.TestFileChanges test/cluster.TestPolicyPush"},
-	// A public feed asks its clients to limit connections and not to retry failed logins (wiki.openraildata.com).
+	// The operator of a public data feed asks clients to open few connections and not to retry failed logins
+	// (wiki.openraildata.com).
 	{id: "FR-122", tests: "limits/subscriptions-default connector/auth.TestLoginRetryLoopIsThrottled test/identity.TestLoginThrottle test/identity.TestReportConnectionsPerUser"},
 
 	// The following reports are about TLS.
@@ -271,7 +278,8 @@ var reports = []report{
 
 	// The following reports are about slow consumers.
 
-	// A dead consumer with an open socket kept taking half of a queue's messages (node-red/node-red-nodes#143).
+	// A dead consumer whose socket was still open kept receiving half of a queue's messages
+	// (node-red/node-red-nodes#143).
 	{id: "FR-141", tests: "heartbeat/dead-client-returns reports/fr-141-dead-consumer test/field.TestKeepAlive"},
 	// A consumer stalled when its unacked messages reached the limit (nats-io/nats-server#4112).
 	{id: "FR-142", tests: "limits/unacked subscribe/prefetch-refill reports/fr-142-at-the-cap test/field.TestReportConsumerAtPrefetchLimit"},
@@ -299,8 +307,9 @@ var reports = []report{
 	{id: "FR-157", tests: "connect/second-connect connect/second-stomp reports/fr-157-connect-again"},
 }
 
-// TestEveryReportHasTests checks that the tests listed for each report exist and mention its id in their comment, and
-// that every script in the conformance group "reports" is listed.
+// TestEveryReportHasTests checks the list of bug reports in this file. Each test that is listed for a report must
+// exist, and its comment must mention the report's id. Every conformance script in the group "reports" must appear in
+// the list.
 func TestEveryReportHasTests(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}

@@ -11,8 +11,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestNoSecretIsShown checks that secrets from the configuration file do not appear in the debug log, the output of the
-// configuration commands or the admin API, even when the connection to NATS fails.
+// TestNoSecretIsShown checks that natstomp never reveals the secrets in its configuration file, even when it cannot
+// connect to NATS. The test searches the debug log, the output of the configuration commands and the responses of the
+// admin API.
 func TestNoSecretIsShown(t *testing.T) {
 	t.Parallel()
 	const secret = "canary-0123456789abcdef0123456789abcdef"

@@ -15,7 +15,7 @@ import (
 
 // TestReportSlowSubscriber tests a topic subscriber that stops reading. Its backlog must be bounded and visible in the
 // admin API, and its dropped messages must be counted exactly. Delivery must resume when it reads again. A second
-// subscriber must get every message. The test covers the reports FR-143 and FR-145.
+// subscriber must get every message. The test covers the bug reports FR-143 and FR-145, listed in reports_test.go.
 func TestReportSlowSubscriber(t *testing.T) {
 	t.Parallel()
 	const messageCount, maxPendingBytes = 400, 256 << 10
@@ -36,7 +36,8 @@ func TestReportSlowSubscriber(t *testing.T) {
 			t.Fatalf("the fast subscriber got message %s, want %d", got, n)
 		}
 	}
-	// PendingBytes may exceed the limit, because it includes the message that is currently being written.
+	// PendingBytes counts the output that is buffered for the client. It may exceed maxPendingBytes, because it also
+	// includes the message that the server is currently writing to the socket.
 	if got := listSessions(t, srv)["slow"].PendingBytes; got == 0 || got > maxPendingBytes+2*len(body) {
 		t.Errorf("the slow subscriber has %d pending bytes, want more than 0 and at most about %d", got, maxPendingBytes)
 	}
@@ -77,8 +78,9 @@ func TestReportSlowSubscriber(t *testing.T) {
 }
 
 // TestReportConsumerAtPrefetchLimit checks that the admin API and the metrics show the unacked messages of each
-// subscription, so that a consumer at its prefetch limit can be distinguished from an idle consumer. Each ACK releases
-// the next message. It covers the report FR-142.
+// subscription. Operators need this number to tell a consumer at its prefetch limit from an idle consumer. The test
+// also checks that the consumer receives one more message after each ACK. It covers the bug report FR-142, listed in
+// reports_test.go.
 func TestReportConsumerAtPrefetchLimit(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

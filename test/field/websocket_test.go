@@ -65,7 +65,7 @@ func (s wsClient) expectFrame(wantType websocket.MessageType, prefix string) str
 
 // TestReportSubprotocols checks that the server selects the highest STOMP subprotocol that the client offers. The order
 // of the offers and unknown names must not matter. The handshake must also succeed if no STOMP subprotocol is offered.
-// The test covers the reports Q7, Q8, FR-125, FR-126 and FR-129.
+// The test covers the bug reports Q7, Q8, FR-125, FR-126 and FR-129, listed in reports_test.go.
 func TestReportSubprotocols(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -92,7 +92,8 @@ func TestReportSubprotocols(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	// The accept-version header decides the STOMP version, not the subprotocol (report Q7 in reports_test.go).
+	// The server must take the STOMP version from the accept-version header, even if the WebSocket subprotocol names
+	// another version (report Q7 in reports_test.go).
 	for offered, version := range map[string]string{"v10.stomp": "1.2", "v12.stomp": "1.0", "": "1.1"} {
 		ws := dialWebSocket(t, srv, strings.Fields(offered)...)
 		ws.sendText("CONNECT\naccept-version:" + version + "\n\n\x00")
@@ -137,12 +138,14 @@ func handshake(t *testing.T, srv *testserver.Server, offeredProtocols []string) 
 
 // TestReportWebSocketMessages checks that a client may mix text and binary messages, split a frame over several
 // messages, and put several frames into one message. The server sends each frame as one message, which is text if the
-// frame is valid UTF-8 and binary otherwise. It covers the reports Q12, FR-130 and FR-131.
+// frame is valid UTF-8 and binary otherwise. It covers the bug reports Q12, FR-130 and FR-131, listed in
+// reports_test.go.
 func TestReportWebSocketMessages(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	ws := dialWebSocket(t, srv, "v12.stomp")
-	// FR-130: a client that cannot send a NUL in a text message uses binary messages.
+	// Some clients cannot send a NUL in a text message, so the server must accept frames in binary messages (report
+	// FR-130).
 	ws.sendBinary("CONNECT\naccept-version:1.2\n\n\x00")
 	ws.expectFrame(websocket.MessageText, "CONNECTED\n")
 	ws.sendText("SUBSCRIBE\nid:1\ndestination:/topic/ws\n\n\x00")
@@ -154,7 +157,8 @@ func TestReportWebSocketMessages(t *testing.T) {
 	if got := ws.expectFrame(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\nü\x00\n") {
 		t.Errorf("got %q", got)
 	}
-	// FR-131: a large frame is split into text, binary and empty messages, even inside a character.
+	// Split one large frame over text, binary and empty WebSocket messages. A split may fall inside a multi-byte
+	// character (report FR-131).
 	largeBody := strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16)
 	frame := "SEND\ndestination:/topic/ws\n\n" + largeBody + "\x00\n"
 	ws.sendText(frame[:10])
@@ -174,7 +178,7 @@ func TestReportWebSocketMessages(t *testing.T) {
 }
 
 // TestReportCloseReason checks that an invalid ACK over WebSocket causes an ERROR that names the id, followed by a
-// close frame with an error status and a reason. It covers the report FR-066.
+// close frame with an error status and a reason. It covers the bug report FR-066, listed in reports_test.go.
 func TestReportCloseReason(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

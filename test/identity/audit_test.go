@@ -71,8 +71,8 @@ func TestAuditLog(t *testing.T) {
 	clientByLogMessage["client.slow"] = slowClient
 
 	rig.ReplaceFile(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
-	// Wait for the file watcher to reload the policy. An explicit Reload could race with the watcher and log a second
-	// record.
+	// Wait for the server's file watcher to reload the policy. The test does not call Reload, because the policy might
+	// then be reloaded and logged twice.
 	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialReloadCount })
 	if got := srv.auditRecords("policy.reloaded"); len(got) != initialReloadCount+1 || got[initialReloadCount]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
@@ -178,7 +178,7 @@ func TestLogInjection(t *testing.T) {
 				_ = c.Close()
 			}
 			poll.True(t, "end of all sessions", func() bool { return strings.Count(srv.Log.String(), "client.error") >= 12 })
-			srv.logRecords("") // This fails the test unless every line is a JSON record.
+			srv.logRecords("") // logRecords is called only because it fails the test if a log line is not valid JSON.
 			for _, log := range []string{srv.Log.String(), textLog.String()} {
 				for line := range strings.Lines(log) {
 					if line = strings.TrimSuffix(line, "\n"); stripControlChars(line) != line {

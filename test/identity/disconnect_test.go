@@ -26,7 +26,8 @@ func TestDisconnectsAreAudited(t *testing.T) {
 		"closed":     func(c *rig.Client, _ string) { _ = c.Close() },
 		"request":    func(c *rig.Client, _ string) { c.SendCommand("SEND"); c.ExpectFrame("ERROR") },
 		"syntax":     func(c *rig.Client, _ string) { c.SendRaw("SEND\nx\n\n\x00"); c.ExpectFrame("ERROR") },
-		"silent":     func(*rig.Client, string) {}, // The client sends no heart-beats.
+		// This client does nothing, so the server closes the connection for missing heart-beats.
+		"silent": func(*rig.Client, string) {},
 		"kicked": func(c *rig.Client, login string) {
 			for _, s := range srv.Connections() {
 				if s.Login == login {
@@ -59,7 +60,9 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	}
 	stalledClient.Login("login", "tcp-cut")
 	stalledClient.Subscribe("1", "/topic/a")
-	for range 12 { // 12 MiB is below limits.pending_bytes, so that limit does not disconnect the subscriber.
+	// Publish 12 MiB to the subscriber that does not read. That is less than limits.pending_bytes, so the server does
+	// not disconnect the subscriber for exceeding that limit.
+	for range 12 {
 		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 	}
 	want["ws-1009"], want["ws-1009-midway"] = "closed", "closed"
@@ -106,7 +109,9 @@ func TestStalledReadersAreClosed(t *testing.T) {
 			stalledClient, publisher := srv.dial(rig.DialOptions{Listener: transport}), srv.login()
 			stalledClient.Login("login", "deaf")
 			stalledClient.Subscribe("1", "/topic/a")
-			for range 15 { // 15 MiB fills the socket buffers, so writes block, but is below limits.pending_bytes.
+			// Publish 15 MiB, which fills the socket buffers and blocks the server's writes. The amount is below
+			// limits.pending_bytes, so only limits.write_stall can disconnect the client.
+			for range 15 {
 				publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 			}
 			poll.True(t, "the client is disconnected", func() bool { return len(srv.auditRecords("client.disconnected")) == 1 })

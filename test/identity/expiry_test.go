@@ -14,15 +14,16 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// setUpExpiringSession prepares a session whose credentials expire in a second or two. It calls setup with the expiry
-// time and a function that opens the connection, and returns the client and the expiry time.
+// setUpExpiringSession prepares a session whose credentials expire in a second or two. It passes setup the expiry time
+// and a function that opens the connection. It returns the client and the expiry time.
 //
-// On a slow machine the credentials can expire before setup is done, and the server correctly rejects them. In that
-// case only, setUpExpiringSession abandons the connection and calls setup again with twice the lifetime.
+// On a slow machine the credentials can expire before setup is done, and the server then correctly rejects them. If
+// setup fails after the expiry time, setUpExpiringSession closes the connection and tries again with credentials that
+// last twice as long. Any earlier error fails the test.
 func (srv *server) setUpExpiringSession(setup func(expiry time.Time, dial dialFunc) error) (*rig.Client, time.Time) {
 	srv.t.Helper()
 	for lifetime := time.Second; ; lifetime *= 2 {
-		// Tokens and certificates expire on whole seconds.
+		// Round the expiry time up, because tokens and certificates store it in whole seconds.
 		expiry := time.Now().Add(lifetime).Truncate(time.Second).Add(time.Second)
 		var c *rig.Client
 		err := setup(expiry, func(opts rig.DialOptions) *stompclient.Conn {
@@ -87,7 +88,7 @@ func enableJWTWithoutLeeway(t *testing.T, c *connector.Config) {
 }
 
 // TestExpiry checks that a session is closed when its token or certificate expires, whether the client is idle or busy.
-// It covers the report FR-106.
+// It covers the bug report FR-106, listed in test/field/reports_test.go.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
@@ -125,7 +126,7 @@ func TestExpiry(t *testing.T) {
 	sessions["heart-beats"], expiries["heart-beats"] = srv.loginWithExpiringToken("tcp", "alice", "heart-beat", "100,0")
 	publisher, heartbeatClient := sessions["publisher"], sessions["heart-beats"]
 	var busyWriters sync.WaitGroup
-	busyWriters.Go(func() { // Keep the server's read loop busy.
+	busyWriters.Go(func() { // Publish continuously, to check that a busy session expires too.
 		frame := stompclient.New("SEND", "destination", "/topic/busy").WithBody(make([]byte, 512)).Encode("1.2")
 		for publisher.Write(frame) == nil {
 		}
@@ -144,7 +145,8 @@ func TestExpiry(t *testing.T) {
 		_ = c.Close()
 	}
 	busyWriters.Wait()
-	// The expired consumer's message is requeued without waiting for the ack timeout.
+	// The consumer whose token expired had an unacked message. The server must requeue that message immediately,
+	// without waiting for the ack timeout.
 	if got := longLivedClient.ExpectFrame("MESSAGE"); string(got.Body) != "1" {
 		t.Errorf("got %s", got)
 	}
@@ -179,7 +181,7 @@ func TestExpiryOfAPausedSession(t *testing.T) {
 }
 
 // TestRefresh checks that a SEND to /$auth/refresh renews a session, even if destinations without a prefix are
-// disabled. It covers the report FR-106.
+// disabled. It covers the bug report FR-106, listed in test/field/reports_test.go.
 func TestRefresh(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
@@ -204,7 +206,7 @@ func TestRefresh(t *testing.T) {
 		if err := c.Confirm(rig.Send(refreshDest, renewedToken, "content-type", "application/jwt"), poll.Timeout); err != nil {
 			return err
 		}
-		// The new roles apply immediately.
+		// The renewed token adds the role "writer", so the client may now publish.
 		if err := c.Send(rig.Send("/topic/a", "with the new role")); err != nil {
 			return err
 		}
@@ -214,7 +216,8 @@ func TestRefresh(t *testing.T) {
 		}
 		return err
 	})
-	expectExpiry(t, c, firstExpiry.Add(lifetimeExtension), "token expired") // The session expires with the refreshed token.
+	// The session must last until the renewed token expires.
+	expectExpiry(t, c, firstExpiry.Add(lifetimeExtension), "token expired")
 
 	distantExpiry := time.Now().Add(time.Hour)
 	demotedClient := srv.login("passcode", tokenFor(distantExpiry, "alice", "reader"))

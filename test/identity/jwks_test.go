@@ -61,9 +61,10 @@ func (k *jwksServer) requestCount() int {
 	return k.requests
 }
 
-// TestUnknownKeyID checks that a flood of tokens with unknown key ids causes only one more fetch of the key set and no
-// request to a URL in a token. After that fetch a new key is accepted and a removed key is rejected. If the issuer is
-// unavailable, the cached keys stay valid. It covers the report FR-111.
+// TestUnknownKeyID floods the server with tokens whose key ids are unknown. The server may fetch the issuer's key set
+// again only once, and must never fetch a URL that a token names. After that fetch, the server must accept a newly
+// added key and reject a removed key. If the issuer later becomes unavailable, the cached keys must stay valid. The
+// test covers the bug report FR-111, listed in test/field/reports_test.go.
 func TestUnknownKeyID(t *testing.T) {
 	t.Parallel()
 	oldSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
@@ -95,7 +96,7 @@ func TestUnknownKeyID(t *testing.T) {
 	}
 	srv.login("passcode", tokens.Sign(t, time.Now(), newSigner, tokens.Values{"kid": "second"}, nil))
 	c := srv.dial(rig.DialOptions{})
-	// The key set no longer has this token's signing key.
+	// The issuer has removed the key that signed firstToken, so this login must fail.
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", firstToken)
 	c.ExpectError(auth.RefusedText)
 	session.ExpectIdle() // An open session stays valid until its token expires.

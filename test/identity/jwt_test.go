@@ -41,8 +41,8 @@ func (attempt *loginAttempt) connect(headerPairs ...string) {
 	}
 }
 
-// tokenCarriers returns the ways to present a token: the passcode header on each of the four transports, and the
-// Authorization header, a cookie and a token refresh on one transport each.
+// tokenCarriers returns the ways in which a client can present a token. The passcode header is used on all four
+// transports. The Authorization header, a cookie and a token refresh are each used on only one transport.
 func tokenCarriers() []tokenCarrier {
 	fitsSTOMPHeader := func(token string) bool { return !strings.ContainsAny(token, "\n\r\x00") }
 	fitsHTTPHeader := func(token string) bool {
@@ -93,8 +93,9 @@ func runConcurrently(n int, f func(i int)) {
 	wg.Wait()
 }
 
-// TestInvalidTokensAreRejected presents every token of [tokens.Attacks] with every carrier. It checks that the client
-// always gets the same error text, and that the audit log has one record with the specific reason.
+// TestInvalidTokensAreRejected presents the invalid tokens of [tokens.Attacks] in each supported way, such as in a
+// passcode or a cookie. The client must always get the same error text. The audit log must have one record with the
+// specific reason for each rejection.
 func TestInvalidTokensAreRejected(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
@@ -140,9 +141,9 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	}
 }
 
-// attackTokens returns the invalid tokens of [tokens.Attacks]. Some tokens in the groups J9, J11 and J13 have an nbf,
-// iat or lifetime that would become valid after one second. attackTokens creates those groups with a clock that is five
-// minutes ahead, so that they stay invalid during the test.
+// attackTokens returns the invalid tokens of [tokens.Attacks]. Some tokens are invalid only because their nbf, iat or
+// exp claim is one second too far in the future (groups J9, J11 and J13). These tokens would become valid during the
+// test. To prevent that, attackTokens creates those groups with a clock that is five minutes ahead.
 func attackTokens(t *testing.T) []tokens.Attack {
 	t.Helper()
 	attacks, laterAttacksByName := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
@@ -180,9 +181,9 @@ func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrier string) 
 	}
 }
 
-// TestEveryAlgorithm checks that a valid token of each algorithm is accepted with every tokenCarrier, and that the
-// login header is ignored. It complements TestInvalidTokensAreRejected, which would also pass on a server that rejects
-// everything.
+// TestEveryAlgorithm checks that the server accepts a valid token for each signing algorithm, in each supported way of
+// presenting a token. The server must ignore the login header. This test complements TestInvalidTokensAreRejected,
+// which would also pass on a server that rejects every token.
 func TestEveryAlgorithm(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
@@ -209,8 +210,9 @@ func TestEveryAlgorithm(t *testing.T) {
 	}
 }
 
-// TestIdentityOfToken checks that a sub claim with characters that are special in a policy is treated literally, and
-// that the login header never replaces a missing sub claim.
+// TestIdentityOfToken checks how the server derives the user's identity from the token's sub claim. Characters in the
+// claim that are special in a policy must be treated literally. If the claim is missing, the server must not use the
+// login header instead.
 func TestIdentityOfToken(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
@@ -241,8 +243,9 @@ func TestIdentityOfToken(t *testing.T) {
 	c.ExpectError("access denied, no right to read /topic/own/root")
 }
 
-// TestOriginAndCookie checks that a token in a cookie is accepted only from an allowed origin, because a browser sends
-// cookies for any page. Tokens in other cookies or authorization schemes are ignored.
+// TestOriginAndCookie checks that the server accepts a token in a cookie only from a page with an allowed origin.
+// Browsers attach cookies regardless of the page that connects, so a malicious page could otherwise log in as the user.
+// The test also checks that tokens in other cookies or other authorization schemes are ignored.
 func TestOriginAndCookie(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
@@ -267,7 +270,7 @@ func TestOriginAndCookie(t *testing.T) {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
-	// A valid token in the handshake does not override an invalid passcode.
+	// The WebSocket handshake carries a valid token, but CONNECT has an invalid passcode. The login must fail.
 	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + newToken(t, nil)}}})
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
 	c.ExpectError(auth.RefusedText)
@@ -286,8 +289,9 @@ func TestSameTokenTwice(t *testing.T) {
 	a.ExpectIdle()
 }
 
-// TestExpiryDuringConnect checks that a token that expires before the CONNECT frame is complete is rejected. A token
-// that expires during the login is either rejected or its session is closed at once.
+// TestExpiryDuringConnect checks tokens that expire while the client connects. If the token expires before the CONNECT
+// frame is complete, the server must reject it. If the token expires while the server checks it, the server must either
+// reject it or close the new session at once.
 func TestExpiryDuringConnect(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {

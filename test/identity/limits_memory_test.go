@@ -28,28 +28,32 @@ const (
 	// slackBytes is the amount by which a client's heap use may exceed a limit. noiseBytes is the allowance per client
 	// for unrelated allocations.
 	slackBytes, noiseBytes = 4 << 10, 512
-	// These constants are the heap bytes that one connection, subscription, transaction, frame in a transaction,
-	// unacked message or request may use, regardless of its content.
+	// Each of these constants is the heap overhead, in bytes, that the server may have for one object of the named
+	// kind. The overhead does not depend on the object's content. bytesPerFrame applies to a frame that is buffered in
+	// a transaction.
 	bytesPerConnection, bytesPerSubscription, bytesPerTransaction, bytesPerFrame, bytesPerUnacked, bytesPerRequest = 16 << 10, 4 << 10, 256, 1 << 10, 1 << 10, 1 << 10
-	// bytesPerExitedGoroutine is the memory that the runtime retains for reuse after a goroutine exits. The NATS client
-	// runs one goroutine per subscription.
+	// bytesPerExitedGoroutine is the memory that the Go runtime keeps for reuse after a goroutine exits. The NATS
+	// client runs one goroutine per subscription, so each closed subscription may leave this many bytes behind.
 	bytesPerExitedGoroutine = 640
 )
 
 // memoryCase is the test case for one limit that bounds the server's memory per client. It describes how a client
 // reaches the limit, how much heap the client may then use, and how it exceeds the limit.
 type memoryCase struct {
-	limitKey         string
-	setLimits        func(*connector.Limits)
-	preamble         string                 // sent instead of a CONNECT frame, if not empty
-	warmUp           func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
-	reachLimit       func(mc *memoryClient) // brings the client to the limit and waits for the server
-	inputUpToLimit   string                 // raw data that is sent after reachLimit
-	maxBytes         int                    // maximum heap bytes per client
-	minBytes         int                    // minimum heap bytes per client; a lower result means that the measurement is broken
-	inputOverLimit   string                 // raw data that exceeds the limit; empty if the limit causes no ERROR
-	wantError        string
-	maxRetainedBytes int // heap bytes per client, beyond slackBytes, that may remain after the disconnect
+	limitKey  string
+	setLimits func(*connector.Limits)
+	preamble  string                 // If preamble is not empty, the client sends these bytes instead of logging in.
+	warmUp    func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
+	// reachLimit makes the client reach the limit, and returns when the server has processed the client's frames.
+	reachLimit     func(mc *memoryClient)
+	inputUpToLimit string // raw data that is sent after reachLimit
+	maxBytes       int    // maximum heap bytes per client
+	minBytes       int    // minimum heap bytes per client; a lower result means that the measurement is broken
+	inputOverLimit string // raw data that exceeds the limit; empty if the limit causes no ERROR
+	wantError      string
+	// maxRetainedBytes is the heap per client that may remain in use after the client has disconnected. The test allows
+	// slackBytes on top of it.
+	maxRetainedBytes int
 }
 
 // memoryClient is one of the clients that reach a limit.
@@ -84,11 +88,11 @@ func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 	})
 }
 
-// TestLimitsMemory checks the limits that bound the server's memory. A client at a limit must use no more heap than the
-// limit plus slackBytes and a fixed cost per object. Exceeding the limit must cause an ERROR that names the limit, and
-// the memory must then be released.
+// TestLimitsMemory checks the limits that bound the server's memory. For a client that has reached a limit, the
+// server's heap may grow by the limit, plus slackBytes, plus a fixed overhead per object. Exceeding the limit must
+// cause an ERROR that names the limit, and the memory must then be released.
 //
-// The test also fails if a field of Limits has neither a test case nor a stated reason for having none.
+// Every field of Limits must have a test case, or be listed in this test with the reason why it needs none.
 func TestLimitsMemory(t *testing.T) {
 	t.Parallel()
 	coveredLimits := map[string]bool{}
@@ -148,7 +152,8 @@ func (tc *memoryCase) run(t *testing.T) {
 	}
 	tc.sendFromAll(t, srv, clients, tc.preamble)
 	forEachClient(tc.warmUp)
-	// The first metrics request allocates long-lived memory.
+	// The first request for metrics allocates memory that is never freed. Make that request now, so that the memory is
+	// part of the baseline.
 	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes")
 	baselineHeapBytes := liveHeapBytes()
 	if tc.limitKey == "connections" {
@@ -204,10 +209,11 @@ func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memo
 func liveHeapBytes() int {
 	var m runtime.MemStats
 	for previousBytes := 0; ; previousBytes = int(m.HeapAlloc) {
-		runtime.GC() // Emptying a sync.Pool takes two collections.
+		runtime.GC() // Collect garbage twice, because objects in a sync.Pool survive the first collection.
 		runtime.GC()
 		runtime.ReadMemStats(&m)
-		if currentBytes := int(m.HeapAlloc); currentBytes-previousBytes < slackBytes && previousBytes-currentBytes < slackBytes { // Two consecutive measurements agree.
+		// The heap is stable when two consecutive measurements differ by less than slackBytes.
+		if currentBytes := int(m.HeapAlloc); currentBytes-previousBytes < slackBytes && previousBytes-currentBytes < slackBytes {
 			return currentBytes
 		}
 	}
@@ -275,7 +281,8 @@ func sizeLimitCases() []memoryCase {
 			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + filler(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
 		},
 		{
-			// The connections of the subscriber and the publisher may still have large read buffers.
+			// maxBytes includes an allowance for two connections, because the server may still hold large read buffers
+			// for the subscriber and the publisher.
 			limitKey: "pending_bytes", minBytes: 180 << 10, maxBytes: 256<<10 + 2*bytesPerConnection + slackBytes,
 			setLimits: func(l *connector.Limits) {
 				setLargeLimits(l)
@@ -287,8 +294,8 @@ func sizeLimitCases() []memoryCase {
 	}
 }
 
-// subscribeAndReceive subscribes the client and delivers some messages to it, so that the delivery path allocates its
-// long-lived buffers.
+// subscribeAndReceive subscribes the client and delivers a few messages to it. This makes the server allocate its
+// long-lived delivery buffers before the test measures the heap.
 func (mc *memoryClient) subscribeAndReceive(body string) {
 	if err := mc.NetConn().(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
 		panic(err)
@@ -307,7 +314,8 @@ func (mc *memoryClient) subscribeAndReceive(body string) {
 // fillOutbox publishes to the client, which does not read, until the server has at least minPendingBytes queued for the
 // client.
 func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
-	// Fill twice, because the socket buffer drains some queued data.
+	// Publish another round after the data queued for the client first reaches minPendingBytes. The socket buffer may
+	// still absorb some of that data, which would bring the amount below the minimum again.
 	for roundsAtMinPending := 0; roundsAtMinPending < 2; roundsAtMinPending++ {
 		for range 20 {
 			mc.publisher.Publish("/topic/"+mc.name, body)
@@ -319,7 +327,7 @@ func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
 			}
 		}
 	}
-	for range 12 { // Shrink the read buffer of the publisher's connection.
+	for range 12 { // Send small frames, so that the server releases its large read buffer for the publisher.
 		mc.publisher.ExpectIdle()
 	}
 }
@@ -348,7 +356,9 @@ func countLimitCases() []memoryCase {
 				for i := range limit - 1 {
 					mc.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
 				}
-				mc.shrinkReadBuffer() // This call briefly opens the last transaction that the limit allows.
+				// shrinkReadBuffer itself begins and aborts a transaction, so the loop above must stay one below the
+				// limit.
+				mc.shrinkReadBuffer()
 			},
 			inputOverLimit: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
 		},
@@ -378,7 +388,7 @@ func countLimitCases() []memoryCase {
 				for range limit {
 					mc.ExpectFrame("MESSAGE")
 				}
-				mc.shrinkReadBuffer() // This call also fails the test if another MESSAGE has arrived.
+				mc.shrinkReadBuffer() // shrinkReadBuffer also fails the test if the server delivers a message beyond the limit.
 			},
 		},
 		{

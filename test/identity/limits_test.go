@@ -18,11 +18,13 @@ import (
 // to connect again.
 const maxConnections = 3
 
-// limitCase is the test case for one setting under limits.
+// limitCase is the test case for one setting in the "limits" section of the configuration.
 type limitCase struct {
-	limitKey  string
-	setLimits func(*connector.Limits)          // applied after setSmallLimits; if not nil, the case gets its own server
-	run       func(srv *server, c *rig.Client) // c is logged in
+	limitKey string
+	// If setLimits is not nil, the case runs on its own server. setLimits then adjusts the values set by
+	// setSmallLimits.
+	setLimits func(*connector.Limits)
+	run       func(srv *server, c *rig.Client) // run tests the limit. The client c is already logged in.
 }
 
 // setSmallLimits sets limits that are low enough for a test to reach.
@@ -33,9 +35,9 @@ func setSmallLimits(l *connector.Limits) {
 	l.Destination, l.ID, l.Headers, l.HeaderLine, l.Passcode, l.FrameBeforeConnect, l.Body = 64, 32, 8, 256, 512, 2<<10, 1<<10
 }
 
-// TestLimits checks every setting under limits. A client must be able to reach the limit. Exceeding the limit must have
-// the documented effect, which is usually an ERROR that names the setting. Afterwards the connection must no longer
-// count toward limits.connections.
+// TestLimits checks every setting in the "limits" section of the configuration. A client must be able to reach the
+// limit. Exceeding the limit must have the documented effect, which is usually an ERROR that names the setting.
+// Afterwards the client's connection must no longer count toward limits.connections.
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	sharedServer := startServer(t, func(c *connector.Config) {
@@ -161,7 +163,7 @@ func sessionLimitCases() []limitCase {
 			secondClient, thirdClient := srv.login(), srv.login()
 			excessClient := srv.dial(rig.DialOptions{Listener: "ws"})
 			excessClient.SendCommand("CONNECT", "accept-version", "1.2")
-			excessClient.ExpectError("connection limit reached") // This exact text is part of the interface.
+			excessClient.ExpectError("connection limit reached") // Clients may depend on this exact error text.
 			for _, session := range []*rig.Client{secondClient, c, thirdClient} {
 				session.ExpectIdle()
 			}
@@ -268,8 +270,9 @@ func sessionLimitCases() []limitCase {
 	}
 }
 
-// expectDeliveryPause fills a queue and checks that c receives between minMessages and maxMessages without acking. The
-// next message must go to another consumer, and an ACK must resume the delivery to c.
+// expectDeliveryPause checks that the server pauses delivery to c when c has too many unacked messages. It fills the
+// queue and expects c to receive between minMessages and maxMessages messages. The next message must go to another
+// consumer. After c acks a message, delivery to c must resume.
 func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMessages, maxMessages int) {
 	srv.t.Helper()
 	for range maxMessages + 2 {
@@ -286,7 +289,7 @@ func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMess
 	}
 	otherConsumer := srv.login()
 	otherConsumer.Subscribe("1", queue, "ack", "client-individual", "prefetch-count", "1")
-	otherConsumer.ExpectFrame("MESSAGE") // The server must not hold the queue's next message for c, whose delivery is paused.
+	otherConsumer.ExpectFrame("MESSAGE") // Delivery to c is paused, so the other consumer must get the queue's next message.
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
 	got := minMessages
 	for {
@@ -340,7 +343,7 @@ func timeLimitCases() []limitCase {
 			c.ExpectIdle() // The client c negotiated no heart-beats, so it stays connected although it is silent.
 		}},
 		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(srv *server, c *rig.Client) {
-			for range 8 { // These 8 frames and the 2 that ExpectIdle sends equal the limit of 10 frames per second.
+			for range 8 { // ExpectIdle below sends 2 more frames, so the client sends exactly the 10 frames allowed per second.
 				c.Publish("/topic/a", "x")
 			}
 			c.ExpectIdle()
@@ -353,7 +356,7 @@ func timeLimitCases() []limitCase {
 			floodSubscriber(srv, c).ExpectIdle()
 			for {
 				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
-					if f.Get("message") != "slow consumer" { // This exact text is part of the interface.
+					if f.Get("message") != "slow consumer" { // Clients may depend on this exact error text.
 						srv.t.Errorf("got %s, %v", f, err)
 					}
 					break

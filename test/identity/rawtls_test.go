@@ -95,10 +95,12 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 		return r
 	}
 	masterSecret, clientRandom := findInKeyLog(srv.t, keyLog.String(), "CLIENT_RANDOM")
-	serverRandom := recorder.firstBytes[5+4+2:][:32] // Skip the record header, the message header and the version.
+	// The server's random value follows the record header (5 bytes), the ServerHello header (4) and the version (2).
+	serverRandom := recorder.firstBytes[5+4+2:][:32]
 	keyBlock := prf(masterSecret, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
 	r.setKey(keyBlock[:16])
-	r.iv, r.seq = keyBlock[32:36], 1 // The Finished message had sequence number 0.
+	// The next record has sequence number 1, because the handshake's Finished message used number 0.
+	r.iv, r.seq = keyBlock[32:36], 1
 	return r
 }
 

@@ -16,9 +16,9 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// TestReportDeniedSubscription checks that the ERROR for a denied subscription has the receipt id and the destination,
-// so that the client can skip that subscription when it reconnects. Other connections of the user stay open. It covers
-// the report FR-104.
+// TestReportDeniedSubscription checks that the ERROR for a denied SUBSCRIBE contains the receipt id and the
+// destination. The client needs them to skip that subscription when it reconnects. The user's other connections must
+// stay open. The test covers the bug report FR-104, listed in test/field/reports_test.go.
 func TestReportDeniedSubscription(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
@@ -56,7 +56,8 @@ func TestReportDeniedSubscription(t *testing.T) {
 
 // TestReportExpiredTokenInALoop runs a client that keeps reconnecting with an expired token. The server must reject,
 // close and throttle it. The log must have one warning per address and, later, one summary with the number of repeats.
-// The metrics must count every attempt. The test covers the reports FR-103 and FR-107.
+// The metrics must count every attempt. The test covers the bug reports FR-103 and FR-107, listed in
+// test/field/reports_test.go.
 func TestReportExpiredTokenInALoop(t *testing.T) {
 	t.Parallel()
 	const rounds = 12
@@ -79,7 +80,9 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 	for range rounds {
 		elapsed += srv.failLogin(addr, "login", "browser", "passcode", expiredToken)
 	}
-	if elapsed < time.Second { // The first five failures are not delayed; after that, five are allowed per second.
+	// The server answers only five failed logins per second from one address without delay, so these attempts must have
+	// taken at least a second.
+	if elapsed < time.Second {
 		t.Errorf("%d refusals of one address took %v: the address is not throttled", rounds, elapsed)
 	}
 	otherAddr := uniqueAddr()
@@ -93,7 +96,7 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
 		t.Errorf("got %v for the other address", records)
 	}
-	srv.Stop() // Stop makes the server log the count of repeated failures now instead of after a minute.
+	srv.Stop() // The server logs a summary of repeated login failures once a minute. Stopping the server logs the summary now.
 	if records := nonDebugRecords(); len(records) != 2 || records[1]["repeated"] != rounds-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
 		t.Errorf("got %v at the end, want the other %d in one line", records, rounds-1)
 	}
@@ -104,9 +107,10 @@ func (srv *server) authFailureCount(reason string) string {
 	return rig.Metric(srv.t, srv.ListenerAddr("admin"), `natstomp_auth_failures_total{reason="`+reason+`"}`)
 }
 
-// TestReportConnectionsPerUser checks that limits.connections_per_user applies across transports and login headers.
-// Reaching the limit must neither affect other users nor count as a failed login. A closed, kicked or expired session
-// must no longer count toward the limit. The test covers the report FR-122.
+// TestReportConnectionsPerUser checks that limits.connections_per_user counts all connections of a user, whatever their
+// transport or login header. Reaching the limit must not affect other users, and must not count as a failed login. A
+// session stops counting toward the limit when it closes, expires or is disconnected by an operator. The test covers
+// the bug report FR-122, listed in test/field/reports_test.go.
 func TestReportConnectionsPerUser(t *testing.T) {
 	t.Parallel()
 	const maxPerUser = 2
@@ -168,12 +172,14 @@ func TestReportConnectionsPerUser(t *testing.T) {
 
 // TestReportLargeToken checks that tokens of up to 16 KiB work by default as a passcode, in the Authorization header
 // and in a refresh. A larger passcode gets an ERROR that names the limit, and a larger bearer token fails
-// authentication. It covers the report FR-137.
+// authentication. It covers the bug report FR-137, listed in test/field/reports_test.go.
 func TestReportLargeToken(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	tokenOfSize := func(size int) string {
-		fillerLength := size*3/4 - 300 // Base64 adds a third, and 300 bytes are left for the rest of the token.
+		// Base64 turns 3 bytes into 4. Subtract 300 bytes to leave room for the token's header, other claims and
+		// signature.
+		fillerLength := size*3/4 - 300
 		return newToken(t, tokens.Values{"groups": strings.Repeat("g", fillerLength)})
 	}
 	for _, kib := range []int{6, 12, 15} {

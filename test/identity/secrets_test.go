@@ -38,8 +38,8 @@ func secretParts(token string) []string {
 	return strings.FieldsFunc(token, func(r rune) bool { return r == '.' })[1:]
 }
 
-// TestTokensDoNotLeak sends valid and invalid tokens in the right and in the wrong places. It checks that no part of
-// them appears in a response, the log or the admin API.
+// TestTokensDoNotLeak sends valid and invalid tokens, both where the server expects a token and in unrelated headers
+// and bodies. No part of a token may appear in a response, the log or the admin API.
 func TestTokensDoNotLeak(t *testing.T) {
 	t.Parallel()
 	const password, hmacSecret = "canary-of-the-embedded-nats", "HS512:canary-0123456789abcdef0123456789abcdef0123456789abcdef0123456789"
@@ -86,9 +86,9 @@ func TestTokensDoNotLeak(t *testing.T) {
 		"CONNECT\naccept-version:1.2\n:" + validToken + "\n\n\x00",                                         // missing header name
 		"CONNECT\naccept-version:" + validToken + "\n\n\x00",                                               // wrong header
 		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(validToken, 100) + "\n\n\x00",            // too long
-		// token as the content-length
+		// The token is sent as the value of content-length.
 		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\ncontent-length:" + validToken + "\n\n\x00",
-		// token as the heart-beat value
+		// The token is sent as the value of heart-beat.
 		"CONNECT\naccept-version:1.2\npasscode:" + validToken + "\nheart-beat:" + validToken + "\n\n\x00",
 		"CONNECT\naccept-version:9.9\npasscode:" + validToken + "\n\n\x00",                                // rejected before authentication
 		"SEND\npasscode:" + validToken + "\n\n\x00",                                                       // token in a frame other than CONNECT

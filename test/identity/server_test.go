@@ -29,8 +29,8 @@ type server struct {
 
 	mu      sync.Mutex
 	clients []*rig.Client // opened by dial; guarded by mu
-	// abandonedAddrs holds the client addresses of the connections that setUpExpiringSession discarded because their
-	// credentials expired too early. It is guarded by mu.
+	// abandonedAddrs holds the client addresses of connections that the tests must ignore. setUpExpiringSession adds a
+	// connection here if its credentials expired before the setup was complete. The field is guarded by mu.
 	abandonedAddrs []string
 }
 
@@ -77,8 +77,8 @@ func newToken(t *testing.T, claimOverrides tokens.Values) string {
 // addressCount is the number of addresses that uniqueAddr has returned.
 var addressCount atomic.Uint32
 
-// uniqueAddr returns a loopback address that no client has used yet, so that earlier failed logins do not throttle the
-// client that uses it.
+// uniqueAddr returns a loopback address that no client has used yet. The server throttles failed logins per address, so
+// a client with a new address is not affected by earlier failures.
 func uniqueAddr() net.Addr {
 	n := addressCount.Add(1)
 	return &net.TCPAddr{IP: net.IPv4(127, 1, byte(n>>8), byte(n))}

@@ -27,14 +27,16 @@ func (srv *server) failLogin(localAddr net.Addr, headerPairs ...string) time.Dur
 }
 
 // TestLoginThrottle checks that repeated failed logins from one address are delayed by up to a second. Successful
-// logins, other addresses and rejections for other reasons are not delayed. It covers the reports FR-107 and FR-122.
+// logins, other addresses and rejections for other reasons are not delayed. It covers the bug reports FR-107 and
+// FR-122, listed in test/field/reports_test.go.
 func TestLoginThrottle(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", rig.WriteFile(t, "users.txt", usersFileLine(t, "alice", "secret-a", ""))
 		allowAll(t, c)
 	})
-	srv.login("login", "alice", "passcode", "secret-a") // This caches the passcode, so later logins skip bcrypt.
+	// Log in once, so that the server caches the passcode and later logins skip the slow bcrypt check.
+	srv.login("login", "alice", "passcode", "secret-a")
 	attackerAddr := uniqueAddr()
 	var mu sync.Mutex
 	var delays []time.Duration
@@ -48,7 +50,8 @@ func TestLoginThrottle(t *testing.T) {
 		})
 	}
 	poll.True(t, "refusals", func() bool { return srv.authFailureCount("passcode") == "30" })
-	// Failed logins from the attacker's address are now delayed. Other login attempts must stay fast.
+	// The server now delays failed logins from the attacker's address. The loop below checks that all other login
+	// attempts are still fast.
 	start := time.Now()
 	for range 10 {
 		c := srv.dial(rig.DialOptions{LocalAddr: attackerAddr})
@@ -59,8 +62,8 @@ func TestLoginThrottle(t *testing.T) {
 		badVersionClient.ExpectError("no common STOMP version")
 		srv.failLogin(uniqueAddr(), "login", "alice", "passcode", "wrong")
 	}
-	// The test made three kinds of login attempts, ten times each. If the server had throttled any kind by one second
-	// per attempt, they would have taken at least 10 s.
+	// The loop made three kinds of login attempts, ten of each kind. If the server had delayed one kind by a second per
+	// attempt, the loop would have taken at least 10 s.
 	if d := time.Since(start); tier.IsLong() && d > 9*time.Second {
 		t.Errorf("10 good logins, 10 refusals of a version and 10 of other addresses took %v", d)
 	}
@@ -69,8 +72,8 @@ func TestLoginThrottle(t *testing.T) {
 	if delay := delays[len(delays)-10]; delay < 500*time.Millisecond {
 		t.Errorf("20 of 30 refusals took less than %v", delay)
 	}
-	// Each failed login must be delayed independently. If the server added up the delays, the last ERROR would take 25
-	// s.
+	// The attacker's failed logins run concurrently, and their delays must not add up. If they did, the last ERROR
+	// would arrive after about 25 seconds.
 	if longestDelay := delays[len(delays)-1]; tier.IsLong() && longestDelay > 15*time.Second {
 		t.Errorf("a refusal took %v", longestDelay)
 	}
@@ -103,15 +106,16 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", newToken(t, nil))
 	c.ExpectError("connection limit reached")
 	_ = c.Close()
-	// Only the open sessions remain. Each has two descriptors, because client and server share this process.
+	// Only the logged-in sessions may still use file descriptors. Each session uses two, because both the client and
+	// the server run in this process.
 	poll.True(t, "the descriptors are closed", func() bool { return countOpenFiles(t) <= openFilesBefore+2*(maxSlots-1) })
 	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != 60 {
 		t.Errorf("got %d audit lines, want 60", len(failureRecords))
 	}
 }
 
-// TestThrottledClientReleasesSlot checks that a client that disconnects while its ERROR is delayed releases its
-// connection slot.
+// TestThrottledClientReleasesSlot has a client disconnect while the server is delaying the ERROR for its failed login.
+// The connection must then no longer count toward limits.connections.
 func TestThrottledClientReleasesSlot(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {

@@ -37,8 +37,8 @@ func (srv *server) loginRawTLS(transport string, version uint16) *rawTLSClient {
 	return r
 }
 
-// wrapForTransport returns text unchanged for TLS. For WebSocket it returns a text message with a zero mask, so text
-// must be shorter than 126 bytes.
+// wrapForTransport prepares text for sending on the given transport. For "tls" it returns text unchanged. For "wss" it
+// wraps text in a WebSocket text frame. That frame has a one-byte length field, so text must be shorter than 126 bytes.
 func wrapForTransport(transport, text string) string {
 	if transport != "wss" {
 		return text
@@ -57,8 +57,9 @@ func (r *rawTLSClient) expectClose() {
 	}
 }
 
-// TestTLSRecordFloods sends only key updates, only empty records, or a renegotiation request over TLS. It checks that
-// the server closes the connection and no longer counts it toward limits.connections.
+// TestTLSRecordFloods has a TLS client send records without application data: a flood of key updates, a flood of empty
+// records, or a renegotiation request. The server must close the connection and stop counting it toward
+// limits.connections.
 func TestTLSRecordFloods(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { setSmallLimits(&c.Limits) })
@@ -123,7 +124,9 @@ func TestTLSKeyUpdates(t *testing.T) {
 			data := r.appendKeyUpdate(nil)
 			for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
 				data = r.appendRecord(data, recordTypeData, []byte{b})
-				if j%8 < i/2 { // The server echoes each key update, and crypto/tls accepts only 16 in a row, so send few.
+				// Insert only a few key updates between the bytes. The server answers each key update with its own, and
+				// the client's crypto/tls fails if it receives more than 16 in a row.
+				if j%8 < i/2 {
 					data = r.appendKeyUpdate(data)
 				}
 			}
@@ -148,7 +151,8 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 	})
 	for _, transport := range []string{"tls", "wss"} {
 		r, healthyClient := srv.loginRawTLS(transport, tls.VersionTLS13), srv.login()
-		if err := r.tcpConn.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // Building the records is slow.
+		// The deadline is long, because encrypting the flood of TLS records is slow.
+		if err := r.tcpConn.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil {
 			t.Fatal(err)
 		}
 		heartbeat := wrapForTransport(transport, "\n")
@@ -158,7 +162,9 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 			for {
 				var b []byte
 				for range 50 {
-					for range 16 { // crypto/tls closes the connection after more than 16 consecutive records without data.
+					// Send a heart-beat after every 16 key updates. The server's crypto/tls would close the connection
+					// after more than 16 records in a row without application data.
+					for range 16 {
 						b = r.appendKeyUpdate(b)
 					}
 					b = r.appendRecord(b, recordTypeData, []byte(heartbeat))
@@ -197,7 +203,8 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 		stallTimeout  = 5 * time.Second // A long timeout tolerates scheduling delays on a busy machine.
 		bodySize      = 8 << 20
 		bytesPerPause = 128 << 10
-		pauseDuration = 110 * time.Millisecond // Reading the body takes about 7 s.
+		// With this pause, reading the whole body takes about 7 s, which is longer than stallTimeout.
+		pauseDuration = 110 * time.Millisecond
 	)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Limits.WriteStall, c.Limits.Body = stallTimeout, bodySize

@@ -54,7 +54,8 @@ func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	var unackedMessages []unackedMessage
 	nextNumberByQueue, unackedBytes, undeliveredCount, peakUnacked := make([]int, queueCount), 0, queueCount*messagesPerQueue, 0
 	for undeliveredCount > 0 {
-		// Read the messages that have arrived, then ack a few at random.
+		// Read the messages that have arrived so far; the RECEIPT for this BEGIN marks their end. Then ack a few
+		// messages at random.
 		c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 		c.SendCommand("ABORT", "transaction", "t")
 		for f := range messagesUntil(t, c, "RECEIPT") {
@@ -106,9 +107,9 @@ func messagesUntil(t *testing.T, c *rig.Client, command string) func(yield func(
 	}
 }
 
-// TestUnackedLimitWithIdleSubscriptions gives a client more subscriptions than limits.unacked and sends a message to
-// each. It checks that the client gets only as many as the limit allows, and that other consumers get the remaining
-// messages.
+// TestUnackedLimitWithIdleSubscriptions subscribes one client to more queues than limits.unacked, and then sends one
+// message to each queue. The client must receive only limits.unacked messages. Other consumers must be able to receive
+// the remaining messages.
 func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	t.Parallel()
 	const queueCount, maxUnacked = 8, 3
@@ -132,7 +133,8 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	otherConsumers := make([]*rig.Client, queueCount)
 	for q := range queueCount {
 		if name := fmt.Sprint(q); !got[name] {
-			otherConsumers[q] = srv.login() // Each queue gets its own connection, because limits.unacked is per connection.
+			// Use a separate connection for each queue, so that these consumers do not reach limits.unacked themselves.
+			otherConsumers[q] = srv.login()
 			otherConsumers[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
 		}
 	}
@@ -170,8 +172,8 @@ func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
 	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
 		t.Errorf("got %s", f)
 	}
-	// The expired ack timeout must wake the waiting subscription immediately. Otherwise the message would arrive only
-	// when the subscription next polls its queue, 10 s later.
+	// The first message's ack timeout expires after 3 s. The server must then deliver the waiting message of the second
+	// subscription at once. Otherwise that message would arrive only when the server next polls its queue, after 10 s.
 	if elapsed := time.Since(start); elapsed > 7*time.Second {
 		t.Errorf("the message arrived after %v", elapsed)
 	}

@@ -63,7 +63,7 @@ func TestUsers(t *testing.T) {
 	b.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
 	b.ExpectReceipt("t")
 
-	// An invalid file has no effect.
+	// If the new users file is invalid, the reload fails and all sessions stay open.
 	rig.ReplaceFile(t, file, aliceLine+"broken\n")
 	if err := srv.Reload(); err == nil || !strings.Contains(err.Error(), "line 2") {
 		t.Errorf("a broken file: got %v", err)
@@ -72,7 +72,8 @@ func TestUsers(t *testing.T) {
 	b.ExpectIdle()
 	c.ExpectIdle()
 
-	// A new hash closes the user's sessions, new roles apply immediately, and an unchanged line has no effect.
+	// Change alice's passcode, remove carol's role and leave bob unchanged. The server must close alice's session and
+	// deny carol's subscription at once. Bob's session must continue.
 	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader")+strings.Replace(carolLine, ":reader", ":", 1)+bobLine)
 	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
@@ -113,7 +114,7 @@ func TestUsersFileIsWatched(t *testing.T) {
 
 // TestClientCertificate checks that a client's identity is the URI in its certificate, not the distinguished name. That
 // identity is used in CONNECTED, in the policy and for durable subscriptions. If the client also sends a passcode, the
-// passcode must be valid. The test covers the report FR-123.
+// passcode must be valid. The test covers the bug report FR-123, listed in test/field/reports_test.go.
 func TestClientCertificate(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {

@@ -123,7 +123,9 @@ func deflateBomb(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 	zeros, blockEnds := make([]byte, 1<<20), []int{}
-	for range 2 { // Compress two blocks of zeros. Copies of the second block can be appended to enlarge the output.
+	// Compress 1 MiB of zeros twice. The code below repeats the second compressed block, which is much faster than
+	// compressing all 256 MiB.
+	for range 2 {
 		_, err := w.Write(zeros)
 		if err = errors.Join(err, w.Flush()); err != nil {
 			t.Fatal(err)
@@ -208,7 +210,7 @@ func TestOneByteFragments(t *testing.T) {
 			t.Errorf("%q: got %q, want the ERROR %s", prefix, payload, want)
 		}
 	}
-	// This final fragment completes the pending message.
+	// Complete the SEND frame that unfinishedSender began earlier. The server must still accept it.
 	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil {
 		t.Fatal(err)
 	}

@@ -50,12 +50,15 @@ type browser struct {
 	stderr     bytes.Buffer // Chromium's standard error. Valid once exited is closed.
 	exited     chan struct{}
 	profileDir string
-	debugPipe  *os.File // Chromium exits when this pipe closes, including when the test process dies.
-	address    string
-	server     *http.Server
+	// debugPipe is Chromium's remote debugging pipe. Chromium exits when the pipe closes, so it does not outlive a test
+	// process that crashes.
+	debugPipe *os.File
+	address   string
+	server    *http.Server
 
 	iframeCommands chan iframeCommand
-	driverReady    chan struct{} // Signaled when the driver page subscribes to iframeCommands.
+	// driverReady is signaled when the top-level page in Chromium starts to listen for iframeCommands.
+	driverReady chan struct{}
 
 	mu       sync.Mutex
 	sessions map[string]*iframeSession // Guarded by mu.
@@ -132,7 +135,8 @@ func (b *browser) startChromium(chromiumPath string) error {
 		return err
 	}
 	defer devNull.Close()
-	b.command.ExtraFiles = []*os.File{pipeReader, devNull} // --remote-debugging-pipe reads fd 3 and writes fd 4.
+	// With --remote-debugging-pipe, Chromium reads commands from file descriptor 3 and writes responses to 4.
+	b.command.ExtraFiles = []*os.File{pipeReader, devNull}
 	if err := b.command.Start(); err != nil {
 		return err
 	}

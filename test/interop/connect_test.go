@@ -49,8 +49,8 @@ var javascriptVariants = []connectVariant{
 	{Name: "1.2 login", Version: "1.2", Login: "ann b.", Passcode: "sec:ret\\x", Host: "/"},
 }
 
-// defaultHeartBeats is the heart-beat header that each library receives in CONNECTED. It equals the value that the
-// library requests by default.
+// defaultHeartBeats maps each client library to the heart-beat header that it must receive in CONNECTED. The values are
+// the same as those that the libraries request by default.
 var defaultHeartBeats = map[string]string{
 	"stomppy": "0,0", "gostomp": "60000,60000", "stompit": "10000,10000", "stompjs": "10000,10000", "chromium": "10000,10000",
 }
@@ -291,9 +291,9 @@ func TestHeartBeat(t *testing.T) {
 	}
 }
 
-// TestNoHeartBeat checks that the server offers no heart-beats to a client that disables them, and that the client can
-// stay idle. It is a regression test: go-stomp, and therefore Telegraf, used to close these idle connections. Set
-// NATSTOMP_IDLE (for example to 60s) for a longer idle period.
+// TestNoHeartBeat checks that the server offers no heart-beats to a client that disables them, and that this client can
+// stay idle. This is a regression test: go-stomp, the library that Telegraf uses, used to close such idle connections.
+// Set NATSTOMP_IDLE (for example to 60s) for a longer idle period.
 func TestNoHeartBeat(t *testing.T) {
 	t.Parallel()
 	idleDuration := 3 * time.Second

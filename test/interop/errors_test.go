@@ -29,8 +29,9 @@ var errorCases = []errorCase{
 	{invalidAction{"no common version", "connect", "9.9"}, "version", []string{"gostomp", "stompjs2", "webstomp"}},
 }
 
-// TestErrors checks that every library receives a descriptive ERROR frame for each invalid action, before the
-// connection closes. It also guards against an ERROR with a content-type of exactly text/plain, which crashes stompit.
+// TestErrors makes every client library perform invalid actions. For each action, the library must receive a
+// descriptive ERROR frame before the connection closes. The test also fails if an ERROR has a content-type of exactly
+// text/plain, because that value crashes the stompit library.
 func TestErrors(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -74,8 +75,8 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 	}
 }
 
-// checkErrorBody checks that the body of an ERROR frame matches its message header, allowing for the library's header
-// quirks. It skips stompit, which does not expose the body.
+// checkErrorBody checks that the body of an ERROR frame has the same text as its "message" header. It takes into
+// account that some libraries decode headers incorrectly. It skips the stompit library, which does not expose the body.
 func checkErrorBody(t *testing.T, c client, version string, action invalidAction, e scenarioEvent) {
 	t.Helper()
 	if c == client(stompit) {

@@ -218,8 +218,8 @@ func goHeadersScenario(r *goRunner) error {
 func goHeartBeatScenario(r *goRunner) error {
 	c, err := r.dial("client",
 		stomp.ConnOpt.HeartBeat(time.Duration(r.HeartBeatMS)*time.Millisecond, time.Duration(r.HeartBeatMS)*time.Millisecond),
-		// HeartBeatError is a tolerance: go-stomp sends its heart-beats 300 ms early and accepts the server's 300 ms
-		// late.
+		// The option HeartBeatError sets a tolerance. With it, go-stomp sends its own heart-beats 300 ms early, and
+		// allows the server's heart-beats to be 300 ms late.
 		stomp.ConnOpt.HeartBeatError(300*time.Millisecond))
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func goHeartBeatScenario(r *goRunner) error {
 		return errors.New("the connection ended while idle")
 	case <-time.After(time.Duration(r.IdleMS) * time.Millisecond):
 	}
-	// Every byte transferred while the connection was idle is a heart-beat (an EOL).
+	// A heart-beat is a single line feed, so the byte counts of the idle period equal the numbers of heart-beats.
 	r.session.add(scenarioEvent{Kind: "idled", ConnName: "client", ElapsedMS: r.elapsedMS(), Headers: map[string]string{
 		"in": fmt.Sprint(c.socket.bytesRead.Load() - bytesReadBefore), "out": fmt.Sprint(c.socket.bytesWritten.Load() - bytesWrittenBefore),
 	}})
@@ -302,9 +302,9 @@ func goTriggerError(r *goRunner, c *goConn, action invalidAction) error {
 	return fmt.Errorf("no such verb: %q", action.Verb)
 }
 
-// unsubscribe sends UNSUBSCRIBE and waits for the receipt. go-stomp closes the subscription's channel when the receipt
-// arrives, but its Unsubscribe can miss the close and return a spurious timeout. This method therefore ignores the
-// timeout and waits for the channel to close.
+// unsubscribe sends UNSUBSCRIBE and waits for the receipt. When the receipt arrives, go-stomp closes the subscription's
+// channel. go-stomp's Unsubscribe method can miss that event and wrongly report a timeout. unsubscribe therefore
+// ignores the timeout and waits for the channel to close.
 func (s *goSubscription) unsubscribe() error {
 	err := s.Unsubscribe()
 	if err != nil && !errors.Is(err, &stomp.ErrUnsubscribeReceiptTimeout) {

@@ -82,7 +82,7 @@ func goAckModesScenario(r *goRunner) error {
 func goCompetingConsumersScenario(r *goRunner) error {
 	var wg sync.WaitGroup
 	defer func() {
-		r.closeAll() // Stops the consumer goroutines.
+		r.closeAll() // Closing the sockets stops the consumer goroutines.
 		wg.Wait()
 	}()
 	ackResults := make(chan error, 4*r.Count)
@@ -337,7 +337,7 @@ func goTransactedAcks(r *goRunner, producer *goConn) error {
 	if err := errors.Join(txToAbort.Ack(got[0]), txToAbort.AbortWithReceipt()); err != nil {
 		return err
 	}
-	if r.Version != "1.0" { // In STOMP 1.0 an ACK of the second message would also ack the first, so skip it.
+	if r.Version != "1.0" { // Skip this step on STOMP 1.0, where acking the second message would also ack the first.
 		txToCommit := firstSub.conn.Begin()
 		if err := errors.Join(txToCommit.Ack(got[1]), txToCommit.CommitWithReceipt()); err != nil {
 			return err

@@ -251,8 +251,8 @@ func (c *goConn) subscribe(destination, ackMode string, headers ...headerPair) (
 	if err != nil || !strings.HasPrefix(destination, "/topic/") {
 		return s, err
 	}
-	// A probe is a message that confirms that the subscription is active. A SEND cannot use wildcards, so replace them
-	// to get a concrete topic that the subscription matches.
+	// Send a probe message to the topic; its arrival proves that the subscription is active. A SEND cannot contain
+	// wildcards, so replace each wildcard in the destination with the word "probe".
 	if err := c.sendWithReceipt(strings.NewReplacer("*", "probe", ">", "probe").Replace(destination), probePrefix+c.name); err != nil {
 		return nil, err
 	}

@@ -14,8 +14,12 @@ import (
 
 const headersDoc = "../../docs/headers.md"
 
-// A headerRow is a table row in docs/headers.md: a header in wire format and its documented effect, which is "acts",
-// "passes", "nothing" or "refused".
+// A headerRow is one row of a table in docs/headers.md. It holds a header's name and value, and the documented effect
+// of the header:
+//   - "acts": the server interprets the header.
+//   - "passes": the server forwards the header to receivers unchanged.
+//   - "nothing": the server accepts the header and ignores it.
+//   - "refused": the server responds with an ERROR.
 type headerRow struct{ name, value, effect string }
 
 // parseHeaderRows returns the table rows in the section with the given heading.

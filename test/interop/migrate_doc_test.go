@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// rejectedByBothBrokers lists the frames that natstomp rejects although a migration guide marks their outcome as
-// "same". The guide is correct, because the other broker rejects these frames too.
+// rejectedByBothBrokers lists frames that both natstomp and the other broker reject, so the migration guides mark their
+// outcome as "same". The test expects natstomp to accept every other frame that is marked "same".
 var rejectedByBothBrokers = map[string]bool{"SUBSCRIBE /command/svc": true, "SEND /topic//a": true, "SEND /topic/stomp/a": true}
 
 // migrationRowPattern matches a table row in a migration guide. It captures the command, the destination, an optional
@@ -41,7 +41,8 @@ func TestMigrationDocs(t *testing.T) {
 			if n := strings.Count(string(text), "\n| `SE") + strings.Count(string(text), "\n| `SU"); n != len(rows) || n < 10 {
 				t.Fatalf("parsed %d of %d rows", len(rows), n)
 			}
-			runGuideCommands(t, srv, string(text)) // This needs an empty queue, so it runs before the table rows are tested.
+			// The guide's commands need an empty queue, so run them before the loop below sends messages.
+			runGuideCommands(t, srv, string(text))
 			for _, row := range rows {
 				f := stompclient.New(row[1], "id", "1", "destination", row[2], "receipt", "r")
 				if row[3] != "" {

@@ -83,7 +83,8 @@ func TestMixed(t *testing.T) {
 	for _, p := range pairs {
 		for _, pattern := range []string{"topic", "queue"} {
 			for i, version := range stompVersions[1:] {
-				consumerVersion := stompVersions[1:][1-i] // The two clients use different versions.
+				// If the publisher uses STOMP 1.1, the consumer uses 1.2, and vice versa.
+				consumerVersion := stompVersions[1:][1-i]
 				name := fmt.Sprintf("%s %s to %s %s/%s", p[0], version, p[1], consumerVersion, pattern)
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
@@ -107,7 +108,7 @@ func TestMixed(t *testing.T) {
 
 // TestMixedCompeting checks that consumers of all libraries can share one queue without losing or duplicating messages.
 func TestMixedCompeting(t *testing.T) {
-	// The test bounds elapsed time, so it does not run in parallel with other tests.
+	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t)
 	const messagesPerConsumer = 50
 	ch := uniqueChannel(t)
@@ -139,7 +140,7 @@ func TestMixedCompeting(t *testing.T) {
 // TestLostConsumer checks that the unacked messages of a consumer that crashes or hangs are redelivered to another
 // consumer.
 func TestLostConsumer(t *testing.T) {
-	// The test bounds elapsed time, so it does not run in parallel with other tests.
+	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
 	const messageCount = 20
 	sendSignal := func(sig syscall.Signal) func(s *session) error {
@@ -183,7 +184,8 @@ func TestLostConsumer(t *testing.T) {
 			}
 			got := replacementConsumer.waitUntilFinished(t).filter("message", "consumer")
 			checkDeliveries(t, got, numberStrings(0, messageCount), repeatInt(messageCount, 2)...)
-			// The server disconnects a hung consumer after two seconds without heart-beats.
+			// The messages of a crashed consumer must be redelivered at once. Those of a hung consumer take longer,
+			// because the server disconnects it only after two seconds without heart-beats.
 			minDelayMS, maxDelayMS := 0.0, float64(maxFailoverDelay.Milliseconds())
 			if tt.consumerHangs {
 				minDelayMS, maxDelayMS = 900, maxDelayMS+2000

@@ -21,8 +21,8 @@ import (
 // toSubject converts a channel name to the dot-separated form used in NATS subjects.
 func toSubject(channel string) string { return strings.ReplaceAll(channel, "/", ".") }
 
-// natsSamples returns the sample messages without the headers that NATS cannot carry verbatim, that is, those whose
-// values contain newlines or surrounding whitespace.
+// natsSamples returns the sample messages for tests with a native NATS client. It omits headers whose values contain
+// newlines or surrounding whitespace, because NATS cannot carry such values unchanged.
 func natsSamples(c client, version string) []outgoingMessage {
 	out := sampleMessages(c, version, c, version)
 	for i := range out {
@@ -234,7 +234,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 // TestNativeCompeting checks that STOMP consumers of all libraries and a native consumer can share a queue's durable
 // JetStream consumer.
 func TestNativeCompeting(t *testing.T) {
-	// The test bounds elapsed time, so it does not run in parallel with other tests.
+	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t)
 	const messagesPerConsumer = 40
 	_, js := natstest.Connect(t, srv.NATSURL)

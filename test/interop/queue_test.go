@@ -43,9 +43,9 @@ func (c deliveryCounter) add(body []byte, isFirstDelivery bool) {
 	}
 }
 
-// checkAllDelivered checks that each of count messages was delivered, and at most once without the redelivered header.
-// All observed deliveries of a message may have that header, because the first delivery may have gone to a consumer
-// that disconnected before reading it.
+// checkAllDelivered checks that each of count messages was delivered. At most one delivery of a message may lack the
+// redelivered header. A message may also be seen only as a redelivery, because its first consumer may have disconnected
+// before reading it.
 func (c deliveryCounter) checkAllDelivered(t *testing.T, count int) {
 	t.Helper()
 	for _, body := range numberStrings(0, count) {
@@ -115,7 +115,7 @@ func checkConsumeDuration(t *testing.T, messages events) {
 
 // TestCompetingConsumers checks that a queue distributes its messages among all consumers, in order and exactly once.
 func TestCompetingConsumers(t *testing.T) {
-	// The test bounds elapsed time, so it does not run in parallel with other tests.
+	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t)
 	const messageCount, consumerCount = 400, 4
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
@@ -196,13 +196,14 @@ func TestNack(t *testing.T) {
 	}
 }
 
-// maxFailoverDelay limits the time until the unacked messages of a lost consumer reach another consumer. It is far
-// below any ack timeout. It is far above the server's target of 50 ms, because other tests run concurrently.
+// maxFailoverDelay is the longest time that the unacked messages of a lost consumer may take to reach another consumer.
+// It is far below any ack timeout, so a redelivery caused by a timeout fails the test. The server aims for 50 ms; the
+// rest is a margin for a busy machine.
 const maxFailoverDelay = 1000 * time.Millisecond
 
 // TestReconnectWithUnacked checks that unacked messages are promptly redelivered after a connection reset.
 func TestReconnectWithUnacked(t *testing.T) {
-	// The test bounds elapsed time, so it does not run in parallel with other tests.
+	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t)
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		reportedEvents := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)

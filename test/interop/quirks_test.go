@@ -22,11 +22,14 @@ var quirksByClient = map[string]headerQuirks{
 		asReceived: unescapeOnStomp10,
 	},
 	"gostomp": {
-		canSend: func(version string, h headerPair) bool { // go-stomp escapes \r, which 1.1 does not allow.
+		// go-stomp always escapes a carriage return, but STOMP 1.1 does not define that escape sequence.
+		canSend: func(version string, h headerPair) bool {
 			return version != "1.1" || !strings.Contains(h[0]+h[1], "\r")
 		},
 		asSent: func(version string, h headerPair) headerPair {
-			if version == "1.0" { // go-stomp also escapes on 1.0, where the server takes backslashes literally.
+			// STOMP 1.0 has no escaping, but go-stomp escapes headers anyway. The server therefore sees the escaped
+			// text.
+			if version == "1.0" {
 				return headerPair{headerEscaper.Replace(h[0]), headerEscaper.Replace(h[1])}
 			}
 			return h

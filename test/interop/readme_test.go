@@ -42,8 +42,8 @@ func TestReadme(t *testing.T) {
 	installCmd, remainingCmds, _ := strings.Cut(blocks[3], "\n")
 	subCmd, pubCmd, _ := strings.Cut(remainingCmds, "\n")
 	runShell(t, env, installCmd)
-	// With an empty build cache, installing the NATS CLI occupies all cores for a minute. The parallel tests measure
-	// time, so they must not start until the installation is done.
+	// Call t.Parallel only after the NATS CLI is installed. With an empty build cache, the installation occupies all
+	// cores for a minute, which would make parallel tests miss their time limits.
 	t.Parallel()
 	checkNATSSubOutput(t, env, subCmd, func() { runShell(t, env, pubCmd) }, "Hello, NATS")
 

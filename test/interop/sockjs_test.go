@@ -52,8 +52,9 @@ func TestSockJSInNode(t *testing.T) {
 	runSockJS(t, startSockJSServer(t))
 }
 
-// TestSockJSInChromium checks that a page without WebSocket support can use SockJS, both cross-origin through the
-// listener and same-origin through a handler mounted in the site's own mux.
+// TestSockJSInChromium checks that a page without WebSocket support can connect with SockJS. The page connects
+// cross-origin to natstomp's own listener. It also connects same-origin to a natstomp handler that is mounted in the
+// HTTP server of the page.
 func TestSockJSInChromium(t *testing.T) {
 	t.Parallel()
 	chromiumPath, err := exec.LookPath("chromium")

@@ -46,9 +46,9 @@ func (stompPy) start(t *testing.T, srv *testserver.Server, scenario string, o op
 	return startProcess(t, "stomp.py "+scenario, cmd, o)
 }
 
-// TestStaleAcksAfterReconnect checks that an ACK for a message from a previous connection does not ack another message.
-// Applications with a listener thread and a worker thread send these stale ACKs after reconnecting. In the scenario the
-// worker then dies, and another consumer must receive all of its unacked messages.
+// TestStaleAcksAfterReconnect checks that an ACK for a message from a previous connection does not ack a different
+// message. An application can send such a stale ACK when its listener thread reconnects while its worker thread is
+// still processing. In this test the worker then dies, and another consumer must receive all of its unacked messages.
 func TestStaleAcksAfterReconnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

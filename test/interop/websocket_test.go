@@ -113,9 +113,9 @@ var (
 	webstomp = browserClient{name: "webstomp", npmPackage: webstompPackage}
 )
 
-// TestOldBrowserClients runs a subset of the scenarios with the legacy libraries. Each library is tested with only one
-// STOMP version. stompjs 2 uses a fixed version regardless of the WebSocket subprotocol, and webstomp-client uses the
-// version of the negotiated subprotocol.
+// TestOldBrowserClients runs a subset of the scenarios with the legacy libraries stompjs 2 and webstomp-client. Each
+// library is tested with only one STOMP version. stompjs 2 always uses the same version, and webstomp-client takes its
+// version from the WebSocket subprotocol that the server selects.
 func TestOldBrowserClients(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

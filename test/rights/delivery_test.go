@@ -11,7 +11,7 @@ import (
 )
 
 // TestWildcardsCannotExceedPermissions checks that a wildcard subscription is denied if it matches any channel that the
-// user may not read, on topics, stored topics and a mix of both.
+// user may not read. The test covers wildcards that match plain topics, stored topics, and both at once.
 func TestWildcardsCannotExceedPermissions(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, root, *, >, *, allow\np, *, *, open.>, *, allow\np, *, *, a.*, *, allow\np, *, *, a.secret, *, deny\n"+
@@ -44,9 +44,9 @@ func TestWildcardsCannotExceedPermissions(t *testing.T) {
 	c.ExpectMessage("stored")
 }
 
-// TestRevokedReadBlocksEveryDeliveryPath checks that a user who has lost the read permission cannot reach stored
-// messages by replay, by resuming a durable subscription, by redelivery after a NACK or a disconnect, by browsing, or
-// through the dead-letter queue.
+// TestRevokedReadBlocksEveryDeliveryPath checks that a user who has lost the read permission cannot receive stored
+// messages in any way. It tries a replay, resuming a durable subscription, queue browsing and the dead-letter queue. It
+// also tries redeliveries after a NACK and after a disconnect.
 func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 	t.Parallel()
 	const revokedPolicy = "p, root, *, >, *, allow\np, *, queues, dlq.other, *, allow\n"
@@ -65,7 +65,8 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client-individual", "prefetch-count", "1")
 			firstMessage := c.ExpectMessage("0")
 			c.SendCommand("NACK", "id", firstMessage.Get("ack"), "x-delay", "1")
-			c.ExpectFrame("MESSAGE") // Any message of the queue may arrive next. The client leaves it unacked.
+			// Receive one more message and leave it unacked. It may be the nacked message or a later one.
+			c.ExpectFrame("MESSAGE")
 			durableClient := s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual", "prefetch-count", "1")
 			durableClient.ExpectMessage("0")
@@ -93,8 +94,8 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 				c.SendCommand("SUBSCRIBE", append([]string{"id", "d", "destination"}, attempt...)...)
 				c.ExpectDenied("read", attempt[0])
 			}
-			// An authorized user can still receive the messages that the user mallory was denied. The authorized user
-			// cannot delete mallory's durable subscription, however.
+			// The user root can still receive the queue messages that mallory may no longer read. However, root cannot
+			// delete the durable subscription, because it belongs to mallory.
 			rootClient.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client")
 			got := map[string]bool{}
 			for range 3 {
@@ -114,8 +115,9 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 	}
 }
 
-// TestDelayedSendIsAuthorizedAtSendTime checks that a delayed message is delivered even if its sender loses the write
-// permission during the delay, and that a delay does not bypass the policy.
+// TestDelayedSendIsAuthorizedAtSendTime checks that the server authorizes a delayed message when it is sent. The
+// message must be delivered even if its sender loses the write permission during the delay. A sender without the
+// permission must not be able to bypass the policy with a delay.
 func TestDelayedSendIsAuthorizedAtSendTime(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, root, *, >, *, allow\np, anna, queues, jobs, *, allow\n", nil)
@@ -134,8 +136,8 @@ func TestDelayedSendIsAuthorizedAtSendTime(t *testing.T) {
 	}
 }
 
-// TestJoiningAGroupNeedsPermission checks that a user without the read permission cannot join a consumer group, a
-// queue, a durable subscription or the responders of another user.
+// TestJoiningAGroupNeedsPermission checks that a user without the read permission cannot take a share of another user's
+// messages. The user tries to join a consumer group, a queue, a durable subscription and a group of responders.
 func TestJoiningAGroupNeedsPermission(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open, *, allow\n", nil)
@@ -316,7 +318,8 @@ func TestExchangePermissions(t *testing.T) {
 	wildcardReader := s.loginAs("all")
 	wildcardReader.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/>")
 	s.loginAs("root").SendWithReceipt("SEND", "destination", "/exchange/amq.direct/secret", "body", "no")
-	wildcardReader.ExpectIdle() // A topic wildcard does not match messages of the exchange.
+	// A subscription to /topic/> must not receive messages that are sent to the exchange amq.direct.
+	wildcardReader.ExpectIdle()
 	for _, destination := range []string{"/exchange/amq.topic/secret", "/exchange/amq.direct/secret", "/exchange/amq.direct/secret.open"} {
 		c := s.loginAs("mallory")
 		c.SendCommand("SEND", "destination", destination)

@@ -42,8 +42,9 @@ var requiredPermissions = map[string][][2]string{
 	},
 }
 
-// TestFanOutNeedsEveryPermission sends to random composite destinations and exchanges under random policies. It checks
-// that the SEND succeeds if every destination on the route is permitted, and otherwise publishes no message.
+// TestFanOutNeedsEveryPermission sends messages that are routed to several destinations, through exchanges or
+// destination lists, under random policies. A SEND must succeed if the policy permits every destination on its route.
+// Otherwise the server must not publish the message to any destination.
 func TestFanOutNeedsEveryPermission(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(7, 11))
@@ -127,8 +128,8 @@ func countMarkedMessages(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n
 	}
 }
 
-// TestCommitRechecksExchangePermission checks that COMMIT authorizes the exchange again, even if the exchange only
-// forwards messages.
+// TestCommitRechecksExchangePermission checks that the server repeats the permission check for an exchange at COMMIT.
+// This also applies to an exchange that only forwards messages to other destinations.
 func TestCommitRechecksExchangePermission(t *testing.T) {
 	t.Parallel()
 	const allowAll = "p, ann, *, >, *, allow\n"

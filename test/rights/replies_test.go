@@ -52,7 +52,8 @@ func TestReservedSubjectsAreUnreachable(t *testing.T) {
 }
 
 // TestReplyDestinationsArePrivate checks that a client can neither read from nor send to the reply destinations of
-// another connection, and that the reply-to header of a request must name a reply destination of the sender.
+// another connection. It also checks that the reply-to header of a request must name one of the sender's own reply
+// destinations.
 func TestReplyDestinationsArePrivate(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\np, mallory, *, svc.*, write, allow\n", nil)
@@ -83,8 +84,9 @@ func TestReplyDestinationsArePrivate(t *testing.T) {
 		} {
 			c := s.loginOver(transport, "mallory")
 			c.SendCommand("SEND", "destination", destination, "body", "forged", "receipt", "asked")
-			// A destination that starts with /reply/aaaa looks like a reply address of another node, so the server may
-			// accept the SEND. That node does not exist, so no client receives the message.
+			// The server must reject the SEND, with one exception. The destination that starts with /reply/aaaa looks
+			// like a reply address on another natstomp node, so the server may accept it. That node does not exist, so
+			// no client receives the message.
 			if errorText, _ := readReceiptOrError(t, c); errorText == "" && !strings.HasPrefix(destination, "/reply/aaaa") {
 				t.Errorf("%s: a SEND to %s was accepted", transport, destination)
 			}
@@ -155,7 +157,9 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 		for _, subject := range replySubjects {
 			guessedSubject := guessSubject(subject, i)
 			if guessedSubject == subject {
-				continue // The random guess happened to equal the real subject, which would reach the client.
+				// The random guess happens to equal the real subject. Skip it, because the message would reach the
+				// client.
+				continue
 			}
 			if err := nc.Publish(guessedSubject, []byte("guessed")); err != nil {
 				t.Fatal(err)

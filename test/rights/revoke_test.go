@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// TestReloadDuringSubscribe checks that no client keeps a subscription that the new policy denies when SUBSCRIBE frames
-// race with a policy reload.
+// TestReloadDuringSubscribe reloads the policy while clients are subscribing. It checks that no client keeps a
+// subscription that the new policy denies.
 func TestReloadDuringSubscribe(t *testing.T) {
 	t.Parallel()
 	const allowPolicy, denyPolicy = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
@@ -35,7 +35,8 @@ func TestReloadDuringSubscribe(t *testing.T) {
 				}
 			}
 		})
-		time.Sleep(1500 * time.Microsecond * time.Duration(round) / time.Duration(rounds)) // Each round reloads at a different point.
+		// Wait a little longer in each round, so that the policy reload hits a different moment among the SUBSCRIBEs.
+		time.Sleep(1500 * time.Microsecond * time.Duration(round) / time.Duration(rounds))
 		s.setPolicy(denyPolicy)
 		wg.Wait()
 		for _, c := range clients {

@@ -11,12 +11,12 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// secretPolicy allows everything, except that the user mallory may not use channels that match secret.>. If a spelling
-// of a destination bypassed the deny rule, the frame would succeed and a test would fail.
+// secretPolicy allows everything, except that the user mallory may not use channels that match "secret.>". If some
+// spelling of a destination escaped that deny rule, the server would accept the frame and the tests would notice.
 const secretPolicy = "p, *, *, >, *, allow\np, mallory, *, secret.>, *, deny\n"
 
-// secretSpellings returns many ways to write the channel secret.a after a prefix such as "topic", and look-alikes that
-// a parser could mistake for it.
+// secretSpellings returns many different spellings of the destination for the channel secret.a, with a prefix such as
+// "topic". It also returns similar destinations that a faulty parser could mistake for that channel.
 func secretSpellings(prefix string, aliases ...string) []string {
 	var all []string
 	for _, p := range append(aliases, prefix) {
@@ -164,8 +164,8 @@ func TestLoginCannotImpersonate(t *testing.T) {
 	s.loginAs("chief").SendWithReceipt("SEND", "destination", "/topic/other")
 }
 
-// TestSubPlaceholderMatchesOneToken checks that the {sub} placeholder of a rule cannot be abused with an identity that
-// contains wildcards or separators.
+// TestSubPlaceholderMatchesOneToken tests the placeholder {sub}, which stands for the user's identity in a policy rule.
+// A user whose identity contains wildcards or separators must not gain access to additional channels.
 func TestSubPlaceholderMatchesOneToken(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, *, queues, inbox.{sub}, *, allow\np, *, events, user.{sub}.>, *, allow\n", nil)

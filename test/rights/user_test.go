@@ -58,14 +58,15 @@ func TestUserDestinationPermissions(t *testing.T) {
 	}
 	ann.ExpectMessage("for ann")
 	wildcardReader.ExpectIdle()
-	// A trailing wildcard matches the parent channel only if the user may read that channel.
+	// A subscription to /user/above/> normally matches /user/above as well. This user may not read /user/above, so
+	// messages sent there must not arrive.
 	reader := s.loginAs("reader")
 	reader.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/user/above/>")
 	if n, err := s.PublishToUser(t.Context(), "reader", "/above", nil, nil); n != 0 || err != nil {
 		t.Errorf("got %d, %v", n, err)
 	}
 	reader.ExpectIdle()
-	// Revoking the permission closes the session whose subscription needs it.
+	// The base policy does not allow ann's subscription, so the server must close her session.
 	s.setPolicy(basePolicy)
 	ann.ExpectDenied("read", "/user/queue/a")
 }

@@ -42,7 +42,8 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 	expectMessages(annaClient, 2, 2)
 	expectMessages(bobClient, 0, 2)
 
-	s.setPolicy(childRules + annaRule + bobRule) // The new permission applies to new subscriptions only.
+	// Allow bob to read the parent channel "a". Only the subscriptions that he makes from now on include that channel.
+	s.setPolicy(childRules + annaRule + bobRule)
 	bobClient.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
 	publish()
 	expectMessages(annaClient, 2, 2)
@@ -74,7 +75,7 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	}
 	annaClient := subscribeDurable()
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
-	annaClient.ExpectMessage("above 1") // The message stays unacked.
+	annaClient.ExpectMessage("above 1") // The client does not ack this message, so it is redelivered later.
 	s.setPolicy(childRules)
 	annaClient.ExpectError("access denied, no right to read /topic-store/a/")
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
@@ -83,7 +84,9 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
 	annaClient.ExpectIdle()
 	s.setPolicy(childRules + parentRule)
-	permittedClient := subscribeDurable() // annaClient, which subscribed without permission to read "a", stays connected.
+	// This second client may read "a". annaClient subscribed without that permission; it stays connected but must not
+	// receive the messages of "a".
+	permittedClient := subscribeDurable()
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
 	got := map[string]bool{}
 	for range 2 {

@@ -27,7 +27,8 @@ import (
 
 const (
 	churnCycles = 1_000
-	// warmUpCycles run before the baseline is measured, so that the queue and all lazily created resources exist.
+	// warmUpCycles is the number of connection cycles that run before the test measures the baseline resource usage.
+	// They create the queue and all other resources that the server allocates on first use.
 	warmUpCycles = 50
 )
 
@@ -140,8 +141,9 @@ func runChurn(t *testing.T, srv *testserver.Server, count int) {
 // churnScenarios lists the ways in which a client connects and disconnects. The frames are raw bytes in which $ stands
 // for the cycle number.
 //
-// No client acks messages in /queue/churn, so every client that waits for a message there receives one. Scenarios with
-// ack:auto do not wait for a message, because it can be lost when another client closes its socket.
+// No client acks the messages in /queue/churn, so the queue does not run empty and a client can safely wait for a
+// message there. Scenarios with ack:auto do not wait for a message, because another client may receive that message and
+// then close its socket.
 var churnScenarios = []struct {
 	name       string
 	frames     []string

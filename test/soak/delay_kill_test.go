@@ -78,8 +78,8 @@ func (d *delayTracker) checkAllDelivered() error {
 	return nil
 }
 
-// TestDelayKill kills the server repeatedly while delayed messages are being sent, are waiting and become due. It
-// checks that every receipted message is delivered, that none is early and that none is stored twice.
+// TestDelayKill kills the server repeatedly while delayed messages are in every stage: being sent, waiting and becoming
+// due. Every message whose SEND got a RECEIPT must be delivered. No message may be delivered early or stored twice.
 func TestDelayKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -146,12 +146,12 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, produc
 		switch n % 4 {
 		case 0:
 			frames = stompclient.New("BEGIN", "transaction", "t").Encode("1.2")
+			// addMessage computes the earliest delivery time from the current time. In a transaction the delay starts
+			// later, at COMMIT, so the computed time is still a valid lower bound.
 			for range 3 {
 				addMessage("transaction", "t")
 			}
 			frames = append(frames, stompclient.New("COMMIT", "transaction", "t", "receipt", receipt).Encode("1.2")...)
-			// The delay of a message in a transaction starts only at COMMIT. The message therefore never becomes due
-			// before the time that addMessage recorded.
 		case 1:
 			addMessage("receipt", receipt, "x-dedup-id", producerName+receipt)
 		default:

@@ -21,16 +21,18 @@ import (
 // take too long for a routine run.
 var delayedCount = flag.Int("delayed", shrinkForRace(20_000), "number of delayed messages in TestManyDelayed")
 
-// TestManyDelayed checks that many messages delayed by an hour use almost no CPU in a queue that has a consumer, also
-// after a kill. Messages with a shorter delay must still be delivered, even with a prefetch of 1.
+// TestManyDelayed fills a queue with messages that are delayed by an hour, and subscribes to it. The server must use
+// almost no CPU while the messages wait, both before and after it is killed and restarted. Messages with a shorter
+// delay must still be delivered, even with a prefetch of 1.
 func TestManyDelayed(t *testing.T) {
 	tier.Long(t)
 	const (
 		messagesPerCommit = 800
 		queue             = "/queue/delay/many"
 		idleDuration      = 3 * time.Second
-		// maxCores is the highest allowed CPU usage, in cores, while the messages wait. The usual value is 0.1.
-		// Redelivering the messages in a loop would use far more than this limit.
+		// maxCores is the highest allowed CPU usage, in cores, while the delayed messages wait. The server normally
+		// uses about 0.1. A server that kept fetching and requeuing the waiting messages would use far more than
+		// maxCores.
 		maxCores = 0.5
 	)
 	srv := testserver.Start(t)
@@ -47,8 +49,8 @@ func TestManyDelayed(t *testing.T) {
 		startTime := time.Now()
 		sub.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "1")
 		_, js := natstest.Connect(t, srv.NATSURL)
-		// Wait until natstomp has pulled every delayed message once. The timeout restarts whenever the pending count
-		// drops.
+		// Wait until natstomp has pulled every delayed message from JetStream once. This can take a long time, so the
+		// test gives up only if the number of pending messages stops decreasing.
 		for pendingCount := consumerInfo(t, js, "delay.many").NumPending; pendingCount > 0; {
 			previousPending := pendingCount
 			poll.True(t, "the number of pending messages decreases", func() bool {
@@ -98,8 +100,8 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 		}
 		sub.SendFrame(stompclient.New("ACK", ack...))
 	}
-	// Wait until the server has confirmed the acks. Otherwise killing the server would requeue some messages, which
-	// would fill the prefetch limit of the next client.
+	// Wait until the server has confirmed the ACKs, because the test may kill the server next. Unacked messages would
+	// be redelivered after the restart, and would use up the prefetch of the next client.
 	for f := sub.ReadAny(); f.Command != "RECEIPT"; {
 		f = sub.ReadAny()
 	}

@@ -21,8 +21,8 @@ const (
 )
 
 // TestDropManyAtOnce disconnects 30 consumers of one queue at the same time, while a producer is still sending. Each
-// consumer has a prefetch of 1,000 messages. The test checks that the remaining consumer receives all their unacked
-// messages, flagged as redelivered, before the JetStream ack wait expires.
+// consumer has a prefetch of 1,000 messages. One consumer stays connected and must receive all their unacked messages,
+// flagged as redelivered. The messages must arrive before JetStream's ack timeout expires.
 //
 // The order is not checked, because a requeued message may go to another consumer that is about to disconnect.
 func TestDropManyAtOnce(t *testing.T) {
@@ -76,7 +76,8 @@ type survivorDelivery struct {
 	redelivered bool
 }
 
-// readThenReset reads up to 3*i messages as v, the consumer with index i, and then resets its connection.
+// readThenReset lets the consumer v read up to 3*i messages, and then closes its connection with a TCP reset. i is the
+// index of the consumer.
 func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
 	for range i * 3 {
 		f, err := v.conn.Expect("MESSAGE", 500*time.Millisecond)

@@ -16,7 +16,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// pullSize is both the number of messages in each test queue and the prefetch of a consumer that is dropped.
+// pullSize is the number of messages in each test queue. It is also the prefetch of the consumers that the test
+// disconnects.
 const pullSize = 1_000
 
 // maxRequeueDelay is how much longer requeued messages may take to reach a consumer than new messages do. In both cases
@@ -45,9 +46,9 @@ var dropMethods = []struct {
 // from JetStream. Another consumer must receive the messages promptly and in stream order. Messages that may have been
 // delivered before must have redelivered:true.
 //
-// While a catch-all wildcard subscription exists, NATS sees a subscriber for every subject, so a pull request cannot be
-// cancelled. Some messages may then go to the disconnected consumer's last pull request first. They arrive just as
-// fast, but out of order.
+// The test runs again with a subscription to /topic/>, and then does not check the order. With that subscription NATS
+// sees a subscriber for every subject, so natstomp cannot cancel the pull request of a disconnected consumer. JetStream
+// may still send messages to that request, and these reach the next consumer out of order.
 func TestDropDuringPull(t *testing.T) {
 	tier.Long(t)
 	t.Run("alone", func(t *testing.T) { dropConsumers(t, testserver.Start(t), 3, true) })
@@ -107,7 +108,8 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 }
 
 // bodySizeByAckMode is the message size in bytes for each ack mode. With ack:auto a message counts as acked once it is
-// written to the socket. The size is therefore large, so that the messages do not all fit into the socket.
+// written to the socket. That mode uses large messages, so that some do not fit into the socket and are still unacked
+// when the consumer disconnects.
 var bodySizeByAckMode = map[string]int{"auto": 8 << 10, "client": 100, "client-individual": 100}
 
 // fillQueue stores count messages, numbered from 1.
@@ -129,7 +131,8 @@ func quantile(durations []time.Duration, q float64) time.Duration {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// measureBaseline returns the time after SUBSCRIBE by which 99 % of 1,000 new messages have arrived.
+// measureBaseline subscribes to a queue that holds 1,000 new messages. It returns how long it takes until 99 % of them
+// have arrived.
 func measureBaseline(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
 	t.Helper()
 	fillQueue(t, producer, queue, pullSize, bodySizeByAckMode["client"])
@@ -155,7 +158,7 @@ type droppedConsumer struct {
 }
 
 // consume subscribes to queue and reads count messages, leaving the others in flight. Unless the ack mode is auto, it
-// sends one ACK after a third of count and waits for the receipt.
+// also sends one ACK, after reading a third of the messages, and waits for the ACK's receipt.
 func (v *droppedConsumer) consume(queue string, count int) error {
 	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.ackMode, "prefetch-count", fmt.Sprint(pullSize)), poll.Timeout); err != nil {
 		return err
@@ -215,7 +218,8 @@ func (v *droppedConsumer) sendClosingFrame(f stompclient.Frame) error {
 	return err
 }
 
-// halfClose closes the sending direction and reads the remaining messages, which count as acked with ack:auto.
+// halfClose closes the sending side of the socket, and then reads messages until the server closes the connection. With
+// ack:auto, these messages count as acked.
 func (v *droppedConsumer) halfClose() error {
 	if err := v.conn.NetConn().(*net.TCPConn).CloseWrite(); err != nil {
 		return err
@@ -240,11 +244,11 @@ func (v *droppedConsumer) halfClose() error {
 	}
 }
 
-// consumeRequeued reads, on the connection c, the messages that the dropped consumer v left in the queue. It returns
-// the time from the disconnect to the arrival of each message.
+// consumeRequeued uses the connection c to read the messages that the disconnected consumer v left in the queue. It
+// returns the time from the disconnect to the arrival of each message.
 //
-// If dropConfirmed is set, the server already knows of the disconnect, so all messages must arrive in stream order.
-// Otherwise first deliveries may overtake redeliveries, but each of the two groups must be in order.
+// dropConfirmed means that the server has confirmed the disconnect. In that case all messages must arrive in stream
+// order. Otherwise new messages may overtake redelivered messages, but each of these two groups must be in order.
 func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dropConfirmed bool) (latencies []time.Duration, err error) {
 	expectedNumbers := v.expectedMessages()
 	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*pullSize))); err != nil {
@@ -281,8 +285,8 @@ func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dro
 	return latencies, nil
 }
 
-// expectedMessages returns the numbers of the messages that the next consumer must receive. With ack:auto this excludes
-// the messages that v received, although some of them may be redelivered.
+// expectedMessages returns the numbers of the messages that the next consumer must receive after v has disconnected.
+// With ack:auto, the messages that v received are not required, although the server may redeliver some of them.
 func (v *droppedConsumer) expectedMessages() map[int]bool {
 	expected := map[int]bool{}
 	for n := 1; n <= pullSize; n++ {

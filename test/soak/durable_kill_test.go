@@ -101,7 +101,7 @@ func subscribeDurable(t *testing.T, srv *testserver.Server) *rig.Client {
 	return c
 }
 
-// runRound publishes and consumes until 500 more messages are receipted, and then calls kill.
+// runRound publishes and consumes messages until the server has confirmed 500 more SENDs, and then calls kill.
 func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, kill func()) {
 	t.Helper()
 	var group errorGroup

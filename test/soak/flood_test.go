@@ -17,8 +17,8 @@ import (
 const (
 	floodConnCount = 200
 	// maxFloodMemoryGrowth is how much the server's memory may grow, in bytes, while floodConnCount connections send
-	// incomplete frames. If the server allocated each content-length up front, even capped at limits.body, it would
-	// grow by 800 MiB.
+	// incomplete frames. A server that allocated each body as soon as it saw the content-length would grow by 800 MiB
+	// (200 times limits.body).
 	maxFloodMemoryGrowth = 160 << 20
 )
 

@@ -18,8 +18,9 @@ const (
 	sendInterval = 4 * time.Millisecond
 )
 
-// latencyAllowance is the extra delay that a misbehaving client may cause for other clients. It applies to latencies
-// and to the time between two messages, compared with a measurement without that client.
+// latencyAllowance is the extra delay that a misbehaving client may cause for other clients. The tests measure a
+// latency, or the time between two messages, with and without the misbehaving client. The results may differ by at most
+// this duration.
 var latencyAllowance = extendForRace(100 * time.Millisecond)
 
 // gapMeter measures the longest gap between message arrivals.
@@ -38,11 +39,11 @@ func (g *gapMeter) recordArrival() {
 }
 
 // compareGaps checks that a client that has stopped reading does not delay other clients. runBaseline runs without such
-// a client, and runWithStalledReader runs with one. Each returns the longest time between two messages. The stalled
-// reader may add at most latencyAllowance to that time in at least two of three rounds.
+// a client, and runWithStalledReader runs with one. Each returns the longest gap between two messages. In at least two
+// of three rounds, the gap with the stalled reader must exceed the baseline by no more than latencyAllowance.
 //
-// A client of a second, idle server measures the delay caused by other load on the machine. That delay replaces the
-// result of runBaseline if it is longer.
+// Unrelated load on the machine can also cause gaps. compareGaps therefore measures the latency of a second, idle
+// server at the same time. If that latency is longer than the result of runBaseline, it becomes the baseline.
 func compareGaps(t *testing.T, runBaseline func() time.Duration, runWithStalledReader func(round int) time.Duration) {
 	t.Helper()
 	idleServerClient := newEchoClient(t, testserver.Start(t))

@@ -8,15 +8,17 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// deliveryHistory records what producers and consumers observe across server restarts. It detects receipted messages
-// that were lost, redeliveries without redelivered:true, and partly stored transactions. It is safe for concurrent use.
+// deliveryHistory records what producers and consumers observe across server restarts. It detects three errors: a
+// message that was lost after its RECEIPT, a redelivery without redelivered:true, and a transaction that was only
+// partly stored. It is safe for concurrent use.
 type deliveryHistory struct {
-	mu                    sync.Mutex
-	receiptedBodies       map[string]bool // guarded by mu; by body
-	deliveryCounts        map[string]int  // guarded by mu; number of deliveries by body
-	receiptsSinceReset    int             // guarded by mu; number of receipts since the last reset
-	unflaggedRedeliveries []string        // guarded by mu; redeliveries without redelivered:true
-	bodiesByTransaction   [][]string      // guarded by mu; the bodies of each transaction
+	mu sync.Mutex
+	// receiptedBodies holds the bodies of the messages whose RECEIPT has arrived. It is guarded by mu.
+	receiptedBodies       map[string]bool
+	deliveryCounts        map[string]int // guarded by mu; number of deliveries by body
+	receiptsSinceReset    int            // guarded by mu; number of receipts since the last reset
+	unflaggedRedeliveries []string       // guarded by mu; redeliveries without redelivered:true
+	bodiesByTransaction   [][]string     // guarded by mu; the bodies of each transaction
 }
 
 func newDeliveryHistory() *deliveryHistory {
@@ -60,8 +62,8 @@ func (h *deliveryHistory) recordCommit(bodies []string) {
 	h.mu.Unlock()
 }
 
-// check fails the test if a delivery guarantee was violated. The queues must have been drained. It also fails if no
-// message was redelivered, because the run then proves nothing.
+// check fails the test if a delivery guarantee was violated. The caller must drain the queues first. check also fails
+// if no message was redelivered, because the test has then not exercised the recovery of unacked messages.
 func (h *deliveryHistory) check(t *testing.T) {
 	t.Helper()
 	h.mu.Lock()

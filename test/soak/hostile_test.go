@@ -21,9 +21,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestHostileBytes checks that the server responds to each attack with an ERROR that names the problem, closes the
-// connection and publishes nothing to NATS. Other clients must be served meanwhile, and every slot of
-// limits.connections must be released.
+// TestHostileBytes sends malicious input to the server. For each attack, the server must send an ERROR that names the
+// problem, close the connection and publish nothing to NATS. Other clients must be served meanwhile. Afterwards the
+// attackers' connections must no longer count toward limits.connections.
 func TestHostileBytes(t *testing.T) {
 	tier.Long(t)
 	const maxConns = 100
@@ -118,8 +118,8 @@ func expectNoSideEffects(t *testing.T, natsTraffic *nats.Subscription) {
 	}
 }
 
-// expectConnectionLimit checks that the server accepts exactly maxConns connections, of which alreadyOpen are open
-// before the call.
+// expectConnectionLimit checks that the server accepts exactly maxConns connections in total. alreadyOpen is the number
+// of connections that the caller has open.
 func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, alreadyOpen int) {
 	t.Helper()
 	var conns []*stompclient.Conn
@@ -177,9 +177,9 @@ func (e *echoClient) measure(t *testing.T, action func()) time.Duration {
 	return quantile(e.latencies, 0.99)
 }
 
-// checkLatency measures the client's latency while attack runs, up to three times. It fails the test if the latency
-// exceeds baseline by more than latencyAllowance every time. An attack that starves other clients does so in every
-// attempt, but unrelated load on the machine does not.
+// checkLatency measures the client's latency while attack runs, up to three times. It fails the test only if the
+// latency exceeds baseline by more than latencyAllowance in every attempt. A single slow attempt may be caused by
+// unrelated load on the machine.
 func (e *echoClient) checkLatency(t *testing.T, name string, baseline time.Duration, attack func()) {
 	t.Helper()
 	for attempt := 1; !t.Failed(); attempt++ {

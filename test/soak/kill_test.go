@@ -39,7 +39,7 @@ func TestKill(t *testing.T) {
 
 func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	h := newDeliveryHistory()
-	r := rand.New(rand.NewPCG(1, 2)) // The seed can be fixed, because goroutine scheduling already makes every run different.
+	r := rand.New(rand.NewPCG(1, 2)) // A fixed seed is enough, because goroutine scheduling already makes every run different.
 	for round := range killCount() {
 		h.receiptCount(true)
 		loadClients := startKillLoad(srv, h, round)
@@ -197,8 +197,8 @@ func (c *randomAckConsumer) run(srv *testserver.Server, queue string) error {
 	}
 }
 
-// drainAfterWriteError records the messages that are still in the socket, because they count as delivered. It returns
-// err.
+// drainAfterWriteError reads and records the messages that are still in the socket after a write has failed. The server
+// has already delivered these messages, so the history must include them. It returns err.
 func (c *randomAckConsumer) drainAfterWriteError(err error) error {
 	for {
 		f, readErr := c.conn.Read(poll.Timeout)

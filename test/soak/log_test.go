@@ -99,8 +99,9 @@ func (p *pipedServer) waitForExit() {
 	}
 }
 
-// expectStoredMessages starts a server on storeDir and checks that /queue/log has all messages. None may be flagged as
-// redelivered, which shows that the previous shutdown was clean.
+// expectStoredMessages starts a server on storeDir and checks that /queue/log holds messageCount messages. It also
+// checks that no message is flagged as redelivered, because that flag would mean that the previous shutdown was not
+// clean.
 func expectStoredMessages(t *testing.T, storeDir string, messageCount int) {
 	t.Helper()
 	srv, err := testserver.Launch(storeDir)
@@ -137,8 +138,8 @@ func TestLogToFullPipe(t *testing.T) {
 			t.Fatal(err)
 		}
 		n, err := w.Write(make([]byte, 1<<20))
-		// The pipe is full if the write stored some bytes and then timed out. If n is 0, the deadline may have passed
-		// before the write began, so the poll tries again.
+		// The pipe is full if the write stored some bytes and then timed out. If no byte was stored, the deadline may
+		// have passed before the write began, so try again.
 		return err != nil && n > 0
 	})
 	p := newPipedServer(t, t.TempDir())
@@ -261,8 +262,8 @@ func TestBlockingLogHandler(t *testing.T) {
 	publisher := srv.Dial(rig.DialOptions{})
 	publisher.Login()
 	body := strings.Repeat("x", 100<<10)
-	// During this loop the server disconnects the client that does not read. It logs the disconnect while delivering a
-	// message, so a blocked log call would stop the deliveries.
+	// These messages make the server disconnect the subscriber that does not read. The server logs that disconnect
+	// while it is delivering a message. If the log call blocked, the healthy subscriber would stop receiving messages.
 	for range 200 {
 		publisher.Publish("/topic/log", body, "receipt", "r")
 		publisher.ExpectReceipt("r")
@@ -286,8 +287,9 @@ func (b blockingHandler) Handle(context.Context, slog.Record) error {
 	return nil
 }
 
-// TestConnectLoop checks that a client that reconnects in a loop is limited to one log line per minute after its first
-// connections. A long-lived connection from the same address, and a client from another address, must still be logged.
+// TestConnectLoop runs a client that reconnects in a loop. The server must log its first connections, and then only one
+// line per minute. The server must still log a long-lived connection from the same address, and a client from another
+// address.
 func TestConnectLoop(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -111,8 +111,8 @@ func runBystanderPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <
 	return fmt.Errorf("a publisher: %w", err)
 }
 
-// runBystanderConsumer reads large messages from a queue at 2 MB/s, so that the server always has output pending for
-// it.
+// runBystanderConsumer is a well-behaved client that reads large messages from a queue. It reads only 2 MB/s, so the
+// server always has output buffered for it.
 func runBystanderConsumer(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}) error {
 	const size, messageCount = 50_000, 2_000
 	c, err := rig.Open(srv.TCPAddr)

@@ -53,7 +53,7 @@ func TestMemoryLimit(t *testing.T) {
 	stats := watchFlood(t, srv, consumedCount)
 	close(stop)
 	for _, c := range senders {
-		_ = c.Close() // Interrupt a blocked write.
+		_ = c.Close() // Closing the connection interrupts a publisher that is blocked in a write.
 	}
 	start := time.Now()
 	poll.Until(t, func() error {

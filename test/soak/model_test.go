@@ -55,8 +55,8 @@ func TestModel(t *testing.T) {
 	}
 	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
 	m.dlqReader.Subscribe("dead", modelDLQ)
-	// Run at least modelSteps steps. A run of 50,000 steps or more continues until all four dead-letter reasons have
-	// occurred, up to five times modelSteps.
+	// Run at least modelSteps steps. A long run (50,000 steps or more) then continues until messages have been
+	// dead-lettered for all four possible reasons. It stops at the latest after five times modelSteps.
 	for m.stepCount < *modelSteps || m.stepCount >= 50_000 && len(m.deadLettersByReason) < 4 && m.stepCount < 5**modelSteps {
 		m.runRound()
 	}
@@ -82,15 +82,18 @@ type queueModel struct {
 type modelMessage struct {
 	body          string
 	holdingWorker *worker // the worker that has the message unacked; nil if it is in the queue
-	doneReason    string  // why the message must not be delivered again; empty if it still may be
+	// doneReason says why the message must not be delivered again. It is empty while another delivery is allowed.
+	doneReason    string
 	seq           uint64
 	deliveryCount uint64 // x-delivery-count of the latest delivery
-	minFailures   int    // failed deliveries (nacks and timeouts) that the server has certainly counted
-	// maxFailures is an upper bound for the server's count of failed deliveries. It is minFailures plus the requeues
-	// that the server may have counted as ack timeouts.
+	// minFailures is the number of failed deliveries (nacks and ack timeouts) that the server has certainly counted.
+	minFailures int
+	// maxFailures is the highest number of failed deliveries that the server may have counted. It can exceed
+	// minFailures, because the test cannot tell whether an ack timeout expired just before the message was requeued.
 	maxFailures int
 	lastFailure string // "nack" or "timeout"
-	// lostConnCount is how often the message was requeued after a lost connection, as counted for queues.max_returns.
+	// lostConnCount is how often the message was requeued because its consumer's connection was lost. The setting
+	// queues.max_returns limits this count.
 	lostConnCount int
 	isRejected    bool // The message was nacked with requeue:false.
 }

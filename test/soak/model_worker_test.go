@@ -92,8 +92,8 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 		}
 	}
 	if idleWorker := m.idleWorker; deliveryCount > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
-		// The delivery count skipped a number, so the message may have gone to the idle worker and timed out there. Let
-		// the idle worker read that delivery first.
+		// The delivery count skipped a number. The missing delivery may have gone to idleWorker, which never acks, and
+		// timed out there. Let idleWorker read its messages first, so that the model sees the deliveries in order.
 		idleWorker.sync()
 	}
 	if msg.holdingWorker == m.idleWorker {
@@ -140,8 +140,8 @@ func (w *worker) actAtRandom() {
 			w.ackOrNackAtRandom("")
 		}
 	}
-	// Unsubscribe more often if the oldest unacked message was already requeued after a lost connection. Otherwise too
-	// few messages would reach queues.max_returns.
+	// Some messages must be requeued after a lost connection often enough to reach queues.max_returns. The worker is
+	// therefore more likely to leave if its oldest unacked message has already been requeued for that reason.
 	wasRequeuedBefore := len(w.unacked) > 0 && w.unacked[0].lostConnCount > 0
 	if r.IntN(10) == 0 || wasRequeuedBefore && r.IntN(2) == 0 {
 		w.unsubscribeAtRandom()
@@ -191,8 +191,9 @@ func (w *worker) unsubscribeAtRandom() {
 		return
 	case roll > 2 && w.ackMode != "auto":
 		w.sync()
-		// Drop the connection only if the worker holds an unacked message. The server counts a lost connection against
-		// the oldest unacked message, and the model must know which message that is.
+		// The server blames a lost connection on the oldest unacked message, and counts it toward queues.max_returns.
+		// The model must know which message that is, so drop the connection only if the worker has received an unacked
+		// message.
 		if len(w.unacked) > 0 {
 			w.model.stepCount++
 			w.dropConnection()
@@ -223,8 +224,8 @@ func (w *worker) commitStaleAck() {
 	w.dropConnection()
 }
 
-// dropConnection closes the connection without DISCONNECT. The server counts the lost connection towards
-// queues.max_returns for the oldest unacked message.
+// dropConnection closes the connection without DISCONNECT. The server counts this as one lost connection for the
+// worker's oldest unacked message. queues.max_returns limits that count.
 func (w *worker) dropConnection() {
 	_ = w.conn.Close()
 	w.conn = nil
@@ -241,7 +242,8 @@ func (w *worker) recordRequeue() {
 			continue // This worker no longer holds the message, because its ack timeout has expired.
 		}
 		msg.holdingWorker = nil
-		// The idle worker never acks, so the server may have counted an ack timeout just before this requeue.
+		// The idle worker never acks, so the message's ack timeout may have expired just before this requeue. The
+		// server would have counted that as a failed delivery.
 		if w == w.model.idleWorker {
 			msg.maxFailures, msg.lastFailure = msg.maxFailures+1, "timeout"
 		}
@@ -262,9 +264,9 @@ func (w *worker) ackOrNackAtRandom(transaction string) (updateModel func()) {
 	return w.acknowledge("NACK", transaction, "requeue", "false")
 }
 
-// acknowledge sends an ACK or NACK for a random unacked message. It returns a function that applies the result to the
-// model. If transaction is empty, acknowledge has already called that function. Otherwise the caller must call it on
-// commit.
+// acknowledge sends an ACK or NACK for a random unacked message. It returns a function, updateModel, that applies the
+// effect to the model. If transaction is empty, acknowledge calls updateModel itself. Otherwise the caller must call
+// updateModel when it commits the transaction.
 func (w *worker) acknowledge(command, transaction string, headerPairs ...string) (updateModel func()) {
 	i := w.model.rand.IntN(len(w.unacked))
 	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, headerPairs...)...)

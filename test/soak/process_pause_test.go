@@ -60,7 +60,8 @@ func TestProcessPause(t *testing.T) {
 	requester := rig.Connect(t, srv.TCPAddr)
 	requester.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
 
-	// Do the slowest setup step first, because the timeouts of the other clients run from the moment they connect.
+	// Set up the lagging subscriber first, because that is slow. The clients below have timeouts that start as soon as
+	// they connect, and these must not expire before the server is paused.
 	readResult, startReading := connectLaggingSubscriber(t, srv)
 	silentClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
 	worker.SendFrame(rig.Send("/queue/jobs", "job"))
@@ -99,7 +100,7 @@ func TestProcessPause(t *testing.T) {
 	nextWorker := rig.Connect(t, srv.TCPAddr)
 	nextWorker.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
 	nextWorker.SendFrame(rig.Send("/queue/jobs", "next"))
-	nextWorker.ExpectMessage("next") // A redelivery of the acked job would arrive first and fail this check.
+	nextWorker.ExpectMessage("next") // If the server had missed the first job's ACK, it would redeliver that job here instead.
 	if strings.Contains(srv.Log(), "client.slow") {
 		t.Error("a client that reads was logged as slow")
 	}

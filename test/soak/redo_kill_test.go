@@ -21,21 +21,23 @@ const (
 	redoDLQ        = "/queue/dlq/redo/in"
 )
 
-// redoIdleTimeout is how long the tests wait without progress. It exceeds the JetStream ack wait of 30 s, after which
-// the unacked messages of a killed node are redelivered.
+// redoIdleTimeout is how long the tests wait for the next output message before they fail. It must be longer than
+// JetStream's ack timeout of 30 s, because the unacked messages of a killed node are redelivered only after that
+// timeout.
 const redoIdleTimeout = time.Minute
 
 var redoOutputQueues = []string{"/queue/redo/a", "/queue/redo/b", redoDLQ}
 
-// TestRedoKill kills the server repeatedly while workers process a queue. A worker either acks a message and sends it
-// to two output queues in one transaction, or nacks it with requeue:false. The test checks that every receipted message
-// appears exactly once in both output queues, or exactly once in the dead-letter queue.
+// TestRedoKill kills the server repeatedly while workers process a queue. For some messages, a worker uses one
+// transaction to ack the message and send copies to two output queues. It nacks the other messages with requeue:false.
+// Every message that the server confirmed with a RECEIPT must appear exactly once in both output queues, or exactly
+// once in the dead-letter queue.
 func TestRedoKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
 	p := &redoWorkload{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
-	r := rand.New(rand.NewPCG(3, 4)) // The seed can be fixed, because goroutine scheduling already makes every run different.
+	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because goroutine scheduling already makes every run different.
 	for range killCount() / 2 {
 		group := p.start(srv, srv)
 		p.waitForOutput(t, p.outputCount()+50+r.IntN(200))
@@ -75,9 +77,11 @@ func TestRedoOfAnotherNode(t *testing.T) {
 type redoWorkload struct {
 	producingDone bool // If producingDone is set, start runs no producer.
 
-	mu                sync.Mutex
-	nextNumber        int          // owned by the producer
-	receiptedByNumber map[int]bool // guarded by mu; has an entry for every sent message
+	mu         sync.Mutex
+	nextNumber int // owned by the producer
+	// receiptedByNumber has an entry for every message that was sent. The value is true once the message's RECEIPT has
+	// arrived. The map is guarded by mu.
+	receiptedByNumber map[int]bool
 	// outputSeqs maps "<queue> <message number>" to the stream sequences (x-seq) under which the message arrived. It is
 	// guarded by mu.
 	outputSeqs map[string]map[string]bool
@@ -128,7 +132,7 @@ func (p *redoWorkload) finish(t *testing.T, srv *testserver.Server) {
 	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.check(); err != nil { // Check that no duplicates arrived in the meantime.
+	if err := p.check(); err != nil { // Check again, because duplicates may have arrived while the server was stopping.
 		t.Error(err)
 	}
 }
@@ -245,7 +249,8 @@ func (p *redoWorkload) readOutput(srv *testserver.Server, queue string, stop <-c
 		if p.outputSeqs[key] == nil {
 			p.outputSeqs[key] = map[string]bool{}
 		}
-		// A redelivery has the same x-seq, so only a message that was stored twice adds a second entry.
+		// Record the message's stream sequence (x-seq). A redelivery repeats the same sequence, so two different
+		// sequences for one key mean that the message was stored twice.
 		p.outputSeqs[key][f.Get("x-seq")] = true
 		p.mu.Unlock()
 		if err := c.Send(rig.Frame("ACK", "id", f.Get("ack"))); err != nil {
@@ -272,7 +277,8 @@ func (p *redoWorkload) waitForOutput(t *testing.T, minCount int) {
 }
 
 // check returns an error unless each message sent to the input queue has appeared exactly once in the expected output
-// queues. A message that was never receipted may also be missing from all of them.
+// queues. If a message's RECEIPT never arrived, the server may not have stored it, so it may also be missing from all
+// output queues.
 func (p *redoWorkload) check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

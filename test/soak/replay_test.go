@@ -26,7 +26,8 @@ const (
 	// replaySlowdown is the factor by which the slow reader is slower than the fast reader.
 	replaySlowdown = 10
 	// maxReplayMemoryGrowth is how many more bytes of memory the server may use for the slow reader than for the fast
-	// reader. It covers the connection's output buffer (half of limits.pending_bytes) and uncollected garbage.
+	// reader. The margin allows for garbage that has not been collected yet, and for the connection's output buffer. A
+	// replay fills that buffer up to half of limits.pending_bytes.
 	maxReplayMemoryGrowth = 48 << 20
 )
 

@@ -215,8 +215,8 @@ func checkRevocationDelay(t *testing.T, revoke func() time.Duration) {
 	}
 }
 
-// revokeByPolicy loads a policy that removes the permission. One of the revoked sessions has an unacked message, which
-// must be requeued.
+// revokeByPolicy loads a policy that denies the subscriptions of some sessions, and checks that the server closes these
+// sessions. One of them has an unacked message, which must be requeued.
 func (r *revocationServer) revokeByPolicy(t *testing.T) {
 	owner := r.connect(t, "owner", time.Hour, "owner")
 	checkRevocationDelay(t, func() time.Duration {

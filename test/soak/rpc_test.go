@@ -25,15 +25,16 @@ import (
 
 var requestCount = flag.Int("requests", 6_000, "number of requests in TestEachRequestIsAnsweredOnce")
 
-// requestKind describes a request and its allowed outcomes. The outcome "overload" is always allowed.
+// requestKind describes a request and the outcomes that it may have. In addition to allowedOutcomes, the server may
+// reject any request with the error "overload".
 type requestKind struct {
 	destination     string
 	timeoutMillis   int
 	allowedOutcomes []string
 }
 
-// requestKinds covers every outcome. Requests to STOMP responders have several possible outcomes, because those
-// responders disconnect at random.
+// requestKinds lists requests that together produce every possible outcome. Requests to STOMP responders allow several
+// outcomes, because those responders disconnect at random.
 var requestKinds = []requestKind{
 	{"/query/count/ok", 30_000, []string{"reply"}},
 	{"/command/count/ok", 30_000, []string{"reply"}},
@@ -95,7 +96,8 @@ type requestTotals struct {
 	outcomes                        map[string]int
 }
 
-// startNativeResponders subscribes native responders. The last token of each subject names its behaviour.
+// startNativeResponders subscribes responders that use a native NATS client. The last token of each subject says how
+// its responder behaves, for example "ok" or "silent".
 func startNativeResponders(t *testing.T, nc *nats.Conn) {
 	t.Helper()
 	// The error of Respond can be ignored, because a lost reply makes the request time out, and the requester checks

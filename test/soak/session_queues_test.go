@@ -20,13 +20,13 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// sessionQueueExpiry is the "expires" setting of the per-session queues. A realistic value is a minute, but the default
-// keeps the test short.
+// sessionQueueExpiry is how long the queue of a browser session may stay unused before the server deletes it. A
+// realistic value is a minute, but the default is shorter to keep the test fast.
 var sessionQueueExpiry = flag.Duration("session-expires", 3*time.Second, "when the queue of a session expires")
 
 // TestSessionQueuesExpire simulates 200 browser pages of a Spring application. Each page has its own queue, and the
-// application sends to that queue just as the page disconnects. The test checks that all these queues are deleted once
-// they have expired.
+// application sends to that queue just as the page disconnects. The test checks that the server deletes all these
+// queues after their expiry time.
 func TestSessionQueuesExpire(t *testing.T) {
 	tier.Long(t)
 	const sessions = 200
@@ -71,7 +71,8 @@ func TestSessionQueuesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	lastPageLeftAt := time.Now()
-	// This sleep and the following poll together give the queues at least twice their expiry time to disappear.
+	// The queues may take up to twice their expiry time to disappear. The poll below waits for up to poll.Timeout, so
+	// sleep for the rest of that time.
 	time.Sleep(2**sessionQueueExpiry - poll.Timeout)
 	poll.Until(t, func() error {
 		if queues := listQueueStreams(t, js); len(queues) != 1 || !strings.HasPrefix(queues[0], "Q_orders_") {
@@ -94,8 +95,9 @@ func listQueueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
 	return queues
 }
 
-// TestOldQueuesMakeRoom fills limits.queues with unused queues. It checks that clients can still create queues, also
-// after a restart, and that queues that contain messages are not deleted to make room.
+// TestOldQueuesMakeRoom creates unused queues until the server reaches limits.queues. Clients must still be able to
+// create new queues, also after a restart, because the server deletes unused queues to make room. The server must never
+// delete a queue that contains messages.
 func TestOldQueuesMakeRoom(t *testing.T) {
 	tier.Long(t)
 	const limit, nonEmptyQueues, newQueues = 1_000, 10, 50

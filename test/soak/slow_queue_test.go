@@ -103,7 +103,8 @@ func (c *queueConsumers) consume(i int, conn *stompclient.Conn) error {
 	}
 }
 
-// recordDelivery records a delivery to the healthy consumer i. For any other client, i is -1.
+// recordDelivery records a delivered message. i is the index of the healthy consumer that received it, or -1 if another
+// client received it.
 func (c *queueConsumers) recordDelivery(queue string, f stompclient.Frame, i int) {
 	round, number, err := parsePayload(f.Body)
 	c.mu.Lock()
@@ -183,7 +184,8 @@ func (c *queueConsumers) run(t *testing.T, burstCount int, afterSending func()) 
 	maxGap := receiptMeter.maxGap
 	c.mu.Lock()
 	for i := range c.gapMeters {
-		// Record an artificial arrival, so that the time since the consumer's last message also counts as a gap.
+		// A gap is measured only when the next message arrives. Pretend that a message arrives now, so that the time
+		// since the consumer's last message is measured too.
 		c.gapMeters[i].recordArrival()
 		maxGap = max(maxGap, c.gapMeters[i].maxGap)
 	}

@@ -67,10 +67,10 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 		for {
 			f, err := responder.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
-				return // The test goroutine fails if a reply is missing.
+				return // The error can be ignored, because the test fails below if a reply is missing.
 			}
 			if err := responder.Send(rig.Send(f.Get("reply-to"), "")); err != nil {
-				return // The test goroutine fails if a reply is missing.
+				return // The error can be ignored, because the test fails below if a reply is missing.
 			}
 		}
 	}()
@@ -81,7 +81,8 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 			t.Fatalf("%d requests, %d refused, %d answered: %v", sentCount, refusedCount, replyCount, err)
 		}
 		if m.Header.Get("Nats-Service-Error") != "" {
-			refusedCount++ // The server refused this request, but the error reply arrived only after sending had ended.
+			// The server refused this request, and its error reply arrived only after the test had stopped sending.
+			refusedCount++
 		} else {
 			replyCount++
 		}

@@ -173,17 +173,17 @@ func checkPayload(f stompclient.Frame, round, number int) error {
 	return err
 }
 
-// expectDroppedMessages resumes reading on c, a subscriber that had stopped reading while limits.slow_consumer was set
-// to drop. It checks that c has missed some messages, has received the others in order, and still receives new
-// messages.
+// expectDroppedMessages resumes reading on c, a subscriber that had stopped reading. The server must have
+// limits.slow_consumer set to drop. The method checks that c has missed some messages and received the others in order.
+// It also checks that c still receives new messages.
 func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
 	const markerNumber = 1 << 20
 	done := make(chan struct{})
 	var group errorGroup
 	group.start(func() error {
-		// Publish extra messages, called markers, until c receives one and has thus caught up. The healthy subscribers
-		// receive each marker too, so it must also be read from their connections.
+		// Publish extra messages, called markers, until c receives one, which shows that c has caught up. The healthy
+		// subscribers receive the markers too, so read the markers from their connections as well.
 		tick := time.NewTicker(sendInterval)
 		defer tick.Stop()
 		for {

@@ -13,9 +13,9 @@ import (
 
 const cleanStopMessages = 300
 
-// TestCleanStop sends SIGTERM while a consumer has unacked messages. These messages must be flagged as redelivered,
-// even after several restarts. Messages that were never delivered must not be flagged. Acked messages must be removed,
-// although their ACKs requested no receipt.
+// TestCleanStop sends SIGTERM to the server while a consumer has unacked messages. After one or more restarts, these
+// messages must be flagged as redelivered. Messages that were never delivered must not be flagged. Acked messages must
+// not be delivered again, even though the consumer did not wait for receipts for its ACKs.
 func TestCleanStop(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
@@ -45,7 +45,7 @@ func TestCleanStop(t *testing.T) {
 		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
 	read(9)
-	// The receipt confirms that the server has read the earlier frames.
+	// This BEGIN is sent only for its RECEIPT, which shows that the server has read the ACKs above.
 	c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "unused"))
 	restartCleanly(t, srv, c)
 	for range 2 {

@@ -194,7 +194,8 @@ func (c *txClient) finish(clients []*txClient) error {
 			return fmt.Errorf("got from the topic %q, want %q", got, other.committedBodies)
 		}
 	}
-	// Check that tx-1 is no longer open and that no more messages are pending.
+	// Begin and abort the transaction tx-1 once more. BEGIN would fail if tx-1 were still open, and waiting for the
+	// receipts collects any extra messages.
 	if err := c.sendAndConfirm(stompclient.New("BEGIN", "transaction", "tx-1"), stompclient.New("ABORT", "transaction", "tx-1")); err != nil {
 		return err
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// BenchmarkWildcardCost measures how much a subscription to /topic/> slows down a queue at full speed. It alternates
+// BenchmarkWildcardCost measures how much a subscription to /topic/> reduces the throughput of a queue. It alternates
 // runs with and without the subscription, at least five of each. The metric "ratio" is the median throughput with the
-// subscription divided by the median without it. The goal is more than 0.7.
+// subscription divided by the median without it. The ratio should be above 0.7.
 func BenchmarkWildcardCost(b *testing.B) {
 	srv := testserver.Start(b)
 	r := newThroughputRun(b, srv)

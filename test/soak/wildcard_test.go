@@ -21,8 +21,9 @@ const (
 	endMarker            = "end"
 )
 
-// wildcardFilters are destinations that start with a wildcard, so NATS also matches them against internal subjects. The
-// two flags say whether a filter matches the test's topics with one token and with two tokens.
+// wildcardFilters lists subscriptions whose topic name starts with a wildcard. NATS also matches such subscriptions
+// against internal subjects. matchesOneToken says whether the subscription must receive messages sent to /topic/a, and
+// matchesTwoTokens says the same for /topic/a/b.
 var wildcardFilters = []struct {
 	destination                       string
 	matchesOneToken, matchesTwoTokens bool
@@ -75,8 +76,9 @@ func TestLeadingWildcard(t *testing.T) {
 	if err := load.wait(); err != nil {
 		t.Error(err)
 	}
-	// Send a final message to each kind of topic to stop the subscribers. All other traffic has reached NATS by now, so
-	// a wrongly delivered internal message would arrive before these final messages.
+	// Send an end marker to a one-token topic and to a two-token topic, so that every subscriber receives one and
+	// stops. All other traffic has reached NATS by now. If the server wrongly delivered an internal message, that
+	// message would arrive before the markers.
 	for _, destination := range []string{"/topic/" + endMarker, "/topic/" + endMarker + "/b"} {
 		publisher.SendFrameWithReceipt(rig.Send(destination, []byte(endMarker)))
 	}
@@ -85,8 +87,8 @@ func TestLeadingWildcard(t *testing.T) {
 	}
 }
 
-// checkWildcardMessages reads until the end marker. It checks that c receives exactly the messages of the matching
-// topics, in order for each publisher.
+// checkWildcardMessages reads messages from c until the message with the body endMarker arrives. It checks that c
+// receives exactly the messages of the matching topics, in order for each publisher.
 func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoTokens bool) error {
 	nextNumberBySource := map[string]int{"/topic/a stomp": 0, "/topic/a native": 0, "/topic/a/b stomp": 1, "/topic/a/b native": 1}
 	wantDestination := map[string]bool{"/topic/a": matchesOneToken, "/topic/a/b": matchesTwoTokens}
@@ -99,7 +101,9 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 		switch body := string(f.Body); {
 		case body == endMarker && strings.HasPrefix(destination, "/topic/"+endMarker):
 			if matchesTwoTokens && destination != "/topic/"+endMarker+"/b" {
-				continue // This subscription matches both end markers, so keep reading until the second arrives.
+				// This is the marker of the one-token topic. The subscription also matches two-token topics, so wait
+				// for their marker.
+				continue
 			}
 			for stream, n := range nextNumberBySource {
 				if isWanted := wantDestination[strings.Fields(stream)[0]]; isWanted && n < wildcardMessageCount {
@@ -143,8 +147,8 @@ func publishToReservedSubjects(t *testing.T, srv *testserver.Server, stop *atomi
 	return nc.Flush()
 }
 
-// startQueueLoad runs two queues at full speed until stop is set, each with one producer and two consumers. Waiting for
-// the returned group checks that every message was received.
+// startQueueLoad runs two queues at full speed until stop is set, each with one producer and two consumers. The wait
+// method of the returned group returns an error if a message was not received.
 func startQueueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *errorGroup {
 	t.Helper()
 	load := &errorGroup{}

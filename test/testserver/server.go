@@ -172,7 +172,7 @@ func (s *Server) recordOutput(r io.Reader, lines chan<- string) {
 		s.mu.Unlock()
 		select {
 		case lines <- line:
-		default: // Drop the line if the channel is full, because it is read only during startup.
+		default: // The channel is read only during startup, so it fills up later. Drop the line instead of blocking.
 		}
 		if err != nil {
 			return

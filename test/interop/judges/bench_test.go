@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestBench checks that "natstomp bench" works against natstomp and, with -record, against ActiveMQ and RabbitMQ. It
-// logs the measured rates.
+// TestBench checks that the command "natstomp bench" works against natstomp, and logs the measured rates. It also runs
+// the command against ActiveMQ and RabbitMQ if the test flag -record names them.
 func TestBench(t *testing.T) {
 	binary, err := testserver.Binary()
 	if err != nil {

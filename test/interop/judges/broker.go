@@ -53,8 +53,8 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 		return nil, err
 	}
 	epmdPort := portOf(freeAddress())
-	// Run the internal start script, because the rabbitmq-server wrapper in PATH requires the rabbitmq user and
-	// /var/lib/rabbitmq.
+	// Run RabbitMQ's internal start script directly. The rabbitmq-server command in PATH is a wrapper that works only
+	// with the system user rabbitmq and the directory /var/lib/rabbitmq.
 	environment := append(os.Environ(),
 		"HOME="+dir, "RABBITMQ_BASE="+dir, "RABBITMQ_MNESIA_BASE="+dir+"/mnesia", "RABBITMQ_LOG_BASE="+dir+"/log",
 		"RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
@@ -164,8 +164,8 @@ func (p *process) stop() {
 	}
 }
 
-// freeAddress returns a loopback address that is not in use. Its port is below the kernel's ephemeral range, so it
-// stays free until the broker starts and while it restarts.
+// freeAddress returns a loopback address that is not in use. The port is below the range that the kernel assigns to
+// outgoing connections. No such connection can therefore take the port before the broker starts or while it restarts.
 func freeAddress() string {
 	for range 100 {
 		address := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(10_000)) //nolint:gosec // A port is no secret.

@@ -24,7 +24,9 @@ func TestMain(m *testing.M) {
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		parallelism := "24"
 		if *brokersToRecord != "" {
-			parallelism = "16" // Recording runs each session three times concurrently.
+			// Run fewer tests at once when recording, because each test then runs three copies of its session
+			// concurrently.
+			parallelism = "16"
 		}
 		_ = flag.Set("test.parallel", parallelism)
 	}
@@ -40,7 +42,8 @@ func loadSessions(t *testing.T) []*judges.Session {
 	return sessions
 }
 
-// TestSessions checks that natstomp sends the responses that are recorded in each session.
+// TestSessions runs each scripted client session in testdata. It checks that natstomp still sends the responses that
+// are recorded in the session's file.
 func TestSessions(t *testing.T) {
 	pool := testserver.NewPool[stoppableServer](t)
 	for _, s := range loadSessions(t) {
@@ -51,14 +54,14 @@ func TestSessions(t *testing.T) {
 	}
 }
 
-// checkSession runs a session against natstomp and compares the responses with the recording. It starts the next step
-// as soon as the recorded responses have arrived. At the end it sends DISCONNECT on every connection, so that an
-// unexpected frame is detected before the final RECEIPT.
+// checkSession runs a scripted session against natstomp and compares the responses with the recorded ones. It starts
+// the next step as soon as the expected responses have arrived. To detect extra frames after the last step, it then
+// sends DISCONNECT on every open connection and expects only a RECEIPT.
 func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 	t.Helper()
 	s = s.WithDisconnects()
 	want := func(step int) []string { return s.Steps[step].Responses[judges.Natstomp] }
-	// After a failed step, do not wait for the responses to later steps.
+	// Once a step has failed, earlierStepFailed makes all later steps finish without waiting for their responses.
 	currentStep, lastResponses, earlierStepFailed := 0, []string(nil), false
 	got, err := judges.Play(s, srv, runID(s, ""), func(step int, got []string) (bool, time.Duration) {
 		if step != currentStep {
@@ -93,9 +96,10 @@ func matchesRecording(st *judges.Step, got []string) bool {
 	return slices.Equal(got, want)
 }
 
-// orderedConsumerSessions lists the sessions that expect the first subscriber of a queue to receive the first message.
-// A subscription asks JetStream for messages only after its RECEIPT, so a second subscriber could ask first. In these
-// sessions the test waits for the first subscriber's pull request before it sends the next SUBSCRIBE.
+// orderedConsumerSessions lists the scripted sessions in which the first of two subscribers to a queue must receive the
+// first message. natstomp pulls messages from JetStream only after it has sent the RECEIPT for SUBSCRIBE, so the second
+// subscriber could pull first. To prevent that, the test waits for the first subscriber's pull request before it sends
+// the next SUBSCRIBE.
 var orderedConsumerSessions = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 
 // waitForPullRequest waits until a pull request is pending on the queue's durable consumer.
@@ -118,8 +122,9 @@ func formatResponses(responses []string) string {
 	return strings.Join(responses, "\n     ")
 }
 
-// TestDifferencesHaveReasons checks that a step has a "why" line exactly when natstomp responds differently from the
-// reference brokers.
+// TestDifferencesHaveReasons checks that the session files in testdata explain how natstomp differs from ActiveMQ and
+// RabbitMQ. A step must have an explanation (a "why" line) if and only if natstomp's response differs from those of the
+// other brokers.
 func TestDifferencesHaveReasons(t *testing.T) {
 	sessions := loadSessions(t)
 	if got, want := len(sessions), 80; got < want {
@@ -134,8 +139,8 @@ func TestDifferencesHaveReasons(t *testing.T) {
 
 var brokersToRecord = flag.String("record", "", "comma-separated list of the brokers whose responses to record")
 
-// TestRecord records the responses of the brokers named by -record in the session files. It runs each session three
-// times, and fails if the responses differ between the runs.
+// TestRecord runs every scripted session against the brokers that the flag -record names, and writes their responses to
+// the session files. It runs each session three times, and fails if the responses differ between the runs.
 func TestRecord(t *testing.T) {
 	if *brokersToRecord == "" {
 		t.Skip("only with -record")
@@ -206,7 +211,8 @@ func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]strin
 // recordIdleTimeout is how long a broker must stay silent before its responses to a step are considered complete.
 const recordIdleTimeout = 1500 * time.Millisecond
 
-// runID returns the value of ${id} for a run of the session. suffix distinguishes several runs on one broker.
+// runID returns a name that is unique to one run of the session. It replaces the placeholder ${id} in the session's
+// steps. suffix distinguishes several runs of the same session on one broker.
 func runID(s *judges.Session, suffix string) string {
 	return "judged-" + strings.NewReplacer("/", "-", ".", "-").Replace(s.Name) + suffix
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
 
-// requiredPageText maps a session to text that the migration pages must contain. It covers the sessions in which
-// natstomp rejects a frame for a reason other than an unsupported header.
+// requiredPageText maps the name of a scripted session to text that the migration guides in docs/ must contain. In
+// these sessions natstomp rejects a frame that another broker accepts. Sessions about unsupported headers are not
+// listed, because the test searches the guides for the header's name instead.
 var requiredPageText = map[string]string{
 	"ack/in-auto-mode":           "such as one in the mode `auto`",
 	"blanks/ack-mode":            "**Blanks** around the value of a header",
@@ -33,8 +34,8 @@ var requiredPageText = map[string]string{
 	"transaction/twice":          "BEGIN of a transaction that is open",
 }
 
-// TestMigrationPages checks that whenever a broker accepts a frame that natstomp rejects, the migration page for that
-// broker mentions the header or the destination.
+// TestMigrationPages finds the recorded frames that natstomp rejects but ActiveMQ or RabbitMQ accepts. It checks that
+// the migration guide for that broker mentions the header or destination that causes the rejection.
 func TestMigrationPages(t *testing.T) {
 	for broker, ignoredPrefixes := range map[string][]string{
 		// Each list has the prefixes of the headers that the broker does not support. The broker's users do not send

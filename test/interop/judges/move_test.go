@@ -20,7 +20,8 @@ import (
 const movedMessageCount = 1000
 
 // TestMoveMessages checks that the script and the command in docs/move-messages.md move a queue's messages to natstomp.
-// The source is another natstomp server and, with -record, also ActiveMQ and RabbitMQ.
+// It moves messages from a second natstomp server. If the test flag -record is set, it also moves messages from
+// ActiveMQ and RabbitMQ.
 func TestMoveMessages(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/move-messages.md")
 	if err != nil {

@@ -24,10 +24,12 @@ type Server interface {
 	Restart() error
 }
 
-// Play runs the session against srv and returns the responses to each step. id is the value of ${id}.
+// Play runs the scripted session against srv and returns the responses to each step. id replaces the placeholder ${id}
+// in the steps.
 //
-// After each step, and again after each response, Play calls isComplete with the step's responses so far. It moves on
-// to the next step when isComplete returns true, or when no response arrives within the returned duration.
+// After each step, and again after each response, Play calls isComplete with the step's responses so far. If isComplete
+// returns true, Play moves on to the next step. Otherwise Play waits for another response, and moves on if none arrives
+// within the duration that isComplete returned.
 func Play(s *Session, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
 	p := &player{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan connEvent), done: make(chan struct{})}
 	defer p.closeAll()
@@ -114,8 +116,8 @@ func (p *player) readLoop(c *conn) {
 	}
 }
 
-// collectResponses returns the responses to one step. They are in order of arrival, except where SortsBefore prescribes
-// another order.
+// collectResponses returns the responses to one step. Responses from different connections or subscriptions are ordered
+// by [SortsBefore]. All other responses stay in order of arrival.
 func (p *player) collectResponses(isComplete func([]string) (bool, time.Duration)) []string {
 	var got []string
 	for {
@@ -168,8 +170,8 @@ func (p *player) formatEvent(e connEvent) string {
 
 func (p *player) restoreIDVariable(s string) string { return strings.ReplaceAll(s, p.runID, "${id}") }
 
-// variablePattern matches ${id} and ${connection.body.header}. The latter is a header of the most recent MESSAGE with
-// that body on that connection.
+// variablePattern matches the two kinds of placeholders in a step. ${id} stands for the unique name of the run.
+// ${a.one.ack}, for example, stands for the ack header of the latest MESSAGE with the body "one" on connection a.
 var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
 func (p *player) expandVariables(s string) string {
@@ -212,8 +214,8 @@ func (p *player) runStep(st *Step) error {
 	case "half":
 		return c.nc.(*net.TCPConn).CloseWrite()
 	case "drop":
-		// Half-close first and wait for the server to close its side. The server has then ended the session, so it
-		// cannot deliver later messages to this connection.
+		// Close only the sending side first, and wait for the server to close its side. This ensures that the server
+		// has noticed the disconnect. Otherwise it could deliver the messages of later steps to this connection.
 		c.closed = true
 		_ = c.nc.(*net.TCPConn).CloseWrite() // The call fails harmlessly if the server has already closed the connection.
 		select {

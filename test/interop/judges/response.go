@@ -14,9 +14,9 @@ import (
 // application relies on: the frames on each connection, their order, certain headers, the body, and whether the
 // connection closes.
 
-// ignoredMessageHeaders lists the MESSAGE headers that are not compared when they have the given value, where * means
-// any value. Applications do not rely on them, or they vary between runs. All other headers are compared, because a
-// consumer must receive the headers that were sent.
+// ignoredMessageHeaders lists the MESSAGE headers that are left out when brokers are compared. A header is left out
+// only if it has the listed value; * matches any value. These headers vary between runs, or applications do not rely on
+// them. All other headers are compared, because a consumer must receive the headers that were sent.
 var ignoredMessageHeaders = map[string]string{
 	"receipt":              "*", // RabbitMQ copies receipt and transaction from the SEND.
 	"transaction":          "*",
@@ -36,15 +36,16 @@ var ignoredMessageHeaders = map[string]string{
 var comparedHeaders = map[string][]string{
 	"CONNECTED": {"version", "heart-beat"},
 	"RECEIPT":   {"receipt-id"},
-	"ERROR":     {"receipt-id"}, // Each broker has its own error texts.
+	"ERROR":     {"receipt-id"}, // The message header is not compared, because each broker has its own error texts.
 }
 
-// opaqueHeaders lists the headers whose values a broker may generate. Clients only echo them, so such values are
-// recorded as *.
+// opaqueHeaders lists the headers whose values a broker may generate itself. Clients do not interpret a generated
+// value, so the recording stores * in its place.
 var opaqueHeaders = []string{"ack", "reply-to", "destination", "expires"}
 
-// FormatResponse formats a received frame as a response line of a session. version is the connection's STOMP version.
-// The value of an opaque header becomes *, unless sentByClient reports that the session itself sent that value.
+// FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
+// version. In the headers listed in opaqueHeaders, values that the broker generated are replaced by *. A value counts
+// as generated if sentByClient returns false for it.
 func FormatResponse(version string, f *frame.Frame, sentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
@@ -74,22 +75,23 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 
 var responseSourcePattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
 
-// SortsBefore reports whether response a is recorded before response b even if a arrived later. Brokers guarantee no
-// order between connections or between subscriptions, so responses are sorted by connection name and then by
-// subscription id.
+// SortsBefore reports whether response a belongs before response b in a recording, regardless of which arrived first.
+// Brokers guarantee no order between connections or between subscriptions. To keep recordings stable, responses are
+// therefore sorted by connection name and then by subscription id.
 func SortsBefore(a, b string) bool {
 	sourceA, sourceB := responseSourcePattern.FindStringSubmatch(a), responseSourcePattern.FindStringSubmatch(b)
 	return sourceA[1] < sourceB[1] || sourceA[1] == sourceB[1] && sourceA[2] != "" && sourceA[2] < sourceB[2]
 }
 
 // ResponsesMatch reports whether natstomp's responses equal those of another broker. It ignores the headers of an ERROR
-// and a close that directly follows the ERROR. The specification requires a receipt-id and a close, and natstomp sends
-// both, but the other brokers often do not.
+// frame, and whether the connection closes right after the ERROR. natstomp sends a receipt-id and closes the
+// connection, as the STOMP specification describes, but the other brokers often do not.
 func ResponsesMatch(natstompResponses, brokerResponses []string) bool {
 	return slices.Equal(simplifyErrors(natstompResponses), simplifyErrors(brokerResponses))
 }
 
-// simplifyErrors removes the headers of each ERROR, and the close that directly follows it.
+// simplifyErrors removes the headers from each ERROR response. It also removes a "closed" response that directly
+// follows an ERROR.
 func simplifyErrors(responses []string) []string {
 	var out []string
 	for _, response := range responses {

@@ -52,8 +52,9 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 	return natstompServer{s}, err
 }
 
-// serverFor returns the instance of the named broker on which session runs. Most sessions share one instance. A session
-// that restarts the broker gets its own instance. Sessions that need logins share a second natstomp process.
+// serverFor returns a running instance of the named broker for a scripted session. Most sessions share one instance. A
+// session that restarts the broker gets its own instance. On natstomp, the sessions that need authentication share a
+// second instance that has it enabled.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.Session) judges.Server {
 	t.Helper()
 	key, requireLogin := brokerName, session.RequiresLogin && brokerName == judges.Natstomp

@@ -25,10 +25,11 @@ var brokerNames = []string{ActiveMQ, RabbitMQ, Natstomp}
 type Session struct {
 	// Name is the file's path below testdata, without the extension.
 	Name string
-	// RequiresLogin means that natstomp runs with configured users, as RabbitMQ always does, instead of accepting any
-	// login.
+	// RequiresLogin is true if natstomp must check logins during this session, as RabbitMQ always does. Otherwise
+	// natstomp accepts any login.
 	RequiresLogin bool
-	// ReferenceBrokers are the brokers whose behavior natstomp may follow. The default is both ActiveMQ and RabbitMQ.
+	// ReferenceBrokers lists the brokers with which natstomp is compared. It is enough for natstomp to match one of
+	// them. The default is ActiveMQ and RabbitMQ.
 	ReferenceBrokers []string
 	Steps            []*Step
 
@@ -37,9 +38,14 @@ type Session struct {
 
 // Step is one client action in a session, with each broker's responses to it.
 type Step struct {
-	// Conn is the name of the connection. It is empty for wait and server steps.
+	// Conn is the name of the client connection that performs the step. It is empty if the step only waits or restarts
+	// the server.
 	Conn string
-	// Verb is >, >>, connect, half or drop for a step on a connection, and otherwise wait or server.
+	// Verb is the kind of step, as written in the session file:
+	//   - "connect" opens a connection and sends CONNECT.
+	//   - ">" sends a frame, and ">>" sends raw bytes.
+	//   - "half" closes the sending side of the socket, and "drop" closes the whole socket.
+	//   - "wait" sleeps, and "server" restarts the broker.
 	Verb  string
 	Words []string
 	Body  string
@@ -238,13 +244,15 @@ func (s *Session) WithDisconnects() *Session {
 	return &extendedSession
 }
 
-// CheckReasons checks the "why" lines of the session. A step needs a "why" line if natstomp differs from all reference
-// brokers. CheckReasons returns one error for each missing and each unnecessary "why" line.
+// CheckReasons checks that the session file explains each difference between natstomp and the other brokers. A step
+// needs an explanation (a "why" line) if natstomp's responses match none of the reference brokers. CheckReasons returns
+// one error for each missing and each unnecessary explanation.
 //
 // Once a "why" line explains that natstomp closes a connection, later steps on that connection need no explanation.
 func (s *Session) CheckReasons() []error {
 	var errs []error
-	explainedClosedConns := map[string]bool{} // Connections that natstomp closed in a step with a reason.
+	// explainedClosedConns holds the connections that natstomp has closed in a step that has a "why" line.
+	explainedClosedConns := map[string]bool{}
 	for _, st := range s.Steps {
 		if st.Verb == "connect" {
 			delete(explainedClosedConns, st.Conn)

@@ -52,8 +52,8 @@ func TestSystemdUnitFile(t *testing.T) {
 	}
 }
 
-// TestSystemdLifecycle checks that natstomp starts, reports readiness, reloads and stops when it is driven the way
-// systemd would drive it with the unit file.
+// TestSystemdLifecycle starts natstomp with the command from the systemd unit file, and then acts as systemd would. It
+// checks that natstomp reports readiness, reloads on SIGHUP and stops on SIGTERM.
 func TestSystemdLifecycle(t *testing.T) {
 	t.Parallel()
 	text, _, binary := writeUnitFile(t)
@@ -77,9 +77,9 @@ func TestSystemdLifecycle(t *testing.T) {
 	if n, err := notifySocket.Read(notification); err != nil || string(notification[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", notification[:n], err)
 	}
-	_ = cmd.Process.Signal(syscall.SIGHUP) // If the signal fails, expectOutput fails the test.
+	_ = cmd.Process.Signal(syscall.SIGHUP) // If sending the signal fails, the next line fails the test.
 	p.expectOutput("reloading")
-	_ = cmd.Process.Signal(syscall.SIGTERM) // If the signal fails, expectOutput fails the test.
+	_ = cmd.Process.Signal(syscall.SIGTERM) // If sending the signal fails, the next line fails the test.
 	p.expectOutput("stopping")
 	<-p.exited
 	if code := cmd.ProcessState.ExitCode(); code != 0 {

@@ -32,7 +32,8 @@ func startProcess(t *testing.T, debianPackage string, cmd *exec.Cmd) *process {
 	if cmd.Err != nil {
 		t.Fatalf("this test needs the package %s: apt-get install -y %s (%v)", debianPackage, debianPackage, cmd.Err)
 	}
-	// The pipe is closed after Wait returns, which stops the goroutine that reads the output.
+	// One goroutine reads the command's output from this pipe. It stops when the pipe is closed, after the command has
+	// exited.
 	pipeReader, pipeWriter := io.Pipe()
 	cmd.Stdout, cmd.Stderr = pipeWriter, pipeWriter
 	if err := cmd.Start(); err != nil {

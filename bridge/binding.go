@@ -17,8 +17,8 @@ var (
 	// ErrUnsupportedConsumer means that a destination is bound to a consumer that is not a pull consumer with explicit
 	// acks.
 	ErrUnsupportedConsumer = errors.New("the consumer is not a pull consumer with explicit acks")
-	// ErrNoSubject means that a SEND to a bound destination has no subject to publish on. The binding names no subject,
-	// and neither its consumer nor its stream has exactly one literal subject.
+	// ErrNoSubject means that natstomp cannot choose a subject for a SEND to a destination that is bound to an existing
+	// stream. The binding names no subject, and neither its consumer nor its stream has exactly one literal subject.
 	ErrNoSubject = errors.New("the binding names no subject")
 	// ErrNoConsumer means that a queue's binding names no consumer to read from.
 	ErrNoConsumer = errors.New("the binding names no consumer")
@@ -31,11 +31,12 @@ type bindingResolver struct {
 	subjectsByDestination lazyCache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
 }
 
-// stream returns the stream of a binding and caches it. A binding may name only a subject and no stream.
+// stream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the returned
+// Stream has no name.
 func (bs *bindingResolver) stream(binding *router.Binding) (*stream.Stream, error) {
 	name := binding.Stream
 	if name == "" {
-		name = " " + binding.Subject // Stream names have no spaces, so this cache key cannot equal a stream name.
+		name = " " + binding.Subject // The leading space keeps this cache key distinct from all stream names.
 	}
 	return bs.streams.get(name, func() (*stream.Stream, error) { return bs.findStream(binding) })
 }
@@ -76,9 +77,9 @@ func (bs *bindingResolver) streamAndSubject(route router.Route) (*stream.Stream,
 	return st, subject, err
 }
 
-// findSingleSubject chooses the subject for SENDs to a binding that names no subject. It uses the bound consumer's
-// filter if that is a single subject without wildcards. Otherwise it applies the same test to the stream's subjects. If
-// both tests fail, it returns ErrNoSubject.
+// findSingleSubject chooses the subject for SENDs to a binding that names no subject. It looks first at the bound
+// consumer's filters and then at the stream's subjects. The first of these lists that consists of exactly one subject
+// without wildcards provides the result. If neither list does, the error is ErrNoSubject.
 func (bs *bindingResolver) findSingleSubject(binding *router.Binding) (string, error) {
 	var subjectLists [][]string
 	err := bs.b.Streams.Retry(func(ctx context.Context) error {

@@ -119,8 +119,8 @@ func TestBoundConsumerLimits(t *testing.T) {
 		}
 	}
 	consumer.expectBodies(t, numberedBodies(0, 20)...)
-	// The messages stay unacked for longer than the ack wait. They are not redelivered, because the bridge sends an
-	// in-progress ack (+WPI) three times per ack wait.
+	// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
+	// bridge sends an in-progress ack (+WPI) for each message three times per AckWait.
 	for progressReports := map[string]int{}; ; {
 		m, err := ackSub.NextMsg(poll.Timeout)
 		if err != nil {

@@ -19,7 +19,8 @@ import (
 type Config struct {
 	// Broker provides the connections to the embedded or external NATS server.
 	Broker *broker.Broker
-	// Router maps the subjects of wildcard deliveries to destinations and knows the reserved subjects.
+	// Router converts the subject of a message to a STOMP destination for wildcard subscriptions. It also knows which
+	// subjects are reserved.
 	Router *router.Router
 	// Logger receives errors and warnings.
 	Logger *slog.Logger
@@ -48,8 +49,9 @@ type QueueConfig struct {
 	Settings func(channel string) QueueSettings
 	// DedupWindow is how long JetStream remembers a message id.
 	DedupWindow time.Duration
-	// Watermarks maps stream names to the highest sequence that may have been delivered before this start. Messages up
-	// to the watermark are flagged as redelivered. A queue without an entry uses its last sequence.
+	// Watermarks maps each stream's name to the highest sequence that may have been delivered before this start.
+	// Messages up to that sequence are flagged as redelivered. If a queue has no entry, all messages that it holds at
+	// startup are flagged.
 	Watermarks map[string]uint64
 	// CleanShutdown reports whether a clean shutdown saved the Watermarks. If CleanShutdown is false, all messages
 	// stored before this start are flagged as redelivered.
@@ -154,7 +156,8 @@ type Stats struct {
 	LateReplies uint64
 	// Undeliverable counts messages sent to reply addresses of this node that were already closed.
 	Undeliverable uint64
-	// GroupDrops counts topic messages that were lost because they were in flight to an x-group member when it left.
+	// GroupDrops counts topic messages that were lost because a member of a subscriber group (the x-group header)
+	// unsubscribed while NATS was delivering them to that member.
 	GroupDrops uint64
 	// DurableDrops counts topic messages that were removed from a full stream before all durable subscriptions had
 	// received them. All nodes watch the same stream, so their counts must not be added up.

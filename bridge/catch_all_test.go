@@ -16,8 +16,8 @@ import (
 // maxQuickOperationDuration is the time limit for an operation that must not wait for a pull request to expire.
 const maxQuickOperationDuration = 5 * time.Second
 
-// subscribeCatchAll subscribes a native client to ">", which matches every subject. JetStream discards a pull request
-// only when its reply subject has no subscriber, so the pull requests of stopped subscriptions now stay open.
+// subscribeCatchAll subscribes a native client to ">", which matches every subject. This keeps the pull requests of
+// stopped subscriptions open, because JetStream discards a pull request only when its reply subject has no subscriber.
 func (node *testNode) subscribeCatchAll() {
 	node.t.Helper()
 	sub, err := node.nc.SubscribeSync(">")
@@ -65,8 +65,9 @@ func TestReconnectWithCatchAll(t *testing.T) {
 	}
 }
 
-// TestExclusiveQueueFailoverWithCatchAll checks that an exclusive queue passes to the next subscription. A subscriber
-// to ">" keeps the stopped subscription's pull request open, so JetStream may select that request again.
+// TestExclusiveQueueFailoverWithCatchAll checks that the second subscription of an exclusive queue takes over when the
+// first one stops. A subscriber to ">" keeps the stopped subscription's pull request open, so JetStream may still send
+// messages to that request.
 func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
@@ -91,8 +92,8 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	}
 }
 
-// limitedConsumer is a fakeConsumer that rejects deliveries beyond a limit lower than its prefetch, like a subscription
-// whose connection buffer was filled by other subscriptions.
+// limitedConsumer is a fakeConsumer that accepts at most maxUnacked messages, although its prefetch is higher. It
+// simulates a subscription whose connection buffer was filled by other subscriptions.
 type limitedConsumer struct {
 	*fakeConsumer
 	maxUnacked int

@@ -39,7 +39,8 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 		return fmt.Errorf("bucket %s: %w", lockBucket, err)
 	}
 	select {
-	case b.lockSemaphore <- struct{}{}: // Goroutines of this node queue up here instead of polling the bucket.
+	// Only one goroutine of this node at a time polls the bucket for the lock. The others wait here.
+	case b.lockSemaphore <- struct{}{}:
 		defer func() { <-b.lockSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
@@ -53,7 +54,8 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 		return fmt.Errorf("lock %s: %w", key, cmp.Or(ctx.Err(), err))
 	}
 	defer func() {
-		ctx, cancel := b.Streams.WithTimeout(lockTTL) // Release the lock even if the caller's context has expired.
+		// Use a new context, so that the lock is released even if the caller's context has expired.
+		ctx, cancel := b.Streams.WithTimeout(lockTTL)
 		defer cancel()
 		if err := kv.Purge(ctx, key, jetstream.LastRevision(revision)); err != nil {
 			b.log.Debug("a lock was not given back, it ends by itself", "key", key, "err", err)

@@ -16,8 +16,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// byteLimitedReader is a fakeReader whose byte credit is computed by a function. It has no credit until start is
-// called, and wakes the subscription each time it is asked for credit.
+// byteLimitedReader is a fakeReader that calls byteCredit to decide how many bytes it accepts. It accepts no messages
+// until start is called. After that, each call of Credit also wakes the subscription.
 type byteLimitedReader struct {
 	*fakeReader
 	byteCredit func(delivered, outstanding int) (maxBytes int)
@@ -51,12 +51,14 @@ func (r *byteLimitedReader) start(s *stream.OrderedReader) {
 	s.Wake()
 }
 
-// storedSize returns the size that JetStream counts against a pull's byte limit for the first message on a subject.
-// Messages 2 to 9 have the same size if their bodies are equally long, because their sequences also have one digit.
+// storedSize returns the size of the first message on a subject, as JetStream counts it against the byte limit of a
+// pull request. The size includes the ack subject, which contains sequence numbers. The result therefore also holds for
+// equally long messages with sequences up to 9.
 func (node *testNode) storedSize(subject string) int {
 	node.t.Helper()
 	c, err := node.js.CreateConsumer(node.t.Context(), "STORE", jetstream.ConsumerConfig{
-		// The consumer's name counts towards a delivery's size, so it must be as long as a replay consumer's name.
+		// The consumer's name is part of the ack subject and so of the message size. Use a name of the same length as
+		// the names that replays use.
 		Name: strings.Repeat("x", 26), FilterSubject: subject, AckPolicy: jetstream.AckNonePolicy,
 	})
 	if err != nil {
@@ -69,10 +71,12 @@ func (node *testNode) storedSize(subject string) int {
 	return len(m.Subject()) + len(m.Reply()) + len(m.Data())
 }
 
-// TestReplayContinuesAfterOversizedMessage checks that a replay does not stall after a message that exceeds its byte
-// credit. The replay fetches that message with a pull request without a byte limit, and meanwhile cannot count the
-// bytes that its other pull requests use. JetStream silently ends a pull request whose byte limit is reached exactly.
-// The replay must not wait for such a request to time out.
+// TestReplayContinuesAfterOversizedMessage checks that a replay does not stall after a message that is larger than the
+// reader's byte limit.
+//
+// The replay fetches such a message with an unlimited pull request. During that time it cannot tell how many bytes its
+// other pull requests have left. JetStream ends a pull request without notice when its byte limit is reached exactly.
+// The replay must then send a new request instead of waiting for the old request to time out.
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)

@@ -39,7 +39,9 @@ const (
 	durableNameMetadataKey   = "natstomp_name"
 	startPositionMetadataKey = "natstomp_start"
 	selectorMetadataKey      = "natstomp_selector"
-	patternMetadataKey       = "natstomp_pattern" // the exchange binding's pattern, if narrower than the consumer's filter
+	// patternMetadataKey is the consumer metadata key for the routing key pattern of a subscription to an exchange
+	// (router.Route.Filter). The key is set only if the consumer's subject filter matches more than the pattern does.
+	patternMetadataKey = "natstomp_pattern"
 )
 
 // DurableID identifies a durable subscription by its owner and name.
@@ -48,8 +50,8 @@ type DurableID struct {
 	Identity string
 	// Name is the name that the client chose.
 	Name string
-	// Queue is true if the subscription implements the queue of a virtual topic. Such a subscription has no owner, and
-	// Name is the queue's channel.
+	// Queue is true if the subscription implements a consumer queue of an ActiveMQ-style virtual topic. Such a
+	// subscription has no owner, and Name is the queue's channel.
 	Queue bool
 }
 
@@ -64,12 +66,13 @@ func (id DurableID) consumerName() string {
 }
 
 // SubscribeDurable attaches r to a durable subscription on the route's channels, and creates the subscription if it
-// does not exist. Messages that the view's selector rejects are acked without being delivered.
+// does not exist. Messages that view.Selector rejects are acked without being delivered.
 //
 // If parentSubject is not empty, the subscription also receives the messages on that subject, such as "a" in addition
-// to "a.>". A later call with an empty parentSubject removes the extra subject. If start is nil, an existing
-// subscription may have any start position, and a new subscription gets the default. See SubscribeQueue for the other
-// parameters.
+// to "a.>". A later call with an empty parentSubject removes the extra subject.
+//
+// If start is nil, an existing subscription may have any start position, and a new subscription gets the default
+// position. See SubscribeQueue for the other parameters.
 func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
 	durable, err := b.ensureDurable(route, parentSubject, id, start, view.Selector.String())
 	if err != nil {
@@ -130,12 +133,14 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	}
 	err = b.storedTopics.ensureSubjects(filters, filtersChanged)
 	if errors.Is(err, ErrStreamOverlap) && isNew {
-		err = errors.Join(err, b.DeleteDurable(route, id)) // Delete the subscription, because its topic is not stored.
+		// Another stream prevents natstomp from storing the topic, so delete the subscription that was just created.
+		err = errors.Join(err, b.DeleteDurable(route, id))
 	}
 	return durable, err
 }
 
-// streamForDurable returns the stream that holds a durable subscription, or in which it should be created.
+// streamForDurable returns the stream that holds a durable subscription. For a new subscription, it returns the stream
+// in which to create the subscription.
 func (b *Bridge) streamForDurable(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
 	if route.Pattern == router.Events {
 		return b.storedTopics.streamForDurable(route, id, start)
@@ -252,8 +257,8 @@ func (b *Bridge) CheckDurable(route router.Route, id DurableID) error {
 	return id.checkConsumerMatches(cfg, route, nil)
 }
 
-// findDurable returns the stream name and consumer configuration of a durable subscription. It searches the streams
-// that can hold the route's pattern, or all streams if route is the zero value.
+// findDurable returns the stream name and consumer configuration of a durable subscription. It searches only the
+// streams that can store the route's kind of destination. If route is the zero value, it searches all streams.
 func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName string, cfg jetstream.ConsumerConfig, err error) {
 	candidateStreams := []string{durablesStream, topicsStream, storeStream}
 	switch {
@@ -310,7 +315,8 @@ func (b *Bridge) durableConfig(ctx context.Context, streamName string, id Durabl
 }
 
 // DeleteDurable deletes a durable subscription and its position. The route selects the streams to search. JetStream
-// notifies attached clients that have an open pull request; clients without credit notice within a few seconds.
+// immediately notifies the attached clients that have an open pull request. A client whose prefetch is used up has no
+// such request, and notices the deletion within a few seconds.
 func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 	streamName, _, err := b.findDurable(route, id)
 	if err != nil {

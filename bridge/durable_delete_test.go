@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// attachWithoutCredit attaches a consumer to a durable subscription and uses up its prefetch, so that it has no open
-// pull.
+// attachWithoutCredit attaches a consumer to a durable subscription and uses up the consumer's prefetch. The
+// subscription then has no open pull request through which JetStream could report its deletion.
 func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
 	node.t.Helper()
 	consumer := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
@@ -47,8 +47,8 @@ func (c *lossReportingConsumer) expectDurableLost(t *testing.T, s *stream.Subscr
 	}
 }
 
-// TestDurableDeletionReachesAllNodes checks that subscribers without credit on both nodes learn that their durable
-// subscription was deleted.
+// TestDurableDeletionReachesAllNodes checks that the subscribers on two nodes learn that their durable subscription was
+// deleted, even if they have used up their prefetch.
 func TestDurableDeletionReachesAllNodes(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -253,7 +253,9 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	node.mustSend("/topic-store/a", numberedBodies(0, 10)...)
 	consumer.expectBodies(t, numberedBodies(0, 6)...)
 	consumer.mu.Lock()
-	unacked := consumer.unacked // Unlike takeUnacked, this frees no credit, so no more messages are pulled.
+	// Read the unacked deliveries without calling takeUnacked, which would free the prefetch and let more messages
+	// arrive.
+	unacked := consumer.unacked
 	consumer.mu.Unlock()
 	ackResult := make(chan error, 1)
 	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { ackResult <- err })

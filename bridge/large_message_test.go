@@ -49,7 +49,7 @@ func (node *testNode) countPulls() (count func() int) {
 // message with a separate pull.
 func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	t.Parallel()
-	const maxPulls = 12 // a busy loop would send thousands
+	const maxPulls = 12 // a busy loop would send thousands of pull requests
 	node := newTestNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	for _, smallCount := range []int{1, 10, 33, 64, 90} {
@@ -64,7 +64,8 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// Wait until JetStream counts all messages as pending. Before that, it would deliver them one by one.
+		// Subscribe only after JetStream counts all messages as pending. Otherwise it would deliver them one by one
+		// instead of in a batch.
 		node.waitForPending(queue, uint64(smallCount)+2)
 		pullCount := node.countPulls()
 		consumer := newFakeConsumer(200)
@@ -112,9 +113,9 @@ func (c *trackingConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 	return c.fakeConsumer.DeliverQueue(tail, d)
 }
 
-// TestLargeMessageWithLaggingPendingCount checks that a subscription does not send pull requests in a busy loop while
-// JetStream has not yet counted a large new message as pending. In that state JetStream responds to a no-wait pull
-// request with "no messages", and to a pull request with a byte limit with "message too large".
+// TestLargeMessageWithLaggingPendingCount checks that a subscription does not send pull requests in a busy loop when
+// JetStream's responses contradict each other. That happens while a large new message is not yet counted as pending. A
+// no-wait pull request then gets "no messages", but a pull request with a byte limit gets "message too large".
 func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
@@ -144,7 +145,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 			response.Header.Set("Nats-Pending-Messages", "1")
 			response.Header.Set("Nats-Pending-Bytes", fmt.Sprint(maxPullBytes))
 		default:
-			// Forward the pull request to the real JetStream consumer. On a busy machine the request may time out.
+			// The pull request has no byte limit, so let the real JetStream consumer deliver the large message.
 			response = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + bridge.QueueStream("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
 		}
 		if err := node.nc.PublishMsg(response); err != nil {
@@ -173,8 +174,8 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	}
 }
 
-// TestLargeMessagesWithManyConsumersNeedFewPulls checks that there is no busy loop when a large message ends the pulls
-// of several subscriptions on one queue.
+// TestLargeMessagesWithManyConsumersNeedFewPulls checks that several subscriptions on one queue do not send pull
+// requests in a busy loop when messages exceed the byte limit of their requests.
 func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	t.Parallel()
 	const consumerCount, messageCount, maxPulls = 8, 40, 400
@@ -221,7 +222,7 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name         string
-		excessBytes  int // bytes above the pull's limit
+		excessBytes  int // bytes by which the messages exceed the pull request's byte limit
 		messageCount int // number of messages that fill the pull
 	}{
 		{"one short", -1, 1},
@@ -233,7 +234,8 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 			node := newTestNode(t, nil)
 			const queue = "/queue/exact"
 			route := node.route(queue, router.Send)
-			// JetStream also counts the subject and the reply subject of a delivery.
+			// JetStream counts a message's subject and reply subject towards the byte limit, so subtract them from the
+			// body size.
 			replyLength := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
 			size := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - replyLength
 			for range tt.messageCount {
@@ -274,9 +276,9 @@ func (c *fakeConsumer) deliverySize(subject string, i int) int {
 	return (&nats.Msg{Subject: subject, Reply: c.unacked[i].Reply, Data: make([]byte, c.unacked[i].Size)}).Size()
 }
 
-// TestPrefetchIsNeverExceeded checks that a subscription never has more unacked messages than its prefetch. The server
-// sends the status that ends a pull request after the request's last message. By then the subscription may have sent
-// the next pull request, and must not apply the status to that newer request.
+// TestPrefetchIsNeverExceeded checks that a subscription never has more unacked messages than its prefetch. JetStream
+// reports the end of a pull request with a status message, which may arrive after the subscription has sent its next
+// request. If the subscription took that status for the end of the newer request, it would pull too many messages.
 func TestPrefetchIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	const prefetch, ackedCount, remainingCount = 10, 20, 100
@@ -303,7 +305,8 @@ func TestPrefetchIsNeverExceeded(t *testing.T) {
 	}
 	secondSub := node.subscribe("/queue/fair", secondConsumer)
 	defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
-	for i := range remainingCount { // The second consumer must get all messages beyond the first one's prefetch.
+	// The first consumer has used up its prefetch, so the second consumer must get all remaining messages.
+	for i := range remainingCount {
 		select {
 		case <-secondConsumer.receivedFrames:
 		case <-time.After(poll.Timeout):

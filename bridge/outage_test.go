@@ -160,8 +160,8 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 	}
 }
 
-// TestConfirmationLost checks that a topic SEND whose flush gets no response is not confirmed, and is sent again after
-// the reconnect.
+// TestConfirmationLost breaks the connection before NATS has confirmed a SEND to a topic. The SEND must not complete
+// during the outage, and must be sent again after the reconnect.
 func TestConfirmationLost(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

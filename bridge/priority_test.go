@@ -97,8 +97,9 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 	sub.Stop(lowPriorityConsumer.takeUnacked)
 }
 
-// TestStoppedPrioritizedSubscriptionWithCatchAll checks that no message gets stuck in the pulls of a stopped
-// high-priority subscription. A subscriber to ">" keeps these pulls open, and JetStream serves them first.
+// TestStoppedPrioritizedSubscriptionWithCatchAll checks that messages are still delivered after a high-priority
+// subscription has stopped. A subscriber to ">" keeps that subscription's pull requests open, so JetStream sends the
+// messages to those requests first.
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const queue, messages = "/queue/wide", 50

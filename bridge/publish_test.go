@@ -85,12 +85,13 @@ func TestPubAckOfAnotherStreamIsIgnored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	info.Config.NoAck = true // The test sends the queue's PubAck itself.
+	info.Config.NoAck = true // JetStream sends no PubAck, so that the test can fake the responses.
 	if _, err := node.js.UpdateStream(t.Context(), info.Config); err != nil {
 		t.Fatal(err)
 	}
 	_, err = node.nc.Subscribe("stomp.>", func(m *nats.Msg) {
-		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`)) // If Respond fails, the SEND's result fails the test.
+		// Errors of Respond are ignored, because the test checks the result of the SEND.
+		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`))
 		_ = m.Respond([]byte(`{"error":{"description":"maximum bytes exceeded"},"stream":"` + info.Config.Name + `"}`))
 	})
 	if err = errors.Join(err, node.nc.Flush()); err != nil {

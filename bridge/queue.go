@@ -44,8 +44,8 @@ type queueManager struct {
 	ctx                 context.Context // cancelled when this node should stop deleting queues
 	stopDeletions       context.CancelFunc
 	activeDeletionCount atomic.Int64 // number of queues that this node is deleting
-	// evictionFailedAt is when an eviction last found no ordinary queue to delete, in Unix nanoseconds.
-	// dlqEvictionFailedAt is the same for dead-letter queues.
+	// evictionFailedAt is when this node last failed to make room under MaxQueues by deleting an empty ordinary queue,
+	// in Unix nanoseconds. dlqEvictionFailedAt is the same for dead-letter queues.
 	evictionFailedAt, dlqEvictionFailedAt atomic.Int64
 
 	mu              sync.Mutex
@@ -60,12 +60,13 @@ type queue struct {
 	consumer *stream.Consumer
 	settings QueueSettings
 	isReady  atomic.Bool // true if the queue's stream and consumer existed when last checked
-	// idle expiry that is stored in the stream's metadata or was requested by SUBSCRIBE; 0 means none
+	// requestedExpiryMillis is how long the queue may be unused before it is deleted, in milliseconds. The value comes
+	// from a SUBSCRIBE or from the stream's metadata. 0 means that no expiry was requested.
 	requestedExpiryMillis atomic.Int64
 
 	mu            sync.Mutex
-	unusedSince   time.Time // guarded by mu; the idle time that leads to expiry is counted from this time
-	lastUsedAt    time.Time // guarded by mu; the least recently used queue is evicted first
+	unusedSince   time.Time // guarded by mu; when the queue became idle; the expiry period starts at this time
+	lastUsedAt    time.Time // guarded by mu; at the queue limit, the least recently used empty queue is deleted
 	hadOtherUsers bool      // guarded by mu; true if other nodes or native clients used the queue when last checked
 }
 
@@ -171,7 +172,7 @@ func (qm *queueManager) ensureExists(q *queue) error {
 	}
 	_, err, _ := qm.creationGroup.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
 	if err != nil && !q.stream.IsKnown() && q.stream.Window.MarkDeletedIfUnused() {
-		qm.unregister(q) // The queue never existed, so it must not count towards the limit.
+		qm.unregister(q) // The queue was never created, so it must not count towards QueueConfig.MaxQueues.
 	}
 	return err
 }
@@ -224,8 +225,9 @@ func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Dura
 	}
 }
 
-// announceUse subscribes to the queue's usage subject, so that other nodes can see that this node uses the queue. For
-// this node's first subscription, announceUse also recreates the queue if another node has begun to delete it.
+// announceUse shows the other nodes that this node uses the queue, by subscribing to a NATS subject that they check
+// before they delete the queue. Another node may have begun the deletion just before. After subscribing, announceUse
+// therefore checks that the queue exists, and recreates it if necessary.
 func (qm *queueManager) announceUse(q *queue) error {
 	isFirstUse, err := qm.usageTracker.updateUsageSubscription(q)
 	if err != nil || !isFirstUse {
@@ -237,8 +239,9 @@ func (qm *queueManager) announceUse(q *queue) error {
 	return qm.b.Streams.Retry(q.stream.Ensure)
 }
 
-// applyAutoDelete writes the queue's AutoDelete duration into the stream's metadata as its idle expiry. It is called on
-// subscribing, because AutoDelete applies only to queues that have had a subscription.
+// applyAutoDelete makes the queue expire after it has been unused for QueueSettings.AutoDelete, by storing that
+// duration in the stream's metadata. It is called on SUBSCRIBE, because AutoDelete applies only to queues that have had
+// a subscription.
 func (qm *queueManager) applyAutoDelete(q *queue) error {
 	expiryMillis := q.settings.AutoDelete.Milliseconds()
 	if requestedMillis := q.requestedExpiryMillis.Load(); expiryMillis == 0 || requestedMillis > 0 && requestedMillis <= expiryMillis {

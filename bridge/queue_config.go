@@ -64,8 +64,8 @@ type QueueSettings struct {
 const (
 	// expiryMetadataKey is the stream metadata key that holds the queue's idle expiry in milliseconds.
 	expiryMetadataKey = "natstomp_expires"
-	// watermarkMetadataKey is the consumer metadata key for the highest sequence that an earlier consumer may have
-	// delivered. Messages up to that sequence are flagged as redelivered.
+	// watermarkMetadataKey is a key in the metadata of a queue's consumer. Its value is the highest sequence that a
+	// previous consumer of the queue may have delivered. Messages up to that sequence are flagged as redelivered.
 	watermarkMetadataKey = "natstomp_delivered"
 )
 
@@ -100,7 +100,7 @@ func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	return c
 }
 
-// loadExpiry sets the queue's requested expiry from the metadata of its stream.
+// loadExpiry reads from the stream's metadata how long the queue may be unused before it is deleted.
 func (q *queue) loadExpiry(metadata map[string]string) {
 	ms, err := strconv.ParseInt(metadata[expiryMetadataKey], 10, 64)
 	if err != nil || ms < 0 || ms > math.MaxInt64/int64(time.Millisecond) {

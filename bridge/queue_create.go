@@ -50,8 +50,8 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 		return nil, err
 	}
 	if qm.usageTracker.isDeleting(q.channel) {
-		// Do not create the stream yet. If nats-server is still deleting the old stream of the same name, it would lose
-		// the new stream's files.
+		// Another node is deleting the queue, so the caller must try again later. If a stream is created while
+		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
 		return nil, stream.ErrDeleting
 	}
 	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q))
@@ -65,8 +65,10 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 }
 
 // adoptStream prepares a stream for use as the queue. It checks that the stream is suitable, ensures that the consumer
-// exists, and enables the features that natstomp needs. The consumer is created before the stream is modified, because
-// creating it fails while another node is deleting the queue.
+// exists, and enables the features that natstomp needs.
+//
+// The order matters. Creating the consumer fails while another node is deleting the queue, so adoptStream then stops
+// before it modifies the stream.
 func (qm *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	existingConfig := info.Config
 	channel := existingConfig.Metadata[channelMetadataKey]
@@ -105,9 +107,9 @@ func (b *Bridge) enableStreamFeatures(ctx context.Context, cfg jetstream.StreamC
 	return nil
 }
 
-// ensureConsumer finds or creates the queue's durable consumer. An earlier consumer may have delivered any stored
-// message. A new consumer therefore records the stream's last sequence in its metadata. All nodes flag the messages up
-// to that sequence as redelivered.
+// ensureConsumer finds or creates the queue's durable consumer. If the consumer is missing but the stream has messages,
+// a previous consumer may already have delivered them. The new consumer therefore records the stream's last sequence in
+// its metadata, and all nodes flag the messages up to that sequence as redelivered.
 func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
@@ -117,8 +119,8 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 		}
 		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
 		if errors.Is(err, jetstream.ErrConsumerExists) || stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted) {
-			// The consumer could not be created, because another node has either locked the queue for deletion or
-			// created the consumer first.
+			// Another node has either locked the queue for deletion or created the consumer first. In both cases,
+			// ErrDeleting makes the caller try again.
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}
 	}

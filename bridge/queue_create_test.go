@@ -54,7 +54,7 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 	if got := queueMaxBytes(t, nodes[0], "a"); got != maxBytes {
 		t.Errorf("the size of the queue: got %d, want the first one's %d", got, maxBytes)
 	}
-	// A node that starts later discovers the queues and does not change them either.
+	// A node that starts later must discover the existing queues and leave their settings unchanged.
 	newlyStartedNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 5 })
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		if err := newlyStartedNode.send("/queue/"+name, "y"); err != nil {
@@ -238,7 +238,8 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 2 {
-			// Wait for the new consumer. A message stored before it is created would be flagged as redelivered.
+			// Wait until the bridge has recreated the queue's JetStream consumer. A message stored before then would be
+			// flagged as redelivered.
 			node.waitForOpenPulls("again", 1)
 		}
 		if err := node.send("/queue/again", strconv.Itoa(i)); err != nil {

@@ -104,8 +104,9 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	}
 }
 
-// TestSteadyDelayedSendsDoNotStarveDueMessages checks that due messages arrive during a steady flow of delayed ones.
-// JetStream checks for due messages only some time after the last nack with a delay.
+// TestSteadyDelayedSendsDoNotStarveDueMessages checks that a delayed message arrives when it is due, even while new
+// delayed messages keep arriving. The bridge postpones each early message by nacking it with a delay. JetStream looks
+// for due messages only some time after the latest such nack, so constant nacks could block delivery.
 func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

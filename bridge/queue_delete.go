@@ -19,10 +19,11 @@ import (
 const (
 	// defaultExpiryInterval is the default of Config.ExpiryInterval.
 	defaultExpiryInterval = time.Second
-	// usageNoticesPerExpiryPeriod is how many times per expiry period a node announces that it uses a queue.
+	// usageNoticesPerExpiryPeriod is how often a node tells the other nodes that it still uses a queue. For a queue
+	// that expires after 20 idle minutes, the node sends one notice a minute.
 	usageNoticesPerExpiryPeriod = 20
-	// discoveryInterval is how often a node lists the queues on NATS. The node can then expire queues whose creating
-	// node has crashed.
+	// discoveryInterval is how often a node lists the queues on NATS to learn of queues that other nodes created. The
+	// node can then delete those queues when they expire, even if their creator has crashed.
 	discoveryInterval = time.Minute
 	// deletionTimeout is how long the deletion of a queue may take. deletionLockTTL is how long the server keeps the
 	// deletion lock of a node that has crashed.
@@ -34,8 +35,8 @@ const (
 	// subjectRemovalDelay is how long to wait after removing a stream's subject. The delay lets the server store a
 	// message that it accepted just before the removal.
 	subjectRemovalDelay = 100 * time.Millisecond
-	// evictionRetryDelay is how long a node waits before it searches again for an empty queue to delete, after a search
-	// at the queue limit found none.
+	// evictionRetryDelay applies when the queue limit is reached and no empty queue could be deleted to make room. The
+	// node waits this long before it searches for an empty queue again.
 	evictionRetryDelay = time.Second
 )
 
@@ -81,7 +82,7 @@ func (qm *queueManager) runExpiryLoop() {
 		forEachParallel(expiredQueues, func(q *queue) {
 			idleExpiry := q.idleExpiry()
 			if idleExpiry == 0 {
-				return // The queue's expiry was removed in the meantime.
+				return // The queue no longer has an expiry, so it must not be deleted.
 			}
 			switch err := qm.deleteUnused(q, false, idleExpiry); {
 			case err == nil:
@@ -96,25 +97,26 @@ func (qm *queueManager) runExpiryLoop() {
 	}
 }
 
-// announceUsedQueues tells the other nodes which queues with an expiry this node is using. If this node crashes, the
-// others then know roughly when each queue was last used. tick counts the rounds of the expiry loop, and is used to
-// space out the notices.
+// announceUsedQueues tells the other nodes which expiring queues this node is using. If this node crashes, the other
+// nodes then know roughly when each queue was last used. tick counts the rounds of runExpiryLoop; a queue with a long
+// expiry is announced only in some rounds.
 func (qm *queueManager) announceUsedQueues(tick int) {
 	if !qm.b.cfg.Broker.External() {
-		return // Notices are unnecessary: if this node crashes, its embedded NATS server stops too.
+		return // With an embedded NATS server, no other node outlives a crash of this node, so no notices are needed.
 	}
 	for _, q := range qm.knownQueues() {
 		idleExpiry := q.idleExpiry()
 		ticksPerNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
 		if idleExpiry > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
-			// A failed notice is harmless. It fails when NATS is unavailable, and then no node can delete the queue.
+			// The error can be ignored. Publishing fails when NATS is unavailable, and without NATS no other node can
+			// delete the queue.
 			_ = qm.usageTracker.publishNotice(noticeUsed, q.channel)
 		}
 	}
 }
 
-// evictQueue deletes the least recently used empty queue to make room for the channel's queue. It reports whether the
-// caller should check the limit again.
+// evictQueue is called when the queue limit is reached. It deletes the least recently used empty queue to make room for
+// the channel's queue. It returns true if there may be room now.
 func (qm *queueManager) evictQueue(channel string) bool {
 	lastFailureTime := &qm.evictionFailedAt
 	if isDeadLetterChannel(channel) {
@@ -137,7 +139,8 @@ func (qm *queueManager) evictQueue(channel string) bool {
 			break
 		}
 	}
-	if hasConcurrentDeletion { // Deleting another queue makes room under the limit, so check again shortly.
+	// Another goroutine was deleting a queue, which may also make room. Let the caller check the limit again shortly.
+	if hasConcurrentDeletion {
 		qm.b.Streams.Sleep(deletionPollInterval)
 		return true
 	}
@@ -154,8 +157,8 @@ func (q *queue) lastUseTime() time.Time {
 // deleteUnused deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the queue
 // is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
 //
-// SENDs and SUBSCRIBEs that arrive during the deletion wait, and then recreate the queue. On this node they block on
-// the stream's Window. On other nodes they wait until the deletion lock is released.
+// SENDs and SUBSCRIBEs that arrive on any node during the deletion wait for it to finish, and then recreate the queue.
+// On this node, q.stream.Window blocks them. On other nodes, the lock taken by lockForDeletion blocks them.
 func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	err := qm.checkDeletable(q, onlyIfEmpty, expectedExpiry)
 	switch {
@@ -176,7 +179,8 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry 
 	defer qm.activeDeletionCount.Add(-1)
 	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
 	q.stream.Window.Open()
-	if unlock != nil { // Unlocking is slow, so it comes after Window.Open has let this node's SENDs resume.
+	// Releasing the deletion lock is slow. It is done last, so that it does not delay this node's blocked SENDs.
+	if unlock != nil {
 		unlock()
 	}
 	return err
@@ -207,7 +211,8 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 	return nil, qm.deleteStream(ctx, q)
 }
 
-// checkDeletable returns nil if the queue appears to be unused. It takes no lock, so the caller must check again.
+// checkDeletable returns nil if the queue appears to be unused. A client can start to use the queue at any time, so the
+// caller must check again after locking the queue for deletion.
 func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
@@ -222,7 +227,8 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	if info.Config.Metadata[channelMetadataKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
-	// Reload the expiry, because the cached value may come from a failed SUBSCRIBE or an earlier queue of this name.
+	// Take the queue's expiry from the stream's metadata. The value in memory may be wrong: it can be left over from a
+	// failed SUBSCRIBE, or from a deleted queue of the same name.
 	q.loadExpiry(info.Config.Metadata)
 	if !onlyIfEmpty && (q.idleExpiry() != expectedExpiry || time.Since(info.Created) < expectedExpiry) {
 		return ErrInUse // The expiry has changed, or the queue was recreated less than one expiry period ago.
@@ -239,7 +245,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 		q.recordOtherUsers(true)
 		return ErrInUse
 	case !onlyIfEmpty && q.recordOtherUsers(false):
-		return ErrInUse // The previous check found users, which may only be briefly disconnected.
+		return ErrInUse // The queue had users at the previous check. They may be reconnecting, so do not delete it yet.
 	case q.recordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
 		return ErrInUse
 	}
@@ -259,8 +265,8 @@ func (q *queue) recordOtherUsers(hasOtherUsers bool) (hadOtherUsers bool) {
 	return hadOtherUsers
 }
 
-// recordLastDelivery records the time of the consumer's last delivery, which may have gone to a native client. It
-// reports whether that time is later than the last use known so far.
+// recordLastDelivery counts the queue's latest delivery as a use of the queue, because a native client may have
+// received that message. It reports whether deliveredAt is later than the last use that this node knew of.
 func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -271,9 +277,9 @@ func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
 	return true
 }
 
-// lockForDeletion keeps all other nodes from using or deleting the queue. It replaces the durable consumer with a
-// temporary consumer of all subjects. That consumer acts as a lock, because JetStream allows no overlapping consumers
-// on a work queue. The unlock function restores the durable consumer.
+// lockForDeletion keeps all other nodes from using or deleting the queue. It replaces the queue's durable consumer with
+// a temporary consumer of all subjects. JetStream allows no overlapping consumers on a work queue, so no node can
+// create a consumer while the temporary consumer exists. The unlock function restores the durable consumer.
 func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock func(), err error) {
 	err = qm.b.cfg.Broker.JS.DeleteConsumer(ctx, q.stream.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
@@ -298,9 +304,11 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 	return unlock, err
 }
 
-// removeSubjectIfEmpty removes the subject from the stream of a queue that is locked for deletion, so that no more
-// messages can arrive. It returns nil only if the stream is still empty afterwards. To verify this, it publishes a
-// placeholder message that JetStream accepts only if no other message was stored in the meantime.
+// removeSubjectIfEmpty stops an empty queue from accepting messages, by removing the queue's subject from its stream.
+// The queue must be locked for deletion.
+//
+// The result is nil only if the stream is still empty afterwards. To verify that, removeSubjectIfEmpty publishes a
+// placeholder message, which JetStream accepts only if the stream's last sequence has not changed.
 //
 // If the deletion is abandoned, the node that recreates the consumer restores the subject.
 func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) error {
@@ -330,8 +338,9 @@ func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) erro
 	return err
 }
 
-// deleteStream deletes the stream of a queue that is locked for deletion. It does not retry. The first attempt may have
-// removed the lock together with the stream, so a retry could delete a recreated queue.
+// deleteStream deletes the stream of a queue that is locked for deletion. It does not retry after an error, because the
+// failed attempt may have deleted the stream and thereby released the lock. Another node could then recreate the queue,
+// and a retry would delete the new queue.
 func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 	if err := qm.usageTracker.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
 		return err

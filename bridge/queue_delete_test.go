@@ -94,8 +94,8 @@ func TestEagerDeletion(t *testing.T) {
 func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queueCount = 4
-	// Most attempts to delete a queue fail because it is in use. The test therefore runs more than minRounds rounds if
-	// no queue has been deleted yet.
+	// The test needs at least one successful deletion, but most attempts fail because the queue is in use. It therefore
+	// continues after minRounds, up to maxRounds, until a queue has been deleted.
 	const minRounds, maxRounds = 60, 300
 	deletionCount := func() (total uint64) {
 		for _, node := range nodes {
@@ -406,8 +406,9 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	}
 }
 
-// TestUnresponsiveUserProtectsQueue checks that a queue is not deleted while a paused node still announces its use
-// through a NATS subscription. A wildcard subscriber that matches the same subject must not prevent the deletion.
+// TestUnresponsiveUserProtectsQueue simulates a paused node, which is subscribed to a queue's usage subject but does
+// not respond to requests. The queue must not be deleted. An unrelated wildcard subscriber that matches the same
+// subject must not protect the queue.
 func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

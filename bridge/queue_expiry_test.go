@@ -12,8 +12,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestRecreatedQueueDoesNotInheritExpiry checks that a node does not apply the cached expiry of a queue to a
-// replacement of the same name that has no expiry.
+// TestRecreatedQueueDoesNotInheritExpiry checks that a node does not delete a queue because of an outdated expiry that
+// it has cached. The test removes the expiry from the stream's metadata, as if the queue had been recreated without an
+// expiry.
 func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -35,8 +36,8 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	}
 }
 
-// TestExpiryCountsFromNodeCrash checks that the expiry period of a queue starts when the node with its only
-// subscription is lost, even if that subscription had been idle for a long time.
+// TestExpiryCountsFromNodeCrash simulates a crash of the node that has a queue's only subscription. The queue's expiry
+// period must start at the crash, even if the subscription had been idle for a long time.
 func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -60,8 +61,9 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	sub.Stop(consumer.takeUnacked)
 }
 
-// TestDeadLetterQueuesHaveSeparateLimit checks that a client that rejects messages of many topics can neither create
-// unlimited dead-letter queues nor prevent the creation of ordinary queues.
+// TestDeadLetterQueuesHaveSeparateLimit checks that MaxQueues applies separately to dead-letter queues and ordinary
+// queues. A client that rejects messages of many topics reaches the limit for dead-letter queues. Ordinary queues can
+// still be created afterwards.
 func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 2 })
@@ -82,8 +84,8 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	// Creating this queue must evict /queue/empty. The earlier failure to evict a dead-letter queue must not prevent
-	// the eviction of an ordinary queue.
+	// The limit is reached, so creating this queue must delete /queue/empty. That must work although the bridge has
+	// just failed to make room for a dead-letter queue.
 	node.mustSend("/queue/invoices", "1")
 	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)

@@ -73,8 +73,8 @@ func TestRemovedSubjectIsRestoredExternal(t *testing.T) {
 	}
 }
 
-// TestHalfDeletedQueueIsEvicted checks that a queue can be evicted after a node crashed while deleting it, having
-// removed its subject.
+// TestHalfDeletedQueueIsEvicted simulates a node that crashed while deleting a queue, after removing the subject from
+// the queue's stream. At the queue limit, that queue must still be deleted to make room for a new queue.
 func TestHalfDeletedQueueIsEvicted(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -122,8 +122,8 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 	}
 }
 
-// TestQueueOfCrashedNodeExpires checks that a node that never used a queue deletes it after the node with its last
-// subscription has crashed.
+// TestQueueOfCrashedNodeExpires crashes the only node that uses a queue. Another node must delete the queue when it
+// expires, although that node has never used the queue.
 func TestQueueOfCrashedNodeExpires(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -138,8 +138,8 @@ func TestQueueOfCrashedNodeExpires(t *testing.T) {
 	sub.Stop(consumer.takeUnacked)
 }
 
-// TestDedupDuringOutage checks that duplicates are skipped and other messages are stored once when PubAcks of messages
-// and batches are lost.
+// TestDedupDuringOutage checks deduplication when PubAcks are lost and the bridge resends single messages and batches.
+// Duplicates must be skipped, and all other messages must be stored exactly once.
 func TestDedupDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -196,8 +196,8 @@ func TestDedupDuringOutage(t *testing.T) {
 	}
 }
 
-// TestDelayDuringOutage checks that delayed messages sent during an outage or with lost PubAcks arrive once and not
-// early.
+// TestDelayDuringOutage sends delayed messages during an outage and while PubAcks are being lost. Each message must
+// arrive exactly once, and not before it is due.
 func TestDelayDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

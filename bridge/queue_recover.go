@@ -71,8 +71,8 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 	return nil
 }
 
-// listStreams returns the streams on NATS. It collects the whole list first, because slow processing between pages
-// could exceed the timeout of the listing. On an error it also returns the streams listed so far.
+// listStreams returns the streams on NATS. It reads the whole list before it returns, so that the caller's work on each
+// stream does not count towards listTimeout. On an error it also returns the streams listed so far.
 func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -95,7 +95,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 	}
 	route, err := qm.b.cfg.Router.Parse("/queue/"+channel, router.Send)
 	if err != nil || QueueStream(channel) != streamConfig.Name {
-		return nil, false // The stream is a renamed copy of a queue's stream.
+		return nil, false // The stream has a queue's metadata, but not that queue's stream name.
 	}
 	q := qm.newQueue(channel, route.Subject)
 	q.stream.SetCreated(info)
@@ -168,8 +168,8 @@ func (qm *queueManager) discoverQueues(ctx context.Context) error {
 	return err
 }
 
-// forEachParallel calls f for each item, with a bounded number of calls running at once. Each call waits for NATS, and
-// there may be thousands of queues.
+// forEachParallel calls f for each item, with a bounded number of calls running at once. It speeds up operations that
+// send a NATS request for each of possibly thousands of queues.
 func forEachParallel[T any](items []T, f func(T)) {
 	const maxParallel = 32
 	var group errgroup.Group
@@ -180,7 +180,7 @@ func forEachParallel[T any](items []T, f func(T)) {
 			return nil
 		})
 	}
-	_ = group.Wait() // The functions return no errors.
+	_ = group.Wait() // Wait cannot fail, because every goroutine of the group returns nil.
 }
 
 // restoreWatermarks sets each stream's watermark, the highest sequence that may have been delivered before this start.
@@ -210,15 +210,16 @@ func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 	return err == nil && info.Config.Storage == jetstream.MemoryStorage
 }
 
-// collectWatermarks pauses all queues and returns each stream's watermark, the highest sequence that may have been
-// delivered.
+// collectWatermarks is called at shutdown. It pauses all queues and returns each stream's watermark, which is the
+// highest sequence that may have been delivered.
 //
-// A queue whose watermark is unknown is omitted, so the next start flags all its messages as redelivered. Other streams
-// keep their old watermark until all their consumers have read past it. After that they are omitted.
+// A queue whose watermark is unknown is omitted, so the next start flags all its messages as redelivered. A stream that
+// is not a queue keeps its previous watermark, and is omitted once all its consumers have read past that sequence.
 func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	watermarks := b.Streams.Watermarks()
 	if len(watermarks) == 0 && len(b.cfg.Queues.Watermarks) > 0 && b.cfg.Queues.CleanShutdown {
-		watermarks = maps.Clone(b.cfg.Queues.Watermarks) // Startup was aborted before it restored the watermarks.
+		// The watermarks were never restored because startup was aborted. Save the previous run's values again.
+		watermarks = maps.Clone(b.cfg.Queues.Watermarks)
 	}
 	var mu sync.Mutex // guards watermarks
 	updateWatermark := func(name string, watermark uint64, shouldSave bool) {
@@ -241,8 +242,8 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	return watermarks
 }
 
-// hasConsumerBelowWatermark reports whether a consumer of the stream still has to receive messages up to the sequence
-// given as watermark. It also returns true if the consumers cannot be listed.
+// hasConsumerBelowWatermark reports whether some consumer of the stream has pending messages and has not yet reached
+// the sequence watermark. It also returns true if the consumers cannot be listed.
 func (b *Bridge) hasConsumerBelowWatermark(ctx context.Context, streamName string, watermark uint64) (isAnyConsumerBehind bool) {
 	err := b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
 		isAnyConsumerBehind = isAnyConsumerBehind || info.Delivered.Stream < watermark && info.NumPending > 0

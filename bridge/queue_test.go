@@ -132,7 +132,7 @@ func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	largeBody := strings.Repeat("x", 3<<19) // Above a pull's byte limit, but below max_payload.
+	largeBody := strings.Repeat("x", 3<<19) // Larger than the byte limit of a pull request, but below max_payload.
 	for _, body := range []string{"before", largeBody, "after"} {
 		if err := node.send("/queue/large", body); err != nil {
 			t.Fatal(err)
@@ -310,9 +310,8 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 	}
 }
 
-// TestStreamDeletedWhileSending checks that no SEND fails when a queue's stream is deleted while messages are in
-// flight, although JetStream drops some without a response. Messages sent after the deletion must arrive once and in
-// order.
+// TestStreamDeletedWhileSending deletes a queue's stream while messages are in flight. JetStream then drops some
+// messages without a response, but no SEND may fail. Messages sent after the deletion must arrive once and in order.
 func TestStreamDeletedWhileSending(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -18,14 +18,14 @@ const (
 	usageSubjectPrefix = "_natstomp.users."
 	// noticeSubjectPrefix is the prefix of the subjects on which nodes notify each other about queues.
 	noticeSubjectPrefix = "_natstomp.queue."
-	noticeUsed          = "used"     // the sender had a subscription on the queue until now
-	noticeDeleting      = "deleting" // the sender is about to delete the queue's stream
-	noticeDeleted       = "deleted"  // the sender has finished or abandoned the deletion
+	noticeUsed          = "used"     // the sending node had a subscription on the queue until now
+	noticeDeleting      = "deleting" // the sending node is about to delete the queue's stream
+	noticeDeleted       = "deleted"  // the sending node has finished or abandoned deleting the queue
 	// nodeHeader identifies the node that sent a notice.
 	nodeHeader = "Natstomp-Node"
-	// usageResponseTimeout is how long to wait for another node to respond that it uses a queue. Without a response,
-	// the queue is deleted with its messages. shortUsageResponseTimeout applies instead if the queue is empty, or if
-	// the question is repeated just before the deletion.
+	// Before a node deletes a queue, it asks whether other nodes use the queue. usageResponseTimeout is how long it
+	// waits for a response. shortUsageResponseTimeout applies instead if the queue is empty, and when the node asks a
+	// second time just before the deletion.
 	usageResponseTimeout, shortUsageResponseTimeout = 3 * time.Second, 500 * time.Millisecond
 )
 
@@ -75,8 +75,9 @@ func (u *usageTracker) handleNotice(notice string, payload []byte) {
 		u.deletionStartTimes[channel] = time.Now()
 		u.mu.Unlock()
 	case noticeDeleted:
-		// Mark the local queue as deleted before isDeleting starts to return false. Otherwise a goroutine that waits to
-		// recreate the queue could assume that the old stream still exists.
+		// Mark this node's queue object as deleted before removing the entry from deletionStartTimes. Removing the
+		// entry releases the goroutines that wait to recreate the queue, and they must not assume that the old stream
+		// still exists.
 		u.b.queues.handleRemoteDeletion(channel)
 		u.mu.Lock()
 		delete(u.deletionStartTimes, channel)
@@ -94,11 +95,13 @@ func (u *usageTracker) isDeleting(channel string) bool {
 	return ok && time.Since(startedAt) < deletionTimeout
 }
 
-// waitForNotices returns once this node has processed all notices that the server received before the call.
+// waitForNotices waits until this node has processed all pending notices from other nodes about used and deleted
+// queues. A notice is pending if the NATS server received it before the call.
 func (u *usageTracker) waitForNotices() error {
 	err := u.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
 	for err == nil {
-		pendingCount, _, _ := u.noticeSub.Pending() // An error here also makes the call of Delivered fail.
+		// The error of Pending is ignored, because Delivered returns an error in the same cases.
+		pendingCount, _, _ := u.noticeSub.Pending()
 		deliveredCount, subErr := u.noticeSub.Delivered()
 		if pendingCount == 0 && u.handledNoticeCount.Load() >= deliveredCount || subErr != nil {
 			return subErr
@@ -131,8 +134,9 @@ func (u *usageTracker) stop() {
 	}
 }
 
-// updateUsageSubscription subscribes to the queue's usage subject if this node has subscriptions on the queue, and
-// unsubscribes otherwise. It reports whether this call created the NATS subscription.
+// updateUsageSubscription maintains the NATS subscription that shows other nodes that this node uses the queue. It
+// subscribes if the queue has local subscribers, and unsubscribes if it has none. It reports whether this call created
+// the NATS subscription.
 func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err error) {
 	for {
 		u.mu.Lock()
@@ -169,13 +173,14 @@ func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err
 
 // isInUse reports whether any node has subscriptions on the queue.
 //
-// Normally any NATS subscriber to the queue's usage subject counts as a user. A paused node therefore protects the
-// queue's messages until NATS closes its connection. In two cases a node must instead respond within the timeout:
+// A node that uses a queue subscribes to a NATS subject for that queue (see usageSubjectPrefix). Normally isInUse only
+// checks whether that subject has a subscriber. A paused node therefore protects the queue's messages until NATS closes
+// its connection. In two cases, isInUse instead sends a request and requires a response within the timeout:
 //   - onlyIfEmpty is set, so the deletion cannot lose messages.
-//   - A wildcard subscriber covers all usage subjects, so the presence of a subscriber proves nothing.
+//   - A wildcard subscriber matches the subjects of all queues, so the presence of a subscriber proves nothing.
 func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
 	if !onlyIfEmpty {
-		// Only a wildcard can match this unused subject.
+		// No node subscribes to the subject that ends in "nobody", so any subscriber to it must be using a wildcard.
 		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + "nobody")
 		if err != nil {
 			return true

@@ -57,7 +57,8 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	const queue = "/queue/counted"
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
-	for _, node := range []*testNode{nodeA, nodeB} { // The nodes take turns, so that only nodeA creates the queue.
+	// Register the queue on one node after the other, so that nodeA creates it and nodeB finds it.
+	for _, node := range []*testNode{nodeA, nodeB} {
 		if err := node.EnsureQueue(node.route(queue, router.Send), false); err != nil {
 			t.Fatal(err)
 		}
@@ -77,8 +78,8 @@ func TestEveryDeliveryCounts(t *testing.T) {
 }
 
 // TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription although stopped
-// subscriptions still have open pull requests. A subscriber to ">" keeps those requests open. Each of them receives the
-// message, and the bridge requeues it at once.
+// subscriptions still have open pull requests. A subscriber to ">" keeps those requests open. JetStream sends the
+// message to each old request in turn, and the bridge must requeue it each time.
 func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	t.Parallel()
 	const queue = "/queue/linger"

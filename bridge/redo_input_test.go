@@ -65,8 +65,9 @@ func (node *testNode) queueLength(channel string) uint64 {
 	return info.State.Subjects["stomp.queue."+channel]
 }
 
-// commitWithoutAck leaves a redo record whose ack never reaches the consumer. The altered ack subject still identifies
-// the delivery, but has extra tokens that the server does not subscribe to.
+// commitWithoutAck commits a transaction as if the node had crashed before acking d. The redo record remains, and the
+// message stays unacked. To lose the ack, it inserts extra tokens into the ack subject, so that JetStream does not
+// receive the ack.
 func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 	node.t.Helper()
 	d.Reply = strings.Replace(d.Reply, "$JS.ACK.", "$JS.ACK.elsewhere.none.", 1)
@@ -157,8 +158,9 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	}
 }
 
-// TestRedoAcksInputsThatTheConsumerForgot checks that recovery applies the acks of a redo record, although the server
-// crashed before saving that it had delivered those messages.
+// TestRedoAcksInputsThatTheConsumerForgot simulates a server crash in which a JetStream consumer forgets which messages
+// it has delivered. Recovery must still ack the messages that a committed transaction acked, so that they are not
+// delivered again.
 func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -184,9 +186,10 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	c.expectBodies(t, append(bodies[:70:70], bodies[80:]...)...)
 }
 
-// TestUnreachableInputKeepsItsRecord checks that a redo record remains if recovery cannot apply the record's ack. A
-// second transaction that acks the same message must be rejected. The ack fails because the consumer has lost its
-// delivery state and allows only one unacked message.
+// TestUnreachableInputKeepsItsRecord checks that a transaction's redo record remains if recovery cannot ack the message
+// that the transaction consumed. A second transaction that acks the same message must be rejected. To make the ack
+// fail, the test resets the JetStream consumer and limits it to one unacked message, so that it cannot deliver the
+// message again.
 func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -216,7 +219,8 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 }
 
 // TestUnsyncedRecordDoesNotAckInput checks that a transaction's ack is not applied if its redo record could not be
-// synced to disk. The server still returns the record, but the record may be gone after a restart.
+// synced to disk. The record can still be read from the server, but recovery must not rely on it, because it may be
+// gone after a restart.
 func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	t.Parallel()
 	cfg := config.DefaultNATS()
@@ -238,14 +242,14 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
-	// Simulate a disk error by adding a symlink to the null device to the stream's block files. Calling fsync on that
-	// device fails.
+	// Simulate a disk error by adding a block file that is a symlink to the null device. Calling fsync on that file
+	// fails.
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
 	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
-	// Commit must fail with ErrStore, and also with ErrInDoubt if it wrote a redo record. No record is written if the
-	// periodic disk sync failed before the commit.
+	// Commit must fail with ErrStore. If it has written a redo record, the error must also wrap ErrInDoubt. Commit
+	// writes no record if the background disk sync has already failed.
 	if wasRecordWritten := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || wasRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
@@ -254,8 +258,9 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	}
 }
 
-// TestAgedOutOutputIsNotStoredAgain checks that recovery does not store a transaction's SEND again after the queue's
-// maximum age has removed both the message and the marker that prevents duplicates.
+// TestAgedOutOutputIsNotStoredAgain checks that recovery does not repeat a transaction's SEND after the message has
+// reached the queue's maximum age. By then JetStream has also removed the internal message that would identify a second
+// copy as a duplicate.
 func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -271,8 +276,9 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	}
 }
 
-// TestTransactionIDsLeaveSpaceForRecords checks that transactions without an id, such as dead-lettering, still succeed
-// when the redo stream has no space for more transaction ids.
+// TestTransactionIDsLeaveSpaceForRecords fills the part of the redo stream that is available for remembering
+// transaction ids. A further transaction with an id must fail. A transaction without an id, as used for dead-lettering,
+// must still succeed.
 func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)

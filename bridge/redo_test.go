@@ -27,7 +27,8 @@ func (node *testNode) newRedo(log *logBuffer) *redo.Log {
 	return r
 }
 
-// slowPullConn is a connection to NATS that delays pull requests for longer than nats.go waits for them.
+// slowPullConn is a connection to NATS that delays each pull request by 1.5 s, which is longer than nats.go waits for
+// the response.
 type slowPullConn struct {
 	provider nats.InProcessConnProvider
 	net.Conn
@@ -59,9 +60,9 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	}
 }
 
-// TestRedriveUnderEachPolicy checks, for each queue sharing policy, a redrive of more dead letters than one pull
-// request fetches. The dead-letter stream also holds an internal deduplication message, which is never delivered. The
-// last pull request therefore returns no message.
+// TestRedriveUnderEachPolicy checks that a redrive moves all messages out of a dead-letter queue, for shared, exclusive
+// and prioritized queues. The queue holds more messages than one pull request fetches. Its stream also holds an
+// internal message that is never delivered, so the redrive must cope with a last pull request that returns no message.
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -85,8 +86,8 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 	}
 }
 
-// TestRedriveWithMaxAckPending checks a redrive from a consumer that limits unacked messages. At that limit JetStream
-// leaves even a no-wait pull open.
+// TestRedriveWithMaxAckPending checks that a redrive moves all messages although the dead-letter queue's consumer
+// limits the number of unacked messages. At that limit, JetStream does not respond even to a no-wait pull request.
 func TestRedriveWithMaxAckPending(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -279,8 +279,9 @@ func TestStoppingReplayDeletesConsumer(t *testing.T) {
 	poll.True(t, "the consumer is deleted", func() bool { return len(node.storeConsumerNames()) == 0 })
 }
 
-// TestReplayFromNewMissesNoMessage checks that a message published over another connection right after the SUBSCRIBE is
-// delivered, even if the consumer is deleted before the first message.
+// TestReplayFromNewMissesNoMessage checks that a replay of new messages receives a message that another connection
+// publishes right after the SUBSCRIBE. This must also hold if the replay's JetStream consumer is deleted before the
+// message is published.
 func TestReplayFromNewMissesNoMessage(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -322,7 +323,8 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 			}
 		}
 		receive(10 * tensBeforeLoss)
-		// Send new messages to two channels. The replay may not yet have delivered any message of one of them.
+		// Send new messages to the first and the last channel. At this point the replay has not yet delivered the last
+		// channel's older message.
 		for _, suffix := range []string{"a", "b"} {
 			node.mustSend("/topic-store/c/0", "0-"+suffix)
 			node.mustSend("/topic-store/c/39", "39-"+suffix)

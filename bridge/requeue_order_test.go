@@ -8,8 +8,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// TestRequeuedLargeMessagesKeepOrder checks that requeued messages are redelivered in order although they exceed a
-// pull's byte limit. JetStream moves a requeued message that does not fit into a pull behind the others.
+// TestRequeuedLargeMessagesKeepOrder checks that large requeued messages are redelivered in order. The order is at risk
+// when a requeued message exceeds the byte limit of a pull request, because JetStream then moves it behind the other
+// requeued messages.
 func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

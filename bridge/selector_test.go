@@ -74,7 +74,8 @@ func TestSelectorIsEvaluatedOnce(t *testing.T) {
 	receivers := node.subscribeMany("/topic/once", 60, "n > 1", "n > 2")
 	m := &nats.Msg{Subject: "once", Header: nats.Header{"n": {"2"}}}
 	for _, receiver := range receivers {
-		receiver.onDelivery = func() { delete(m.Header, "n") } // Evaluating the selector again would now fail.
+		// The first delivery removes the header, so a second evaluation of the selector would reject the message.
+		receiver.onDelivery = func() { delete(m.Header, "n") }
 	}
 	node.Dispatch(m)
 	for i, receiver := range receivers {

@@ -46,7 +46,7 @@ type SendOptions struct {
 	// DedupID, if not empty, identifies the message. Messages with the same Identity, channel and DedupID are stored
 	// once.
 	DedupID string
-	// Identity is the sender's identity, which scopes DedupID.
+	// Identity identifies the sender. Messages of different senders are never duplicates, even with the same DedupID.
 	Identity string
 }
 
@@ -56,7 +56,7 @@ type Send struct {
 	Headers []frame.Header
 	Body    []byte
 	Options SendOptions
-	// Origin, if not empty, identifies the sending connection, for no-local subscriptions.
+	// Origin, if not empty, identifies the sending connection, so that its no-local subscriptions can skip the message.
 	Origin string
 	// StoredHeaders replaces Headers for a message that was read from a stream and already has NATS headers.
 	StoredHeaders nats.Header
@@ -197,7 +197,8 @@ func (b *Bridge) SendOnce(id string, markerTTL time.Duration, sends []Send, sent
 	return st
 }
 
-// filterBatch validates the delays in a batch, and removes expired messages and repeated dedup ids.
+// filterBatch returns the messages of a batch that should be stored. It omits expired messages, and messages whose
+// DedupID occurred earlier in the batch. It returns an error if a message has an invalid delay.
 func (b *Bridge) filterBatch(sends []Send, now time.Time) (sendsToStore []Send, err error) {
 	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
@@ -225,8 +226,8 @@ func (b *Bridge) filterBatch(sends []Send, now time.Time) (sendsToStore []Send, 
 
 // prepareBatch builds the NATS messages of a batch. It returns their stream, the messages and their size in bytes.
 //
-// It reserves room in the stream's publish window for these messages and for extraMessageCount more. On failure it
-// calls done and returns a nil stream.
+// It counts these messages, plus extraMessageCount, against the stream's limit on unconfirmed messages. If it fails, or
+// if no message needs to be stored, it calls done and returns a nil stream.
 func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
 	sends, err := b.filterBatch(sends, now)
 	size := 0
@@ -259,8 +260,9 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 	return st, msgs, size
 }
 
-// reservePublishCapacity counts messages against the stream's limit on unconfirmed messages, and blocks while that
-// limit is reached. It returns the route's stream and subject. If the stream is deleted meanwhile, it tries again.
+// reservePublishCapacity returns the stream and subject for a SEND to the route. It blocks while too many messages to
+// that stream are waiting for their PubAcks, and then counts messageCount more as in flight. If the stream is deleted
+// during the wait, it starts again with the recreated stream.
 func (b *Bridge) reservePublishCapacity(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
 	for {
 		st, subject, err := b.streamAndSubject(route)

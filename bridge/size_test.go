@@ -14,8 +14,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestCheckSizeMatchesNATSLimit checks that the largest message that passes CheckSize is accepted by NATS, in a batch
-// and on a topic with an origin header. A COMMIT relies on CheckSize before it stores its first message.
+// TestCheckSizeMatchesNATSLimit checks that NATS accepts the largest message that passes CheckSize. The test sends that
+// message in a batch and to a topic, because both add headers. A COMMIT relies on CheckSize to reject oversized
+// messages before it stores any message.
 func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 	t.Parallel()
 	const maxPayload = 2 << 20 // as set by startNATS
@@ -63,9 +64,9 @@ func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 	}
 }
 
-// TestHeadersWithinLimitAreStored checks that headers up to just below JetStream's limit of 64 KiB are stored and
-// delivered, and that larger ones are rejected. JetStream would lose a message whose headers exceed the limit at
-// delivery.
+// TestHeadersWithinLimitAreStored checks the limit of 64 KiB that JetStream puts on a message's headers. Headers just
+// below the limit must be stored and delivered. Larger headers must be rejected at the SEND, because JetStream would
+// lose the message when delivering it.
 func TestHeadersWithinLimitAreStored(t *testing.T) {
 	t.Parallel()
 	const limit = 64 << 10 // JetStream's limit on headers
@@ -100,7 +101,8 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 				sub.Stop(consumer.takeUnacked)
 			}()
 			storedCount := 0
-			bytesBelowLimit := sort.Search(4<<10, func(n int) bool { // Find the smallest accepted distance from the limit.
+			// Search for the largest header that is accepted, measured in bytes below JetStream's limit.
+			bytesBelowLimit := sort.Search(4<<10, func(n int) bool {
 				opts := tt.opts
 				if opts.DedupID != "" {
 					opts.DedupID = fmt.Sprint(n)

@@ -15,7 +15,8 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
 	node.mustSend("/topic-store/a", "x")
-	streamInfoRequests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // This is the first request of a SUBSCRIBE.
+	// Watch for the stream info request, which is the first request that a SUBSCRIBE sends to NATS.
+	streamInfoRequests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE")
 	if err == nil {
 		err = node.nc.Flush()
 	}

@@ -24,8 +24,9 @@ const (
 	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of topicsStream or
 	// durablesStream.
 	topicsChangedSubject = "_natstomp.stored_topics"
-	// repeatHeader marks a message that is published again because the stream may have missed it. Live subscribers have
-	// already received the message and skip it.
+	// repeatHeader marks a topic message that is published a second time because the stream may not have stored the
+	// first copy. Non-durable subscribers have already received the first copy, so they skip a message with this
+	// header.
 	repeatHeader = "Nats-Stomp-Repeat"
 )
 
@@ -34,8 +35,8 @@ var (
 	ErrTopicNotStored = errors.New("the topic is not stored")
 	// ErrDurableNotAllowed means that StoreConfig.AllowDurable rejects durable subscriptions on the topic.
 	ErrDurableNotAllowed = errors.New("no durable subscriptions on the topic")
-	// ErrDurableLeadingWildcard means that a durable subscription starts with a wildcard, which would make NATS store
-	// all subjects.
+	// ErrDurableLeadingWildcard means that the destination of a durable subscription starts with a wildcard. Such a
+	// subscription would make NATS store the messages of all subjects.
 	ErrDurableLeadingWildcard = errors.New("a durable subscription begins with a wildcard")
 	// ErrStreamOverlap means that another stream stores some, but not all, of a durable subscription's topics.
 	ErrStreamOverlap = errors.New("another stream has a part of the topics")
@@ -47,12 +48,12 @@ var (
 type storedTopics struct {
 	b                     *Bridge
 	configuredStream      topicStream // stores the topics listed in the configuration
-	durableStream         topicStream // stores other topics until all their durable subscriptions have acked
+	durableStream         topicStream // stores any other topic while it has durable subscriptions
 	index                 atomic.Pointer[subjectIndex]
 	configuredSubjects    atomic.Pointer[[]string] // the configured topics, except those that another stream stores
 	reloadSemaphore       chan struct{}            // capacity 1; serializes reloadIndex
 	changeSub             *nats.Subscription
-	lastDurableStreamInfo atomic.Pointer[jetstream.StreamInfo] // the state of durableStream at watchDrops' last poll
+	lastDurableStreamInfo atomic.Pointer[jetstream.StreamInfo] // durableStream's state when watchDrops last polled it
 
 	// refreshPending is true while a call of refreshIndex is scheduled, and prunePending while a call of pruneSubjects
 	// is scheduled. The flags prevent duplicate calls.
@@ -78,7 +79,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 type subjectIndex struct {
 	streamsByLiteralSubject map[string]*topicStream
 	wildcards               []wildcardSubject
-	hasMissingSubjects      bool // true if the TOPICS stream was deleted and so lacks configured subjects
+	hasMissingSubjects      bool // true if a configured topic is missing from the TOPICS stream's subjects
 }
 
 type wildcardSubject struct {
@@ -111,7 +112,7 @@ func (s *subjectIndex) findStream(subject string) *topicStream {
 	return nil
 }
 
-// IsStored reports whether a SEND to the route must be stored, using SendQueue.
+// IsStored reports whether a SEND to the route must be stored in a stream. If so, the caller must use SendQueue.
 func (b *Bridge) IsStored(route router.Route) bool {
 	switch route.Pattern {
 	case router.Queues, router.Store:
@@ -127,7 +128,8 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 	if storingStream := t.index.Load().findStream(subject); storingStream != nil {
 		return storingStream.open()
 	}
-	return t.durableStream.open() // The subject stopped being stored after the caller checked IsStored.
+	// The topic stopped being stored after the caller checked IsStored. Fall back to the DURABLE_TOPICS stream.
+	return t.durableStream.open()
 }
 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
@@ -159,9 +161,9 @@ func (t *storedTopics) stop() {
 	}
 }
 
-// applyConfiguredTopics adds the configured topics to their stream and reloads the index. If removeUnused is set, it
-// also removes the subjects that are no longer needed. Removing subjects is safe only if no other node can have
-// configured them.
+// applyConfiguredTopics adds the topics of StoreConfig.Topics to the TOPICS stream and reloads the index of stored
+// subjects. If removeUnused is set, it also removes the subjects that are no longer needed. Set removeUnused only if no
+// other node uses the stream, because another node may be configured to store different topics.
 func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused bool) error {
 	var storableSubjects []string
 	for _, subject := range t.b.cfg.Store.Topics {
@@ -223,8 +225,8 @@ func subjectsCoverFilter(subjects []string, filter string) bool {
 	return slices.ContainsFunc(subjects, func(s string) bool { return router.Covers(s, filter) })
 }
 
-// addFilters extends a stream's subjects to cover the filters. It changes as little as possible, because a stream can
-// miss messages while its subjects change.
+// addFilters returns a stream's subjects, extended so that they match everything that the filters match. It avoids
+// unnecessary changes, because a stream can miss messages while its subjects are being updated.
 func addFilters(subjects, filters []string) []string {
 	for _, filter := range filters {
 		if !subjectsCoverFilter(subjects, filter) {
@@ -234,8 +236,9 @@ func addFilters(subjects, filters []string) []string {
 	return subjects
 }
 
-// neededSubjects returns the current subjects that overlap a configured topic or a consumer's filter. A subject that is
-// wider than necessary is not narrowed, because a stream can miss messages while its subjects change.
+// neededSubjects returns the entries of currentSubjects that the stream still needs. A subject is needed if it overlaps
+// a configured topic or the filter of a consumer. A wildcard subject that matches more than necessary stays as it is,
+// because a stream can miss messages while its subjects are being updated.
 func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, currentSubjects, configuredSubjects []string) ([]string, error) {
 	filters := append([]string{s.baseSubject}, configuredSubjects...)
 	listedConsumers := make(map[string]bool)
@@ -277,8 +280,8 @@ func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(
 	return nil
 }
 
-// updateSubjects replaces the subjects of a stream with the result of update, under the cluster lock. It then reloads
-// the index and notifies the other nodes.
+// updateSubjects replaces the subjects of a stream with the result of update. It holds a cluster-wide lock during the
+// change. Afterwards it reloads the index of stored subjects and notifies the other nodes.
 func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, currentSubjects []string) ([]string, error)) error {
 	subjectsChanged := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
@@ -308,12 +311,13 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	return t.b.cfg.Broker.Control.Publish(topicsChangedSubject, nil)
 }
 
-// reloadIndex reads the subjects of the two topic streams from NATS and replaces the index. If a stream no longer has a
-// subject, the SENDs on that subject stop waiting for a PubAck.
+// reloadIndex rebuilds the index of stored subjects from the TOPICS and DURABLE_TOPICS streams. A pending SEND on a
+// subject that is no longer stored would never get a PubAck, so reloadIndex makes such SENDs stop waiting for it.
 func (t *storedTopics) reloadIndex() error {
 	t.reloadSemaphore <- struct{}{}
 	defer func() { <-t.reloadSemaphore }()
-	t.refreshPending.Store(false) // From now on, a change of subjects must schedule another reload.
+	// Clear the flag before reading the subjects, so that any later change of the subjects schedules another reload.
+	t.refreshPending.Store(false)
 	index, subjectsByStream := &subjectIndex{streamsByLiteralSubject: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
 	for _, s := range []*topicStream{&t.configuredStream, &t.durableStream} {
 		jsStream, err := t.b.Streams.FindStream(s.name)
@@ -336,8 +340,8 @@ func (t *storedTopics) reloadIndex() error {
 	}
 	if configuredSubjects := t.configuredSubjects.Load(); configuredSubjects != nil {
 		for _, subject := range *configuredSubjects {
-			// Index a configured subject even if the stream lacks it. Otherwise a SEND would get a RECEIPT although its
-			// message was not stored.
+			// Treat a configured topic as stored even if the stream currently lacks its subject. Otherwise a SEND to
+			// the topic would not wait for a PubAck, and would get a RECEIPT although its message was not stored.
 			if !subjectsCoverFilter(subjectsByStream[topicsStream], subject) {
 				subjectsByStream[topicsStream], index.hasMissingSubjects = append(subjectsByStream[topicsStream], subject), true
 				index.add(subject, &t.configuredStream)
@@ -353,8 +357,8 @@ func (t *storedTopics) reloadIndex() error {
 	return nil
 }
 
-// restoreSubjects reloads the index after a stream may have been recreated, and adds the configured topics to their
-// stream again if they are missing.
+// restoreSubjects is called after the stream s may have been recreated. It reloads the index of stored subjects. If s
+// is the TOPICS stream and lacks some configured topics, restoreSubjects adds them again.
 func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) error {
 	if err := t.reloadIndex(); err != nil || s != &t.configuredStream || !t.index.Load().hasMissingSubjects {
 		return err
@@ -379,7 +383,8 @@ func (t *storedTopics) refreshIndex() {
 	}
 }
 
-// streamForReplay returns the stream of configured topics if it stores all subjects of the filter.
+// streamForReplay returns the TOPICS stream if it stores all subjects that match the filter. Otherwise it returns
+// ErrTopicNotStored.
 func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 	if t.index.Load().findStream(filter) == &t.configuredStream {
 		return t.configuredStream.open()
@@ -387,7 +392,8 @@ func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 	return nil, ErrTopicNotStored
 }
 
-// streamForDurable returns the stream that holds a durable subscription on a topic, or in which it should be created.
+// streamForDurable returns the stream that holds a durable subscription on a topic. For a new subscription, it returns
+// the stream in which to create the subscription.
 func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
 	name, _, err := t.b.findDurable(route, id)
 	switch {
@@ -430,9 +436,9 @@ func (t *storedTopics) streamByName(name string) (*stream.Stream, error) {
 	return t.b.bindings.stream(&router.Binding{Stream: name})
 }
 
-// ensureSubjects adds the filters of a durable subscription to the subjects of the durable stream, so that later
-// messages are stored for the subscription. If filtersChanged is false, the stream normally has the subjects already.
-// They are missing only if a node crashed just after creating the subscription.
+// ensureSubjects makes the DURABLE_TOPICS stream store the subjects that match a durable subscription's filters.
+// filtersChanged is true if the subscription is new or its filters were updated. An unchanged subscription is checked
+// too, because a node may have crashed between creating the subscription and adding its subjects.
 func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) error {
 	index := t.index.Load()
 	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
@@ -457,11 +463,13 @@ func (t *storedTopics) schedulePrune() {
 	}
 }
 
-// pruneSubjects removes the subjects that no durable subscription needs from the durable stream.
+// pruneSubjects removes from the DURABLE_TOPICS stream the subjects that no durable subscription needs any more.
 func (t *storedTopics) pruneSubjects() {
 	defer t.prunePending.Store(false)
 	err := t.updateSubjects(&t.durableStream, func(ctx context.Context, currentSubjects []string) ([]string, error) {
-		t.prunePending.Store(false) // From now on, deleting a subscription must schedule another run.
+		// Clear the flag before listing the subscriptions, so that any later deletion of a subscription schedules
+		// pruneSubjects again.
+		t.prunePending.Store(false)
 		return t.neededSubjects(ctx, &t.durableStream, currentSubjects, nil)
 	})
 	if err != nil && !errors.Is(err, ErrForeignStore) {

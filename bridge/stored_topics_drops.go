@@ -12,9 +12,9 @@ import (
 // defaultDropCheckInterval is the default of Config.DropCheckInterval.
 const defaultDropCheckInterval = 10 * time.Second
 
-// watchDrops polls the stream of durable subscriptions until the bridge stops. It counts the messages that the size
-// limit evicted before all subscriptions had received them, and detects deleted subscriptions. Polling is necessary
-// because JetStream reports neither evictions nor these deletions.
+// watchDrops polls the DURABLE_TOPICS stream until the bridge stops. It counts the messages that the full stream
+// discarded before all durable subscriptions had received them. It also detects deleted subscriptions. Polling is
+// necessary because JetStream does not notify natstomp of either event.
 func (t *storedTopics) watchDrops() {
 	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DropCheckInterval) {
 		previousInfo := t.lastDurableStreamInfo.Load()
@@ -22,13 +22,15 @@ func (t *storedTopics) watchDrops() {
 			continue // The stream does not exist yet.
 		}
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
-		// Skip this poll if the stream cannot be queried. SENDs and subscriptions that use the stream report such
-		// errors.
+		// If StreamInfo fails, skip this poll without logging. The SENDs and subscriptions that use the stream report
+		// such errors themselves.
 		if info, err := t.b.Streams.StreamInfo(ctx, t.durableStream.name); err == nil {
 			t.lastDurableStreamInfo.Store(info)
 			wasConsumerDeleted := info.State.Consumers < previousInfo.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
 			if wasConsumerDeleted && info.Config.Metadata[ownedStreamMetadataKey] != "" {
-				t.schedulePrune() // A native client may have deleted a subscription's consumer.
+				// A native client may have deleted a durable subscription, so stop storing the topics that are no
+				// longer needed.
+				t.schedulePrune()
 			}
 			if droppedCount := countEvicted(&previousInfo.State, &info.State, info.Config.MaxBytes); droppedCount > 0 {
 				t.b.durableDropCount.Add(droppedCount)
@@ -39,8 +41,8 @@ func (t *storedTopics) watchDrops() {
 	}
 }
 
-// countEvicted estimates how many messages the size limit evicted between two snapshots of a stream with interest
-// retention. Once the stream is full, each new message evicts the oldest.
+// countEvicted estimates how many messages a stream discarded between two snapshots of its state because it had reached
+// maxBytes. Acked messages also leave the stream, so the result is 0 unless the stream is nearly full.
 func countEvicted(oldState, newState *jetstream.StreamState, maxBytes int64) uint64 {
 	if maxBytes <= 0 || newState.Msgs == 0 || newState.LastSeq <= oldState.LastSeq || newState.Bytes+2*newState.Bytes/newState.Msgs < uint64(maxBytes) {
 		return 0
@@ -49,7 +51,8 @@ func countEvicted(oldState, newState *jetstream.StreamState, maxBytes int64) uin
 	return min(countWithoutEviction-min(newState.Msgs, countWithoutEviction), newState.FirstSeq-min(oldState.FirstSeq, newState.FirstSeq))
 }
 
-// logDrops logs a warning that names the subscription with the largest backlog, which is often abandoned.
+// logDrops logs a warning that a full stream has discarded messages. The warning names the durable subscription with
+// the largest backlog, because an abandoned subscription is a common cause.
 func (t *storedTopics) logDrops(ctx context.Context, droppedCount uint64) {
 	slowestConsumer := &jetstream.ConsumerInfo{}
 	// If the consumers cannot be listed, the warning is logged without a subscription's name.

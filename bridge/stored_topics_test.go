@@ -62,8 +62,8 @@ func (node *testNode) storedSubjects(stream string) []string {
 	return subjects
 }
 
-// TestSubjectsChangeUnderLoad checks that no confirmed message is lost or stored twice when a stream's subject is
-// widened under load, and that non-durable subscribers receive each message once.
+// TestSubjectsChangeUnderLoad replaces a stream's literal subject with a wildcard while messages are being sent. Every
+// confirmed message must be stored exactly once, and non-durable subscribers must receive it exactly once.
 func TestSubjectsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	const publisherCount, messagesPerPublisher = 4, 1_000
@@ -157,8 +157,8 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 			}
 		}
 	}()
-	// Add a subscriber, so that NATS does not respond to a SEND with "no responders". A SEND that no stream stores then
-	// gets no response at all.
+	// Add a non-durable subscriber, so that NATS never responds to a SEND with "no responders". Once the topic is no
+	// longer stored, pending SENDs then get no response at all, and the bridge must complete them itself.
 	liveSubscriber := node.subscribeCounter("/topic/c")
 	node.deleteDurable("/topic/c", ids["/topic/c"])
 	poll.Equal(t, "subjects", func() (got, want any) {
@@ -179,11 +179,11 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	poll.Equal(t, "subjects", func() (got, want any) { return len(node.storedSubjects("DURABLE_TOPICS")), 0 })
 }
 
-// TestNodesAddSubjectsConcurrently checks that no subject is lost when several nodes create durable subscriptions at
-// the same time. JetStream has no compare-and-swap for stream updates.
+// TestNodesAddSubjectsConcurrently creates durable subscriptions on several nodes at the same time. Each node adds
+// subjects to the same stream, and no update may overwrite another.
 //
-// The updates wait for one lock, and each must finish within the API timeout. The test is not parallel, because other
-// tests would take the CPU time that the last update needs.
+// The test is not parallel. The updates take turns holding a cluster-wide lock, and on a busy CPU the last update would
+// time out.
 func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	tier.Full(t)
 	const nodes = 3
@@ -251,8 +251,8 @@ func TestDropsAreCounted(t *testing.T) {
 	}
 }
 
-// TestConfiguredTopicsChange checks restarts with different lists of stored topics. Subjects that a durable
-// subscription needs must stay, and subjects of another stream must not be taken over.
+// TestConfiguredTopicsChange restarts a node with different lists of stored topics. The stream must keep the subjects
+// that a durable subscription still needs. It must not take over the subjects of another stream.
 func TestConfiguredTopicsChange(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
@@ -274,7 +274,7 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		node.ackAll(c)
 		sub.Stop(c.takeUnacked)
 		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
-		node.stop() // A running node would add its configured topics to the stream again.
+		node.stop() // Stop the node, so that it cannot add its configured topics back in the next round.
 	}
 	if _, err := newNodeOn(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrDurableLeadingWildcard) {
 		t.Errorf("got %v, want %v", err, bridge.ErrDurableLeadingWildcard)
@@ -314,8 +314,8 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 	}
 }
 
-// TestConfiguredTopicsSurviveStreamDeletion checks that configured topics are still stored if a node reloads the stored
-// subjects while their stream is missing.
+// TestConfiguredTopicsSurviveStreamDeletion deletes the stream of the configured topics and then makes the node reload
+// its list of stored subjects. The node must still store later SENDs to those topics.
 func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -332,7 +332,9 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
-			node.subscribeCounter("/topic/news") // This keeps NATS from responding to SENDs with "no responders".
+			// With a subscriber, a SEND to the deleted stream gets no response at all, instead of a "no responders"
+			// error.
+			node.subscribeCounter("/topic/news")
 			if err := node.js.DeleteStream(t.Context(), "TOPICS"); err != nil {
 				t.Fatal(err)
 			}
@@ -382,8 +384,8 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 	}
 }
 
-// TestForeignStreamKeepsItsSubjects checks that a foreign stream named DURABLE_TOPICS is not pruned, although it has no
-// consumers.
+// TestForeignStreamKeepsItsSubjects checks that natstomp does not remove unused subjects from a stream named
+// DURABLE_TOPICS if another application created that stream.
 func TestForeignStreamKeepsItsSubjects(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)

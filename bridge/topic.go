@@ -24,8 +24,8 @@ const originHeader = message.OriginHeader
 const (
 	// cpuCacheSize is the approximate size in bytes of one core's cache.
 	cpuCacheSize = 1280 << 10
-	// minWriteSize is the minimum number of bytes that topic.maybeYield lets accumulate for each receiver before it
-	// yields the processor. Yielding earlier would make the socket writes too small.
+	// minWriteSize is the smallest worthwhile socket write, in bytes. topic.maybeYield does not yield the processor to
+	// the connections' writer goroutines if each receiver would have less than this to write.
 	minWriteSize = 8 << 10
 )
 
@@ -41,7 +41,7 @@ type TopicReceiver interface {
 // TopicSubscription is one receiver's subscription to a topic.
 type TopicSubscription struct {
 	fanout               *fanout
-	topic                *topic // nil for a group member, which has its own NATS subscription
+	topic                *topic // nil for a subscription with an x-group, which has its own NATS subscription
 	view                 message.View
 	selector             *cachedSelector
 	receiver             TopicReceiver
@@ -49,8 +49,9 @@ type TopicSubscription struct {
 	isOrderedBeforeSends bool
 }
 
-// IsOrdered reports whether the NATS SUB command has been written to the connection that carries SENDs. If so, the
-// server processes the SUB before any later SEND, and the caller need not wait for the confirmation.
+// IsOrdered reports whether the subscription is certain to reach the NATS server before any later SEND. That is the
+// case once the SUB command has been written to the NATS connection that carries SENDs. The caller then need not wait
+// for the server to confirm the subscription.
 func (s *TopicSubscription) IsOrdered() bool { return s.isOrderedBeforeSends }
 
 // fanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
@@ -71,7 +72,7 @@ type topic struct {
 	// The following fields are guarded by fanout.mu.
 	sub              *nats.Subscription
 	isConfirmed      bool          // the server has confirmed the subscription
-	confirmCallbacks []func(error) // callbacks that wait for the confirmation
+	confirmCallbacks []func(error) // called when the server confirms or rejects the subscription
 	isClosed         bool
 
 	// Only the goroutine that runs dispatch uses the following fields, so they need no lock.
@@ -80,9 +81,9 @@ type topic struct {
 	bytesSinceYield int    // bytes delivered to each receiver since maybeYield last called runtime.Gosched
 }
 
-// receiverGroup holds the receivers that have the same selector and the same view (protocol version and destination
-// name). Groups with the same view are adjacent in topic.receiverGroups, so that each message is encoded once per view.
-// A group must not be modified once it is in that list.
+// receiverGroup holds the receivers of a topic that have the same selector and need identical MESSAGE frames. A group
+// must not be modified once it is in topic.receiverGroups. In that list, groups that differ only in their selector are
+// adjacent, so that dispatch encodes each message only once for all of them.
 type receiverGroup struct {
 	view      message.View
 	selector  *cachedSelector
@@ -97,7 +98,8 @@ func newFanout(b *Bridge) *fanout {
 // goes to one member on one node.
 //
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
-// block. Messages may arrive before that. SubscribeTopic does not block, except as described at stream.Client.ListenOn.
+// block. Messages may arrive before the callback. SubscribeTopic normally does not block, but may wait briefly if the
+// route starts with a wildcard (see stream.Client.ListenOn).
 func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
 	s := &TopicSubscription{fanout: b.topics, view: view.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
 	if group != "" {
@@ -120,7 +122,9 @@ func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.V
 	}
 	t.confirmCallbacks = append(t.confirmCallbacks, onSubscribed)
 	if exists {
-		s.isOrderedBeforeSends = false // The goroutine that created the topic may not have sent the NATS SUB yet.
+		// Another goroutine is creating the topic's NATS subscription and may not have sent the SUB command yet. A SEND
+		// could overtake that command, so the caller must wait for the server's confirmation.
+		s.isOrderedBeforeSends = false
 	}
 	s.fanout.mu.Unlock()
 	if !exists {
@@ -129,8 +133,8 @@ func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.V
 	return s
 }
 
-// Close ends the subscription. A delivery that is already in progress may still reach the receiver, and so may the
-// messages in flight to a group member.
+// Close ends the subscription. A delivery that is already in progress may still reach the receiver. For a subscription
+// with an x-group, all messages that NATS has already sent may still arrive.
 func (s *TopicSubscription) Close() {
 	if s.groupMembership != nil {
 		s.groupMembership.leave()
@@ -166,8 +170,8 @@ func (f *fanout) conn(hasLeadingWildcard bool) *broker.Conn {
 	return f.b.cfg.Broker.Data
 }
 
-// subscribe creates the NATS subscription of a new topic. No lock is held during the call to NATS, so the last receiver
-// may have left by the time it returns.
+// subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may
+// unsubscribe in the meantime. In that case it closes the new NATS subscription again.
 func (t *topic) subscribe() {
 	sub := t.fanout.b.Streams.ListenOn(t.fanout.conn(t.hasLeadingWildcard), t.subject, "", t.dispatch, t.handleSubscribeResult)
 	t.fanout.mu.Lock()
@@ -234,7 +238,7 @@ func (t *topic) removeReceiver(s *TopicSubscription) (wasLastReceiver bool) {
 }
 
 // dispatch delivers a message to the topic's receivers. It runs on the NATS subscription's goroutine, one message at a
-// time. A panic loses only that message.
+// time. It recovers from a panic, so that later messages are still delivered.
 func (t *topic) dispatch(m *nats.Msg) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -276,13 +280,13 @@ func (t *topic) dispatch(m *nats.Msg) {
 	}
 }
 
-// maybeYield yields the processor once the data queued for the receivers fills the CPU cache. The connections' writer
-// goroutines can then send the data while it is still cached. On a single core the writers would otherwise run only
-// when the dispatcher is idle.
+// maybeYield calls runtime.Gosched once the data queued for all receivers is as large as the CPU cache. The
+// connections' writer goroutines can then send the data while it is still cached. Without this call, the writers on a
+// single core would run only when dispatch has no more messages to deliver.
 func (t *topic) maybeYield(size, receiverCount int) {
 	bytesPerReceiver := cpuCacheSize / max(receiverCount, 1)
 	if bytesPerReceiver < minWriteSize {
-		return // With this many receivers, yielding would make the socket writes too small.
+		return // There are so many receivers that each would get only a tiny socket write per yield.
 	}
 	if t.bytesSinceYield += size; t.bytesSinceYield >= bytesPerReceiver {
 		t.bytesSinceYield = 0
@@ -340,8 +344,8 @@ func (c *cachedSelector) matches(m *nats.Msg, messageNumber uint64) bool {
 	return c.lastResult
 }
 
-// Sender publishes one connection's messages that are not stored. See stream.CorePublisher for ordering, outages and
-// the done callbacks. Headers and bodies are copied.
+// Sender publishes one STOMP connection's messages over core NATS, without storing them in a stream. It copies headers
+// and bodies. stream.CorePublisher documents the message order, the behavior during an outage and the done callbacks.
 type Sender struct {
 	*stream.CorePublisher
 	b *Bridge
@@ -350,14 +354,15 @@ type Sender struct {
 // NewSender returns a Sender. It does not need to be closed.
 func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewCorePublisher(), b} }
 
-// SendTopic publishes a message to a topic. If origin is not empty, it identifies the sending connection for no-local
-// subscriptions.
+// SendTopic publishes a message to a topic. If origin is not empty, it identifies the sending connection, so that its
+// no-local subscriptions can skip the message.
 func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
 	return s.Send(topicMessage(route, headers, body, origin), done)
 }
 
-// SendToAddress publishes a message to a reply address on any node. It returns rpc.ErrAddress if the address is forged.
-// If the address is closed, the node that issued it drops the message and counts it.
+// SendToAddress publishes a message to a reply address, which any node may have issued. It returns rpc.ErrAddress if
+// the address is forged. If the address has been closed, the issuing node drops the message and counts it in
+// Stats.Undeliverable.
 func (s *Sender) SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error {
 	m, err := s.b.RPC.NewAddressMessage(channel, headers, body)
 	switch {

@@ -31,7 +31,8 @@ func (b *Bridge) joinGroup(route router.Route, group string, view message.View, 
 	m.sub = sub
 	hasLeft := m.hasLeft
 	m.mu.Unlock()
-	if hasLeft { // The member left before m.sub was set, so the NATS subscription is still open.
+	// If leave was called while ListenOn was running, it found no NATS subscription to close. Call it again now.
+	if hasLeft {
 		m.leave()
 	}
 	return m
@@ -48,7 +49,8 @@ func (m *groupMember) DeliverTopic(tail []byte, shared bool, origin string) bool
 	return false
 }
 
-// leave ends the NATS subscription. It drains the subscription, so that messages still in flight are counted.
+// leave ends the member's NATS subscription. It uses Drain instead of Unsubscribe, so that the messages still in flight
+// reach DeliverTopic, which counts the lost messages.
 func (m *groupMember) leave() {
 	m.mu.Lock()
 	sub := m.sub

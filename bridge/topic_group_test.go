@@ -118,7 +118,7 @@ func TestGroupChurn(t *testing.T) {
 		if i%3 == 0 {
 			w.stop()
 		}
-		<-w.closed // The worker rejects messages before its subscription is closed.
+		<-w.closed // Close the subscription only after the worker has started to reject messages.
 		s.Close()
 	}
 	close(stopPublishing)

@@ -21,9 +21,9 @@ func (node *externalNode) makeTopicStored(topic string) {
 
 func withTopicStore(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 
-// TestStoredTopicSendDuringOutage checks that live subscribers receive messages sent to a stored topic during an
-// outage. These messages never reached NATS before. They must not get the header that makes live subscribers skip a
-// resent message.
+// TestStoredTopicSendDuringOutage checks that non-durable subscribers receive the messages sent to a stored topic
+// during an outage. NATS sees these messages for the first time after the reconnect. The bridge must therefore not mark
+// them as repeats, which non-durable subscribers would skip.
 func TestStoredTopicSendDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -48,8 +48,8 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 	}
 }
 
-// TestStoredTopicRetryIsDelayed checks that a message to a stored topic is not republished just because its PubAck is
-// slow. Native subscribers would see every repeat.
+// TestStoredTopicRetryIsDelayed checks that a message to a stored topic is not published again just because its PubAck
+// is slow. Native NATS subscribers would receive each copy as a duplicate.
 func TestStoredTopicRetryIsDelayed(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

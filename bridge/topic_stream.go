@@ -22,8 +22,8 @@ const (
 	ownedStreamMetadataKey = "natstomp_store"
 )
 
-// ErrForeignStore means that a stream with the name of a topic stream exists, but was not created by natstomp and has
-// other subjects.
+// ErrForeignStore means that natstomp cannot store topic messages because another application has created a stream with
+// the name that natstomp needs, such as STORE.
 var ErrForeignStore = errors.New("the stream for stored topics holds other subjects")
 
 // StoreConfig configures the streams of stored topics. They use the same storage type and duplicate window as queues.
@@ -49,7 +49,7 @@ type topicStream struct {
 	cache              lazyCache[*stream.Stream] // holds the stream once it has been opened
 	name               string
 	description        string
-	baseSubject        string // the subject that the stream always has
+	baseSubject        string // a subject that the stream has even if it stores no other subjects
 	retention          jetstream.RetentionPolicy
 	hasDynamicSubjects bool // subjects are added and removed at run time; see storedTopics
 }
@@ -121,8 +121,8 @@ func (s *topicStream) open() (*stream.Stream, error) {
 			if err != nil || !s.hasDynamicSubjects || !wasOpenedBefore.Swap(true) {
 				return err
 			}
-			// The stream may just have been recreated without its topics' subjects. Restore the subjects, so that
-			// pending SENDs can be stored.
+			// CreateIfMissing may just have recreated a deleted stream, which then lacks the subjects of the stored
+			// topics. Add those subjects again, so that pending SENDs can be stored.
 			return s.b.storedTopics.restoreSubjects(ctx, s)
 		}
 		return st, s.b.Streams.Retry(st.Ensure)
@@ -158,7 +158,7 @@ func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConf
 	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
 	case s.b.cfg.Broker.External():
-		// On an external server, leave the stream's size and age limits as the creating node set them.
+		// Other nodes may share an external server, so do not overwrite the stream's size and age limits.
 		return s.b.enableStreamFeatures(ctx, have, want.Subjects...)
 	case !streamNeedsUpdate(have, want):
 		return nil

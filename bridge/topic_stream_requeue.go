@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxRequeueSequences limits the number of sequences that requeueUnacked nacks per stream. Unacked messages beyond
-	// the limit are redelivered after the ack wait.
+	// maxRequeueSequences limits how many nacks requeueUnacked sends per stream at startup. A durable subscription that
+	// would exceed the limit is skipped, and JetStream redelivers its unacked messages after the ack wait.
 	maxRequeueSequences = 250_000
 	// listTimeout is the time limit for listing all streams or consumers. A long list takes many requests, for which
 	// the default JetStream API timeout is too short.
@@ -55,12 +55,12 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 	return nil
 }
 
-// requeueConsumer nacks every sequence between the consumer's ack floor and its last delivery. JetStream ignores the
-// sequences that are not pending.
+// requeueConsumer requeues a consumer's unacked messages. It nacks every sequence between the consumer's ack floor and
+// its last delivery, and JetStream ignores the sequences that are already acked.
 //
-// The original ack subjects are unknown, so requeueConsumer builds them. This works because the server identifies the
-// message by its stream sequence alone. The delivery sequence only has to be above the ack floor and not above the last
-// delivery.
+// The original ack subjects were lost in the restart, so requeueConsumer constructs them. This works because the server
+// identifies a message only by the stream sequence in the subject. The delivery sequence in the subject can be any
+// value above the ack floor, up to the last delivery.
 func (s *topicStream) requeueConsumer(info *jetstream.ConsumerInfo) error {
 	firstSequence, lastSequence := info.AckFloor.Stream+1, info.Delivered.Stream
 	ackSubjectPrefix := "$JS.ACK." + info.Stream + "." + info.Name + ".1."

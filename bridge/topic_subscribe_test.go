@@ -64,9 +64,9 @@ func (c gatedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestSecondSubscriberWaitsForPendingSubscription checks that a subscriber must wait for the confirmation if it joins
-// while another goroutine is creating the NATS subscription. Otherwise the subscriber could miss messages that it sends
-// itself.
+// TestSecondSubscriberWaitsForPendingSubscription subscribes to a topic while another goroutine is still creating the
+// topic's NATS subscription. The second subscriber must wait for the server's confirmation. Otherwise it could miss the
+// messages that it sends right after subscribing.
 func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	t.Parallel()
 	var gate *writeGate
@@ -76,7 +76,8 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	})
 	route := node.route("/topic/making", router.Subscribe)
 
-	// A message larger than the client's buffer blocks the connection, so the SUB cannot be sent.
+	// Block all writes to NATS, and publish a message that is too large for the write buffer of nats.go. The stalled
+	// publish keeps the following subscriptions from sending their SUB command.
 	gate.block()
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -99,7 +100,8 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 			joinedSubscribers <- s
 		})
 	}
-	secondSubscriber := <-joinedSubscribers // The first subscriber is blocked in nats.go.
+	// The first subscriber is still blocked in nats.go, so the subscriber that returns now is the second.
+	secondSubscriber := <-joinedSubscribers
 	if secondSubscriber.IsOrdered() {
 		t.Error("the second subscriber is ordered, although the SUB has not been sent")
 	}

@@ -78,8 +78,8 @@ func (l *listener) nextDestinations(t *testing.T, n int) string {
 	return fmt.Sprint(got)
 }
 
-// expectNoMore checks that no further message has arrived. The caller must already have seen a message that was
-// published later.
+// expectNoMore checks that no further message has arrived. It does not wait, so the caller must first make sure that
+// any unwanted message would have arrived by now, for example by receiving a later message.
 func (l *listener) expectNoMore(t *testing.T) {
 	t.Helper()
 	select {

@@ -53,7 +53,7 @@ type Broker struct {
 	disk            *diskMonitor  // nil unless messages are stored in files
 	storeInRAM      bool          // the store directory is on a RAM file system such as tmpfs
 	syncer          *fsync.Syncer // nil if natstomp does not sync the store itself
-	streamsToRepair []string      // streams that may end in an incomplete batch after an unclean stop
+	streamsToRepair []string      // after an unclean stop, the streams that may end in an incomplete atomic batch
 	watermarksMu    sync.Mutex
 	watermarks      DeliveryWatermarks // guarded by watermarksMu once Start has returned
 	loginOption     nats.Option        // nil if the embedded server requires no login
@@ -108,13 +108,14 @@ func (b *Broker) ConnsByRole() map[string]*Conn {
 }
 
 // writeBufferSize is how many bytes a connection buffers before it writes to the embedded server. The buffer should
-// hold all the SENDs that a client has in flight. Otherwise the publisher and the server alternate so often that each
-// stream gets only one or two messages at a time.
+// hold all the SENDs that a client has in flight. With a smaller buffer, each stream gets only one or two messages at a
+// time, which lowers throughput.
 const writeBufferSize = 256 << 10
 
 func (b *Broker) connectEmbedded() error {
-	// Reusing reply subjects is only safe if each request gets at most one PubAck. A NATS config file can add leaf
-	// nodes or accounts with a second stream of the same name, so reuse is disabled if there is such a file.
+	// Reusing a reply subject for the next request is faster, but a second PubAck for the old request would then
+	// complete the new request. A NATS config file can cause a second PubAck, by adding a leaf node or an account that
+	// has a stream of the same name. Reuse is therefore enabled only if there is no config file.
 	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == ""
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
@@ -189,8 +190,8 @@ func (b *Broker) checkConnected() error {
 		}
 		if b.connGroup != nil {
 			if reason := b.connGroup.lastError(); reason != nil {
-				// The cause is included as text only. If it were wrapped, callers could mistake a network error of the
-				// NATS connection for an error of the STOMP client's connection.
+				// Format the cause with %s instead of wrapping it. Otherwise callers could mistake a network error of
+				// the NATS connection for an error of the STOMP client's connection.
 				return fmt.Errorf("%w: %s is %s: %s", ErrNotReady, nc.Opts.Name, nc.Status(), reason.Error())
 			}
 		}
@@ -202,8 +203,8 @@ func (b *Broker) checkConnected() error {
 // External reports whether the broker uses an external NATS server instead of the embedded server.
 func (b *Broker) External() bool { return b.external != nil }
 
-// Durability returns the guarantee that a PubAck gives, in the form that the CONNECTED frame announces. For an external
-// server it may be empty until ProbeJetStream has succeeded.
+// Durability returns how safely a confirmed message is stored, for example "fsync". The value is announced to clients
+// in the CONNECTED frame. For an external server it may be empty until ProbeJetStream has succeeded.
 func (b *Broker) Durability() string {
 	switch {
 	case b.storeInRAM:
@@ -241,8 +242,8 @@ func (b *Broker) Address() string {
 	return b.external.address()
 }
 
-// OnReconnect registers f to be called each time a connection to an external server is established. f can be called
-// immediately and from any goroutine, and must not block.
+// OnReconnect registers f to be called each time a connection to an external server is established. The first call may
+// happen before OnReconnect returns. f runs on any goroutine and must not block.
 func (b *Broker) OnReconnect(f func(Role)) {
 	if b.connGroup != nil {
 		b.connGroup.setOnConnect(f)

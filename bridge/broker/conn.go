@@ -28,8 +28,9 @@ var (
 // MaxPendingBytes limits how much nats.go buffers for one subscription while its handler is busy.
 const MaxPendingBytes = 64 << 20
 
-// inboxIDLength is the number of random characters in the inbox subject. Ten characters give 50 bits. The id is short
-// because each byte of a reply subject is parsed three times per stored message.
+// inboxIDLength is the number of random characters in the subject of a connection's inbox. Ten characters give 50
+// random bits. A longer subject would cost throughput, because the reply subject is parsed three times for every stored
+// message.
 const inboxIDLength = 10
 
 // Conn is one of natstomp's connections to NATS. It is safe for concurrent use. It extends *nats.Conn with:
@@ -41,7 +42,7 @@ const inboxIDLength = 10
 type Conn struct {
 	*nats.Conn
 	guard   *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
-	denials *denialTracker  // records permission errors; nil for an in-process connection, which has none
+	denials *denialTracker  // records permission errors; nil for an in-process connection
 
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.
@@ -77,8 +78,8 @@ func newConn(timeout time.Duration) *Conn {
 
 func (c *Conn) start(nc *nats.Conn) error {
 	c.Conn = nc
-	// The prefix avoids the usual "_INBOX". natstomp would treat a reply subject under _INBOX as the sender's reply
-	// address, and show it to the subscribers of a stored topic in the reply-to header.
+	// The inbox prefix must not be the usual "_INBOX", because natstomp treats a message with such a reply subject as a
+	// request. Subscribers of a stored topic would then see this internal inbox in the reply-to header.
 	c.requests.inboxPrefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
 	sub, err := nc.Subscribe(c.requests.inboxPrefix+"*", c.handleResponse)
 	if err != nil {
@@ -116,8 +117,8 @@ func (c *Conn) Close() {
 func (c *Conn) Generation() uint64 { return c.guard.currentGeneration() }
 
 // TryBeginPublish reports whether the network connection is still the same as when Generation returned the given value.
-// After a true result, the caller may publish and must then call EndPublish. A broken connection is not reestablished
-// before that call. After a false result, the caller must not call EndPublish.
+// If it returns true, the caller may publish and must then call EndPublish. Until that call, the Conn does not
+// reconnect. If it returns false, the caller must not call EndPublish.
 func (c *Conn) TryBeginPublish(generation uint64) bool { return c.guard.tryBeginPublish(generation) }
 
 // EndPublish marks the end of a publish for which TryBeginPublish returned true.
@@ -159,7 +160,7 @@ func mapPublishError(err error) error {
 			return err
 		}
 	}
-	// The cause is included as text only. If it were wrapped, callers could mistake a network error of the NATS
+	// Format the cause with %s instead of wrapping it. Otherwise callers could mistake a network error of the NATS
 	// connection for an error of the STOMP client's connection.
 	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
 }

@@ -30,22 +30,23 @@ const (
 	// maxSameServerRetries is how many times a connection retries the server that the other connections are still
 	// using. After that, all connections switch to the next server.
 	maxSameServerRetries = 3
-	// maxMoveAttempts limits the attempts to move all connections to the same server. The attempts can keep failing if
-	// one address resolves to several servers.
+	// maxMoveAttempts limits how often connections are forced to reconnect so that all of them use the same server. A
+	// limit is needed because a host name that resolves to several servers can send each reconnect to a different
+	// server.
 	maxMoveAttempts = 8
 )
 
-// connGroup keeps all connections of a node on the same server. The ordering between a SUBSCRIBE and a SEND is only
-// guaranteed within one server. Each connection reconnects on its own and never gives up, but all connections try the
-// same target server.
+// connGroup keeps all NATS connections of a node on the same server. This is necessary because NATS keeps a SUBSCRIBE
+// and a later SEND in order only within one server. Each connection reconnects on its own and never gives up, but all
+// connections try the same target server.
 type connGroup struct {
 	log     *slog.Logger
 	members [numRoles]*groupMember
 
 	mu         sync.Mutex
 	targetHost string // guarded by mu; host:port of the server that all connections should use
-	// moveAttempts counts the attempts to force connections onto the target server since all connections were last on
-	// the same server. It is guarded by mu.
+	// moveAttempts counts the forced reconnects to the target server. It is reset when all connections are on the same
+	// server, and is guarded by mu.
 	moveAttempts int
 	onConnect    func(Role) // guarded by mu
 }
@@ -55,7 +56,7 @@ type groupMember struct {
 	conn *Conn
 
 	// connGroup.mu guards nc and all fields after it.
-	nc                *nats.Conn // the connection that conn wraps; nil until it is known
+	nc                *nats.Conn // the connection that conn wraps; nil until add or handleConnect has run
 	connected         bool
 	serverID          string
 	lastHost          string // host:port of the latest connection attempt
@@ -98,7 +99,7 @@ func (g *connGroup) options(r Role, urls []string) []nats.Option {
 	}
 }
 
-// add registers a new connection. Its connect handler may already have run.
+// add registers a new connection with the group. nats.go may already have called handleConnect for that connection.
 func (g *connGroup) add(r Role, nc *nats.Conn) {
 	g.mu.Lock()
 	g.members[r].nc = nc
@@ -106,8 +107,8 @@ func (g *connGroup) add(r Role, nc *nats.Conn) {
 	g.handleConnect(r, nc, false)
 }
 
-// setOnConnect registers f to be called each time a connection is established. f can be called immediately and from any
-// goroutine.
+// setOnConnect registers f to be called each time a connection is established. The first call may happen before
+// setOnConnect returns, and f runs on any goroutine.
 func (g *connGroup) setOnConnect(f func(Role)) {
 	g.mu.Lock()
 	g.onConnect = f
@@ -140,8 +141,8 @@ func (g *connGroup) isAnyConnected() bool {
 	return slices.ContainsFunc(g.members[:], func(m *groupMember) bool { return m.connected })
 }
 
-// reconnectDelay returns the delay before a connection attempt. It is short during the first pass over all servers. It
-// always includes jitter, so that the nodes of a cluster do not reconnect at the same moment.
+// reconnectDelay returns the delay before a connection attempt. The delay is short until every server has been tried
+// once. It always includes jitter, so that the nodes of a cluster do not reconnect at the same moment.
 func reconnectDelay(attempt, serverCount int) time.Duration {
 	jitter := func(d time.Duration) time.Duration {
 		return rand.N(d) //nolint:gosec // jitter, not a secret
@@ -177,7 +178,7 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 	onConnect := g.onConnect
 	g.mu.Unlock()
 	for _, nc := range connsToReconnect {
-		// ForceReconnect fails only if the connection is closed, and a closed connection need not move.
+		// The error can be ignored, because ForceReconnect fails only if the connection has been closed for good.
 		_ = nc.ForceReconnect()
 	}
 	if notify && onConnect != nil {

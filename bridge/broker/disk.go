@@ -12,22 +12,23 @@ import (
 var ErrStore = errors.New("messages cannot be stored")
 
 const (
-	// maxDiskReserve is how many bytes stay free on the embedded server's disk, so that the queues on a full disk can
-	// still be emptied. On a small disk the reserve is the disk size divided by diskReserveDivisor.
+	// maxDiskReserve is how many bytes natstomp keeps free on the embedded server's disk. On a small disk the reserve
+	// is the disk size divided by diskReserveDivisor.
 	//
-	// Consuming needs space because JetStream writes consumer state, and copies the remaining messages of an 8 MiB
-	// block to a new file. If such a write fails once, the stream rejects all writes until the server restarts.
+	// The reserve lets consumers empty the queues when the disk is full. Consuming needs disk space, because JetStream
+	// writes consumer state and compacts its 8 MiB block files by copying them. If such a write fails once, the stream
+	// rejects all writes until the server restarts.
 	maxDiskReserve     = 64 << 20
 	diskReserveDivisor = 4
-	// diskRefreshInterval is how long a measurement of free space is reused. The interval is short, so that other
-	// writers cannot use up the reserved space between two measurements.
+	// diskRefreshInterval is how long a measurement of free disk space stays valid. The interval is short, so that
+	// natstomp notices quickly when other programs fill the disk.
 	diskRefreshInterval = 10 * time.Millisecond
 )
 
 // diskMonitor tracks the free space on the disk that holds the embedded server's store.
 type diskMonitor struct {
 	dir        string
-	dirAtStart os.FileInfo // used to detect that the directory was replaced
+	dirAtStart os.FileInfo // state of dir at startup; used to detect that the directory was replaced
 	startedAt  time.Time
 
 	availableBytes atomic.Int64 // bytes that may be stored before free space is measured again

@@ -25,9 +25,9 @@ import (
 // startTimeout limits how long the embedded server may take to recover its store.
 const startTimeout = 30 * time.Second
 
-// unlimitedStorage is the limit on JetStream's storage reservations, chosen so that it is never reached. Every queue
-// reserves its maximum size but rarely uses it, so the reservations may exceed the size of the disk. A full disk makes
-// publishes fail instead.
+// unlimitedStorage is a JetStream storage limit so high that it is never reached. JetStream counts the maximum size of
+// every queue against this limit, although queues are rarely full. A realistic limit would therefore reject new queues
+// while the disk still has space. When the disk really is full, publishes fail.
 const unlimitedStorage = int64(1) << 62
 
 // maxServerPendingBytes is how much the server buffers for one connection before it closes that connection.
@@ -92,8 +92,8 @@ func (b *Broker) awaitReady(ctx context.Context, logger *serverLog) error {
 	if !b.srv.JetStreamEnabled() {
 		return errors.New("embedded NATS: JetStream could not be enabled")
 	}
-	// If the config file defines accounts, JetStream is only enabled for the accounts that ask for it. The file cannot
-	// configure the global account, which natstomp uses, so JetStream is enabled for that account here.
+	// If the config file defines accounts, nats-server enables JetStream only for the accounts that ask for it.
+	// natstomp uses the global account, which the file cannot configure. Enable JetStream for that account here.
 	if account := b.srv.GlobalAccount(); account != nil && !account.JetStreamEnabled() {
 		if err := account.EnableJetStream(nil, nil); err != nil {
 			return fmt.Errorf("embedded NATS: JetStream of natstomp's own account: %w", err)
@@ -124,8 +124,8 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 	opts.JetStreamMaxMemory = unlimitedStorage
 	opts.JetStreamLimits.DefaultMaxConsumers = -1
 	opts.MaxPayload = int32(maxPayload)
-	// All sessions receive their queue messages over one shared connection. The reader of that connection never blocks,
-	// but the server must be able to buffer a large burst.
+	// All STOMP sessions receive their queue messages over one shared NATS connection. Raise the server's buffer limit,
+	// so that a large burst of messages does not make the server close that connection.
 	opts.MaxPending = max(opts.MaxPending, maxServerPendingBytes)
 	if err := setListen(opts, cfg.Listen); err != nil {
 		return nil, err
@@ -215,8 +215,9 @@ func (l *serverLog) Warnf(format string, v ...any)   { l.write(slog.LevelWarn, f
 func (l *serverLog) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
 func (l *serverLog) Tracef(string, ...any)           {}
 
-// Errorf logs an error and reports a failed sync to the syncer. The kernel returns a write error only to the first
-// caller of fsync, so the syncer would not see the error otherwise.
+// Errorf logs an error of the embedded server. If the error is a failed fsync, Errorf also passes it to natstomp's own
+// fsync.Syncer. The Syncer cannot detect that failure itself, because the kernel reports a write error only to the
+// first caller of fsync.
 func (l *serverLog) Errorf(format string, v ...any) {
 	syncer := l.syncer.Load()
 	for _, value := range v {

@@ -161,8 +161,8 @@ func requireTLS12(o *nats.Options) error {
 	return nil
 }
 
-// jetStream returns the JetStream API for nc. A domain in natstomp's configuration takes precedence. Without that
-// setting, the API prefix of the NATS CLI context applies, and then the domain of that context.
+// jetStream returns the JetStream API for nc. It uses the first of these settings that is present: the domain in
+// natstomp's configuration, the API prefix of the NATS CLI context, the domain of the NATS CLI context.
 func (e *externalNATS) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
 	switch {
 	case e.cfg.Domain != "":
@@ -205,8 +205,9 @@ func hostPort(rawURL string) string {
 	return u.Host
 }
 
-// readContext reads a context of the NATS CLI, given by name or by absolute path. It rejects settings that natstomp
-// does not support, because ignoring them would log in with other credentials than the operator intended.
+// readContext reads a context of the NATS CLI, given by name or by absolute path. It returns an error if the context
+// uses a login method that natstomp does not support. Ignoring that method could make natstomp log in with the wrong
+// credentials.
 func readContext(name string) (natscontext.Settings, error) {
 	var s natscontext.Settings
 	path, err := contextPath(name)

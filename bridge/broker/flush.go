@@ -97,9 +97,9 @@ func (c *Conn) runFlushes() {
 	}
 }
 
-// flushOnce makes one round trip to the server. If the round trip succeeds, flushOnce completes the waiters that were
-// queued before it began. Otherwise flushOnce schedules a retry and returns ErrTimeout to the waiters whose deadline
-// has passed. Deadlines are not enforced right after a process pause.
+// flushOnce makes one round trip to the server. If the round trip succeeds, flushOnce completes the flushes that were
+// requested before it began. If it fails, flushOnce schedules a retry and fails the overdue flushes with ErrTimeout. No
+// flush times out if the process was paused during the round trip, for example by SIGSTOP.
 func (c *Conn) flushOnce() {
 	f := &c.flusher
 	f.mu.Lock()

@@ -18,14 +18,16 @@ import (
 )
 
 // compactionInterval is how often the embedded server looks for message block files that are worth compacting. The
-// server also syncs its files at this interval, but durability depends only on natstomp's own fsync.Syncer.
+// server also syncs its files at this interval. The long interval does not weaken durability, because natstomp's own
+// fsync.Syncer syncs the files.
 const compactionInterval = time.Minute
 
 // jetStreamDir returns the directory in which the embedded server stores its streams.
 func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jetstream") }
 
-// inspectStore examines the store directory before the server starts. After an unclean stop, a failed sync may have
-// left data in the page cache that is not on disk. inspectStore then drops that cache.
+// inspectStore examines the store directory before the server starts. After an unclean stop, it drops the store's files
+// from the page cache. If a sync failed in the previous run, the cache may hold data that never reached the disk, and
+// the server must not read that data.
 func (b *Broker) inspectStore() error {
 	if !b.watermarks.Clean {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -38,8 +40,8 @@ func (b *Broker) inspectStore() error {
 	return err
 }
 
-// startSyncer starts syncing the files that the embedded server writes. With durability fsync, PubAcks are from now on
-// held until their messages are on disk.
+// startSyncer starts syncing the files that the embedded server writes. If durability is "fsync", it also makes
+// Broker.Data delay each PubAck until the message is on disk.
 func (b *Broker) startSyncer(log *serverLog) (err error) {
 	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.Data.expectsResponses, b.lookupStream); err != nil {
 		return err
@@ -65,11 +67,12 @@ func (b *Broker) lookupStream(name string) (fsync.StreamKind, error) {
 	return fsync.FileStream, err
 }
 
-// errUnknownPubAck fails a publish whose response does not name the stream to sync.
+// errUnknownPubAck is the error for a publish whose PubAck names no stream. Without the name, natstomp cannot tell
+// which files to sync.
 var errUnknownPubAck = errors.New("the PubAck names no stream, so the message cannot be synced")
 
 // holdPubAck delays the PubAck m until the acknowledged message is on disk, and then calls release. An error response
-// is delayed too, because it may report that the message is already stored.
+// is delayed too. Some errors mean that an earlier attempt has stored the message, and callers treat them as success.
 func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
 	// An empty response is a server status such as "no responders". No message was stored, so no sync is needed.
 	if len(m.Data) == 0 {
@@ -104,8 +107,8 @@ func pubAckStream(data []byte) []byte {
 	return []byte(ack.Stream)
 }
 
-// Sync returns when all data that the embedded server has written is on disk. An error means that it may not be. Sync
-// is a no-op if the server, embedded or external, is responsible for syncing.
+// Sync waits until all data that the embedded server has written is on disk. After an error, some data may not be on
+// disk. Sync is a no-op if the NATS server, embedded or external, syncs its files itself.
 func (b *Broker) Sync() error {
 	if b.syncer == nil {
 		return nil

@@ -24,8 +24,8 @@ func publish(b *broker.Broker, subject string, h nats.Header) error {
 	return <-result
 }
 
-// makeSyncsFail makes every sync of the stream S fail. It adds a symlink to /dev/null as a block, because a device
-// cannot be synced.
+// makeSyncsFail makes every sync of the stream S fail. It adds a block file to the stream's directory that is a symlink
+// to /dev/null, on which fsync returns an error.
 func makeSyncsFail(t *testing.T, cfg broker.Config) {
 	t.Helper()
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs", "0.blk")); err != nil {

@@ -16,8 +16,8 @@ import (
 const (
 	// diskCheckInterval is how often the embedded server's disk is checked.
 	diskCheckInterval = time.Second
-	// healthCheckInterval is how often the embedded server's streams are checked, or a probe message is stored on an
-	// external server.
+	// healthCheckInterval is how often WatchStore checks that streams can store messages. It inspects the streams of an
+	// embedded server, or stores a probe message on an external server.
 	healthCheckInterval = 5 * time.Second
 	// healthStream holds the probe message that shows whether an external NATS server can store messages.
 	healthStream  = "natstomp_health"
@@ -44,8 +44,8 @@ func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report f
 		if ctx.Err() != nil {
 			return
 		}
-		// If NATS is not ready, the check says nothing about the store, so its result is not reported. Broker.Ready
-		// reports that failure instead.
+		// ErrNotReady means that NATS is unreachable, so the state of the store is unknown. Do not report it as a store
+		// error; Broker.Ready already reports the outage.
 		if !errors.Is(err, ErrNotReady) {
 			report(err)
 		}

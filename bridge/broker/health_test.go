@@ -79,8 +79,8 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got %v, want the write error of A", report)
 		}
-		// A publish that timed out does not prove that the write failed: the server may just have been slow. Keep
-		// publishing, so that the block file fills up and a write does fail.
+		// Keep publishing until the write error is reported. The earlier publishes may have timed out on a slow server
+		// before the block file was full, in which case no write has failed yet.
 		if err := b.Data.Publish("A", body); err != nil {
 			t.Fatal(err)
 		}

@@ -19,12 +19,15 @@ const (
 	BatchCommitHeader = "Nats-Batch-Commit"
 )
 
-// dropIncompleteBatches removes the remains of atomic batches whose last messages were lost in a power cut. No client
-// has received a confirmation for such a batch. The server normally completes an interrupted batch from a staged copy.
-// That copy is never synced, so it survives a killed process but not a power cut.
+// dropIncompleteBatches removes atomic batches that a power cut left only partly on disk. No client has received a
+// confirmation for such a batch.
 //
-// The removal is also safe with an unverified server version. Such a server syncs every write, so a confirmed batch is
-// always complete. If its file layout differs, streamsToRepair is empty and no message is removed.
+// After a killed process, nats-server completes an interrupted batch from a temporary copy. The server never syncs that
+// copy, so it cannot complete the batch after a power cut.
+//
+// The removal is also safe with a nats-server version other than verifiedServerVersion. Such a server is configured to
+// sync every write, so a confirmed batch is always complete. If its file layout differs, streamsToRepair is empty and
+// no message is removed.
 func (b *Broker) dropIncompleteBatches(ctx context.Context) {
 	for _, name := range b.streamsToRepair {
 		s, err := b.JS.Stream(ctx, name)
@@ -43,8 +46,8 @@ func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) er
 	if err != nil {
 		return err
 	}
-	// The position of the stream's last message in its batch equals the number of stored messages of that batch. It is
-	// 0 if the message is not part of a batch.
+	// Batch positions start at 1, so the position of the stream's last message tells how many messages of its batch
+	// were stored. The result is 0 if the message is not part of a batch.
 	storedBatchSize, _ := strconv.ParseUint(lastMsg.Header.Get(BatchSequenceHeader), 10, 64)
 	id := lastMsg.Header.Get(BatchIDHeader)
 	if id == "" || storedBatchSize == 0 || storedBatchSize > lastMsg.Sequence || lastMsg.Header.Get(BatchCommitHeader) != "" {
@@ -58,8 +61,8 @@ func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) er
 		switch {
 		case err != nil || m.Header.Get(BatchIDHeader) != id:
 		case m.Header.Get(jetstream.MsgIDHeader) != "" && time.Since(m.Time) < info.Config.Duplicates+startTimeout:
-			// This message is not deleted, because the server still remembers its deduplication ID. The server would
-			// drop the client's resent copy as a duplicate, and the message would be lost.
+			// Keep a recent message that has a deduplication ID. The server remembers the ID even after a deletion, and
+			// would drop the client's resent copy as a duplicate. The message would then be lost.
 		default:
 			err = s.DeleteMsg(ctx, sequence)
 		}

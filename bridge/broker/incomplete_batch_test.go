@@ -20,10 +20,12 @@ import (
 func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name                 string
-		firstLostBody        string // body of the first message that is lost
-		withMsgIDs           bool
-		lostBlockWasConsumed bool // the lost messages were in a later block that was consumed and removed
+		name          string
+		firstLostBody string // body of the first message that is lost
+		withMsgIDs    bool
+		// lostBlockWasConsumed simulates a batch that was stored completely. Its last messages are missing only because
+		// they were consumed and JetStream deleted their block file.
+		lostBlockWasConsumed bool
 		wantMessages         uint64
 	}{
 		{name: "complete batch remains", wantMessages: 6},

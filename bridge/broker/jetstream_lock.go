@@ -9,8 +9,8 @@ import (
 )
 
 // lockedJetStream wraps the JetStream API of the embedded server, for two purposes:
-//   - It prevents a consumer from being created while its stream is being updated. nats-server 2.15 would read the
-//     stream's configuration without a lock.
+//   - It prevents a consumer from being created while its stream is being updated. In nats-server 2.15, these two
+//     operations have a data race on the stream's configuration.
 //   - It waits until new streams and durable consumers are on disk, so that they are as durable as messages.
 type lockedJetStream struct {
 	jetstream.JetStream

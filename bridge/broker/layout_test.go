@@ -34,8 +34,9 @@ func streamDir(cfg broker.Config, stream string) string {
 	return filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", stream)
 }
 
-// TestUnknownLayoutFailsPubAck checks that a publish fails if the stream's files are not where the syncer expects them.
-// The test renames the files. The server keeps writing to its open block, so it still sends PubAcks.
+// TestUnknownLayoutFailsPubAck checks that a publish fails if natstomp cannot find the stream's files to sync them. The
+// test renames the files. The server keeps writing to the open file and still sends PubAcks, so natstomp itself must
+// report the error.
 func TestUnknownLayoutFailsPubAck(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{"stream directory": "", "msgs directory": "msgs", "block": "msgs/1.blk"} {
@@ -158,9 +159,9 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 	}
 }
 
-// TestPubAckFormats checks that a PubAck is delayed until its stream is synced, regardless of its other fields. It also
-// checks that a PubAck without a stream name causes an error. At the end the test makes every sync of stream S fail, so
-// a PubAck that still succeeds must have skipped the sync.
+// TestPubAckFormats checks that natstomp finds the stream name in PubAcks of various formats and syncs that stream. A
+// PubAck without a stream name must cause an error. To prove that the sync happens, the test finally makes every sync
+// fail and expects each publish to fail too.
 func TestPubAckFormats(t *testing.T) {
 	t.Parallel()
 	cfg := fsyncConfig(t)

@@ -5,9 +5,9 @@ import "time"
 // pauseThreshold is the largest timer delay that counts as normal scheduling rather than as a process pause.
 const pauseThreshold = 500 * time.Millisecond
 
-// PauseDetector detects that the process was paused, for example by SIGSTOP or a VM migration. Responses that arrived
-// during the pause may still be unread, so callers should expire no timeouts at the first tick after a pause. The zero
-// value is ready to use.
+// PauseDetector detects that the process was paused, for example by SIGSTOP or a VM migration. Right after a pause,
+// responses that arrived in time may still be unread. Callers should therefore skip their timeout checks at the first
+// tick after a pause. The zero value is ready to use.
 type PauseDetector struct{ lastTick time.Time }
 
 // DetectPause reports whether the process was paused since the previous call. Call it at every tick of a ticker with

@@ -13,7 +13,8 @@ import (
 const (
 	// maxDeniedSubjects limits how many denied subjects are remembered.
 	maxDeniedSubjects = 4_096
-	// denialRecordTimeout limits the wait for nats.go to pass a received permission error to the error handler.
+	// denialRecordTimeout limits how long waitForDenials waits for nats.go to report a permission error. nats.go calls
+	// the error handler on another goroutine, some time after it has received the error.
 	denialRecordTimeout = time.Second
 	// denialLogInterval is the minimum time between two log records about the same subject.
 	denialLogInterval = time.Minute
@@ -89,9 +90,9 @@ func (c *Conn) waitForDenials() {
 	}
 }
 
-// SubscribeConfirmed subscribes to subject, in a queue group unless group is empty. It calls onReady once: when the
-// server has registered the subscription, or with the error that prevented that. Messages may arrive earlier.
-// SubscribeConfirmed does not block, and onReady must not block either.
+// SubscribeConfirmed subscribes to subject. If group is not empty, the subscription joins that queue group.
+// SubscribeConfirmed does not block. It calls onReady once, with nil when the server has registered the subscription,
+// or with an error. Messages may arrive before that call. onReady must not block.
 func (c *Conn) SubscribeConfirmed(subject, group string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	subscribedAt := time.Now()
 	sub, err := c.QueueSubscribe(subject, group, handler)

@@ -12,9 +12,9 @@ import (
 // maxReadAhead limits the unread bytes in a readAheadConn. Beyond that, the server's writes block as on a full socket.
 const maxReadAhead = 128 << 10
 
-// readAheadProvider creates in-process connections to the embedded server that read ahead. An in-process connection is
-// an unbuffered pipe, to which the server writes 512 bytes at a time. Without read-ahead, the reader and all goroutines
-// that it feeds would wake up for every one or two messages.
+// readAheadProvider creates in-process connections to the embedded server that buffer the incoming data. A plain
+// in-process connection is an unbuffered pipe, to which the server writes 512 bytes at a time. Without the buffer, the
+// goroutines that receive messages would wake up for every one or two messages.
 type readAheadProvider struct{ srv *server.Server }
 
 // InProcessConn implements nats.InProcessConnProvider.
@@ -99,9 +99,9 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// SetWriteDeadline moves the write deadline forward, never back. It updates the deadline at most once a second, because
-// a pipe creates a timer for each update. That is sufficient for nats.go, which sets a deadline one minute ahead before
-// each write.
+// SetWriteDeadline moves the write deadline forward, never back. nats.go calls it before each write, and the underlying
+// pipe creates a timer for each new deadline. To avoid that cost, SetWriteDeadline adds one second to t and ignores the
+// calls that the extended deadline already covers.
 func (c *readAheadConn) SetWriteDeadline(t time.Time) error {
 	if !t.After(c.writeDeadline) {
 		return nil

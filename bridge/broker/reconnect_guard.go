@@ -9,16 +9,20 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// reconnectGuard keeps a publish from being sent over a newer connection than the caller intended. With nats.go alone,
-// a publish that starts just as the connection breaks is sent over the next connection. There it overtakes the messages
-// that were lost. The guard gives each network connection a number, called its generation. It delays a reconnect until
-// no publish of the previous generation is in flight.
+// reconnectGuard prevents messages from being reordered by a reconnect. Without it, nats.go may send a publish that
+// starts just as the connection breaks over the next connection. That message would arrive ahead of earlier messages
+// that were lost and must be resent.
+//
+// The guard gives each network connection a number, called its generation. It delays a reconnect until no publish of
+// the previous generation is in flight.
 //
 // Its methods are safe for concurrent use. A nil guard stands for a connection that cannot break.
 type reconnectGuard struct {
-	generation        atomic.Uint64
-	publishesInFlight [2]atomic.Int64 // number of publishes in flight on even-numbered and on odd-numbered connections
-	isDialed          atomic.Bool     // true from a successful dial until that connection breaks
+	generation atomic.Uint64
+	// publishesInFlight counts the publishes in progress on the current and on the previous network connection. The
+	// index is the connection's generation modulo 2.
+	publishesInFlight [2]atomic.Int64
+	isDialed          atomic.Bool // true from a successful dial until that connection breaks
 }
 
 // currentGeneration implements Conn.Generation.
@@ -69,8 +73,8 @@ type guardedDialer struct {
 
 // Dial implements nats.CustomDialer.
 func (d guardedDialer) Dial(network, address string) (net.Conn, error) {
-	// publishesInFlight is indexed by the generation modulo 2. Adding 1 to the current generation therefore selects the
-	// same counter as the previous generation.
+	// Check for publishes still in progress on the previous connection. Its generation is really the current generation
+	// minus 1, but adding 1 gives the same index modulo 2.
 	if previousGeneration := d.guard.generation.Load() + 1; d.guard.publishesInFlight[previousGeneration%2].Load() > 0 {
 		// Waiting here for the publish to finish would deadlock: the publish needs the connection lock, which nats.go
 		// holds during Dial. Dial fails instead, and nats.go retries shortly.

@@ -16,16 +16,17 @@ const (
 	maxIdleSlots = 1_024
 )
 
-// requestTable matches the responses in one shared inbox to pending requests. The last token of a reply subject is the
-// index of the request's slot, a dash, and a unique number.
+// requestTable matches the responses in one shared inbox to pending requests. Each pending request occupies a slot in
+// the table. The last token of its reply subject is the index of the slot, a dash, and a unique number.
 //
 // The server is slow to route a subject that it has not seen before. Therefore, after a stream has responded, the next
 // request to the same stream reuses the slot's reply subject. This is safe because a stream responds only once, and
-// messages that do not name the stream are ignored.
+// responses that do not name the stream are ignored.
 type requestTable struct {
 	inboxPrefix string
-	// reuseSubjects allows a reply subject to be used for several requests. That is only safe if no other server or
-	// account has a stream of the same name.
+	// reuseSubjects allows a reply subject to be used again after its PubAck has arrived. It must be false if another
+	// server or account may have a stream of the same name. A second PubAck from that stream would complete the wrong
+	// request.
 	reuseSubjects bool
 
 	mu                sync.Mutex
@@ -36,8 +37,8 @@ type requestTable struct {
 }
 
 type requestSlot struct {
-	// replySubject is the subject on which the response arrives. A free slot keeps the subject only if the next request
-	// may reuse it.
+	// replySubject is the subject on which the response arrives. When the request completes, the field is cleared
+	// unless the next request in this slot may reuse the subject.
 	replySubject string
 	stream       string // the only stream that may respond; if empty, any response counts
 	ageInTicks   int    // number of timeout checks since the request was sent
@@ -67,7 +68,9 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 	if r.stopped {
 		r.mu.Unlock()
 		done(nil, ErrStopped)
-		return r.inboxPrefix + "-" // The request has already failed, so it gets a reply subject that matches no slot.
+		// The request has already failed. Return a reply subject that belongs to no request, so that a response is
+		// ignored.
+		return r.inboxPrefix + "-"
 	}
 	defer r.mu.Unlock()
 	if len(r.freeSlots) == 0 {
@@ -100,8 +103,8 @@ func (c *Conn) handleResponse(m *nats.Msg) {
 	})
 }
 
-// expectsResponses reports whether the server has yet to respond to some request. Responses that are held for a disk
-// sync count as received.
+// expectsResponses reports whether some request is still waiting for the server's response. It ignores requests whose
+// response has arrived and is only waiting for a disk sync.
 func (c *Conn) expectsResponses() bool {
 	c.requests.mu.Lock()
 	defer c.requests.mu.Unlock()
@@ -111,7 +114,8 @@ func (c *Conn) expectsResponses() bool {
 // complete finishes a request with a response or an error, unless the request is already finished.
 func (r *requestTable) complete(reply string, response *nats.Msg, err error) {
 	slotText, _, _ := strings.Cut(reply[len(r.inboxPrefix):], "-")
-	// A parse error can be ignored. The slot is only used if its reply subject equals reply.
+	// A parse error can be ignored. A malformed subject cannot equal the slot's replySubject, so it completes no
+	// request.
 	slot, _ := strconv.ParseUint(slotText, 36, 64)
 	r.mu.Lock()
 	if slot >= uint64(len(r.slots)) || r.slots[slot].done == nil || r.slots[slot].replySubject != reply || !isFromStream(response, r.slots[slot].stream) {
@@ -126,8 +130,9 @@ func (r *requestTable) complete(reply string, response *nats.Msg, err error) {
 	done(response, err)
 }
 
-// isFromStream reports whether a response may complete a request that waits for stream. That is the case for a PubAck
-// that names the stream, for a status from the server, and for a nil response, which stands for an error.
+// isFromStream reports whether response may complete a request that expects a PubAck from stream. It accepts a PubAck
+// that names the stream, and a server status such as "no responders". It also accepts nil, which is passed when the
+// request has failed.
 func isFromStream(response *nats.Msg, stream string) bool {
 	if response == nil || stream == "" || len(response.Data) == 0 {
 		return true
@@ -146,8 +151,8 @@ func (r *requestTable) freeSlot(slot int, gotPubAck bool) (done func(*nats.Msg, 
 	return done
 }
 
-// runTimeouts fails requests that get no response in time. It counts ticks instead of reading the clock, so that a
-// process pause counts as a single tick.
+// runTimeouts fails requests that get no response in time. It measures their age in ticks instead of reading the clock.
+// A process pause then counts as a single tick and does not make all pending requests time out.
 func (c *Conn) runTimeouts() {
 	tick := time.NewTicker(timeoutCheckInterval)
 	defer tick.Stop()

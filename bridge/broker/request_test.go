@@ -90,9 +90,10 @@ func TestReplySubjectIsReusedForSameStream(t *testing.T) {
 }
 
 // TestForwardedPubAckIsIgnored checks that a late second response to one request does not complete the next request.
-// Such a response can come from a service that subscribes to a stored subject, stores a message in another stream and
-// forwards that PubAck. The test sends the next request to either stream, and delays the real PubAck by acting as the
-// stream itself.
+// Such a response can come from a service that receives the first request, stores a message in another stream and
+// forwards the PubAck to the requester.
+//
+// The test plays both that service and the stream of the second request, so it can send the forwarded PubAck first.
 func TestForwardedPubAckIsIgnored(t *testing.T) {
 	t.Parallel()
 	for _, stream := range []string{"S", "SS"} {

@@ -11,9 +11,11 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// verifiedServerVersion is the minor version of nats-server whose file layout and write order package fsync has been
-// verified against. A host application's go.mod can select another version. Before changing this constant, review the
-// assumptions about nats-server in docs/architecture.md and run the power cut tests in test/powercut.
+// verifiedServerVersion is the minor version of nats-server that package fsync has been verified against. That package
+// depends on the server's file layout and write order. A host application's go.mod can select another version.
+//
+// Before changing this constant, review the assumptions about nats-server in docs/architecture.md and run the power cut
+// tests in test/powercut.
 const verifiedServerVersion = "2.15"
 
 // isVerifiedVersion reports whether a version such as "2.15.3" belongs to verifiedServerVersion.
@@ -32,9 +34,9 @@ func configureSync(opts *server.Options, durability string, o Options) (useSynce
 	}
 	switch {
 	case !isVerified:
-		// SyncAlways is set for durability "os" as well as "fsync". Without it, the server does not sync the metadata
-		// of streams and consumers, and it renames a compacted block file without syncing it first. A power cut could
-		// then lose far more than the last second of messages.
+		// Make the server sync every write, even for durability "os", which normally syncs once a second. Without
+		// SyncAlways, the server syncs neither the metadata of streams and consumers nor compacted block files. A power
+		// cut could then lose far more than the last second of messages.
 		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
 	case !fsync.Supported:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second

@@ -36,8 +36,8 @@ func TestGoModHasVerifiedServerVersion(t *testing.T) {
 	}
 }
 
-// TestUnverifiedServerSyncsItself checks that another minor version of nats-server causes a warning and runs with
-// SyncAlways instead of natstomp's syncer, and that messages can still be stored.
+// TestUnverifiedServerSyncsItself runs natstomp with a nats-server version other than verifiedServerVersion. natstomp
+// must log a warning and let the server sync every write (SyncAlways). Messages must still be stored.
 func TestUnverifiedServerSyncsItself(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -16,8 +16,8 @@ import (
 const watermarksFile = "natstomp-marks.json"
 
 // DeliveryWatermarks records, for each queue's stream, the highest sequence that may have been delivered before
-// natstomp was restarted. The watermarks let natstomp mark those messages as redelivered, although the embedded server
-// keeps delivery counts only in memory.
+// natstomp was restarted. natstomp flags the messages up to that sequence as redelivered. It cannot use JetStream's
+// delivery counts for this, because the embedded server keeps them only in memory.
 type DeliveryWatermarks struct {
 	// Clean is true if the watermarks were saved by a clean stop. Otherwise any stored message may have been delivered.
 	Clean bool `json:"clean"`
@@ -35,8 +35,8 @@ func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
 	return m, writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: m.Delivered})
 }
 
-// DeleteWatermark removes the saved highest delivered sequence of a stream. Otherwise the next start would report the
-// deleted stream as lost.
+// DeleteWatermark removes a stream from the file of highest delivered sequences. Call it before deleting the stream.
+// The next start reports a stream as lost if it is listed in that file but does not exist.
 func (b *Broker) DeleteWatermark(stream string) error {
 	if b.External() {
 		return nil

@@ -80,8 +80,8 @@ func Start(cfg Config) (*Reader, error) {
 	return r, nil
 }
 
-// requestSubject returns the subject filter to send to JetStream. A request can have only one filter, so with several
-// the Reader requests all subjects and applies matchesFilters itself.
+// requestSubject returns the subject filter to send to JetStream. A request can have only one filter. If the Reader has
+// several filters, it requests all subjects and selects the messages itself with matchesFilters.
 func (r *Reader) requestSubject() string {
 	if len(r.Filters) == 1 {
 		return r.Filters[0]
@@ -132,8 +132,8 @@ func (r *Reader) browse() error {
 	}
 	state := st.CachedInfo().State
 	r.allowDirect = st.CachedInfo().Config.AllowDirect
-	// Disable Direct Get, so that GetMsg uses the regular JetStream API. With Direct Get, nats.go could mistake headers
-	// set by a publisher for the server's metadata.
+	// Make GetMsg use the regular JetStream API instead of Direct Get. A Direct Get response carries the server's
+	// metadata in headers, and nats.go could confuse them with headers that the publisher set.
 	st.CachedInfo().Config.AllowDirect = false
 	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
 	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
@@ -170,8 +170,8 @@ func (r *Reader) waitForRoom() error {
 	return nil
 }
 
-// readPage delivers the next batch of messages, and reports whether more messages may follow. The node limits how many
-// readers may read old messages at the same time, so readPage first waits until this Reader is admitted.
+// readPage delivers the next batch of messages, and reports whether more messages may follow. Only a limited number of
+// readers on a node may fetch stored messages at the same time, so readPage first waits for its turn.
 func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 	endTurn := r.Client.AwaitTurn(r.stop)
 	if endTurn == nil {
@@ -185,8 +185,8 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 				return err
 			}
 		}
-		// Ask the stream's leader for further messages. Direct Get is either unavailable or has found no more, and its
-		// response may have come from a replica that lacks the newest messages.
+		// Fetch messages one by one from the stream's leader. This is necessary even after Direct Get has found no more
+		// messages, because a replica that lacks the newest messages may have responded.
 		hasMore = true
 		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtLimit(); numRequests++ {
 			hasMore, err = r.readNextMessage(ctx, st)

@@ -27,8 +27,8 @@ const (
 	// those that start with router.UserRoot, but contain the session ID in place of the user name.
 	sessionSubjectPrefix = "_natstomp.session."
 
-	// topicHeader is the name of the optional header that carries Message.Topic. If it is set, the recipient also gets
-	// the message on its subscriptions to that topic.
+	// topicHeader is the name of the optional header that carries Message.Topic. If the header is set, the addressed
+	// user also gets the message on subscriptions to that topic.
 	topicHeader = "Nats-Stomp-Topic"
 	// nodeHeader holds the ID of the sending node. That node ignores the message when it comes back from NATS, because
 	// it delivers to its own clients directly.
@@ -43,8 +43,8 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors.
 	Logger *slog.Logger
-	// ExposeReply is called for each received message. It turns the reply subject of a native request into a header
-	// that STOMP clients can see.
+	// ExposeReply is called for each received message. If the message is a request from a native NATS client,
+	// ExposeReply adds a reply-to header, so that a STOMP client can respond.
 	ExposeReply func(*nats.Msg)
 	// Deliver passes a message to its recipients among the clients of this node. It must not block.
 	Deliver func(*Message)
@@ -88,7 +88,7 @@ type Message struct {
 	Origin string
 
 	msg     nats.Msg
-	subject string // always starts with router.UserRoot, even if ToSession is set
+	subject string // the message's subject under router.UserRoot; for a session, the ID replaces the user name
 	router  *router.Router
 
 	cachedView      message.View // the encoding options with which cachedFrameTail was built
@@ -132,7 +132,8 @@ func (r *Relay) Send(ctx context.Context, m *Message) error {
 	}
 }
 
-// receive is the handler of the NATS subscriptions. It recovers from a panic, so that a bad message affects no others.
+// receive handles a user or session message that arrives from NATS. It recovers from a panic, so that later messages
+// are still delivered.
 func (r *Relay) receive(natsMsg *nats.Msg) {
 	defer func() {
 		if p := recover(); p != nil {

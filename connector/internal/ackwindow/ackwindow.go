@@ -1,12 +1,14 @@
-// Package ackwindow tracks which recent messages of a subscription are unacked, for subscriptions whose acks never
-// reach JetStream.
+// Package ackwindow tracks which recent messages of a subscription are unacked. It serves subscriptions whose acks are
+// handled in natstomp and are not forwarded to JetStream.
 package ackwindow
 
 // Size is the number of messages that a Window tracks.
 const Size = 1_024
 
-// Window records which of the last Size messages of a subscription are unacked. Live topic subscriptions and ephemeral
-// subscriptions to stored topics use it in the client ack modes, to detect a repeated ack and to enforce prefetch.
+// Window records which of the last Size messages of a subscription are unacked. It is used to detect a repeated ack and
+// to enforce the prefetch limit. Its users are subscriptions to live topics and non-durable subscriptions to stored
+// topics, with ack:client or ack:client-individual.
+//
 // Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
 type Window struct {
 	unackedBits  []uint64
@@ -19,7 +21,7 @@ func (w *Window) locateBit(n uint64) (word *uint64, bit uint64) {
 	return &w.unackedBits[i/64], 1 << (i % 64)
 }
 
-// Add records message n as unacked. Message n-Size uses the same bit, so it is no longer tracked.
+// Add records message n as unacked. The window is a ring of Size bits, so message n replaces message n-Size.
 func (w *Window) Add(n uint64) {
 	if w.unackedBits == nil {
 		w.unackedBits = make([]uint64, Size/64)

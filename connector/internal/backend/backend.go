@@ -21,8 +21,8 @@ import (
 type Backend interface {
 	// Ready returns nil if NATS is available, and otherwise the reason why it is not.
 	Ready() error
-	// Durability returns the durability header of CONNECTED, which says what the RECEIPT of a stored message
-	// guarantees.
+	// Durability returns the value of the durability header in the CONNECTED frame. The value tells the client how
+	// safely a message is stored by the time its RECEIPT arrives.
 	Durability() string
 
 	// IsStored reports whether messages sent to route are stored in JetStream.
@@ -43,8 +43,8 @@ type Backend interface {
 	// SubscribeQueue starts consuming from a queue.
 	SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
-	// SubscribeDurable starts consuming from a durable subscription. parentSubject is an additional subject to read, or
-	// empty.
+	// SubscribeDurable starts consuming from a durable subscription. If parentSubject is not empty, the subscription
+	// reads that subject too. This lets a subscription to the wildcard "a.>" include the parent topic "a".
 	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start, view message.View,
 		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
@@ -84,12 +84,12 @@ type Backend interface {
 	Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service
 	// Reject sends an error response to a request's reply subject.
 	Reject(replySubject, errorText string) error
-	// OpenAddress creates a reply address whose messages go to r.
+	// OpenAddress creates a unique address for reply-to headers. Messages sent to it from any node go to r.
 	OpenAddress(view message.View, r rpc.Receiver) ReplyAddress
 }
 
-// Sender publishes the unstored messages of one connection, in order. If a method returns nil and done is not nil, done
-// is called when NATS has the message or the send has failed.
+// Sender publishes, in order, the messages of one connection that bypass JetStream. The done callback of each method
+// may be nil. It is called when NATS has the message or the send has failed, but not if the method returns an error.
 type Sender interface {
 	SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
 	SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
@@ -102,9 +102,9 @@ type Sender interface {
 type Pull interface {
 	// Halt stops fetching and returns immediately.
 	Halt()
-	// Halted returns a channel that is closed after Halt, when no message is in flight.
+	// Halted returns a channel that is closed once Halt has been called and no fetched message is still in flight.
 	Halted() <-chan struct{}
-	// Wake signals that the receiver may have credit again. It does not block.
+	// Wake signals that the subscriber may have room for more messages, so fetching can resume. It does not block.
 	Wake()
 	// Stop ends the subscription and requeues the deliveries that takeUnacked returns. It waits for NATS.
 	Stop(takeUnacked func() []stream.Delivery)
@@ -112,8 +112,8 @@ type Pull interface {
 
 // TopicSubscription is a subscription to the live messages of a topic.
 type TopicSubscription interface {
-	// IsOrdered reports whether the subscription is certain to reach NATS before later SENDs, even if NATS has not
-	// confirmed it yet.
+	// IsOrdered reports whether NATS is certain to process the subscription before any later SEND. If so, the caller
+	// need not wait for NATS to confirm the subscription.
 	IsOrdered() bool
 	Close()
 }
@@ -121,10 +121,10 @@ type TopicSubscription interface {
 // PendingRequest is a request that is waiting for its reply.
 type PendingRequest interface{ Cancel() }
 
-// Service is the registration of a responder.
+// Service is the subscription of a responder to /command or /query. Close ends it.
 type Service interface{ Close() }
 
-// ReplyAddress is a destination that every node routes to one receiver.
+// ReplyAddress is a unique destination for reply-to headers. Messages sent to it from any node reach the same receiver.
 type ReplyAddress interface {
 	// Channel returns the address without its prefix.
 	Channel() string

@@ -1,5 +1,6 @@
-// Package clienterr defines the errors that STOMP clients see. It maps the errors of other packages to a text and a
-// reason for the metrics, hides the details of internal errors, and encodes ERROR frames.
+// Package clienterr defines the errors that STOMP clients see, and encodes ERROR frames. It converts the errors of
+// other packages into a text for the client and a "reason" label for the metrics. It hides the details of internal
+// errors.
 package clienterr
 
 import (
@@ -20,10 +21,10 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// reasonInternal is the reason of errors that the client cannot fix and whose details it must not see.
+// reasonInternal is the metrics label of internal errors. The client cannot fix them and must not see their details.
 const reasonInternal = "internal"
 
-// Reasons lists the label values by which the metrics count ERROR frames.
+// Reasons lists the values of the "reason" label in the metric that counts ERROR frames.
 var Reasons = []string{
 	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked",
 	"connection_limit", "slow_consumer", "memory_limit", "queue_full", "store", "queue_limit", "stream_gone",
@@ -46,7 +47,7 @@ type Error struct {
 	Text string
 	// headers are added to the standard headers of the ERROR frame.
 	headers []frame.Header
-	// reason is the element of Reasons under which the error is counted. Empty means "request".
+	// reason is the metrics label of the error, one of Reasons. An empty string stands for the label "request".
 	reason string
 	// action and destination describe the operation that the policy denied. Only Denied sets them.
 	action, destination string
@@ -55,7 +56,7 @@ type Error struct {
 // New returns an error with the given text. The reason must be an element of Reasons.
 func New(reason, text string) *Error { return &Error{Text: text, reason: reason} }
 
-// Newf returns an error with a formatted text and the reason "request".
+// Newf returns an error for an invalid client request, with a formatted text. Its metrics label is "request".
 func Newf(format string, args ...any) *Error {
 	return &Error{Text: fmt.Sprintf(format, args...)}
 }
@@ -165,7 +166,7 @@ var errorTable = []struct {
 	{broker.ErrNotReady, errNATSUnavailable},
 }
 
-// jetStreamErrorDetails maps a JetStream error code to an explanation that is inserted into the error text.
+// jetStreamErrorDetails maps a JetStream error code to an explanation for the ERROR frame.
 var jetStreamErrorDetails = map[int]string{
 	10049: ", it cannot write to its store",
 	10054: ", the message is larger than the stream takes",
@@ -234,8 +235,8 @@ func fromLimitError(e *frame.LimitError) *Error {
 	return Newf("%s, limits.%s is %d%s", problem, e.Name, e.Max, got)
 }
 
-// ForHost converts err for the host application. It returns the *Error that a client would see, except that an internal
-// error is returned unchanged, with all its details.
+// ForHost converts err into the error that the host application receives. That is normally the *Error that a client
+// would see. An internal error is returned unchanged, so that the host application gets all its details.
 func ForHost(err error) error {
 	if e := From(err); e.reason != reasonInternal {
 		return e

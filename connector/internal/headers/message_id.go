@@ -6,9 +6,12 @@ import (
 	"strconv"
 )
 
-// A message id has the form <connection>-<subscription>-<number>, for example K7QX3M2PLWEA-1-57. The connection id is
-// random, so ids do not repeat across connections. That matters because clients remember ids to skip duplicates, and
-// may ack a message of their previous connection on a new one. No part needs escaping in any STOMP version.
+// A message id has the form <connection>-<subscription>-<number>, for example K7QX3M2PLWEA-1-57. No part needs escaping
+// in any STOMP version.
+//
+// The connection id is random, so message ids do not repeat across connections. That matters for two reasons. Some
+// clients remember ids to skip duplicates. A client that has reconnected may also ack a message from its previous
+// connection.
 
 // connectionIDSize is the length of a connection id in base32 characters, which gives 60 random bits.
 const connectionIDSize = 12

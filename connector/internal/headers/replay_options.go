@@ -118,7 +118,7 @@ func parseStart(v string) (start stream.Start, ok bool) {
 		return stream.Start{Kind: stream.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
 	case "time":
 		t, err := time.Parse(time.RFC3339Nano, value)
-		// The time must fit in an int64 of Unix nanoseconds.
+		// Accept only the years in which a time can be represented as an int64 of Unix nanoseconds.
 		return stream.Start{Kind: stream.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
 	case "age":
 		age, ok := parseAge(value)

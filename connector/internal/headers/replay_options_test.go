@@ -7,8 +7,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// TestParseStart checks which values of x-start are accepted, how they are parsed, and that their canonical form parses
-// to the same position.
+// TestParseStart checks which values of x-start are accepted and how they are parsed. It also checks that formatting a
+// parsed value with Start.String and parsing it again gives the same position.
 func TestParseStart(t *testing.T) {
 	t.Parallel()
 	startTime := func(text string) stream.Start {

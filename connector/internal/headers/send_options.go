@@ -16,8 +16,8 @@ const (
 	maxExpiration = 100 * 365 * 24 * time.Hour
 )
 
-// SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests. userName
-// is the sender's name; it is included in the result only if there is a deduplication id.
+// SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests.
+// Deduplication ids are separate for each user, so a result with such an id also holds userName, the sender's name.
 func SendOptions(f *frame.Frame, userName string) (opts bridge.SendOptions, err error) {
 	hasOptions := false
 	for _, h := range f.Headers {

@@ -16,7 +16,8 @@ const maxPriority = 9
 // header, the ActiveMQ header, and a misspelling that many ActiveMQ clients send.
 var durableNameHeaders = []string{"durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"}
 
-// GroupName returns the value of x-group, which is used for a NATS queue group, or "" if the header is absent.
+// GroupName returns the value of x-group, or "" if the header is absent. Subscribers with the same x-group form a NATS
+// queue group, so each message goes to only one of them.
 func GroupName(f *frame.Frame) (string, error) {
 	v, ok := f.Lookup("x-group")
 	if !ok {
@@ -104,7 +105,8 @@ func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableI
 		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", header, maxLength, len(name))
 	case !utf8.Valid(name):
 		return nil, clienterr.Newf("header %s is not valid UTF-8, it names the durable subscription", header)
-	case !utf8.ValidString(identity): // Only an unauthenticated identity can be invalid; see auth.CheckName.
+	// Authentication rejects names with invalid UTF-8, so this case occurs only for an unauthenticated client.
+	case !utf8.ValidString(identity):
 		return nil, clienterr.Newf(
 			"header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
 	}

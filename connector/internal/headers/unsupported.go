@@ -5,7 +5,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// Scope is a command together with a kind of destination. Several scopes can apply to one frame.
+// Scope identifies a situation in which some headers are unsupported. It is a command together with a kind of
+// destination, such as "SEND to a queue". Several scopes can apply to one frame.
 type Scope uint8
 
 // The scopes of SUBSCRIBE and SEND.
@@ -19,7 +20,7 @@ const (
 	ScopeSubscribeVirtualTopic               // SUBSCRIBE to the queue of an ActiveMQ virtual topic
 	ScopeSubscribeStored                     // SUBSCRIBE to the stored messages of a topic, durable or not
 	ScopeSubscribeReplay                     // non-durable SUBSCRIBE to the stored messages of a topic
-	ScopeSubscribeBoundConsumer              // SUBSCRIBE to a stored topic bound to an existing consumer
+	ScopeSubscribeBoundConsumer              // SUBSCRIBE to a stored topic bound to a JetStream consumer
 	ScopeSubscribeResponder                  // SUBSCRIBE to /command or /query
 	ScopeSubscribeReply                      // SUBSCRIBE to /reply, /temp-queue or /temp-topic
 	ScopeSubscribeUser                       // SUBSCRIBE to /user
@@ -219,7 +220,8 @@ var unsupportedHeaders = []struct {
 	{ScopeSendRequest, []string{"x-delay", "AMQ_SCHEDULED_DELAY"}, "a request is not kept, use /queue"},
 }
 
-// disabledValues maps a header to the value that turns its feature off. That value is accepted in every scope.
+// disabledValues maps an unsupported header to the value that turns its feature off, such as 0 for x-delay. A header
+// with that value requests no feature, so it is always accepted.
 var disabledValues = map[string]string{
 	"expires":              "0",
 	"expiration":           "0",

@@ -11,7 +11,8 @@ import (
 const (
 	// summaryInterval is how often the suppressed events of one source are summarized.
 	summaryInterval = time.Minute
-	// maxCounters bounds the memory of a Limiter. Beyond it, all new sources share one counter per event name.
+	// maxCounters bounds the memory of a Limiter. When it has this many counters, all further source addresses share
+	// one counter per event name.
 	maxCounters = 10_000
 )
 
@@ -28,8 +29,8 @@ type Limiter struct {
 
 // Summary describes the events of one source that were suppressed since the previous summary.
 type Summary struct {
-	// From is the source address, or its /64 network for IPv6. It is the zero Addr for events without an address and
-	// for the counter that sources share once the Limiter is full.
+	// From is the source address, or its /64 network for IPv6. It is the zero Addr if the events had no address, or if
+	// the Limiter had too many sources to count each one separately.
 	From netip.Addr
 	// Event is the name that was passed to Allow, such as a log message or the code of a failed login.
 	Event string
@@ -53,13 +54,13 @@ type counterKey struct {
 // counter holds the event counts of one counterKey for the current interval.
 type counter struct {
 	totalEvents     int // events in this interval, allowed or suppressed
-	allowance       int // events that may still be logged
+	allowance       int // how many more events may be logged in this interval
 	suppressedCount int // events that the next summary reports
 	timer           *time.Timer
 }
 
-// New returns a Limiter that allows the first burst events of each source and event name. A source gets a new allowance
-// after a minute in which it had no suppressed events, or fewer than burst events in total.
+// New returns a Limiter that allows burst events for each source and event name, and suppresses further ones. The
+// suppression ends after a quiet minute. A minute is quiet if it had no suppressed events, or fewer than burst events.
 //
 // The Limiter calls onSummary from a timer goroutine, never concurrently for the same source and event name.
 func New(burst int, onSummary func(Summary)) *Limiter {
@@ -92,7 +93,7 @@ func (l *Limiter) Allow(source netip.Addr, event string) bool {
 	return false
 }
 
-// IsLimited reports whether the next such event would be suppressed. It does not record an event.
+// IsLimited reports whether Allow would suppress this event from this source. It does not record an event.
 func (l *Limiter) IsLimited(source netip.Addr, event string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

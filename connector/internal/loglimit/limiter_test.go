@@ -38,8 +38,8 @@ func expectSummaries(t *testing.T, recorder *summaryRecorder, stepName string, w
 	}
 }
 
-// TestOneSummaryPerMinute checks that a client that fails every 6 s causes one record, and then one summary a minute
-// until it stops.
+// TestOneSummaryPerMinute simulates a client that fails every 6 s. It checks that only the first failure is logged,
+// followed by one summary a minute until the failures stop.
 func TestOneSummaryPerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var recorder summaryRecorder
@@ -48,7 +48,7 @@ func TestOneSummaryPerMinute(t *testing.T) {
 		if !limiter.Allow(from, "expired") {
 			t.Error("the first event was suppressed")
 		}
-		for range 3 * 10 { // 3 minutes.
+		for range 3 * 10 { // Ten events a minute, for three minutes.
 			time.Sleep(6*time.Second - time.Millisecond)
 			if limiter.Allow(from, "expired") {
 				t.Error("a repeated event was allowed")
@@ -101,7 +101,8 @@ func TestLimitIsPerSourceAndEvent(t *testing.T) {
 	})
 }
 
-// TestCountersAreBounded checks that sources beyond the first 10,000 share one counter and are still counted.
+// TestCountersAreBounded checks that a Limiter tracks at most 10,000 source addresses separately. The events of all
+// further addresses must be counted in one shared counter.
 func TestCountersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const sourceCount = 50_000
@@ -126,7 +127,7 @@ func TestCountersAreBounded(t *testing.T) {
 	})
 }
 
-// TestBurstIsRestoredAfterFlood checks that events within the burst are allowed, both before a flood and after it.
+// TestBurstIsRestoredAfterFlood checks that a source may log its initial burst of events again after a flood has ended.
 func TestBurstIsRestoredAfterFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const burst = 3

@@ -17,7 +17,7 @@ const (
 const (
 	// maxRecordsPerMinute is the number of records with the same message that one address may cause in a minute.
 	maxRecordsPerMinute = 30
-	// longSessionAge is the session age from which the disconnect is always logged.
+	// longSessionAge is how long a session must last for its disconnect to be logged regardless of the rate limit.
 	longSessionAge = time.Minute
 )
 
@@ -32,8 +32,8 @@ func NewClientLimiter(log *slog.Logger) *ClientLimiter {
 	})}
 }
 
-// Logger wraps log for the records about one client, whose session starts now. Pass the zero Addr for records that no
-// client address caused. On a nil ClientLimiter, Logger returns log unchanged.
+// Logger returns a rate-limited logger for one client's session. Call it when the session starts. For records that do
+// not concern a client, pass the zero Addr. On a nil ClientLimiter, Logger returns log unchanged.
 func (c *ClientLimiter) Logger(log *slog.Logger, clientAddr netip.Addr) *slog.Logger {
 	if c == nil {
 		return log
@@ -52,8 +52,10 @@ type session struct {
 	connectLogged atomic.Bool
 }
 
-// allow reports whether r should be written. The connect and disconnect records of a short session count as one event,
-// which is recorded at the disconnect. The disconnect record is written only if the connect record was written.
+// allow reports whether r should be written to the log.
+//
+// A session shorter than longSessionAge has its connect and disconnect records either both written or both suppressed.
+// The pair counts as one event against the limit, at the time of the disconnect.
 func (s *session) allow(r slog.Record) bool {
 	switch {
 	case r.Level < slog.LevelInfo: // Debug records are never limited.

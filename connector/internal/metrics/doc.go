@@ -1,6 +1,6 @@
 // Package metrics exports a server's metrics to Prometheus.
 //
-// Per-message counts are maintained by the connections themselves, and a scrape asks the server for their sum (see
-// Sample). This package counts only rare events and histograms. Label values never come from a client, except for the
-// queue names served by PerObject.
+// Each connection counts its own frames and messages, and a scrape asks the server for the totals (see Sample). This
+// package itself holds only the histograms and the counters of rare events. Clients cannot choose label values, except
+// for the queue names that PerObject serves.
 package metrics

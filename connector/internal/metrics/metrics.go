@@ -23,7 +23,7 @@ type Config struct {
 	ErrorReasons []string
 	// AuthFailureCodes lists the values that LoginRefused accepts.
 	AuthFailureCodes []string
-	// Patterns lists the values that Timer accepts.
+	// Patterns lists the kinds of destination, such as "queue", for which the Timer method returns a Timer.
 	Patterns []string
 	// Registerer, if not nil, is an additional registry to which Register adds the metrics.
 	Registerer prometheus.Registerer
@@ -42,8 +42,8 @@ type Metrics struct {
 	connDurations      prometheus.Histogram
 }
 
-// New returns Metrics that are visible only through Handler until Register is called. Series with known labels are
-// created up front, so that rates over them have no gap.
+// New returns the metrics of a server. Until Register is called, they are visible only through Handler. Series with
+// known labels are created at once with the value 0, so that Prometheus does not miss their first increase.
 func New(cfg Config) *Metrics {
 	m := &Metrics{
 		cfg:                cfg,
@@ -145,10 +145,12 @@ func (m *Metrics) ObserveConnection(duration time.Duration) {
 	m.connDurations.Observe(duration.Seconds())
 }
 
-// Timer returns the Timer for the SENDs of a pattern, or nil for an unknown pattern. The caller may cache it.
+// Timer returns the Timer for SENDs to one kind of destination, such as "queue". It returns nil if pattern is not in
+// Config.Patterns. The caller may cache the result.
 func (m *Metrics) Timer(pattern string) *Timer { return m.timers[pattern] }
 
-// Timer records publish durations. It holds the two histograms of one pattern, which saves a label lookup per message.
+// Timer records how long it takes to store messages for one kind of destination. It holds one histogram for successes
+// and one for failures, so that recording a message needs no label lookup.
 type Timer struct{ storedDurations, failedDurations prometheus.Observer }
 
 // Done records a publish that began at start and has just finished with err.

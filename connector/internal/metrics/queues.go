@@ -9,7 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Queues holds totals over all queues on NATS. Dead-letter queues are included only in Count, Bytes and DeadLetters.
+// Queues holds totals over all queues on NATS. Dead-letter queues count towards the fields Count, Bytes, MaxFillRatio
+// and DeadLetters, but not towards Messages and OldestStoredAt.
 type Queues struct {
 	// Count is the number of queues.
 	Count int
@@ -29,7 +30,7 @@ type Queues struct {
 
 // Queue holds the metrics of one queue.
 type Queue struct {
-	// Name is the queue's channel. It is chosen by clients.
+	// Name is the name of the queue without the /queue/ prefix. Clients choose it.
 	Name string
 	// Messages is the number of messages in the queue. Unacked is how many of them STOMP clients hold.
 	Messages, Unacked uint64
@@ -113,8 +114,8 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// PerObject returns a handler that serves one series for each queue that listQueues returns. The optional query
-// parameter "family" must be "queues", the only family so far.
+// PerObject returns a handler that serves separate metrics for each queue that listQueues returns. The optional query
+// parameter "family" selects the kind of object. The only supported value is "queues".
 func PerObject(listQueues func(context.Context) ([]Queue, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if family := r.URL.Query().Get("family"); family != "" && family != "queues" {

@@ -13,9 +13,9 @@ type Sample struct {
 	FramesReceived, FramesSent map[string]uint64
 	// BytesReceived and BytesSent count STOMP bytes by transport, excluding TLS and WebSocket framing.
 	BytesReceived, BytesSent map[string]uint64
-	// Deliveries counts the messages passed to connections, by pattern.
+	// Deliveries counts the messages passed to connections, by kind of destination.
 	Deliveries map[string]uint64
-	// Subscriptions is the number of open subscriptions, by pattern.
+	// Subscriptions is the number of open subscriptions, by kind of destination.
 	Subscriptions map[string]int
 	// PendingReceipts is the number of client frames that are waiting for NATS to confirm them.
 	PendingReceipts int
@@ -23,18 +23,19 @@ type Sample struct {
 	PendingBytes int
 	// Unacked is the number of delivered messages that clients have not acked.
 	Unacked int
-	// SlowConsumers counts topic messages that did not fit into a connection's outbox, by action: close or drop.
+	// SlowConsumers counts the topic messages for which a connection's send buffer had no room. The key is the action
+	// taken: "close" for closing the connection, or "drop" for dropping the message.
 	SlowConsumers map[string]uint64
 	// MemoryPaused is true while publishers are paused because memory is low.
 	MemoryPaused bool
 	// ConnsClosedForMemory counts the connections that were closed to free memory.
 	ConnsClosedForMemory uint64
-	// DroppedLines counts the log records that were dropped.
+	// DroppedLines counts the log records that were dropped because the log output could not keep up.
 	DroppedLines uint64
 	// UnfinishedBytes is the size of partly received frames and open transactions. It is counted only if a memory limit
 	// is set.
 	UnfinishedBytes int
-	// Policy is the state of the policy.
+	// Policy is the state of the authorization policy.
 	Policy Policy
 	// SettingsRefused is true if the latest policy or authentication file is invalid and the previous one is still in
 	// use.
@@ -45,7 +46,7 @@ type Sample struct {
 	DeadLetters map[string]uint64
 	// LateAcks counts ACKs and NACKs for messages that had already been redelivered to another consumer.
 	LateAcks uint64
-	// Expired counts queue messages that expired before they were stored, or while the server was down.
+	// Expired counts queue messages that expired before they could be stored, or while the server was down.
 	Expired uint64
 	// DeletedQueues counts the unused queues that this node deleted automatically.
 	DeletedQueues uint64
@@ -56,18 +57,19 @@ type Sample struct {
 	// OutageDrops counts SENDs that were dropped while NATS was unavailable. Only messages that are not stored and
 	// request no receipt are dropped.
 	OutageDrops uint64
-	// GroupDrops counts messages that were routed to a group member that had left, and that no other member could take.
+	// GroupDrops counts topic messages that were lost because they were in flight to a member of an x-group when that
+	// member unsubscribed. A message counts only if no other member could take it.
 	GroupDrops uint64
-	// DurableDrops counts messages that were dropped because of store.max_bytes before every durable subscription had
-	// received them.
+	// DurableDrops counts stored topic messages that were deleted to stay within store.max_bytes, although a durable
+	// subscription had not received them yet.
 	DurableDrops uint64
-	// Retries counts repeated publishes of stored messages to NATS.
+	// Retries counts how often the publish of a message to JetStream was retried.
 	Retries uint64
-	// LostStreams counts streams that were deleted externally or came back without their data.
+	// LostStreams counts the streams that were deleted from outside natstomp or lost their messages in a NATS restart.
 	LostStreams uint64
 	// Queues holds the totals over all queues, or nil if they are unknown.
 	Queues *Queues
-	// Links are the connections to NATS, by role.
+	// Links holds the state of each connection to NATS, keyed by the connection's role.
 	Links map[string]Link
 	// NATSServer is the version of the NATS server, or empty if it is unknown.
 	NATSServer string

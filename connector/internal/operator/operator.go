@@ -136,7 +136,7 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 func encodeJSON(v any) []byte {
 	data, err := json.Marshal(v)
 	if err != nil {
-		return nil // The requesting node then lists this node as unresponsive.
+		return nil // The node that sent the request treats an empty response as no response.
 	}
 	return data
 }

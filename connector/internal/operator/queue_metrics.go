@@ -18,13 +18,13 @@ const (
 	queueScanTimeout = 30 * time.Second
 	// scrapeWaitTimeout is how long a metrics scrape waits for a running scan before it uses the previous totals.
 	scrapeWaitTimeout = time.Second
-	// scanIntervalFactor limits the load that scans of all queues put on NATS. The next scan starts only after this
-	// multiple of the previous scan's duration has passed.
+	// scanIntervalFactor limits the load on NATS from fetching the state of all queues. After a scan that took time d,
+	// the result is reused for scanIntervalFactor*d, but at most for maxScanInterval.
 	scanIntervalFactor = 20
-	// maxScanInterval caps the time for which totals are reused. A scan may have been slow only because it waited for a
-	// NATS server that had just failed.
+	// maxScanInterval caps the wait between two scans of all queues. Without the cap, one unusually slow scan, for
+	// example during the failure of a NATS server, would leave the metrics stale for minutes.
 	maxScanInterval = 20 * time.Second
-	// maxTotalsAge is the age after which totals are no longer reported.
+	// maxTotalsAge is the age at which the cached queue totals are too old to be reported in the metrics.
 	maxTotalsAge = 10 * time.Minute
 	// maxQueueSeries is the maximum number of queues that get their own Prometheus series.
 	maxQueueSeries = 1_000

@@ -29,7 +29,8 @@ const (
 	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
 	// messages, no messages are leaving it, and its oldest message is older than this.
 	maxUnackedAge = 30 * time.Second
-	// redriveTimeout limits the time for which one request moves dead letters.
+	// redriveTimeout limits how long one admin request spends moving messages from a dead-letter queue back to their
+	// queue.
 	redriveTimeout = 3 * time.Second
 	// maxPreviewBytes limits the total size of the messages that Messages returns. The last message may exceed it.
 	maxPreviewBytes = 8 << 20
@@ -43,7 +44,7 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 	}
 	for _, binding := range o.cfg.Destinations.Bindings {
 		if binding.Consumer == "" {
-			continue // A binding without a consumer is send-only, so it is not listed as a queue.
+			continue // Without a JetStream consumer, the binding can only be sent to, so it is not listed as a queue.
 		}
 		route, err := o.cfg.Env.Router.Parse(binding.Destination, router.Send)
 		if err != nil {
@@ -238,7 +239,8 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 		return 0, conflictError("%q has consumers, which would make it anew: end them first, or purge it", name)
 	}
 	purgedCount := uint64(0)
-	// The bridge deletes only an empty queue. If a message arrives between purging and deleting, try both steps again.
+	// Only an empty queue can be deleted, so purge it first. A new message may arrive between the purge and the
+	// deletion. In that case both steps are repeated.
 	for range 5 {
 		n, err := o.monitor.Purge(ctx, route)
 		if err != nil {
@@ -268,7 +270,8 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	dlqChannel := redo.DLQChannel(route)
 	result, err := o.redo.Redrive(redriveCtx, dlqChannel)
 	if errors.Is(err, redo.ErrNoDLQ) {
-		// An existing queue without a dead-letter queue has no messages to redrive, which is not an error.
+		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
+		// itself does not exist.
 		return admin.RedriveResult{}, mapQueueError(name, o.monitor.CheckExists(ctx, route))
 	}
 	if result.Moved > 0 {
@@ -310,8 +313,8 @@ func (o *Operator) Messages(ctx context.Context, name string, limit int) (admin.
 	return collector.list, nil
 }
 
-// previewCollector collects the first messages of a queue from a browser. The browser owns it until a value is sent on
-// done.
+// previewCollector collects the first messages of a queue for the admin API. The queue browser's goroutine fills it.
+// Other goroutines may read it only after they have received from done.
 type previewCollector struct {
 	maxMessages int
 	totalBytes  int
@@ -322,8 +325,8 @@ type previewCollector struct {
 // Room implements browse.Receiver.
 func (c *previewCollector) Room() int { return max(maxPreviewBytes-c.totalBytes, 1) }
 
-// DeliverBrowsed implements browse.Receiver. It decodes a MESSAGE frame that lacks its command line, and adds the
-// message to the list.
+// DeliverBrowsed implements browse.Receiver. It decodes the headers and body of one MESSAGE frame, and adds the message
+// to the list.
 func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 	var f frame.Frame
 	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), headersAndBody...)), frame.Limits{})
@@ -332,7 +335,8 @@ func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 		c.done <- err
 		return false
 	}
-	if _, hasSequence := f.Lookup("x-seq"); !hasSequence { // Only the MESSAGE that ends the browse has no x-seq.
+	// Every stored message has an x-seq header. A MESSAGE without it marks the end of the queue.
+	if _, hasSequence := f.Lookup("x-seq"); !hasSequence {
 		c.done <- nil
 		return false
 	}

@@ -1,5 +1,5 @@
 // Package outbox buffers the encoded frames that wait to be written to one connection. Frames are appended to pooled
-// chunks, and the connection's writer goroutine takes them out in bursts.
+// buffers called chunks. The connection's writer goroutine takes them out in batches called bursts.
 package outbox
 
 import (
@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// firstChunkSize is the size of the first chunk of an outbox, which is enough for a quiet connection. nextChunkSize
-	// is the size of all further chunks.
+	// An outbox stores frames in buffers called chunks. The first chunk has firstChunkSize bytes, which is enough for a
+	// connection with little traffic. All further chunks have nextChunkSize bytes.
 	firstChunkSize, nextChunkSize = 2 << 10, 16 << 10
 	// maxBurstBytes limits a burst, the batch of frames in one socket write. The last frame of a burst may exceed it.
 	maxBurstBytes = 256 << 10
@@ -36,7 +36,8 @@ func newChunk(isFirst bool, minSize int) []byte {
 	return make([]byte, 0, minSize)
 }
 
-// freeChunk returns a buffer to its pool. A buffer of any other capacity is left to the garbage collector.
+// freeChunk returns a buffer to the pool for its capacity. If there is no such pool, the buffer is left to the garbage
+// collector.
 func freeChunk(buf []byte) {
 	switch cap(buf) {
 	case firstChunkSize:
@@ -56,7 +57,7 @@ type Chunk struct {
 
 // AutoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
 type AutoAck[S any] struct {
-	endOffset uint64 // the position of the frame's end in the connection's output
+	endOffset uint64 // the outbox's total of appended bytes at the end of this message's frame
 	Sub       S
 	Delivery  stream.Delivery
 }
@@ -66,7 +67,7 @@ type AutoAck[S any] struct {
 type Outbox[S any] struct {
 	chunks        []Chunk
 	AutoAcks      []AutoAck[S]
-	bytesAppended uint64    // total bytes appended
+	bytesAppended uint64    // total bytes added to the outbox
 	bytesTaken    uint64    // total bytes passed to the writer
 	BytesWritten  uint64    // total bytes written to the socket
 	LastWrite     time.Time // when the last burst was written
@@ -93,8 +94,8 @@ func (o *Outbox[S]) Buffer(size int) []byte {
 	return buf
 }
 
-// Commit stores buf, which is the result of Buffer with frames appended. command and frameCount give the type and the
-// number of those frames, for the metrics.
+// Commit adds frames to the outbox. The caller gets buf from Buffer and appends the frames to it. The parameters
+// command and frameCount give the type and the number of those frames, for the metrics.
 func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte) {
 	lastChunk := &o.chunks[len(o.chunks)-1]
 	o.bytesAppended += uint64(len(buf) - len(lastChunk.Data))
@@ -102,14 +103,15 @@ func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte)
 	lastChunk.Frames.Count(command, frameCount)
 }
 
-// AppendShared appends the rest of the frame that was just committed, without copying it. Other connections write the
-// same bytes, so they must not be modified.
+// AppendShared completes the frame whose start was just passed to Commit. It adds sharedBytes without copying them.
+// Other connections write the same bytes, so they must not be modified.
 func (o *Outbox[S]) AppendShared(sharedBytes []byte) {
 	o.chunks = append(o.chunks, Chunk{Data: sharedBytes, continuesFrame: true, isShared: true})
 	o.bytesAppended += uint64(len(sharedBytes))
 }
 
-// AckWhenWritten records that the frame appended last is a delivery to acknowledge once it has been written.
+// AckWhenWritten marks the most recently added frame as an ack:auto message. MarkWritten returns d once that frame has
+// been written, so that the caller can ack it.
 func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
 	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }

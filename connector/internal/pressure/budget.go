@@ -15,8 +15,8 @@ var (
 	ErrTooManyWaiters = errors.New("too many wait for memory")
 )
 
-// LargeSize is the size in bytes from which a reservation counts as large. Large reservations cannot use the last
-// eighth of a Budget, and are not granted while the Guard is paused.
+// LargeSize is the size in bytes from which a reservation counts as large. The last eighth of a Budget is set aside for
+// small reservations. Large reservations also wait while publishers are paused because memory is low.
 const LargeSize = 64 << 10
 
 // Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
@@ -26,8 +26,8 @@ type Budget struct {
 
 	mu             sync.Mutex
 	reservedBytes  int       // guarded by mu
-	allowLarge     bool      // guarded by mu; set by the Guard while it is not paused
-	overLimitSince time.Time // guarded by mu; when reservedBytes exceeded limit; zero while it does not
+	allowLarge     bool      // guarded by mu; false while publishers are paused, so large reservations must wait
+	overLimitSince time.Time // guarded by mu; since when reservedBytes has exceeded limit, or zero if it does not
 	waiters        []*waiter // guarded by mu; oldest first
 }
 
@@ -59,8 +59,8 @@ func (b *Budget) Add(delta int) (overLimit bool) {
 	return b.reservedBytes > b.limit
 }
 
-// Take reserves size bytes, waiting until there is room or cancel is closed. A large reservation also waits behind
-// earlier waiters and while the Guard is paused.
+// Take reserves size bytes. It waits until there is room or cancel is closed. A reservation of LargeSize or more also
+// waits for all earlier callers, and for the end of any pause of the publishers.
 func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if b == nil {
 		return nil
@@ -88,16 +88,16 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if i := slices.Index(b.waiters, w); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
-		b.reservedBytes -= size // The reservation was granted just as the caller canceled.
+		b.reservedBytes -= size // The bytes were granted just as the caller canceled, so release them.
 	}
 	return ErrCanceled
 }
 
-// hasTooManyWaiters reports whether adding a waiter for size bytes would let the waiters hold over half of the Budget.
-// The caller holds b.mu.
+// hasTooManyWaiters reports whether one more blocked call of Take, for size bytes, would be too many. Each blocked
+// caller already holds a buffer, and together those buffers may use at most half of the Budget. The caller holds b.mu.
 //
-// The memory that a waiter already holds is estimated. Callers double their buffers, so a waiter holds about as much as
-// it requests. The estimate is capped at LargeSize, because a large buffer is requested in a single step.
+// The buffer sizes are estimated. A caller grows its buffer by doubling it, so it holds about as much as it requests.
+// The estimate is capped at LargeSize, because a caller requests a larger buffer in a single step.
 func (b *Budget) hasTooManyWaiters(size int) bool {
 	heldBytes := min(size, LargeSize)
 	for _, w := range b.waiters {
@@ -116,8 +116,8 @@ func (b *Budget) Taken() int {
 	return b.reservedBytes
 }
 
-// grantWaiters grants the waiting reservations that fit. Large ones are granted only if allowLarge is set, and strictly
-// in order.
+// grantWaiters unblocks the waiting calls of Take for which there is now room. Reservations of LargeSize or more are
+// granted only if allowLarge is set, and only in the order of their arrival.
 func (b *Budget) grantWaiters(allowLarge bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

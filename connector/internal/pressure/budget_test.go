@@ -9,7 +9,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 )
 
-// takeAsync calls Take in a goroutine, waits until that returns or blocks, and returns a channel for the result.
+// takeAsync calls Take in a goroutine and returns a channel for its result. Before returning, it waits until Take has
+// either returned or blocked.
 func (f *fixture) takeAsync(size int, cancel <-chan struct{}) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- f.budget.Take(size, cancel) }()
@@ -17,7 +18,7 @@ func (f *fixture) takeAsync(size int, cancel <-chan struct{}) <-chan error {
 	return result
 }
 
-// hasReturned reports whether the Take call behind result has returned.
+// hasReturned reports whether a call of Take that takeAsync started has returned.
 func hasReturned(result <-chan error) bool { return len(result) > 0 }
 
 const kib = 1 << 10
@@ -163,8 +164,8 @@ func TestNilBudget(t *testing.T) {
 	}
 }
 
-// TestProcessPauseRestartsShedDelays checks that the time during which the process was suspended does not count towards
-// the delays after which the Guard closes connections.
+// TestProcessPauseRestartsShedDelays simulates a suspended process, as after SIGSTOP. The Guard closes connections when
+// memory has been short for some time. The test checks that the suspension does not count towards that time.
 func TestProcessPauseRestartsShedDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()

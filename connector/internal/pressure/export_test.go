@@ -14,12 +14,12 @@ func (g *Guard) FakeMemory(readMemory func() uint64, runGC func()) {
 	g.readMemory, g.runGC = readMemory, runGC
 }
 
-// Poll runs one poll at the given time, as if the previous one had just happened.
+// Poll makes the Guard check memory use once, at the given time. The Guard sees no gap since its previous check.
 func (g *Guard) Poll(now time.Time) {
 	g.lastPoll = now
 	g.poll(now)
 }
 
-// PollAfterGap runs one poll at the given time, so that the Guard sees the gap since the previous one as a process
-// pause.
+// PollAfterGap is like Poll, but the Guard sees how much time has passed since its previous check. A long gap makes the
+// Guard conclude that the process was suspended.
 func (g *Guard) PollAfterGap(now time.Time) { g.poll(now) }

@@ -14,34 +14,38 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// minGCInterval is the minimum time between forced garbage collections.
 	minGCInterval = 250 * time.Millisecond
-	// shedDelay is how long a pause of the publishers may last without effect before the Guard sheds load, that is,
-	// closes connections. After shedAllDelay, no connection is exempt.
+	// If publishers have been paused for shedDelay and memory is still short, the Guard closes stalled connections.
+	// After shedAllDelay, it also closes connections that are only slow.
 	shedDelay, shedAllDelay = time.Second, 10 * time.Second
 	// copiesPerMessage is the number of copies of a message that NATS holds in memory while storing it.
 	copiesPerMessage = 3
-	// minShedInterval is the minimum time between attempts to shed load.
+	// minShedInterval is the minimum time between two attempts to free memory by closing connections.
 	minShedInterval = 100 * time.Millisecond
 )
 
-// The thresholds, as fractions of the memory limit. The memory above shedRatio is headroom. It is needed for the
-// executable, and for the copies that NATS makes of the messages that are in flight when publishers are paused.
+// The thresholds of memory use, as fractions of the memory limit. The memory above shedRatio is a reserve. It covers
+// the executable, and the copies that NATS makes of the messages that are still in flight when publishers are paused.
 const (
-	resumeRatio       = 0.65 // A pause ends when usage falls below this ratio.
-	gcLimitRatio      = 0.7  // Sets the Go runtime's soft memory limit, so that garbage alone does not cause a pause.
-	pauseRatio        = 0.75 // A pause begins when usage reaches this ratio.
-	shedRatio         = 0.8  // Above this ratio, connections are closed without waiting for shedDelay.
-	reshedGrowthRatio = 0.04 // Growth by this ratio since connections were last closed closes more at once.
+	resumeRatio = 0.65 // Paused publishers resume when memory use falls below this ratio.
+	// gcLimitRatio sets the Go runtime's soft memory limit. It is below pauseRatio, so that the runtime collects
+	// garbage before the garbage can cause a pause.
+	gcLimitRatio = 0.7
+	pauseRatio   = 0.75 // Publishers are paused when memory use reaches this ratio.
+	shedRatio    = 0.8  // Above this ratio, connections are closed without waiting for shedDelay.
+	// After closing connections, the Guard waits for a garbage collection before it closes more. It stops waiting if
+	// memory use grows by reshedGrowthRatio in the meantime.
+	reshedGrowthRatio = 0.04
 )
 
 // ShedReason says why the Guard sheds load, that is, closes connections to free memory.
 type ShedReason uint8
 
 const (
-	// ShedIneffectivePause means that a pause has had no effect for a second.
+	// ShedIneffectivePause means that publishers have been paused for a second and memory is still short.
 	ShedIneffectivePause ShedReason = iota
-	// ShedUrgent means that memory keeps growing despite the pause.
+	// ShedUrgent means that memory use is close to the limit although publishers are paused.
 	ShedUrgent
-	// ShedAll means that the pause has lasted so long that no connection is exempt.
+	// ShedAll means that publishers have been paused for so long that even active clients may be closed.
 	ShedAll
 )
 
@@ -49,15 +53,15 @@ const (
 type Config struct {
 	// Limit is the memory limit of the process, in bytes.
 	Limit uint64
-	// Unfinished is the budget for memory that only clients can free: partly received frames and open transactions. The
-	// Guard grants the reservations that wait for this budget. It grants large reservations only while publishers are
-	// not paused.
+	// Unfinished is the budget for partly received frames and open transactions. The Guard unblocks the callers that
+	// wait for room in this budget. Callers that need LargeSize or more stay blocked while publishers are paused.
 	Unfinished *Budget
-	// Shed frees about size bytes by closing clients that do not read their queued data or that hold unfinished memory.
-	// It returns the number of bytes it freed. The Guard calls it from its own goroutine.
+	// Shed frees about size bytes by closing clients. It picks clients that do not read their output, or that hold an
+	// incomplete frame or an open transaction. It returns the number of bytes freed. The Guard calls it from its own
+	// goroutine.
 	Shed func(size uint64, reason ShedReason) uint64
-	// Release closes clients to free about size bytes of the Unfinished budget, which other clients are waiting for. If
-	// overdue is set, the wait has lasted so long that any client may be closed.
+	// Release is called when clients are waiting for room in the Unfinished budget. It frees about size bytes of that
+	// budget by closing stalled clients. If overdue is set, the wait has lasted so long that any client may be closed.
 	Release func(size int, overdue bool)
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
@@ -73,7 +77,7 @@ type Guard struct {
 	runGC      func()
 
 	lastUsedBytes   atomic.Uint64 // memory in use at the last poll
-	throttledBytes  atomic.Uint64 // estimated bytes of the messages passed to Throttle since the last poll
+	throttledBytes  atomic.Uint64 // estimated memory for the messages passed to Throttle since the last poll
 	throttlePermits chan struct{} // each value unblocks one Throttle call
 
 	mu      sync.Mutex
@@ -81,15 +85,18 @@ type Guard struct {
 
 	// Only the Guard's goroutine uses the fields below.
 	lastPoll         time.Time
-	processResumedAt time.Time     // when the process last continued after being suspended
-	pausedAt         time.Time     // when publishers were last paused
-	lastPauseOrShed  time.Time     // when the pause began, or when closing connections last freed memory
-	lastShedAttempt  time.Time     // last call of Config.Shed
-	lastGC           time.Time     // start of the last garbage collection; if zero, the next is due at once
-	gcDone           chan struct{} // closed when the running garbage collection ends; nil if none is running
-	lastPermit       time.Time     // when a Throttle call was last unblocked
-	lastRelease      time.Time     // last call of Config.Release
-	usedBytesAtShed  uint64        // memory in use when connections were last closed; 0 after the next GC
+	processResumedAt time.Time // when the process last continued after being suspended
+	pausedAt         time.Time // when publishers were last paused
+	// lastPauseOrShed is the later of two times: the start of the pause, and the last time connections were closed.
+	lastPauseOrShed time.Time
+	lastShedAttempt time.Time     // last call of Config.Shed
+	lastGC          time.Time     // start of the last forced garbage collection; zero makes the next one due at once
+	gcDone          chan struct{} // closed when the running garbage collection ends; nil if none is running
+	lastPermit      time.Time     // when a Throttle call was last unblocked
+	lastRelease     time.Time     // last call of Config.Release
+	// usedBytesAtShed is the memory in use when connections were last closed. It is reset to 0 once a garbage
+	// collection has freed their memory.
+	usedBytesAtShed uint64
 
 	stop, stopped   chan struct{}
 	prevMemoryLimit int64
@@ -153,7 +160,7 @@ func (g *Guard) Wait(cancel <-chan struct{}) bool {
 		resumed := g.resumed
 		g.mu.Unlock()
 		if resumed == nil {
-			continue // The pause is just starting or ending.
+			continue // The Guard is just starting or ending a pause, so check its state again.
 		}
 		select {
 		case <-resumed:
@@ -164,9 +171,11 @@ func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	return true
 }
 
-// Throttle is like Wait, but for a message of size bytes whose processing frees memory. Blocking such messages for a
-// whole pause would keep that memory in use. The Guard therefore lets one call continue each time it measures memory.
-// The same limit applies outside a pause if too many bytes arrive between two measurements.
+// Throttle slows down a large message of size bytes when memory is short. It returns false if cancel is closed first.
+//
+// A large message is already in memory, and only processing it frees that memory. So, unlike Wait, Throttle does not
+// block until the pause ends. It lets one call continue each time the Guard measures memory. Calls are also slowed down
+// before a pause, if the messages since the last measurement are large enough to cause one.
 func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 	if g == nil {
 		return true
@@ -183,7 +192,8 @@ func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 	}
 }
 
-// poll measures memory use, and then pauses, resumes, sheds load and unblocks waiters as needed.
+// poll measures memory use. As needed, it then pauses or resumes publishers, closes connections, and unblocks the
+// callers that wait for memory.
 func (g *Guard) poll(now time.Time) {
 	if !g.lastPoll.IsZero() && now.Sub(g.lastPoll) >= shedDelay {
 		// A long gap between polls means that the process was suspended. Record when it resumed, so that clients get
@@ -204,7 +214,8 @@ func (g *Guard) poll(now time.Time) {
 	}
 }
 
-// applyThresholds starts or ends a pause, and sheds load during one, depending on the memory in use.
+// applyThresholds pauses or resumes publishers, depending on the memory in use. If a pause does not free enough memory,
+// it calls Config.Shed to close connections.
 func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 	if !g.paused.Load() {
 		if usedBytes < g.threshold(pauseRatio) {
@@ -235,7 +246,8 @@ func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 	}
 }
 
-// grantPermit unblocks one Throttle call. Above shedRatio it does so only once per minGCInterval.
+// grantPermit unblocks one Throttle call. When memory use is above shedRatio, it does so at most once per
+// minGCInterval, so that a garbage collection can run between two messages.
 func (g *Guard) grantPermit(now time.Time, usedBytes uint64) {
 	if usedBytes >= g.threshold(shedRatio) && now.Sub(g.lastPermit) < minGCInterval {
 		return

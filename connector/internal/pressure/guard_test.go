@@ -23,7 +23,7 @@ type fixture struct {
 	shedSizes          []uint64
 	shedReasons        []pressure.ShedReason
 	releaseSizes       []int // sizes passed to Release
-	lastReleaseOverdue bool  // argument of the last Release call
+	lastReleaseOverdue bool  // the overdue argument of the last call of Release
 	pauseChanges       []bool
 
 	mu           sync.Mutex // guards the fields below
@@ -117,7 +117,7 @@ func TestGarbageIsCollectedFirst(t *testing.T) {
 
 func TestCollectionsAreRateLimited(t *testing.T) {
 	f := newFixture()
-	for range 11 { // 0.55 s
+	for range 11 { // Eleven polls, 50 ms apart, take 0.55 s.
 		f.pollWithUsage(770)
 	}
 	if got, want := f.gcCount, 3; got != want {
@@ -135,7 +135,8 @@ func TestShedsImmediatelyNearLimit(t *testing.T) {
 	if got, want := f.shedSizes[0], uint64(150); got != want {
 		t.Errorf("asked for %d bytes, want %d", got, want)
 	}
-	f.pollAgain() // This poll garbage-collects the freed memory and must not call Shed again.
+	// This poll runs a garbage collection, which frees the memory of the closed clients. Shed is not called again.
+	f.pollAgain()
 	if got, want := len(f.shedSizes), 1; got != want {
 		t.Errorf("Shed was called %d times, want %d", got, want)
 	}
@@ -148,7 +149,7 @@ func TestShedsAgainWhenMemoryGrows(t *testing.T) {
 	f := newFixture()
 	f.queuedBytes = 500
 	f.pollWithUsage(800)
-	f.pollWithUsage(850) // This poll is within minShedInterval of the first, so it does not call Shed.
+	f.pollWithUsage(850) // This poll is too soon after the previous one (minShedInterval) to call Shed.
 	f.pollWithUsage(850)
 	if got, want := len(f.shedSizes), 2; got != want {
 		t.Errorf("Shed was called %d times, want %d", got, want)
@@ -157,7 +158,7 @@ func TestShedsAgainWhenMemoryGrows(t *testing.T) {
 
 func TestShedsAfterIneffectivePause(t *testing.T) {
 	f := newFixture()
-	for range 20 { // The last poll is 0.95 s into the pause.
+	for range 20 { // The last of these polls happens 0.95 s after the pause began.
 		f.pollWithUsage(760)
 	}
 	if len(f.shedSizes) != 0 {
@@ -208,7 +209,8 @@ func TestNilGuard(t *testing.T) {
 
 func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 	const initialLimit = int64(math.MaxInt64)
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit)) // GOMEMLIMIT may be set for the test process.
+	// Start without a runtime memory limit, even if GOMEMLIMIT is set, and restore the old limit afterwards.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit))
 	g := pressure.New(pressure.Config{
 		Limit: 1 << 30, Unfinished: pressure.NewBudget(1), Shed: func(uint64, pressure.ShedReason) uint64 { return 0 }, Release: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
 	})
@@ -224,7 +226,7 @@ func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 
 func TestShedReasonEscalates(t *testing.T) {
 	f := newFixture()
-	for range 240 { // 12 s
+	for range 240 { // 240 polls, 50 ms apart, take 12 s.
 		f.pollWithUsage(770)
 	}
 	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ShedIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ShedAll {
@@ -237,7 +239,8 @@ func TestShedReasonEscalates(t *testing.T) {
 	}
 }
 
-// TestThrottle checks that during a pause one throttled call continues per poll, and fewer near the limit.
+// TestThrottle checks that each poll unblocks one call of Throttle while publishers are paused. Close to the memory
+// limit, only one call may continue every 250 ms.
 func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
@@ -257,8 +260,8 @@ func TestThrottle(t *testing.T) {
 		if got := len(throttleResults); got != 1 {
 			t.Fatal("a call was throttled although memory use was low")
 		}
-		// Throttle counts each message three times, so this message and the previous one together exceed the pause
-		// threshold.
+		// Throttle assumes that a message needs three times its size in memory. This message of 200 bytes and the
+		// previous one of 100 bytes therefore exceed the pause threshold of 750 bytes.
 		throttleAsync(200)
 		if got := len(throttleResults); got != 1 {
 			t.Fatal("too many passed at once")
@@ -276,7 +279,7 @@ func TestThrottle(t *testing.T) {
 		if got := pollAndCount(900); got != 3 {
 			t.Errorf("near the limit: got %d after a poll, want still 3", got)
 		}
-		for range 4 { // 0.2 s
+		for range 4 { // Four more polls advance the time by 0.2 s.
 			pollAndCount(900)
 		}
 		if got := pollAndCount(900); got != 4 {

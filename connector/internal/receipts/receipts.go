@@ -13,15 +13,15 @@ import (
 // FrameOverhead is the size in bytes of a RECEIPT frame without its receipt id.
 const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 
-// Queue is the FIFO of a connection's frames that have not taken effect yet. A RECEIPT is sent only after all earlier
-// frames have taken effect (STOMP 1.2, RECEIPT). A frame that failed closes the connection when it reaches the front.
-// The connection's mutex guards the Queue.
+// Queue holds, in order, the client frames of one connection that are waiting to take effect. A RECEIPT is sent only
+// after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, the connection is closed when that
+// frame reaches the front of the queue. The connection's mutex guards the Queue.
 type Queue struct {
 	slots        []Slot
 	headIndex    int       // the index in slots of the oldest pending slot
-	headNumber   uint64    // the slot number of slots[headIndex]
-	PendingBytes int       // signaled when completed slots leave the queue, and when the connection closes
-	SpaceFreed   sync.Cond // signaled by the connection after it pops slots, and when it closes
+	headNumber   uint64    // the number that Push returned for the oldest pending slot
+	PendingBytes int       // the total size of the frames in the pending slots
+	SpaceFreed   sync.Cond // signaled when slots leave the queue, and when the connection closes
 }
 
 // Slot represents one client frame in a Queue, from when it is read until its RECEIPT or ERROR is due.
@@ -55,8 +55,8 @@ func (q *Queue) Push(s Slot) uint64 {
 	return q.headNumber + uint64(q.Len()) - 1
 }
 
-// Complete records the result of a slot. stream.ErrDuplicate counts as success. Complete ignores an unknown number,
-// which occurs after the connection has failed.
+// Complete records the result of a slot. stream.ErrDuplicate counts as success. An unknown slot number is ignored; that
+// can happen after the connection has failed.
 func (q *Queue) Complete(slotNumber uint64, err error) {
 	if i := slotNumber - q.headNumber; i < uint64(q.Len()) {
 		s := &q.slots[q.headIndex+int(i)]

@@ -18,7 +18,9 @@ const shutdownGracePeriod = 5 * time.Second
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
 	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.Local })
-	haltPulls(clients) // Stop fetching first, so that requeued messages do not go to another closing client.
+	// Stop fetching on all clients first. Otherwise the messages that one client requeues could be delivered to another
+	// client that is about to close.
+	haltPulls(clients)
 	for _, c := range clients {
 		c.Shutdown()
 	}
@@ -90,7 +92,7 @@ func (r *Registry) CloseAll(ctx context.Context, closeHostConns func()) error {
 	return fmt.Errorf("sessions were cut: %w", err)
 }
 
-// Wait waits for the goroutines of all connections. No call of Admit may be in progress or follow.
+// Wait waits for the goroutines of all connections. Admit must not be called during or after Wait.
 func (r *Registry) Wait() { r.wg.Wait() }
 
 // Kick closes the connection with the given id. If text is not empty, the client first receives it in an ERROR frame.

@@ -12,11 +12,13 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
-// minPauseLogInterval is the minimum time between two log records about the start of a pause.
+// minPauseLogInterval is the minimum time between two log records that say that publishers were paused.
 const minPauseLogInterval = 10 * time.Second
 
-// LimitMemory enforces memory_limit and returns the guard, which the caller starts and stops. It returns nil if limit
-// is 0. Call it before the first Admit. The host application is never paused, because its messages are already in
+// LimitMemory sets up the enforcement of memory_limit and returns the guard, which the caller starts and stops. It
+// returns nil if limit is 0. Call it before the first Admit.
+//
+// The guard never pauses the host application, because the messages that it publishes are already in this process's
 // memory.
 func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	if limit == 0 {
@@ -52,8 +54,8 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 type pauseLog struct {
 	log             *slog.Logger
 	lastLoggedAt    time.Time // when the start of a pause was last logged
-	pauseStart      time.Time // zero unless the start of the current pause was logged
-	exhaustedLogged bool      // logExhausted has logged the current pause
+	pauseStart      time.Time // when the current pause began; zero if its start was not logged
+	exhaustedLogged bool      // "memory.exhausted" has already been logged during this pause
 }
 
 func (l *pauseLog) logChange(paused bool, usedBytes uint64, clientBytes int) {

@@ -14,7 +14,7 @@ type rejectReason uint8
 
 const (
 	rejectedLimit    rejectReason = iota // limits.connections is reached; CONNECT gets an ERROR
-	rejectedFlood                        // limits.connections is exceeded by maxOverLimitConns; closed at once
+	rejectedFlood                        // too many clients are already above limits.connections; closed at once
 	rejectedStopping                     // the server is stopping or drained; closed at once
 	numRejectReasons
 )

@@ -32,10 +32,10 @@ const (
 // and acts on all of them at once. Its methods are safe for concurrent use.
 type Registry struct {
 	env            *session.Env
-	wg             sync.WaitGroup                  // the reader goroutines
+	wg             sync.WaitGroup                  // waits for the reader goroutine of each connection
 	rejectedCounts [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
-	// Guarded by mu, which is locked before the mutex of any connection.
+	// mu guards the fields below. Code that needs both mu and a connection's mutex must lock mu first.
 	mu              sync.Mutex
 	conns           map[*session.Conn]*connEntry
 	connCountByUser map[string]int // connections per user; only counted if limits.connections_per_user is set
@@ -54,7 +54,7 @@ type connEntry struct {
 
 	// Guarded by Registry.mu.
 	hasSlot bool   // the connection counts against limits.connections
-	user    string // the user whose limits.connections_per_user the connection counts against, or empty
+	user    string // the user under whom the connection counts against limits.connections_per_user, or empty
 }
 
 // New returns an empty registry whose connections use env.

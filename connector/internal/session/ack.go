@@ -19,7 +19,7 @@ const maxNackDelay = 24 * time.Hour
 type ackRequest struct {
 	isNack    bool
 	sub       *subscription // nil if the message was requeued before this frame arrived
-	msgNum    uint64        // the message's number within sub
+	msgNum    uint64        // the number of the acked message within its subscription
 	delay     time.Duration // the x-delay header of a NACK
 	hasDelay  bool
 	noRequeue bool // a NACK with requeue:false
@@ -42,7 +42,8 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 		return nil
 	}
 	var buf []stream.Delivery
-	// Without a receipt, an ACK does not retain the slice of deliveries after this call, so it can reuse c.ackBuf.
+	// Reuse c.ackBuf to save an allocation. That is safe only for an ACK without a receipt header, because such an ACK
+	// is finished with the buffer when this function returns.
 	if receipt == "" && !ack.isNack {
 		buf = c.ackBuf[:0]
 	}
@@ -59,7 +60,7 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	}
 	slot := c.reserveReceipt(receipt, 0, nil)
 	done := func(err error) { c.completeReceipt(slot, err) }
-	// The RECEIPT waits for both JetStream's confirmation and the Settled hook. The ack is sent before the hook runs.
+	// If there is a Settled hook, the RECEIPT waits for two events: JetStream confirms the ack, and the hook returns.
 	if c.hooks.Settled != nil {
 		done = stream.AfterAll(2, done)
 		defer done(nil)
@@ -69,8 +70,8 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	return nil
 }
 
-// parseAck parses an ACK or NACK frame. The frame names the message in the id header (STOMP 1.2) or in message-id,
-// which is accepted in all versions because some 1.2 clients use it.
+// parseAck parses an ACK or NACK frame. STOMP 1.2 names the message in the id header, and older versions use
+// message-id. The message-id header is accepted in 1.2 as well, because some 1.2 clients still send it.
 func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	headerName := "message-id"
 	id, ok := f.Lookup(headerName)
@@ -159,15 +160,16 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 	return nil, nil
 }
 
-// acceptLateAcks accepts and counts acks for messages that were requeued after their ack timeout. The caller holds
-// c.mu.
+// acceptLateAcks handles an ack that arrives after its messages have timed out and been requeued. It removes those
+// messages from timedOutMsgNums and counts them in Stats.LateAcks. The caller holds c.mu.
 func (c *Conn) acceptLateAcks(ack ackRequest) {
 	timedOutCountBefore := len(ack.sub.timedOutMsgNums)
 	ack.sub.timedOutMsgNums = slices.DeleteFunc(ack.sub.timedOutMsgNums, ack.coversMessage)
 	c.env.Stats.LateAcks.Add(uint64(timedOutCountBefore - len(ack.sub.timedOutMsgNums)))
 }
 
-// coversMessage reports whether the ack applies to message n. With ack:client it also applies to all earlier messages.
+// coversMessage reports whether the ack applies to message n. An ack applies to the message that it names and, with
+// ack:client, to all earlier messages.
 func (a ackRequest) coversMessage(n uint64) bool {
 	return n == a.msgNum || n < a.msgNum && a.sub.mode == ackClient
 }
@@ -196,8 +198,8 @@ func newUnknownMessageError(command frame.Command, id string) error {
 	return clienterr.Newf("%s of message %s, which was not delivered on this connection or is settled already", command, id)
 }
 
-// nackDelayFunc returns a function that computes the redelivery delay of a nacked message: the NACK's x-delay if it has
-// that header, and otherwise the subscription's backoff delay.
+// nackDelayFunc returns a function that computes the redelivery delay of a nacked message. The delay is the NACK's
+// x-delay header. Without that header, it is the subscription's backoff delay.
 func (c *Conn) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration {
 	if ack.hasDelay {
 		return func(stream.Delivery) time.Duration { return ack.delay }
@@ -262,8 +264,8 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 	c.wakePullsAfterAck(ack.sub)
 }
 
-// wakePullsAfterAck lets s fetch more messages from JetStream. The ack also frees room under the connection's limits.
-// If those limits had blocked a subscription, all subscriptions of the connection are woken.
+// wakePullsAfterAck lets s fetch more messages from JetStream after an ack. The limits on unacked messages apply to the
+// whole connection. If they have blocked any subscription, all subscriptions are therefore woken, not just s.
 func (c *Conn) wakePullsAfterAck(s *subscription) {
 	c.mu.Lock()
 	wasPullBlocked := c.pullBlocked

@@ -19,8 +19,8 @@ func (c *Conn) authorizeRead(route *router.Route, destination []byte) error {
 	return c.authorize(authz.Read, route, destination)
 }
 
-// authorize checks an action against the policy and then against the Allow hook. Use it only for an action that the
-// client is requesting now; later rechecks use isAllowed, which does not call the hook.
+// authorize checks an action against the policy and then against the Allow hook. Use it when the client requests the
+// action. To recheck an existing subscription, use isAllowed, which does not call the hook.
 func (c *Conn) authorize(action authz.Action, route *router.Route, destination []byte) error {
 	switch {
 	case !c.isAllowed(action, route):
@@ -31,7 +31,7 @@ func (c *Conn) authorize(action authz.Action, route *router.Route, destination [
 	return nil
 }
 
-// isAllowed reports whether the policy allows the action. Private destinations need no permission.
+// isAllowed reports whether the policy allows the action. /reply, /temp-queue and /temp-topic need no permission.
 func (c *Conn) isAllowed(action authz.Action, route *router.Route) bool {
 	permissions := c.permissions.Load()
 	if permissions == nil || route.Pattern.IsPrivate() {
@@ -80,5 +80,5 @@ func (c *Conn) RecheckPermissions() {
 }
 
 // revokeAccess closes a connection that has lost its credentials or a permission. It drops the unsent frames, because
-// the client may no longer read them.
+// the client is no longer allowed to read them.
 func (c *Conn) revokeAccess(err error) { c.closeWithError(err, true) }

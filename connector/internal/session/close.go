@@ -16,8 +16,8 @@ import (
 const (
 	// lingerTimeout is how long a closing connection waits for the client to read the last frame.
 	lingerTimeout = time.Second
-	// shutdownWriteTimeout is how long a write may block while the server is stopping. It replaces limits.write_stall.
-	// A write that made progress restarts the timeout, so a client that does not read is aborted after at most 2 s.
+	// shutdownWriteTimeout replaces limits.write_stall while the server is stopping. It is how long a write may block.
+	// A partial write restarts the timeout, so it can take up to 2 s to abort a client that has stopped reading.
 	shutdownWriteTimeout = time.Second
 )
 
@@ -50,11 +50,12 @@ func (c *Conn) teardown(receipt string, cause error) {
 	c.closedAbruptly = !isGraceful || errors.Is(cause, io.EOF)
 	c.mu.Unlock()
 	if peerGone {
-		// The client will not read the remaining frames. Stop the writer now, because a blocked write would delay
-		// requeuing the unacked messages. The socket stays open until they are requeued, so a client that reconnects
-		// finds them in the queue.
+		// The client will not read the remaining frames, so stop the writer now. A blocked write would otherwise delay
+		// the requeue of the unacked messages. The socket is closed only after the requeue, so that a client that
+		// reconnects at once finds its messages back in the queue.
 		stopCloseTimer := c.interruptWriter(cause)
-		// The interrupted writer exits quickly. Only then is it known which ack:auto deliveries were never written.
+		// Wait for the interrupted writer to exit, which is quick. Until it has exited, we cannot tell which ack:auto
+		// messages were never written and must be requeued.
 		c.waitForWriter()
 		stopCloseTimer()
 	}
@@ -62,8 +63,8 @@ func (c *Conn) teardown(receipt string, cause error) {
 	if !peerGone {
 		c.queueFinalFrame(receipt, cause, isGraceful)
 	}
-	// The slow-consumer policy may have discarded ack:auto deliveries. Requeue them before waiting for the writer,
-	// which may be slow to exit.
+	// If the client was closed as a slow consumer, its unwritten ack:auto messages were removed from the outbox.
+	// Requeue them now, because the writer may take a long time to exit.
 	c.requeueUnsent()
 	stopAbortTimer := c.startAbortTimer()
 	c.waitForWriter()
@@ -91,9 +92,9 @@ func (c *Conn) closeCause(readErr error) error {
 	return readErr
 }
 
-// startAbortTimer starts a timer that aborts the connection after lingerTimeout, in case the client does not read its
-// ERROR. The timer starts only for an evicted client: one that was kicked, or lost its credentials or a permission. The
-// caller calls stop when the writer has exited.
+// startAbortTimer aborts the connection after lingerTimeout, in case the client does not read its ERROR. It does so
+// only if the client was kicked, or lost its credentials or a permission. The caller calls stop to cancel the timer
+// when the writer has exited.
 func (c *Conn) startAbortTimer() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,8 +105,8 @@ func (c *Conn) startAbortTimer() (stop func()) {
 	return func() { timer.Stop() }
 }
 
-// hasUnwrittenAutoAcks reports whether the outbox holds ack:auto deliveries. They would be lost if they were written to
-// a client that has closed its side.
+// hasUnwrittenAutoAcks reports whether the outbox holds ack:auto deliveries. Writing such a delivery acks it, so the
+// message would be lost if the client had already closed its socket.
 func (c *Conn) hasUnwrittenAutoAcks() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,8 +123,8 @@ func (c *Conn) waitForWriter() {
 	c.receipts.SpaceFreed.Broadcast()
 }
 
-// closeSubscriptions closes all subscriptions and cancels outgoing requests. It returns once the requeue of all unacked
-// messages has been sent to NATS.
+// closeSubscriptions closes all subscriptions and cancels outgoing requests. It returns after it has asked NATS to
+// requeue all unacked messages.
 func (c *Conn) closeSubscriptions() {
 	var wg sync.WaitGroup
 	for _, s := range c.subs {
@@ -140,7 +141,7 @@ func (c *Conn) queueFinalFrame(receipt string, cause error, isGraceful bool) {
 	case errors.Is(cause, errAlreadyFailed):
 		return // The ERROR has already been queued.
 	case isShutdown(cause):
-		receipt = "" // The shutdown interrupted the frame with this receipt header, so it gets no RECEIPT.
+		receipt = "" // The shutdown interrupted the client's last frame, so that frame gets no RECEIPT.
 		fallthrough
 	case isGraceful:
 		slot := c.reserveReceipt(receipt, 0, func() { c.outbox.Closed = true })
@@ -189,11 +190,12 @@ func (c *Conn) stopWriter() {
 // interruptWriter makes the writer exit, even in the middle of a write. It leaves the socket open if the transport
 // allows that. The caller calls stop when the writer has exited.
 func (c *Conn) interruptWriter(cause error) (stop func()) {
-	// On a transport that has an Abort method, only closing the socket interrupts a blocked write.
+	// WebSocket and SockJS connections have an Abort method. On those, a deadline does not interrupt a blocked write,
+	// so the connection must be closed.
 	_, needsAbort := c.netConn.(interface{ Abort() error })
 	switch {
-	// After a read timeout, the socket stays open for up to lingerTimeout so that the client can be told why it is
-	// closed.
+	// The client has timed out. Keep the connection open for up to lingerTimeout, so that the client can still receive
+	// a close frame with the reason.
 	case needsAbort && errors.Is(cause, errReadTimeout):
 		c.stopWriter()
 		timer := time.AfterFunc(lingerTimeout, c.closeSocket)
@@ -258,12 +260,12 @@ func (c *Conn) lingerClose(cause error, peerGone bool) {
 	case interface{ CloseReason(code int, text string) }:
 		code, text := wsCloseReason(cause)
 		if code == 0 {
-			return // For a normal close, the caller's Close performs the WebSocket closing handshake.
+			return // For a normal close, the Close call in teardown performs the WebSocket closing handshake.
 		}
 		nc.CloseReason(code, text)
 	case interface{ CloseWrite() error }:
 		if !peerGone {
-			_ = nc.CloseWrite() // It fails only if the client is already gone.
+			_ = nc.CloseWrite() // CloseWrite fails only if the client is already gone.
 		}
 	}
 	if peerGone {

@@ -58,8 +58,8 @@ func (c *Conn) logCloseError(cause error) {
 // reasonClosed means that the client closed the socket without DISCONNECT, possibly in the middle of a frame.
 const reasonClosed = "closed"
 
-// auditReason returns the reason that the audit log gives for a close. If the connection ended with an ERROR frame, the
-// result is the "reason" label of that error in the metrics.
+// auditReason returns the reason that the audit log gives for a closed connection. If the connection ended with an
+// ERROR frame, the result is the same word that the metrics use for that error, such as "slow_consumer".
 func auditReason(cause error) string {
 	switch {
 	case errors.Is(cause, errDisconnect):

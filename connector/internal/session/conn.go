@@ -36,7 +36,7 @@ type Conn struct {
 	owner               Owner
 	netConn             net.Conn
 	transport           traffic.Transport
-	id                  string // shown to operators; also the origin of sent messages and the first part of message ids
+	id                  string // shown in the admin API; also the first part of every message id
 	log                 *slog.Logger
 	audit               *slog.Logger
 	hooks               *Hooks
@@ -51,27 +51,34 @@ type Conn struct {
 	traffic             traffic.Counters
 	acceptedAt          time.Time
 
-	// Only the reader goroutine uses the fields in this group, except that other goroutines may read subs while holding
-	// mu. The reader therefore holds mu when it changes subs.
-	decoder              *frame.Decoder
-	connected            bool
-	sessionID            string
-	userName             string                   // authIdentity.Name; owns the client's durable names and x-dedup-ids
-	handshake            handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
-	subs                 map[string]*subscription // keyed by subscription id; see subscriptionKey
-	subsByIndex          map[uint32]*subscription
-	closedSubs           map[uint32]uint64 // maps the index of a closed subscription to its last message number
-	maxForgottenIndex    uint32            // the highest subscription index that may have been evicted from closedSubs
-	lastSubIndex         uint32
-	noLocalCount         int // the number of subscriptions with no-local
-	transactions         map[string]*transaction
-	txBytes              int
-	privateSubs          map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
-	routeCache           map[string]router.Route       // the parsed destinations of earlier SENDs
-	ackBuf               [1]stream.Delivery            // saves an allocation for an ACK of one message
-	needsFlush           bool                          // a message that bypasses JetStream may not have reached NATS yet
-	requestReplyToPrefix string                        // the reply-to prefix of requests delivered to this client
-	sendSpan             trace.Span                    // the span of the SEND being handled, or nil
+	// The reader goroutine owns the fields in this group. The one exception is subs, which other goroutines may read
+	// while they hold mu. The reader therefore holds mu when it changes subs.
+	decoder   *frame.Decoder
+	connected bool
+	sessionID string
+	// userName is the client's identity. Each user has a separate namespace for durable subscription names and
+	// x-dedup-id values.
+	userName    string
+	handshake   handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
+	subs        map[string]*subscription // keyed by subscription id; see subscriptionKey
+	subsByIndex map[uint32]*subscription
+	closedSubs  map[uint32]uint64 // maps the index of a closed subscription to its last message number
+	// maxForgottenIndex is set to lastSubIndex whenever closedSubs is full and gets cleared. A late ACK for a closed
+	// subscription up to this index can no longer be validated, so it is accepted.
+	maxForgottenIndex uint32
+	lastSubIndex      uint32
+	noLocalCount      int // the number of subscriptions with no-local
+	transactions      map[string]*transaction
+	txBytes           int
+	privateSubs       map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
+	routeCache        map[string]router.Route       // the parsed destinations of earlier SENDs
+	ackBuf            [1]stream.Delivery            // saves an allocation for an ACK of one message
+	// needsFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then flush
+	// the NATS connection.
+	needsFlush bool
+	// requestReplyToPrefix starts the reply-to header of each /command or /query request that this client receives.
+	requestReplyToPrefix string
+	sendSpan             trace.Span // the span of the SEND being handled, or nil
 	frameRate            frameRate
 	maxBodyBytes         int // the body limit that the decoder currently applies
 
@@ -80,19 +87,21 @@ type Conn struct {
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
 	version           frame.Version
-	heartbeatInterval time.Duration // for heart-beats from the server; 0 if none are sent
+	heartbeatInterval time.Duration // how often the server sends heart-beats; 0 if it sends none
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 
-	pullSubCount atomic.Int32 // the number of pull subscriptions; at 0 the writer skips wakePulls
-	closing      atomic.Bool  // the last frame is in the outbox or the socket is closed; set with mu held
+	// pullSubCount counts the subscriptions that fetch from JetStream. The writer reads it without taking mu.
+	pullSubCount atomic.Int32
+	// closing is true once the final frame has been queued or the socket has been closed. It is set with mu held.
+	closing atomic.Bool
 
 	// mu guards all fields below, and the mutable state of the connection's subscriptions.
 	mu               sync.Mutex
 	loginInfo        connInfo
 	unregistered     bool              // the connection no longer appears in the admin API and the metrics
 	metadata         map[string]string // the metadata that the Login hook returned for the user
-	hookLock         chan struct{}     // holds a value while a hook runs; nil before the first hook
+	hookLock         chan struct{}     // serializes hooks: holds a value while a hook runs; created on first use
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
 	outbox           outbox.Outbox[*subscription]
@@ -108,11 +117,16 @@ type Conn struct {
 	incomingRequests map[uint64]incomingRequest    // requests that this client must reply to, by number
 	lastRequestNum   uint64                        // the number of the newest incoming request
 
-	writeStallTimer, readStallTimer stallTimer // detect clients that stop reading or sending; used for memory_limit
-	bytesWrittenAtPause             uint64     // outbox.BytesWritten when publishers were last paused
+	// writeStallTimer measures how long the client has not read any output. readStallTimer measures how long it has not
+	// sent any data. When the server reaches memory_limit, it closes stalled clients first.
+	writeStallTimer, readStallTimer stallTimer
+	bytesWrittenAtPause             uint64 // outbox.BytesWritten when publishers were last paused
 
-	pullBlocked   bool          // a subscription could not fetch messages because of the connection's limits
-	nextSubToPull *subscription // the subscription that fetches first when the unacked limits allow it
+	pullBlocked bool // a subscription could not fetch messages because of the connection's limits
+	// nextSubToPull is the subscription that is waiting for acks to free room under limits.unacked or
+	// limits.unacked_bytes. The other subscriptions do not fetch until it has had its turn. It is nil if none is
+	// waiting.
+	nextSubToPull *subscription
 }
 
 // Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
@@ -236,7 +250,8 @@ func (c *Conn) classifyReadError(err error) error {
 		c.audit.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
 			"reason", err.Error())
 		return err
-	case c.traffic.BytesIn.Load() == 0: // Probably a port probe, so send no ERROR.
+	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
+	case c.traffic.BytesIn.Load() == 0:
 		return fmt.Errorf("%w for limits.connect_timeout (%v)", errReadTimeout, c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame within limits.connect_timeout (%s); a frame ends with a NUL octet",
@@ -307,8 +322,9 @@ func (c *Conn) applyFrameLimits() {
 	})
 }
 
-// rewordLimitError makes a decoder's limit error name the limit that really applied: limits.passcode for the header
-// lines of CONNECT, or NATS's max_payload if that is below limits.body. Other errors are returned unchanged.
+// rewordLimitError corrects the setting that a frame.LimitError names. A header line of CONNECT is limited by
+// limits.passcode, not limits.header_line. A body may be limited by NATS's max_payload, not limits.body. Other errors
+// are returned unchanged.
 func (c *Conn) rewordLimitError(err error) error {
 	var limitErr *frame.LimitError
 	if !errors.As(err, &limitErr) {
@@ -326,8 +342,8 @@ func (c *Conn) rewordLimitError(err error) error {
 	return err
 }
 
-// handshakeLimits returns the decoder's limits before CONNECT. limits.passcode bounds all header lines, because the
-// longest line is a passcode or a token.
+// handshakeLimits returns the decoder's limits before CONNECT. The longest header of a CONNECT frame is the passcode or
+// token, so limits.passcode serves as the limit for every header line.
 func (e *Env) handshakeLimits() frame.Limits {
 	l := &e.Limits
 	return frame.Limits{

@@ -73,7 +73,8 @@ func TestPanicEndsOneSessionWithAnError(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
-		// The write error is ignored, because a failed write makes the check of the server's output fail.
+		// The write error can be ignored. If the write fails, the expected ERROR frame does not arrive and the test
+		// fails.
 		go func() { _, _ = io.WriteString(peer, "CONNECT\nreceipt:1\n\n\x00") }()
 		got := serveAndReadAll(t, c, peer)
 		if !strings.HasPrefix(got, "ERROR\nmessage:internal error\n") || !strings.Contains(got, "\n\ninternal error\x00\n") {
@@ -102,7 +103,8 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 		c, peer := newTestConn(t)
 		c.env.Limits.ConnectTimeout = 50 * time.Millisecond
 		c.reader.Deadline = time.Now().Add(c.env.Limits.ConnectTimeout)
-		// The write error is ignored, because a failed write makes the check of the server's output fail.
+		// The write error can be ignored. If the write fails, the expected ERROR frame does not arrive and the test
+		// fails.
 		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }()
 		if got := serveAndReadAll(t, c, peer); !strings.Contains(got, "limits.connect_timeout (50ms)") {
 			t.Errorf("got %q", got)

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// reservedConnectedHeaders lists the CONNECTED headers that metadata from the Login hook may not set. They are the
-// server's own headers, and content-length, which would announce a body.
+// reservedConnectedHeaders lists the CONNECTED headers that the Login hook cannot set through the user's metadata. The
+// server sets most of them itself. content-length is reserved because a CONNECTED frame has no body.
 var reservedConnectedHeaders = []string{
 	"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length",
 }
@@ -76,7 +76,8 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	}
 	c.notifyConnected()
 	c.mu.Lock()
-	if c.closing.Load() { // The hook closed the connection, or the credentials have expired.
+	// The Connected hook may have closed the connection, or the credentials may have expired while the hook ran.
+	if c.closing.Load() {
 		c.mu.Unlock()
 		return errAlreadyFailed
 	}
@@ -98,11 +99,11 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	return nil
 }
 
-// negotiateHeartbeat returns the heart-beat interval for one direction. It returns 0 if the client asks for no
-// heart-beats, because some clients disconnect when they miss heart-beats that they never asked for.
+// negotiateHeartbeat returns the heart-beat interval for one direction: the larger of the client's value and
+// minInterval. STOMP 1.2 (Heart-beating) makes the client arrive at the same interval.
 //
-// STOMP 1.2 (Heart-beating) makes both sides use the larger of the two intervals. The result is never below the
-// client's value, so both sides use the result.
+// The result is 0 if either value is 0. A client that asks for no heart-beats is not offered any, because some clients
+// would then expect them and disconnect when none arrive.
 func negotiateHeartbeat(clientMillis int, minInterval time.Duration) time.Duration {
 	if clientMillis == 0 || minInterval == 0 {
 		return 0
@@ -110,8 +111,8 @@ func negotiateHeartbeat(clientMillis int, minInterval time.Duration) time.Durati
 	return max(time.Duration(clientMillis)*time.Millisecond, minInterval)
 }
 
-// appendMetadata appends the metadata as CONNECTED headers, except for reserved names. CONNECTED is never escaped, so
-// the encoding rules of STOMP 1.0 apply.
+// appendMetadata appends the metadata as CONNECTED headers, except for reserved names. It encodes them as STOMP 1.0
+// headers, because no STOMP version escapes the headers of CONNECTED.
 func appendMetadata(b []byte, metadata map[string]string) []byte {
 	for _, name := range slices.Sorted(maps.Keys(metadata)) {
 		if !slices.Contains(reservedConnectedHeaders, name) {

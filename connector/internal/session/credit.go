@@ -6,8 +6,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 )
 
-// minPullBytes is the minimum number of bytes that a pull request asks for, unless limits.unacked_bytes leaves less
-// room. A message larger than the request is fetched separately.
+// minPullBytes is the smallest number of bytes that one pull request to JetStream asks for. The request is smaller only
+// if limits.unacked_bytes leaves less room. A message that is too large for the request is fetched separately.
 const minPullBytes = 64 << 10
 
 // Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch.
@@ -60,9 +60,10 @@ func (c *Conn) hasUnackedRoom(size int) bool {
 	return limits.UnackedBytes == 0 || c.unackedCount == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
 }
 
-// tryStartPull reports whether the limits on unacked messages allow the subscription to fetch. A subscription that must
-// wait becomes the connection's nextSubToPull and is served first. Otherwise the other subscriptions would use up all
-// freed room, and a large message would never fit. The caller holds conn.mu.
+// tryStartPull reports whether the connection's limits on unacked messages allow s to fetch. The caller holds conn.mu.
+//
+// If there is no room, s becomes nextSubToPull, and the other subscriptions wait until s has fetched. Without this rule
+// they would take the room that each ack frees, and a large message for s would never fit.
 func (s *subscription) tryStartPull(requestedCount int) bool {
 	c := s.conn
 	if c.nextSubToPull != nil && c.nextSubToPull != s {
@@ -76,8 +77,8 @@ func (s *subscription) tryStartPull(requestedCount int) bool {
 	return true
 }
 
-// stopWaitingForRoom records that the subscription no longer waits for room under the limits on unacked messages, so
-// other subscriptions may fetch again. The caller holds conn.mu.
+// stopWaitingForRoom clears the subscription's claim to fetch next (Conn.nextSubToPull) and wakes the subscriptions
+// that were waiting behind it. The caller holds conn.mu.
 func (s *subscription) stopWaitingForRoom() {
 	c := s.conn
 	s.refusedMsgSize = 0
@@ -88,7 +89,7 @@ func (s *subscription) stopWaitingForRoom() {
 	c.wakeOtherPulls(s)
 }
 
-// wakeOtherPulls wakes all pull subscriptions except s, because the limits may have room again. The caller holds c.mu.
+// wakeOtherPulls tells all subscriptions except s to try fetching from JetStream again. The caller holds c.mu.
 func (c *Conn) wakeOtherPulls(s *subscription) {
 	for otherSub := range c.pullSubs {
 		if otherSub != s && otherSub.pull != nil {
@@ -97,9 +98,11 @@ func (c *Conn) wakeOtherPulls(s *subscription) {
 	}
 }
 
-// tryAdmitMessage reports whether a fetched message of size bytes fits within the limits on unacked messages. A message
-// may not fit, because subscriptions fetch independently and do not know message sizes in advance. After one refusal,
-// the remaining messages of the same pull request are refused too, to keep the order. The caller holds conn.mu.
+// tryAdmitMessage reports whether a fetched message of size bytes fits within the connection's limits on unacked
+// messages. The caller holds conn.mu.
+//
+// A subscription can fetch too much, because it does not know message sizes in advance and other subscriptions fetch at
+// the same time. After one message is refused, the rest of its batch is refused too, to keep the messages in order.
 func (s *subscription) tryAdmitMessage(size int) bool {
 	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
 	if s.refusedMsgSize == 0 && s.conn.hasUnackedRoom(size) {
@@ -133,7 +136,7 @@ func (c *Conn) Pulls() []backend.Pull {
 	return pulls
 }
 
-// wakePulls wakes all pull subscriptions of the connection, because they may have credit again.
+// wakePulls tells all subscriptions of the connection to try fetching from JetStream again.
 func (c *Conn) wakePulls() {
 	c.mu.Lock()
 	for s := range c.pullSubs {

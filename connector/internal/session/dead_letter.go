@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxTrackedMessages limits the number of messages whose failures a node counts. The least recently used count is
-// dropped first, so a message may get more attempts than configured, but never fewer.
+// maxTrackedMessages limits the number of messages for which a node counts failed deliveries. At the limit, the least
+// recently used count is dropped. That message then gets extra delivery attempts before it is dead-lettered.
 const maxTrackedMessages = 100_000
 
 // messageKey identifies a message of a queue or a durable subscription. It includes the time at which the message was
@@ -41,7 +41,8 @@ func (fc *failureCounter) add(key messageKey, delta int) int {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.counts == nil {
-		fc.counts, _ = simplelru.NewLRU[messageKey, int](maxTrackedMessages, nil) // It fails only if the size is not positive.
+		// NewLRU fails only if the size is not positive.
+		fc.counts, _ = simplelru.NewLRU[messageKey, int](maxTrackedMessages, nil)
 	}
 	n, _ := fc.counts.Get(key)
 	if delta != 0 {
@@ -91,8 +92,8 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 		// as success.
 		case errors.Is(err, redo.ErrAlreadyAcked):
 			err = nil
-		// The move failed, so nack the message to have it redelivered. No nack is needed after ErrStopped or
-		// ErrInDoubt: either recovery completes the move from its redo record, or JetStream redelivers the message.
+		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrInDoubt are exceptions,
+		// because the move may still be completed later. If it is not, JetStream redelivers the message without a nack.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
 			env.Logs.Log.Warn("a dead letter cannot be moved and comes again",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)

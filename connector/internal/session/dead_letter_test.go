@@ -23,7 +23,8 @@ func TestFailureCounter(t *testing.T) {
 	for n := 2; n < maxTrackedMessages+100; n++ {
 		counter.add(s.messageKeyOf(delivery(n)), 1)
 		if n == maxTrackedMessages/2 {
-			if got := counter.add(s.messageKeyOf(delivery(1)), 1); got != 3 { // This makes message 1 recently used.
+			// Count a third failure of message 1. That marks its entry as recently used, so the entry is not evicted.
+			if got := counter.add(s.messageKeyOf(delivery(1)), 1); got != 3 {
 				t.Errorf("got %d failures, want 3", got)
 			}
 		}

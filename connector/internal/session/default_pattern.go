@@ -9,8 +9,8 @@ import (
 // maxUnprefixedChannels limits the size of unprefixedChannels.
 const maxUnprefixedChannels = 1_000
 
-// unprefixedChannels is the set of channels that clients have sent to without a known prefix. The server accepts those
-// messages, but the sender may have meant another destination, so each channel is logged once.
+// unprefixedChannels remembers the destinations without a known prefix, such as /queue/, that clients have sent to. The
+// server accepts such a SEND, but the destination may be a mistake. It therefore logs one warning for each of them.
 type unprefixedChannels struct {
 	mu       sync.Mutex
 	channels map[string]struct{} // guarded by mu

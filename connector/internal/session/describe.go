@@ -88,7 +88,7 @@ func (c *Conn) Transport() traffic.Transport { return c.transport }
 // IsClosing reports whether the connection has failed or is being closed.
 func (c *Conn) IsClosing() bool { return c.closing.Load() }
 
-// User returns the identity of the client. Roles is a copy; Metadata is the connection's own map.
+// User returns the identity of the client. The Roles slice is a copy, but the Metadata map is shared.
 func (c *Conn) User() User {
 	c.mu.Lock()
 	defer c.mu.Unlock()

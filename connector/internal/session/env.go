@@ -27,10 +27,10 @@ type Env struct {
 	Queues         config.Queues
 	RPC            config.RPC
 	Transactions   config.Transactions
-	DefaultPattern string          // destinations.default_pattern
-	TokenCookie    string          // auth.jwt.cookie
+	DefaultPattern string          // the setting destinations.default_pattern
+	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
 	Version        string          // the natstomp version shown in CONNECTED
-	DeclaredQueues map[string]bool // the channels of queues.declare
+	DeclaredQueues map[string]bool // the names of the queues that the setting queues.declare lists
 
 	// Routing and storage.
 	Router    *router.Router
@@ -57,21 +57,23 @@ type Env struct {
 	Logs    Logs
 	Metrics *metrics.Metrics
 	Tracer  trace.Tracer // nil if tracing is off
-	// StoreTimers measure how long it takes to store a SEND, by pattern.
+	// StoreTimers measure how long it takes to store a SEND. There is one for each kind of destination.
 	StoreTimers [traffic.NumPatterns]*metrics.Timer
 
 	// State that the server changes while it runs.
-	Stopping          atomic.Bool  // Shutdown has begun
+	Stopping          atomic.Bool  // the server has begun to shut down
 	Draining          atomic.Bool  // an operator has drained the node, so it accepts no clients
 	MaxBody           atomic.Int64 // the maximum body size in bytes: limits.body, or less if NATS requires it
 	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
 
 	// State that only this package and package registry use.
-	Stats              Stats
-	MemoryGuard        *pressure.Guard  // nil without memory_limit
-	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	failureCounts      failureCounter   // counts the NACKs and ack timeouts of each message
-	disconnectCounts   failureCounter   // per message, the connections lost while it was their oldest unacked message
+	Stats         Stats
+	MemoryGuard   *pressure.Guard  // nil unless memory_limit is set
+	MemoryBudget  *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	failureCounts failureCounter   // counts the NACKs and ack timeouts of each message
+	// disconnectCounts counts, for each message, how often a client disconnected abruptly while this message was its
+	// oldest unacked message. A high count suggests that the message crashes its consumers.
+	disconnectCounts   failureCounter
 	unprefixedChannels unprefixedChannels
 	subscriberCounts   subscriberCounts
 }

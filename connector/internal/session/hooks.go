@@ -54,9 +54,9 @@ type Message struct {
 // noHooks is used for the host application's own connections, which trigger no hooks.
 var noHooks Hooks
 
-// callHook runs call once no other hook of the connection is running, and turns a panic into an error. A
-// *clienterr.Error is returned unchanged. Any other error is reduced to its text, so that errors.Is cannot confuse an
-// error of the host application with an error of the server.
+// callHook waits until no other hook of the connection is running, and then runs call. It turns a panic into an error.
+// It returns a *clienterr.Error unchanged, but keeps only the text of any other error. That prevents errors.Is from
+// mistaking an error of the host application for one of the server's own errors.
 func (c *Conn) callHook(hookName string, call func() error) (err error) {
 	c.mu.Lock()
 	if c.hookLock == nil {
@@ -212,7 +212,8 @@ func (c *Conn) callSendHook(f *frame.Frame) error {
 	return nil
 }
 
-// messageOf copies a SEND for a hook. It also returns the frame-level headers, which the hook does not see.
+// messageOf copies a SEND for a hook. The hook does not see the headers destination, content-length, receipt and
+// transaction, so those are returned separately in frameHeaders.
 func (c *Conn) messageOf(f *frame.Frame) (m *Message, frameHeaders []frame.Header) {
 	m = &Message{Destination: f.Get("destination"), Headers: make(map[string]string, len(f.Headers)), Body: slices.Clone(f.Body)}
 	for _, h := range f.Headers {
@@ -282,7 +283,8 @@ func (s *subscription) notifySubscribed() {
 	}
 }
 
-// notifyUnsubscribed reports any remaining dropped messages of a closed subscription, and calls the Unsubscribed hook.
+// notifyUnsubscribed calls the Unsubscribed hook for a closed subscription. Before that, it calls the Dropped hook for
+// any dropped messages that have not been reported yet.
 func (s *subscription) notifyUnsubscribed() {
 	s.notifyDropped()
 	if hooks := s.conn.hooks; hooks.Unsubscribed != nil && !s.isImplicit {
@@ -301,8 +303,8 @@ func (a ackRequest) notifySettled(deliveries []stream.Delivery) {
 // scheduleNotifyDropped counts a dropped message and calls the Dropped hook in the background, because a delivery must
 // not wait for a hook.
 //
-// The caller holds conn.mu and has checked that the subscription is open. That check guarantees that teardown waits for
-// the new goroutine.
+// The caller holds conn.mu and has checked that the subscription is open. Otherwise the goroutine could start after
+// teardown has finished waiting for the connection's goroutines.
 func (s *subscription) scheduleNotifyDropped() {
 	if s.conn.hooks.Dropped == nil {
 		return

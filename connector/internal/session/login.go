@@ -117,7 +117,8 @@ func (c *Conn) resetExpiryTimer() {
 // details. If logins from the client's address have failed too often, it sleeps before it returns.
 func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
-		return ErrStopping // The credentials may be valid: the shutdown may have interrupted their verification.
+		// The shutdown may have interrupted the verification of valid credentials, so do not count a failed login.
+		return ErrStopping
 	}
 	code := auth.CodeInvalidIdentity
 	var refusedErr *auth.RefusedError
@@ -210,7 +211,8 @@ func (e *Env) handshakeOf(r *http.Request) (h handshake) {
 	}
 	h.token = auth.Bearer(r, e.TokenCookie)
 	if e.Hooks.Login != nil {
-		h.request = r.WithContext(context.WithoutCancel(r.Context())) // Keep the context values that middleware has set.
+		// Detach the request from its cancellation, but keep the values that HTTP middleware has put into its context.
+		h.request = r.WithContext(context.WithoutCancel(r.Context()))
 	}
 	return h
 }

@@ -11,17 +11,18 @@ import (
 )
 
 const (
-	// minOutboxBytesToClose is the smallest outbox size for which a connection is closed to free memory.
+	// minOutboxBytesToClose is how many unwritten bytes a client must have before it may be closed to free memory.
 	minOutboxBytesToClose = 64 << 10
-	// stallTimeout is how long a client may read no output, or make no progress on a frame or transaction, before it is
-	// closed under memory pressure.
+	// stallTimeout is how long a client may be inactive before it can be closed to free memory. A client is inactive if
+	// it does not read its output, or if it does not continue an unfinished frame or transaction.
 	stallTimeout = 3 * time.Second
-	// These thresholds apply under urgent memory pressure, because a topic cannot slow down its publishers. A topic
-	// subscriber is closed if it has urgentBacklogBytes of unread output and has not read for urgentStallTimeout.
+	// When memory is nearly exhausted, a topic subscriber is closed sooner than after stallTimeout, because its backlog
+	// can grow very fast. It is closed if it has urgentBacklogBytes of unread output and has not read for
+	// urgentStallTimeout.
 	urgentBacklogBytes, urgentStallTimeout = 1 << 20, 100 * time.Millisecond
 )
 
-// stallTimer measures how long a polled counter has not changed.
+// stallTimer detects a lack of progress. It measures how long a counter has kept the same value.
 type stallTimer struct {
 	lastValue      uint64
 	unchangedSince time.Time
@@ -35,7 +36,8 @@ func (s *stallTimer) observe(value uint64, now time.Time) time.Duration {
 	return now.Sub(s.unchangedSince)
 }
 
-// RecordPauseStart records the client's progress at the moment when publishers are paused because of memory_limit.
+// RecordPauseStart is called when memory_limit pauses the publishers. It records how much the client has read and sent
+// so far, so that later checks can tell whether the client has stalled.
 func (c *Conn) RecordPauseStart() {
 	now := time.Now()
 	c.mu.Lock()
@@ -70,8 +72,8 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 	return pendingBytes
 }
 
-// StalledBytes returns the memory of the client's incomplete frame and open transactions if the client has stopped
-// making progress, and otherwise 0.
+// StalledBytes returns the bytes held by the client's incomplete frame and open transactions. It returns 0 unless the
+// client has made no progress for stallTimeout.
 func (c *Conn) StalledBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,8 +86,8 @@ func (c *Conn) StalledBytes(now time.Time) int {
 // waitForMemory delays a SEND or a large COMMIT while publishers are paused because of memory_limit. It returns false
 // if the connection closed during the wait.
 //
-// Work that the client has already started continues, because finishing it frees memory. Large frames are only
-// throttled, and SENDs in an open transaction are not delayed.
+// Finishing a large frame or a transaction frees memory, so those do not wait for the end of the pause. A large SEND or
+// COMMIT is only slowed down, and a SEND in an open transaction is not delayed at all.
 func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
 	case c.transport == traffic.Local:

@@ -14,7 +14,7 @@ const NoVersion = "none"
 type Stats struct {
 	LateAcks           atomic.Uint64                  // ACKs for messages that had already been requeued
 	ClosedForMemory    atomic.Uint64                  // connections closed because of memory_limit
-	SlowConsumerEvents atomic.Uint64                  // topic messages that exceeded limits.pending_bytes
+	SlowConsumerEvents atomic.Uint64                  // how often a message did not fit within limits.pending_bytes
 	DeadLetters        [redo.NumReasons]atomic.Uint64 // messages moved to a dead-letter queue, by reason
 	LostReplies        atomic.Uint64                  // replies that arrived after their subscription had ended
 	LateReplies        atomic.Uint64                  // replies that STOMP responders sent after the deadline

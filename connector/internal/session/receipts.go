@@ -22,8 +22,8 @@ func (c *Conn) reserveReceipt(receipt string, size int, afterReceipt func()) uin
 	return c.receipts.Push(receipts.Slot{Receipt: receipt, Size: size, AfterReceipt: afterReceipt})
 }
 
-// waitForEarlierFrames blocks until all frames before the current one have taken effect, so that a SUBSCRIBE sees the
-// messages that they stored. It returns false if the connection has closed. Only the reader calls it.
+// waitForEarlierFrames blocks until all earlier frames of the client have taken effect. A SUBSCRIBE uses it to see the
+// messages of the SENDs before it. It returns false if the connection has closed. Only the reader goroutine calls it.
 func (c *Conn) waitForEarlierFrames() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

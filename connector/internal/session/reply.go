@@ -57,8 +57,8 @@ func isPrivateDestination(destination []byte) bool {
 	return hasChannel && (string(prefix) == "reply" || string(prefix) == "temp-queue" || string(prefix) == "temp-topic")
 }
 
-// rewriteReplyTo replaces a private destination in the reply-to header with a reply address that every node routes to
-// this connection. It leaves other destinations unchanged.
+// rewriteReplyTo makes the reply-to header usable by other clients. /reply, /temp-queue and /temp-topic exist only on
+// this connection, so it replaces them with an address that works on every node. Other destinations are not changed.
 func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	h := headers.ReplyTo(f)
 	if h == nil || !isPrivateDestination(h.Value) {
@@ -69,7 +69,7 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 		return err
 	}
 	if route.Pattern == router.Reply && rpc.IsAddress(route.Channel) {
-		return nil // The header already holds a reply address, which the client is forwarding.
+		return nil // The client is forwarding a reply-to header that has already been rewritten.
 	}
 	s, err := c.replySubscription(h.Value, route)
 	if err != nil {
@@ -89,7 +89,8 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 		return nil, clienterr.Newf("header reply-to names %s, which is not subscribed on this connection",
 			clienterr.Sanitize(destination))
 	}
-	// All of the host application's Publish calls share one connection, so a reply would reach the wrong caller.
+	// The host application sends all its messages over one shared connection. A reply to that connection could not be
+	// matched with the Publish call that asked for it, so a temporary reply-to destination is rejected.
 	if c.transport == traffic.Local {
 		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; "+
 			"name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
@@ -120,7 +121,8 @@ func (c *Conn) addPrivateSub(s *subscription) {
 	c.privateSubs[privateDestOf(s.route)] = s
 }
 
-// replyAddress returns the reply address of a private subscription, and opens it on first use.
+// replyAddress returns the address at which other connections can reach this subscription to /reply, /temp-queue or
+// /temp-topic. It creates the address on first use.
 func (s *subscription) replyAddress() backend.ReplyAddress {
 	if s.openedAddress == nil {
 		s.openedAddress = s.conn.env.Backend.OpenAddress(s.view(), s)
@@ -161,7 +163,7 @@ func (c *Conn) sendPrivate(route router.Route, f *frame.Frame, done func(error))
 	return c.sender.SendToAddress(channel, f.Headers, f.Body, done)
 }
 
-// checkPrivateSend returns the error that a SEND to a private destination would fail with now, or nil.
+// checkPrivateSend validates a SEND to /reply, /temp-queue or /temp-topic without sending it.
 func (c *Conn) checkPrivateSend(route router.Route) error {
 	channel, err := c.replyChannelOf(route)
 	if err == nil && channel == "" {
@@ -170,8 +172,8 @@ func (c *Conn) checkPrivateSend(route router.Route) error {
 	return err
 }
 
-// replyChannelOf returns the channel of the reply address that a SEND to a private destination goes to. It returns an
-// empty string if the destination names an incoming request.
+// replyChannelOf resolves the destination of a SEND to /reply, /temp-queue or /temp-topic, and returns the name of the
+// reply address to publish to. It returns an empty string if the SEND replies to a /command or /query request.
 func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	switch {
 	case route.Pattern == router.Reply && rpc.IsAddress(route.Channel):

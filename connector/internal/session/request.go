@@ -12,14 +12,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxTimeoutHeader is the upper bound of the timeout header: the largest whole number of milliseconds that fits in a
-// Duration. No tighter bound is needed, because the header can only shorten rpc.timeout.
+// maxTimeoutHeader is the largest value accepted in a request's timeout header. It only prevents an overflow of
+// time.Duration. A huge value is harmless, because the timeout is capped at rpc.timeout anyway.
 const maxTimeoutHeader = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
-	sub            *subscription          // receives the reply
-	backendRequest backend.PendingRequest // owned by the reader
+	sub            *subscription          // the subscription that receives the reply
+	backendRequest backend.PendingRequest // used only by the reader goroutine
 }
 
 // requestOptions holds the parsed headers of a request.
@@ -29,7 +29,8 @@ type requestOptions struct {
 	correlationID *string
 }
 
-// parseRequestOptions parses the headers of a request. reply-to must name a private destination of this connection.
+// parseRequestOptions parses the headers of a request. The reply-to header must name a /reply, /temp-queue or
+// /temp-topic destination of this connection.
 func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	opts := requestOptions{timeout: c.env.RPC.Timeout}
 	replyTo, err := headers.Required(f, "reply-to")

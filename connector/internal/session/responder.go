@@ -14,9 +14,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// requestChannelPrefix is the start of <name> in /reply/<name>, the destination to which a responder sends its reply.
-// Three parts follow the prefix: 64 random bits chosen per connection, the request's number, and the request's deadline
-// in Unix milliseconds. The name is valid only on the responder's connection.
+// requestChannelPrefix marks the reply-to header of a request that is delivered to a STOMP client. The header has the
+// form /reply/q<random>-<number>-<deadline>. The random part is 64 bits chosen per connection, the number identifies
+// the request, and the deadline is in Unix milliseconds. Only the connection that received the request can reply to it.
 const requestChannelPrefix = "q"
 
 // incomingRequest is a request that the client has received and not replied to yet.
@@ -87,7 +87,7 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		s.framesBeforeReceipt = req.Append(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), address)
 		return ""
 	}
-	c.outbox.Commit(frame.Message, 1, req.Append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxHeadSize()+req.Size()), ""), address))
+	c.outbox.Commit(frame.Message, 1, req.Append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), address))
 	return ""
 }
 
@@ -197,6 +197,6 @@ func (s *subscription) rejectPendingRequests() {
 // randomHex returns 128 random bits in hexadecimal.
 func randomHex() string {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // Never fails.
+	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails.
 	return hex.EncodeToString(b[:])
 }

@@ -115,8 +115,8 @@ func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	return s
 }
 
-// origin returns the connection id to attach to sent messages, or an empty string if no subscriber needs it. It is
-// needed if this connection has a no-local subscription or the host application has any subscription.
+// origin returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A no-local
+// subscription uses the tag to skip its own connection's messages. The host application uses it to identify the sender.
 func (c *Conn) origin() string {
 	if c.noLocalCount > 0 || c.transport != traffic.Local && c.env.HostSubscriptions.Load() > 0 {
 		return c.id
@@ -124,7 +124,7 @@ func (c *Conn) origin() string {
 	return ""
 }
 
-// checkUnstoredSend returns the error that a transacted request or reply would fail with now, or nil.
+// checkUnstoredSend validates a request or a reply that is part of a transaction, without sending it.
 func (c *Conn) checkUnstoredSend(route router.Route, f *frame.Frame) error {
 	switch route.Pattern {
 	case router.Commands, router.Queries:
@@ -190,8 +190,8 @@ func (c *Conn) cacheRoute(destination []byte, route router.Route) {
 	c.routeCache[string(destination)] = route
 }
 
-// parseDestination parses a destination and applies limits.destination and the setting for STOMP responders. For a SEND
-// to /user, it returns the route of this connection's user.
+// parseDestination parses a destination and checks it against limits.destination. It rejects a SUBSCRIBE to /command or
+// /query unless STOMP responders are enabled. A SEND to /user gets the route of this connection's user.
 func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Route, error) {
 	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit {
 		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))

@@ -90,8 +90,8 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 			if err := c.bufferSend(targetFrame, s, string(tx), expansion.Intermediates); err != nil {
 				return err
 			}
-			// Only the first buffered SEND carries the intermediate exchanges, so COMMIT rechecks their permissions
-			// only once.
+			// COMMIT rechecks the permissions for the exchanges that the message passed through. One check is enough,
+			// so attach those exchanges only to the first of the buffered SENDs.
 			expansion.Intermediates = nil
 		}
 		c.sendReceipt(c.receiptOf(f))
@@ -100,8 +100,8 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 	return c.sendAll(f, sends)
 }
 
-// withDestination returns a copy of f with the given destination header. COMMIT reads that header to recheck the
-// permission.
+// withDestination returns a copy of f with the given destination header. A SEND in a transaction needs its real target
+// in that header, because COMMIT reads the header when it rechecks the write permission.
 func withDestination(f *frame.Frame, destination string) *frame.Frame {
 	clone := *f
 	clone.Headers = slices.Clone(f.Headers)
@@ -134,8 +134,8 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	return nil
 }
 
-// sendAll sends one message to several destinations. Either all queues and /store destinations among them store it, or
-// none does. The RECEIPT is sent when all destinations have the message.
+// sendAll sends one message to several destinations. The message is stored atomically in all queues and /store
+// destinations among them. The RECEIPT is sent when all destinations have the message.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 	receipt := c.receiptOf(f)
 	var storedSends []bridge.Send
@@ -147,7 +147,9 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 		return isStored
 	})
 	slot := c.reserveReceipt(receipt, len(f.Body), nil)
-	operationCount := 1 // The count starts at 1 for the call of done that sendAll makes itself.
+	// The RECEIPT is sent after operationCount calls of done. The initial 1 is for the call at the end of this
+	// function.
+	operationCount := 1
 	if len(storedSends) > 0 {
 		operationCount++
 	}
@@ -196,7 +198,8 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 		return clienterr.Newf("a SEND to several queues is not possible with a destination of destinations.bindings; " +
 			"nothing was stored")
 	}
-	if err := c.env.Backend.Commit(redo.Transaction{Sends: sends}); err != nil { // This blocks the reader, so later frames stay in order.
+	// Commit blocks the reader goroutine, so the client's later frames cannot overtake this SEND.
+	if err := c.env.Backend.Commit(redo.Transaction{Sends: sends}); err != nil {
 		return err
 	}
 	done(nil)

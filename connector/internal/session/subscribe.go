@@ -66,11 +66,12 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		s.releaseSubscriberSlot()
 		return err
 	}
-	// Check the permission again. If the policy was reloaded before s was registered, RecheckPermissions did not see s.
+	// Check the permission again, in case the policy was reloaded during this SUBSCRIBE. A reload rechecks only the
+	// subscriptions that are already registered, so it may have missed s.
 	return c.reauthorize(s)
 }
 
-// subscribeByPattern starts s in the way that its destination's pattern requires.
+// subscribeByPattern starts s with the handler for its kind of destination, such as a queue or a topic.
 func (c *Conn) subscribeByPattern(f *frame.Frame, s *subscription) error {
 	switch s.route.Pattern {
 	case router.Queues:
@@ -143,9 +144,9 @@ func (c *Conn) registerSubscription(s *subscription) {
 	s.notifySubscribed()
 }
 
-// destinationHeader returns the destination header for the subscription's messages. It is empty for a wildcard, where
-// the header is derived from each message's subject. A STOMP 1.0 subscription without an id always gets the destination
-// exactly as the client wrote it.
+// destinationHeader returns the destination header for the subscription's MESSAGE frames. It returns an empty string
+// for a wildcard subscription, because each message then names its own destination. A STOMP 1.0 subscription without an
+// id is an exception: it always gets the destination exactly as the client wrote it.
 func destinationHeader(route router.Route, destination, key string) string {
 	switch {
 	case strings.HasPrefix(key, "\x00"):
@@ -200,7 +201,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	c.registerSubscription(s)
 	operationDone(nil)
 	if !s.precedesLaterSends() {
-		<-confirmed // Wait for NATS to confirm the subscription, so that it receives this client's later SENDs.
+		<-confirmed // Wait until NATS has confirmed the subscription. Otherwise it could miss this client's next SENDs.
 	}
 	return nil
 }
@@ -242,7 +243,8 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 	return c.subscribePull(f, s, c.queueOpener(options))
 }
 
-// pullOpener starts fetching for a subscription whose acks go to JetStream. The int is the prefetch count.
+// pullOpener starts fetching messages from a queue, a durable subscription or an existing JetStream consumer. The int
+// parameter is the prefetch count.
 type pullOpener func(router.Route, message.View, int, stream.AckTimeoutPolicy, stream.Receiver) (backend.Pull, error)
 
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.

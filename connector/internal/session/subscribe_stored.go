@@ -59,8 +59,8 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	})
 }
 
-// subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK only free prefetch credit, if the
-// client has set prefetch-count.
+// subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
+// effect is to let more messages through if the client has set prefetch-count.
 func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.Start) error {
 	if err := headers.CheckSupported(f, headers.ScopeSubscribeReplay); err != nil {
 		return err
@@ -75,8 +75,8 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	if start == nil {
 		start = &stream.Start{}
 		if end.AtSnapshot {
-			// The replay ends at the newest stored message, so the default start (new messages only) would deliver no
-			// messages.
+			// The client gave no start position, and asked to stop at the newest stored message. The usual default is
+			// to start after that message, which would deliver no messages. Start at the first message instead.
 			start.Kind = stream.StartFirst
 		}
 	}
@@ -124,8 +124,8 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic rout
 	})
 }
 
-// parseEphemeralPrefetch returns how many unacked messages an ephemeral subscription in a client ack mode may have.
-// Without prefetch-count it returns 0 for no limit, so that a client that never acks is not blocked.
+// parseEphemeralPrefetch returns the prefetch limit for a non-durable subscription to a stored topic. If the client did
+// not ask for a limit, it returns 0, which means no limit. A client that never acks then still gets all messages.
 func (c *Conn) parseEphemeralPrefetch(f *frame.Frame) (int, error) {
 	n, _, err := headers.Prefetch(f)
 	return min(n, ackwindow.Size), err
@@ -141,7 +141,7 @@ func (s *subscription) DeliverStored(headersAndBody []byte) bool {
 		if s.mode != ackAuto {
 			s.ackWindow.Add(s.lastMsgNum + 1)
 		}
-		c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), ""), headersAndBody...))
+		c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
 	}
 	c.mu.Unlock()
 	if accepted {

@@ -45,32 +45,37 @@ func (m ackMode) String() string { return ackModeNames[m] }
 
 // subscription is the state of one SUBSCRIBE. It receives messages from the backend and appends them to the outbox.
 type subscription struct {
-	// Set by the reader during SUBSCRIBE, and immutable afterwards.
-	conn             *Conn
-	index            uint32 // unique within the connection; the second part of message ids
-	route            router.Route
-	destination      string // the destination header of its messages; see destinationHeader
-	mode             ackMode
-	noLocal          bool
-	selector         *selector.Selector // filters messages; only for topics
-	acksToJetStream  bool               // true for queues, durable subscriptions and bound consumers
-	durable          bridge.DurableID   // zero unless the subscription is durable
-	prefetch         int                // the maximum number of unacked messages; 0 means no limit
-	ackWait          time.Duration
-	maxDeliveries    int    // the number of failures after which a message is dead-lettered
-	framePrefix      string // the encoded start of each MESSAGE frame, up to the number in its message id
-	ackPrefix        string // the encoded ack header without the message number; empty with ack:auto
-	topicSub         backend.TopicSubscription
-	wildcardParent   *parentSub      // for a live subscription to a.>, the extra subscription to topic a
-	parentRoute      *router.Route   // the route of topic a, if this is a subscription to a.> that also reads a
-	responderService backend.Service // set for /command and /query
-	key              string          // the key in Conn.subs
+	// The reader goroutine sets the fields in this group during SUBSCRIBE. They do not change afterwards.
+	conn        *Conn
+	index       uint32 // unique within the connection; the second part of message ids
+	route       router.Route
+	destination string // the destination header of MESSAGE frames; empty if it varies by message
+	mode        ackMode
+	noLocal     bool
+	selector    *selector.Selector // filters messages; only for topics
+	// acksToJetStream is true if acks are forwarded to JetStream. That is the case for queues, durable subscriptions
+	// and bindings to an existing JetStream consumer.
+	acksToJetStream bool
+	durable         bridge.DurableID // zero unless the subscription is durable
+	prefetch        int              // the maximum number of unacked messages; 0 means no limit
+	ackWait         time.Duration
+	maxDeliveries   int    // the number of failures after which a message is dead-lettered
+	framePrefix     string // the encoded start of each MESSAGE frame, up to the number in its message id
+	ackPrefix       string // the encoded ack header without the message number; empty with ack:auto
+	topicSub        backend.TopicSubscription
+	// A topic subscription to the wildcard "a.>" also receives the parent topic "a". wildcardParent is the extra NATS
+	// subscription for the parent. It is set only for live messages.
+	wildcardParent *parentSub
+	// parentRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise nil.
+	parentRoute      *router.Route
+	responderService backend.Service // set for a subscription to /command or /query
+	key              string          // this subscription's key in Conn.subs
 	rawDestination   string          // the destination as the client wrote it
 
-	// Owned by the reader.
+	// Only the reader goroutine uses the fields in this group.
 	isImplicit        bool                 // created by a reply-to header, not by SUBSCRIBE
-	hasSubscriberSlot bool                 // counted against limits.subscribers
-	openedAddress     backend.ReplyAddress // for private destinations; opened on first use
+	hasSubscriberSlot bool                 // the subscription counts against limits.subscribers
+	openedAddress     backend.ReplyAddress // where other connections send replies; see replyAddress
 
 	// Guarded by conn.mu.
 	pull                    backend.Pull
@@ -80,16 +85,23 @@ type subscription struct {
 	unreportedDrops         int    // dropped messages not yet reported to the Dropped hook
 	droppedCount            uint64 // messages dropped by the slow-consumer policy
 	closed                  bool
-	replacedBy              *subscription         // the explicit subscription that replaced this implicit subscription
-	lastMsgNum              uint64                // the number of the newest message; the last part of its message id
-	pendingAcks             map[uint64]pendingAck // deliveries that await the client's ack, by message number
-	ackFloor                uint64                // with ack:client, all deliveries numbered up to ackFloor are settled
-	unackedCount            int                   // the number of deliveries that still need an ack to JetStream
-	lastAckAt               time.Time             // when the client last sent an ACK or NACK
-	timedOutMsgNums         []uint64              // the numbers of messages whose ack timeout has expired
-	expectedMsgSize         int                   // a slowly decaying maximum of recent message sizes, in bytes
-	refusedMsgSize          int                   // bytes of the largest message that exceeded the unacked limits, or 0
-	ackWindow               ackwindow.Window      // tracks unacked messages if acksToJetStream is false
+	// replacedBy is set when the client subscribes to a destination that a reply-to header had subscribed implicitly.
+	// Messages for this subscription then go to replacedBy.
+	replacedBy  *subscription
+	lastMsgNum  uint64                // the number of the newest message; the last part of its message id
+	pendingAcks map[uint64]pendingAck // deliveries that await the client's ack, by message number
+	// With ack:client, ackFloor is the highest message number that the client has acked or nacked. Such an ack also
+	// covers all earlier messages.
+	ackFloor        uint64
+	unackedCount    int       // the number of deliveries that still need an ack to JetStream
+	lastAckAt       time.Time // when the client last sent an ACK or NACK
+	timedOutMsgNums []uint64  // the numbers of messages whose ack timeout has expired
+	// expectedMsgSize estimates the size of the next message in bytes. It is the largest recent size and decays slowly.
+	expectedMsgSize int
+	// refusedMsgSize is the size in bytes of the largest fetched message that the limits on unacked messages refused.
+	// The subscription fetches again when there is room for that size. It is 0 if no message was refused.
+	refusedMsgSize int
+	ackWindow      ackwindow.Window // tracks unacked messages if acksToJetStream is false
 }
 
 // pendingAck is a delivery that the client has not acked yet.
@@ -132,8 +144,10 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 	return nil
 }
 
-// maxHeadSize returns the most bytes that appendDeliveryHeaders appends, not counting OriginHeader.
-func (s *subscription) maxHeadSize() int { return len(s.framePrefix) + len(s.ackPrefix) + 2*20 + 1 }
+// maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding OriginHeader.
+func (s *subscription) maxDeliveryHeadersSize() int {
+	return len(s.framePrefix) + len(s.ackPrefix) + 2*20 + 1
+}
 
 // appendDeliveryHeaders assigns the next message number, and appends the start of a MESSAGE frame to dst: the command
 // and the subscription, message-id and ack headers. For the host application it also appends OriginHeader. The caller
@@ -198,7 +212,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, shared bool, or
 		closed := s.applySlowConsumerPolicy()
 		return false, !closed, closed
 	}
-	// The writer needs waking only if the outbox was empty. Otherwise it was woken for the earlier frames.
+	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
 	wasEmpty := c.outbox.IsEmpty()
 	s.queueMessage(headersAndBody, shared, origin)
 	return true, false, wasEmpty && !s.awaitsReceipt
@@ -220,7 +234,7 @@ func (s *subscription) queueMessage(headersAndBody []byte, shared bool, origin s
 		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, origin), headersAndBody...)
 		return
 	}
-	size := s.maxHeadSize()
+	size := s.maxDeliveryHeadersSize()
 	if !shared {
 		size += len(headersAndBody)
 	}
@@ -274,7 +288,7 @@ func (s *subscription) acceptQueueMessage(headersAndBody []byte, d stream.Delive
 	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) {
 		return false
 	}
-	c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
 	s.unackedCount++
 	c.unackedCount++
 	c.unackedBytes += d.Size
@@ -342,8 +356,8 @@ func (s *subscription) removePending(n uint64) stream.Delivery {
 	return d
 }
 
-// Lost implements stream.Receiver. It ignores the error if the subscription is closed, because the client may have
-// deleted the durable subscription itself.
+// Lost implements stream.Receiver. It closes the connection with an ERROR when the subscription has failed permanently.
+// If the subscription is already closed, err is ignored: the client may just have deleted its own durable subscription.
 func (s *subscription) Lost(err error) {
 	s.conn.mu.Lock()
 	closed := s.closed
@@ -391,14 +405,14 @@ func (s *subscription) closeBackend() {
 		s.responderService.Close()
 		s.rejectPendingRequests()
 	}
-	if s.pull != nil { // No lock is needed, because pull is not written after SUBSCRIBE.
+	if s.pull != nil { // Reading s.pull without the lock is safe, because the field does not change after SUBSCRIBE.
 		s.pull.Stop(s.takeUnacked)
 		s.conn.pullSubCount.Add(-1)
 	}
 }
 
-// takeUnacked removes and returns all unacked messages, so that the caller can requeue them. The ack:auto deliveries
-// that are still in the outbox stay there; they are written later, or requeued when the connection closes.
+// takeUnacked removes and returns all unacked messages, so that the caller can requeue them. It does not take ack:auto
+// messages that are still in the outbox. Those are written later, or requeued when the connection closes.
 func (s *subscription) takeUnacked() []stream.Delivery {
 	c := s.conn
 	c.mu.Lock()
@@ -410,7 +424,8 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 	for n := range s.pendingAcks {
 		toRequeue = append(toRequeue, s.removePending(n))
 	}
-	// Include the subscription's discarded ack:auto deliveries, so that all messages are requeued in order.
+	// Add the ack:auto messages of s that were discarded before they were written. Requeuing them together with the
+	// unacked messages keeps all of them in queue order.
 	c.unsentAutoAcks = slices.DeleteFunc(c.unsentAutoAcks, func(a autoAck) bool {
 		if a.Sub == s {
 			toRequeue = append(toRequeue, a.Delivery)
@@ -421,8 +436,8 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 	return toRequeue
 }
 
-// countDisconnect counts an abrupt disconnect against the oldest unacked message, which may have crashed the client. It
-// dead-letters the message when the count reaches queues.max_returns. The caller holds conn.mu.
+// countDisconnect is called after an abrupt disconnect. It blames the oldest unacked message, which may have crashed
+// the client. A message that has been blamed queues.max_returns times is dead-lettered. The caller holds conn.mu.
 func (s *subscription) countDisconnect() {
 	if len(s.pendingAcks) == 0 || redo.IsDLQ(s.route) {
 		return

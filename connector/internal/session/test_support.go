@@ -7,7 +7,7 @@ import (
 // The methods in this file exist for the tests of package connector. Those tests run whole servers, and must observe
 // state that a client cannot see.
 
-// TakeStarved reports whether a subscription has found the connection's limits exhausted since the last call.
+// TakeStarved reports whether the connection's limits have kept a subscription from fetching, and resets that flag.
 func (c *Conn) TakeStarved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -23,7 +23,7 @@ func (c *Conn) Unacked() (messages, bytes int) {
 	return c.unackedCount, c.unackedBytes
 }
 
-// FireExpiryTimer acts as if the expiry timer fired early because the wall clock was set back. If remaining is not 0,
+// FireExpiryTimer runs the check for expired credentials now, as if its timer had fired early. If remaining is not 0,
 // it first sets the credentials to expire after that time.
 func (c *Conn) FireExpiryTimer(remaining time.Duration) {
 	if remaining != 0 {

@@ -5,7 +5,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/tracing"
 )
 
-// handleTracedSend runs handleSend in a span. The span ends here, unless withSpanEnd has taken it over.
+// handleTracedSend runs handleSend in a tracing span. If the SEND completes asynchronously, the callback from
+// withSpanEnd ends the span. Otherwise the span ends when handleSend returns.
 func (c *Conn) handleTracedSend(f *frame.Frame) error {
 	c.sendSpan = tracing.StartSend(c.env.Tracer, c.id, f)
 	err := c.handleSend(f)

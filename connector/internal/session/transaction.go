@@ -55,7 +55,7 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 	return nil
 }
 
-// handleAbort handles ABORT. It discards the transaction, so the messages that it acked remain unacked.
+// handleAbort handles ABORT. It discards the transaction. ACKs in the transaction have no effect.
 func (c *Conn) handleAbort(f *frame.Frame) error {
 	if _, err := c.removeTransaction(f); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	return nil
 }
 
-// growTransaction returns the named transaction, after charging one more frame of size bytes to its limits.
+// growTransaction counts one more frame of size bytes against the transaction limits, and returns the transaction.
 func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 	t, err := c.findTransaction(name)
 	if err != nil {
@@ -174,8 +174,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	// Detect a repeated COMMIT before planCommit validates the acks. The first COMMIT has already applied them, so they
-	// could be rejected as invalid.
+	// A client may retry a COMMIT with the same x-dedup-id. Detect the retry before planCommit validates the acks. The
+	// first COMMIT has already applied those acks, so planCommit could reject them as invalid.
 	if id != "" {
 		committed, err := c.env.Backend.WasCommitted(id)
 		if err != nil {
@@ -187,8 +187,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 			return nil
 		}
 	}
-	// The x-dedup-id of an empty transaction is not stored. Such a transaction needs no permission, so any client could
-	// otherwise fill the store with ids.
+	// Do not store the x-dedup-id of an empty transaction. Committing an empty transaction needs no permission, so any
+	// client could use it to fill the store with ids.
 	p, err := c.planCommit(t, id != "" && len(t.steps) > 0)
 	if err != nil {
 		return err
@@ -199,8 +199,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		c.commitDirectly(p, complete)
 		return nil
 	}
-	// Wait here until JetStream has stored the transaction's messages. Otherwise its SENDs that bypass JetStream, and
-	// the client's later frames, could take effect first.
+	// Block until JetStream has stored the transaction's messages. Only then may its messages to live topics be
+	// published. Blocking also keeps the client's later frames from overtaking the COMMIT.
 	var commitErr error
 	if p.needsRedoRecord {
 		commitErr = c.commitWithRedo(p, id)
@@ -264,10 +264,10 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 // commitPlan holds the validated steps of a transaction, grouped by how they are applied.
 type commitPlan struct {
 	needsRedoRecord   bool          // the steps are first stored in a redo record, to make them atomic
-	storedSends       []bridge.Send // stored atomically; includes stored topics if needsRedoRecord is set
-	unstoredSends     []bridge.Send // published after storedSends, so that subscribers do not see them early
+	storedSends       []bridge.Send // SENDs to queues and /store; with a redo record, also those to stored topics
+	unstoredSends     []bridge.Send // SENDs to live topics and the like; published after storedSends succeed
 	acks              []ackRequest
-	deliveries        [][]stream.Delivery // the deliveries that each element of acks covers
+	deliveries        [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
@@ -325,8 +325,8 @@ func (c *Conn) reauthorizeSend(step txStep) error {
 	return c.authorizeWrite(&step.send.Route, headers.Destination(step.send.Headers))
 }
 
-// commitWithRedo applies the stored SENDs and the ACKs atomically through a redo record. NACKs are sent afterwards.
-// They need no atomicity, because their messages are redelivered in any case.
+// commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
+// the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	tx := redo.Transaction{IDRetention: c.env.Transactions.Remember, Sends: p.storedSends, HeldSince: p.oldestDeliveredAt}
 	if id != "" {
@@ -344,12 +344,12 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	err := c.env.Backend.Commit(tx)
 	switch {
 	case errors.Is(err, redo.ErrInDoubt):
-		// The commit may still take effect, so the acked messages are not requeued. If it does not, JetStream
-		// redelivers them after the ack timeout.
+		// It is unknown whether the commit will take effect, so do not requeue the messages that it acks. If the commit
+		// turns out to have failed, JetStream redelivers them after the ack timeout.
 		return err
 	case errors.Is(err, stream.ErrDuplicate):
-		// The transaction had already been committed, but the messages that it acks were redelivered since. Ack them
-		// again.
+		// This COMMIT repeats an earlier one with the same x-dedup-id. The client is holding redelivered copies of the
+		// messages that it acks, so ack those copies too.
 		c.env.Backend.ConfirmAck(tx.Acks, func(error) {})
 		return err
 	case err != nil:
@@ -415,15 +415,15 @@ func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.
 	}
 	deliveriesPerAck = make([][]stream.Delivery, len(acks))
 	for i, ack := range acks {
-		// The acks were validated above. An error only means that an earlier cumulative ack has already removed the
-		// message.
+		// The error can be ignored, because all acks have already been validated. It only means that an earlier
+		// cumulative ack in this transaction has removed the same message.
 		deliveriesPerAck[i], _ = c.removeUnacked(ack, nil)
 	}
 	return deliveriesPerAck, oldestDeliveredAt, nil
 }
 
-// commitDirectly applies a plan that needs no redo record: either its stored SENDs or its acks. It calls done when
-// JetStream has confirmed all of them.
+// commitDirectly commits a simple transaction without a redo record. The plan holds either SENDs to one stream or acks,
+// but not both. It calls done when JetStream has confirmed all of them.
 func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	if len(p.storedSends) > 0 {
 		c.env.Backend.SendBatch(p.storedSends, done)
@@ -432,8 +432,8 @@ func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	c.sendPlannedAcks(p, p, done)
 }
 
-// sendPlannedAcks sends the acks in unsentPlan, and then calls the Settled hook for every ack in fullPlan. The hooks
-// run last, so that they do not delay a redelivery.
+// sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the Settled hook for every ack in
+// fullPlan. The hooks run last, so that a slow hook does not delay the redelivery of a nacked message.
 func (c *Conn) sendPlannedAcks(remainingAcks, fullPlan commitPlan, done func(error)) {
 	ackDone := stream.AfterAll(len(remainingAcks.acks)+1, done)
 	for i, ack := range remainingAcks.acks {

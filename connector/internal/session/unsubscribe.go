@@ -35,7 +35,8 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	c.closeSubscription(s)
 	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
 	done := stream.AfterAll(2, func(error) { c.completeReceipt(slot, nil) })
-	// Requeue the unacked messages in the background, so that a slow Unsubscribed hook does not delay them.
+	// Requeue the unacked messages on another goroutine. The requeue then runs at the same time as the Unsubscribed
+	// hook, and a slow hook cannot delay it.
 	c.runInBackground(func() {
 		s.closeBackend()
 		done(nil)

@@ -44,7 +44,7 @@ func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
 type recipient struct {
 	sub      *subscription
 	view     message.View
-	viaTopic bool // the subscription is to the message's topic, not to /user
+	viaTopic bool // the subscription matches the topic that the message was sent to, rather than /user
 }
 
 // recipientsOf returns the connection's subscriptions that match m.
@@ -65,8 +65,8 @@ func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
 	return recipients
 }
 
-// matchesUserChannel reports whether a subscription to /user matches channel. A subscription to a.> also matches the
-// channel a, if the client may read a.
+// matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"
+// also matches the parent channel "a", if the client is allowed to read "a".
 func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 	if router.Covers(route.Channel, channel) {
 		return true

@@ -10,18 +10,18 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// parentSub makes a subscription to a.> also match a, as ActiveMQ and RabbitMQ do. In NATS, > needs at least one token,
-// so the parent channel a gets a NATS subscription of its own. Whether the client may read the parent is decided at
-// SUBSCRIBE. A parentSub is immutable once its subscription is registered.
+// parentSub makes a subscription to the wildcard "a.>" also match the parent channel "a", as ActiveMQ and RabbitMQ do.
+// In NATS, "a.>" does not match "a", so the parent needs a second NATS subscription. That subscription is created only
+// if the client may read "a" at the time of SUBSCRIBE. A parentSub is immutable once its subscription is registered.
 type parentSub struct {
 	route    router.Route
 	view     message.View
 	topicSub backend.TopicSubscription
 }
 
-// subscribeParent makes a topic subscription to a.> also receive the parent channel a, if the client may read a. It
-// calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. A refusal by NATS
-// does not affect the subscription to a.>.
+// subscribeParent adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may read
+// "a". It calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. If NATS
+// refuses it, the subscription to "a.>" still works.
 func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
@@ -44,9 +44,9 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	})
 }
 
-// includeStoredParent makes a stored-topic subscription to a.> also read the parent channel a, and returns the parent's
-// subject. It returns an empty string if the parent is in another stream or the client may not read it. If the client
-// later loses that permission, the connection is closed.
+// includeStoredParent adds the parent channel "a" to a subscription to the stored topics "a.>". It returns the parent's
+// NATS subject. The result is empty if the parent is in another stream or the client may not read it. If the client
+// later loses its permission for the parent, the connection is closed.
 func (c *Conn) includeStoredParent(s *subscription) string {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	sameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)

@@ -58,7 +58,7 @@ func (c *Conn) writeLoop() {
 func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Time) bool {
 	if heartbeatInterval == 0 {
 		<-c.writerWake
-		// Yield to the goroutines that fill the outbox, so that one write carries many messages.
+		// Yield so that other goroutines can add more messages to the outbox. One write then carries many messages.
 		runtime.Gosched()
 		return true
 	}
@@ -66,7 +66,8 @@ func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Ti
 	defer timer.Stop()
 	select {
 	case <-c.writerWake:
-		runtime.Gosched() // Let other goroutines add messages to the outbox, so that one write carries many.
+		// Yield so that other goroutines can add more messages to the outbox. One write then carries many messages.
+		runtime.Gosched()
 		return true
 	case <-timer.C:
 	}
@@ -104,8 +105,8 @@ func (c *Conn) write(buffers net.Buffers) error {
 	}
 }
 
-// handleWriteError aborts the connection if the client has stopped reading. After any other error it only discards the
-// outbox, so that the reader still handles the frames that the client sent before it closed.
+// handleWriteError aborts the connection if the write timed out, which means that the client has stopped reading. After
+// any other error, it only discards the outbox. The reader can then still handle the client's last frames.
 func (c *Conn) handleWriteError(err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) && !c.closing.Load() {
 		c.abortStalled()
@@ -125,7 +126,8 @@ func (c *Conn) abortStalled() {
 	}
 	c.mu.Unlock()
 	c.closeNow()
-	// Do not audit the client as slow during a shutdown, when the write timeout is shorter than limits.write_stall.
+	// Do not log the client as slow during a shutdown. The write timeout is much shorter then, so even a healthy client
+	// may exceed it.
 	if isFirstCause && !c.env.Stopping.Load() {
 		c.audit.Warn("client.slow", "session", sessionID, "reason", "limits.write_stall")
 	}

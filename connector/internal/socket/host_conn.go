@@ -10,11 +10,11 @@ import (
 // HostConn is the server's end of an in-process connection of the host application. The host application speaks STOMP
 // over it like any other client, so destinations, headers, acks and errors work the same way.
 //
-// net.Pipe has no buffer, so both ends could block writing to each other. HostConn therefore uses one pipe for each
-// direction, and the session closes the incoming pipe when it stops reading.
+// A net.Pipe has no buffer, so both ends could deadlock while writing to each other. HostConn therefore uses one pipe
+// for each direction. When the session stops reading, it closes the incoming pipe, which unblocks the host application.
 type HostConn struct {
-	net.Conn          // the outgoing pipe
-	in       net.Conn // the incoming pipe
+	net.Conn          // the pipe for writing to the host application
+	in       net.Conn // the pipe for reading from the host application
 }
 
 // NewHostConn returns a connection that reads from in and writes to out.
@@ -37,8 +37,8 @@ func (c *HostConn) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// SetWriteDeadline applies only a deadline in the past, which interrupts a write. It ignores future deadlines, because
-// limits.write_stall must not disconnect a slow handler of the host application.
+// SetWriteDeadline applies only a deadline in the past, which interrupts a write. Future deadlines are ignored, so that
+// the host application is not disconnected when one of its message handlers is slow.
 func (c *HostConn) SetWriteDeadline(t time.Time) error {
 	if t.After(time.Now()) {
 		return nil

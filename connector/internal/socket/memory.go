@@ -9,7 +9,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 )
 
-// minProgressBytes is how many bytes of an incomplete frame must arrive to count as progress.
+// minProgressBytes is how many bytes of an incomplete frame must arrive for the client to count as active. A client
+// that sends less can be closed as stalled when memory is short.
 const minProgressBytes = 64 << 10
 
 // Memory accounts for the memory of a connection that only the client can free: a partly received frame and open
@@ -17,11 +18,13 @@ const minProgressBytes = 64 << 10
 type Memory struct {
 	Budget *pressure.Budget // nil if there is no limit
 
-	frameBytes         atomic.Int64
-	txBytes            atomic.Int64
-	ProgressCount      atomic.Uint64 // increases whenever the client makes progress
-	WaitingForClient   atomic.Bool   // the reader is waiting for input, or is paused with open transactions
-	bytesSinceProgress int           // owned by the reader goroutine
+	frameBytes    atomic.Int64
+	txBytes       atomic.Int64
+	ProgressCount atomic.Uint64 // increases with each completed frame and with each minProgressBytes received
+	// WaitingForClient is true while the connection may be closed as stalled. That is the case while it waits for input
+	// from the client, and while it waits for memory with a transaction open.
+	WaitingForClient   atomic.Bool
+	bytesSinceProgress int // bytes received since ProgressCount last increased; only the reader goroutine uses it
 }
 
 func (m *Memory) incompleteFrameBytes() int { return int(m.frameBytes.Load()) }
@@ -50,8 +53,8 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 		return nil
 	}
 	m.ProgressCount.Add(1)
-	// The open transactions of this connection hold memory that other connections may be waiting for. WaitingForClient
-	// allows the server to close this connection if the wait below lasts too long.
+	// This connection is about to wait for memory while its open transactions hold memory that others may need. Setting
+	// WaitingForClient lets the server close it if the wait lasts too long, which prevents a deadlock.
 	m.WaitingForClient.Store(m.TransactionBytes() > 0)
 	err := m.Budget.Take(delta, cancel)
 	m.WaitingForClient.Store(false)
@@ -66,7 +69,7 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 }
 
 // AddTransactionBytes adds delta, which may be negative, to the size of the open transactions. It returns false if the
-// budget is exceeded and the transactions hold at least pressure.LargeSize bytes.
+// memory budget is now exceeded. Transactions that total less than pressure.LargeSize bytes are always accepted.
 func (m *Memory) AddTransactionBytes(delta int) bool {
 	m.txBytes.Add(int64(delta))
 	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.LargeSize

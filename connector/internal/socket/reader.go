@@ -43,8 +43,8 @@ type Reader struct {
 
 var _ frame.MemoryLimiter = (*Reader)(nil)
 
-// NewReader returns a reader for nc that adds the bytes it reads to bytesIn and charges large frames to memory. Reads
-// fail after deadline until the caller clears Deadline.
+// NewReader returns a reader for nc. The reader adds the number of bytes read to bytesIn. It accounts for large frames
+// in the given Memory. The deadline is the time limit for CONNECT, and applies until the caller clears Reader.Deadline.
 func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline time.Time) Reader {
 	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, Deadline: deadline, Done: make(chan struct{})}
 }
@@ -100,7 +100,8 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 	}
 }
 
-// extendDeadline adds a grace period to a deadline that has passed. It returns false if no grace is left.
+// extendDeadline is called when a read deadline has passed. It gives the client more time, in case the cause was a
+// suspension of this process. It returns false if the client has already had its extra time.
 func (r *Reader) extendDeadline(deadline time.Time) bool {
 	extension := r.deadlineGrace.Extension(deadline)
 	newDeadline := time.Now().Add(extension)

@@ -11,7 +11,7 @@ import (
 
 // StallGuard sets the write deadlines that detect a client that has stopped reading. It is safe for concurrent use.
 type StallGuard struct {
-	transportHasTimeout bool // see listen.WithStallTimeout
+	transportHasTimeout bool // the connection detects stalled writes itself, so no deadlines are needed
 
 	mu      sync.Mutex
 	timeout time.Duration // guarded by mu; 0 means no limit
@@ -39,7 +39,7 @@ func (g *StallGuard) Arm(nc net.Conn, timeoutOverride time.Duration) (deadline t
 	return deadline, nc.SetWriteDeadline(deadline)
 }
 
-// Shorten lowers the timeout, also for a write that is in progress.
+// Shorten lowers the write timeout. The new timeout also applies to a write that is in progress.
 func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
 	if g.transportHasTimeout {
 		listen.ShortenStallTimeout(nc, timeout)

@@ -55,7 +55,8 @@ func startSpan(tracer trace.Tracer, connectionID, operation string, kind trace.S
 	return span
 }
 
-// EndSpan ends span. If err is a failure, the span records only the error text that the client receives.
+// EndSpan ends span. If err is a failure, the span records the text of the client's ERROR frame, without internal
+// details.
 func EndSpan(span trace.Span, err error) {
 	if err != nil && !errors.Is(err, stream.ErrDuplicate) {
 		clientErr := clienterr.From(err)

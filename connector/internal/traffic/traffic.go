@@ -37,14 +37,14 @@ func (s *SentFrames) Add(other SentFrames) {
 // Counters counts the traffic of one connection. Any goroutine may read it. Each counter has one writer at a time and
 // is not shared between connections, so counting causes no contention.
 type Counters struct {
-	FramesReceived    [frame.Connected]atomic.Uint64   // by command
-	FramesSent        [numServerCommands]atomic.Uint64 // by command; index 0 is CONNECTED
-	MessagesDelivered [NumPatterns]atomic.Uint64       // by pattern
+	FramesReceived    [frame.Connected]atomic.Uint64   // indexed by frame.Command
+	FramesSent        [numServerCommands]atomic.Uint64 // indexed by command, starting at CONNECTED
+	MessagesDelivered [NumPatterns]atomic.Uint64       // indexed by router.Pattern, the kind of destination
 	BytesIn           atomic.Uint64
 	BytesOut          atomic.Uint64
 }
 
-// CountReceived counts a frame from the client. A server command counts as unknown.
+// CountReceived counts a frame from the client. A command that only servers may send is counted as frame.Unknown.
 func (t *Counters) CountReceived(c frame.Command) {
 	if int(c) >= len(t.FramesReceived) {
 		c = frame.Unknown

@@ -50,8 +50,8 @@ func (v *validator) checkCookie(c Input) {
 	}
 }
 
-// checkAuthModeSettings checks that the settings of the selected auth mode are present and that those of other modes
-// are absent. For example, a users file with auth.mode none would suggest a protection that does not exist.
+// checkAuthModeSettings checks that the settings of the selected auth mode are present. It also rejects the settings of
+// other modes. For example, a users file with auth.mode none would wrongly suggest that passwords are checked.
 func (v *validator) checkAuthModeSettings(a config.Auth) {
 	jwtKeys := []struct {
 		path  string

@@ -15,8 +15,8 @@ func (v *validator) checkDestinations(c Input) {
 	r, err := router.New(router.Config{BareNames: d.BareNames, DefaultPattern: d.DefaultPattern, Subjects: router.Subjects(d.Subjects)})
 	if err != nil {
 		v.addRouterErrors(err)
-		// The router settings are invalid. Continue with a default router, which parses destinations almost
-		// identically, so that errors in the remaining settings are reported too.
+		// The router settings are invalid, but the remaining checks need a router to parse destinations. Use one with
+		// the default settings, so that those checks can still report their errors.
 		if r, err = router.New(router.DefaultConfig()); err != nil {
 			panic("the router refuses its own defaults: " + err.Error())
 		}
@@ -100,8 +100,8 @@ func (v *validator) checkBinding(path string, b config.Binding) {
 	}
 }
 
-// checkBindingFields checks that a binding sets the fields that its destination's pattern requires, and no fields that
-// do not apply. The pattern p is 0 if the destination could not be parsed.
+// checkBindingFields checks the fields of a binding against p, the kind of its destination. Required fields must be
+// set, and fields for other kinds must be empty. p is 0 if the destination could not be parsed.
 func (v *validator) checkBindingFields(path string, b config.Binding, p router.Pattern) {
 	isPrefix := strings.HasSuffix(b.Destination, "/")
 	isStored := p == router.Queues || p == router.Store

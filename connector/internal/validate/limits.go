@@ -12,13 +12,13 @@ const (
 	maxTransactionFrames = 900
 	// maxDestinationBytes is the length of the longest destination that the router accepts.
 	maxDestinationBytes = 512
-	// maxBodySize is the upper bound of limits.body. It leaves room for headers, because JetStream's file store treats
-	// a record larger than 32 MiB as corrupt.
+	// maxBodySize is the upper bound of limits.body. JetStream's file store treats a record larger than 32 MiB as
+	// corrupt, and a record holds the headers as well as the body.
 	maxBodySize config.Size = 30 << 20
 )
 
-// checkLimits checks the limits section. Limits on the memory that a client can make natstomp use cannot be disabled.
-// Where 0 is accepted, it means no limit.
+// checkLimits checks the limits section. Some limits accept 0, which means no limit. The limits that bound the memory
+// of one client cannot be turned off.
 func (v *validator) checkLimits(l config.Limits) {
 	const requiredHint = "it cannot be turned off"
 	checkMin(v, "limits.connections", l.Connections, 0, "0 sets no limit")

@@ -123,7 +123,7 @@ func (v *validator) checkEmbeddedNATS(n config.NATS) {
 	}
 	checkList(v, "nats.embedded.users", e.Users, userName, func(path, nameAndPassword string) {
 		name, password, _ := strings.Cut(nameAndPassword, ":")
-		// The error omits the value, because a value without a colon may be a bare password.
+		// Do not quote an invalid entry in the error message, because it may contain a password.
 		if name == "" || password == "" || strings.ContainsAny(name, " \t\r\n") {
 			v.addError(path, "", "is no name:password", "")
 		}

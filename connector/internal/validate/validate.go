@@ -35,8 +35,8 @@ type Input struct {
 
 	// HasLoginHook reports whether the host application authenticates clients itself.
 	HasLoginHook bool
-	// HostExchanges holds the names of the host application's exchanges. A value is false if that exchange's function
-	// is nil.
+	// HostExchanges has the name of each exchange that the host application defines. The value is false if the host
+	// application gave a nil function for that exchange.
 	HostExchanges map[string]bool
 }
 
@@ -72,7 +72,7 @@ func (v *validator) checkTracing(t config.Tracing) {
 	if t.Endpoint == "" {
 		return
 	}
-	switch u, err := url.Parse(t.Endpoint); { // Errors omit the URL, which may contain a password.
+	switch u, err := url.Parse(t.Endpoint); { // The errors omit the URL, because it may contain a password.
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
 		v.addError("tracing.endpoint", "", "is no http or https URL", "write for instance http://127.0.0.1:4318")
 	case u.User != nil || u.RawQuery != "":

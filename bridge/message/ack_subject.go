@@ -17,8 +17,8 @@ type DeliveryInfo struct {
 }
 
 // ParseAckSubject parses the reply subject of a JetStream delivery, to which acks are sent (NATS ADR-15). It returns
-// false for any other subject; on a pull inbox that means the message is a server status. Unlike the parser of nats.go,
-// it does not allocate.
+// false for any other subject. Callers use that to tell the server's status messages from deliveries. Unlike the parser
+// in nats.go, it does not allocate.
 func ParseAckSubject(reply string) (info DeliveryInfo, ok bool) {
 	// An ack subject has a short and a long form. The long form has two extra tokens at the start: the JetStream domain
 	// and the account hash.

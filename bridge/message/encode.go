@@ -21,7 +21,8 @@ type Metadata struct {
 }
 
 // Expires returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the message has no
-// TTL. It prefers the sender's expires header, because the TTL is rounded up to whole seconds.
+// TTL. It uses the sender's expires header if there is one. That header is more precise than the JetStream TTL, which
+// is rounded up to whole seconds.
 func (meta *Metadata) Expires(h nats.Header) int64 {
 	ttlExpiresAt := meta.TTLEnd(h)
 	if values := h[ExpiresHeader]; ttlExpiresAt > 0 && len(values) > 0 {

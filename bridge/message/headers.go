@@ -14,8 +14,8 @@ import (
 const (
 	// packedHeader is the NATS header that carries, form-encoded, the STOMP headers that NATS cannot carry unchanged.
 	packedHeader = "Stomp-Headers"
-	// reservedPrefix is the prefix of the headers that NATS itself acts on. If a client sends such a header, it goes
-	// into packedHeader, where it has no effect.
+	// reservedPrefix is the prefix of the headers that NATS itself acts on. If a STOMP client sends such a header, it
+	// is encoded inside the NATS header Stomp-Headers, so that NATS does not act on it.
 	reservedPrefix = "nats-"
 )
 
@@ -88,7 +88,8 @@ func ToNATSHeader(headers []frame.Header, omit ...string) nats.Header {
 	return h
 }
 
-// canSendUnpacked reports whether NATS carries the header byte for byte and gives it no special meaning.
+// canSendUnpacked reports whether a STOMP header can be sent as an ordinary NATS header. That is the case if NATS
+// preserves it byte for byte and gives it no special meaning.
 func canSendUnpacked(name string, value []byte) bool {
 	for i := range len(name) {
 		if !isTokenByte[name[i]] {

@@ -29,7 +29,8 @@ type View struct {
 	route router.Route
 }
 
-// ForRoute returns a copy of v that can derive and filter the destinations of a subscription to route.
+// ForRoute returns a copy of v for a subscription to route. DestinationFor needs the route to derive a message's
+// destination from its subject, and to apply the route's filter.
 func (v View) ForRoute(route router.Route) View {
 	if v.Destination == "" || route.Filter != "" {
 		v.route = route

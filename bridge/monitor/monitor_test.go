@@ -94,8 +94,8 @@ func TestQueues(t *testing.T) {
 	if list, err := m.Queues(t.Context()); err != nil || len(list) != 4 {
 		t.Errorf("got %+v, %v, want no bound queue whose consumer is missing", list, err)
 	}
-	// The messages are published before the consumer is created, so that its pending count includes them at once. An
-	// existing consumer would count them only some time after the PubAck.
+	// Publish the messages before creating the consumer. A new consumer counts the stored messages immediately, whereas
+	// an existing consumer updates its pending count with a delay.
 	publish(t, js, "orders.new", 2)
 	publish(t, js, "orders.old", 5)
 	workers := jetstream.ConsumerConfig{Durable: "workers", FilterSubject: "orders.new", AckPolicy: jetstream.AckExplicitPolicy}

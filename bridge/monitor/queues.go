@@ -47,7 +47,7 @@ type Queue struct {
 	Messages, Bytes uint64
 	// Oldest is when the oldest message was stored. It is zero for an empty or bound queue.
 	Oldest time.Time
-	// Created is when the stream was created, or for a bound queue the consumer.
+	// Created is when the queue's stream was created. For a bound queue, it is when the consumer was created.
 	Created time.Time
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxBytes uint64
@@ -79,8 +79,8 @@ const (
 	// Rates are measured over at least minRateWindow. If Queues is called frequently, they are measured over one to two
 	// times snapshotInterval. A snapshot older than maxSnapshotAge is not used.
 	minRateWindow, snapshotInterval, maxSnapshotAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
-	// maxConcurrentCalls limits the concurrent JetStream API requests of one listing. JetStream serves all clients from
-	// a single queue, and drops that queue when it grows too long.
+	// maxConcurrentCalls limits the concurrent JetStream API requests that are made to list the queues. The server
+	// keeps the API requests of all clients in one backlog, and discards them all if the backlog grows too long.
 	maxConcurrentCalls = 32
 )
 
@@ -198,9 +198,9 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 	return Queue{}, false
 }
 
-// excludeInternalMessages subtracts natstomp's own bookkeeping messages from the message counts of the queues. Each
-// bookkeeping message has a subject of its own. A stream with several messages and only one subject therefore holds no
-// such message and is skipped.
+// excludeInternalMessages corrects the message counts of the queues, so that they exclude the deduplication markers
+// that natstomp stores in the same streams. The correction takes one API request per queue. Each marker has a subject
+// of its own, so the request is skipped if a stream holds several messages that all have the same subject.
 func (m *Monitor) excludeInternalMessages(ctx context.Context, queues []Queue) error {
 	apiCalls, ctx := errgroup.WithContext(ctx)
 	apiCalls.SetLimit(maxConcurrentCalls)

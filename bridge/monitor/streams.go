@@ -27,8 +27,8 @@ type streamPage struct {
 	Missing []string                `json:"missing"`
 }
 
-// listStreams returns the streams that may be queues. It does not use the stream listing of nats.go, so that its error
-// can name the unresponsive streams when ctx is done.
+// listStreams returns the streams that may be queues. If some streams do not respond before ctx is done, the error
+// names them. The stream listing in nats.go cannot report those names, so listStreams calls the JetStream API directly.
 func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamInfo, err error) {
 	var unresponsiveStreams []string
 	for {

@@ -31,8 +31,8 @@ const (
 	heartbeatSubject, leaveSubject = subjectPrefix + "here", subjectPrefix + "left"
 	// requestPrefix is the prefix of the subjects for requests to all nodes.
 	requestPrefix = subjectPrefix + "ask."
-	// probePrefix plus a node's name is a subject that only this node subscribes to. A request to it gets "no
-	// responders" from NATS once the node is gone.
+	// probePrefix is used to probe whether a node is still connected. Each node subscribes to probePrefix plus its own
+	// name. Once the node has disconnected, NATS answers a request to that subject with "no responders".
 	probePrefix = subjectPrefix + "name."
 
 	probeReplyInfix = ".ended."       // precedes the node's name in the reply subject of a probe
@@ -126,7 +126,8 @@ func (g *Group) Stop() {
 }
 
 // runHeartbeats sends heartbeats and forgets the nodes that have stopped sending theirs. It counts ticks instead of
-// reading the clock, so that a process pause counts as a single interval.
+// measuring elapsed time. If this process is suspended for a while, it therefore does not forget all other nodes when
+// it resumes.
 func (g *Group) runHeartbeats() {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
@@ -239,8 +240,8 @@ func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (re
 			return nil, nil, fmt.Errorf("asking all nodes: %w", ctx.Err())
 		}
 		if name, isGone := strings.CutPrefix(m.Subject, inbox+probeReplyInfix); isGone {
-			// This message is the "no responders" status for the probe sent to that node. The node has disconnected, so
-			// its response is no longer awaited.
+			// NATS has reported "no responders" for the subject that only the named node subscribes to. That node has
+			// disconnected, so stop waiting for its response.
 			delete(awaitedNodes, name)
 			g.removeNode(name)
 			continue

@@ -18,8 +18,9 @@ import (
 // together with a transaction's messages to one stream. It keeps those messages from being stored twice.
 type markerLocation struct{ stream, subject string }
 
-// prepareDestinations creates the destination queues and checks the sizes and limits for which JetStream would reject
-// the messages. It runs before the commit point, because a committed transaction cannot be rolled back.
+// prepareDestinations creates the destination queues and checks that the messages fit within JetStream's size limits.
+// It runs before the transaction is committed, because a committed transaction cannot be rolled back if JetStream
+// rejects a message.
 func (l *Log) prepareDestinations(sends []bridge.Send) error {
 	bytesByQueue := make(map[string]int)
 	for i := range sends {
@@ -76,8 +77,9 @@ func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]marker
 	return markers, errors.Join(err, awaitResults(ctx, ackResult, 1))
 }
 
-// storeMessages stores the messages of a record, concurrently and with one atomic batch per stream. Messages to topics
-// go last, because live subscribers see them immediately and must not get them before the rest is stored.
+// storeMessages stores the messages of a transaction, concurrently and with one atomic batch per stream. Messages to
+// topics are sent last. Their subscribers receive them immediately, and by then the transaction's other messages must
+// be stored.
 func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) ([]markerLocation, error) {
 	var batches [][]bridge.Send
 	var topicSends []bridge.Send
@@ -108,15 +110,15 @@ func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) (
 	return append(markers, markerLocation{streamName, l.recordStream.MarkerSubject(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topicSends, recovering)
 }
 
-// hasAgedOut reports whether the record is older than the max_age of the stream that batch goes to. If the batch was
-// stored earlier, the stream has by now removed the messages and their deduplication marker, so the batch must not be
-// stored again.
+// hasAgedOut reports whether a transaction is older than the max_age of the stream that batch goes to. Recovery skips
+// such a batch. If the batch was stored before, its deduplication marker has expired by now, so JetStream would store
+// the messages a second time.
 func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) bool {
 	route := batch[0].Route
 	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
 	if err != nil || maxAge == 0 || time.Since(rec.createdAt) < maxAge {
-		// If the stream's max_age is unknown, the batch is stored again, because a duplicate is better than a lost
-		// message.
+		// Store the batch. This also applies if the stream's max_age could not be read, because a duplicate is better
+		// than a lost message.
 		return false
 	}
 	l.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
@@ -129,8 +131,9 @@ func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) 
 // deduplication IDs in Transaction.IDs.
 const topicMarkerPrefix = "topics."
 
-// sendTopics publishes the messages to stored topics, and then writes a marker message to the redo stream to record
-// that they were sent. Live subscribers receive duplicates only if the process dies between the two steps.
+// sendTopics publishes a transaction's messages to stored topics. It then writes a marker message to the redo stream,
+// so that recovery does not publish them again. If the process dies between the two steps, live subscribers receive the
+// messages twice.
 func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
 	if recovering {
 		if alreadySent, err := l.WasCommitted(topicMarkerPrefix + id); alreadySent || err != nil {

@@ -32,8 +32,8 @@ const (
 	Nacked   Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
 	Rejected               // A client nacked the message with requeue:false.
 	TimedOut               // The ack timeout expired, and the message has reached queues.max_deliveries.
-	// Returned means that connections were lost queues.max_returns times while this message was their oldest unacked
-	// message.
+	// Returned means that clients lost their connection too often while they held the message. A lost connection counts
+	// only against its oldest unacked message. The limit is queues.max_returns.
 	Returned
 	NumReasons // The number of reasons.
 )

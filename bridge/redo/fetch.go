@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// fetchExpiry is how long a pull waits on a consumer that has a priority group or a limit on pending acks. A no-wait
-// pull cannot be used there, because it may get no response when there are no messages.
+// fetchExpiry is how long a pull request waits for messages if the consumer has a priority group or a limit on pending
+// acks. Such a consumer may never respond to a no-wait pull when it has no messages, so the request needs an expiry.
 const fetchExpiry = time.Second
 
 // fetcher fetches the messages that a consumer has available now.
@@ -22,8 +22,9 @@ type fetcher struct {
 	pinID    string // ID that JetStream gives to the active reader of an exclusive queue
 }
 
-// fetch returns up to maxMessages messages. It waits for JetStream's status that there are no more, whereas nats.go
-// would assume so after a second of silence. On an error it also returns the messages received so far.
+// fetch returns up to maxMessages messages. It returns fewer once JetStream reports that no more are available. The
+// Fetch methods of nats.go are not used, because they mistake a second of silence for the end of the messages. On an
+// error, fetch also returns the messages received so far.
 func (f *fetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 	conn, info := f.log.cfg.Broker.Control, f.consumer
 	responses := make(chan *nats.Msg, maxMessages+1)

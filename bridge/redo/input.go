@@ -33,10 +33,11 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 }
 
 // checkNotAlreadyAcked returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The
-// check needs requests to NATS, so it covers only the messages that are at risk:
-//   - If the client has held the messages for almost the ack wait, all are checked. JetStream may have redelivered them
-//     to another client.
-//   - If recovery has fallen behind, redelivered messages are checked. The record of a failed node may ack them too.
+// check needs requests to NATS, so it runs only in two situations:
+//   - The client has held the messages for almost the ack wait. JetStream may have redelivered them to another client,
+//     so all of them are checked.
+//   - Recovery of unfinished transactions has fallen behind. A crashed node may have committed an ack without sending
+//     it, so the redelivered messages are checked.
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {
@@ -50,8 +51,8 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 		return nil
 	}
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		// Read the redo records before looking up the messages. A record is deleted only after its acks were applied,
-		// so in this order an ack by another transaction cannot be missed.
+		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after
+		// its acks have removed the messages. In this order, at least one of the two reads reveals such an ack.
 		ackedByOrphans, err := l.messagesAckedByOrphans(ctx)
 		if err != nil {
 			return err
@@ -78,7 +79,8 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 }
 
 // messagesAckedByOrphans returns the messages that are acked by orphan records. An orphan record is a committed
-// transaction that this node is not applying. If recovery is up to date, the result is nil and no records are read.
+// transaction that this node is not applying, for example one left by a crashed node. If recovery is up to date, such
+// acks are sent before JetStream can redeliver the messages, so the function returns nil without reading any record.
 func (l *Log) messagesAckedByOrphans(ctx context.Context) (map[ackedMessageKey]bool, error) {
 	if l.isCaughtUpSince(time.Now()) {
 		return nil, nil
@@ -131,13 +133,13 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 	return m, err
 }
 
-// removeAckedMessages consumes, during recovery, the messages that a record acks. A plain ack is not enough, because
-// the consumer may have forgotten the delivery. In a work queue the message is therefore deleted. In other streams the
-// consumer is advanced to the message, which is then acked.
+// removeAckedMessages repeats the acks of a transaction during recovery. A plain ack is not enough, because after a
+// crash the consumer may have forgotten that it delivered the message. In a work-queue stream, the message is therefore
+// deleted instead. In any other stream, it is first fetched from the consumer again and then acked.
 func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 	streams := make(streamCache)
-	// Handle the newest message first. Advancing a consumer to that message also moves it past the older messages, so
-	// each consumer is advanced only once.
+	// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so each
+	// consumer needs to be read only once.
 	for _, d := range slices.Backward(rec.Acks) {
 		info, ok := message.ParseAckSubject(d.Reply)
 		if !ok {
@@ -154,9 +156,9 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.createdAt)
 			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetched))
 		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
-			// JetStream returns this error whatever its reason for rejecting the deletion. The stream may deny deletes,
-			// so try an ack instead. If the message is gone afterwards, because of the ack or because another node
-			// deleted it, the error is ignored.
+			// JetStream refused to delete the message, and this error does not say why. The stream may forbid deletes,
+			// or another node may have deleted the message first. Try an ack instead, and ignore the error if the
+			// message is gone afterwards.
 			err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
 			if _, readErr := l.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
 				err = nil
@@ -169,9 +171,12 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 	return nil
 }
 
-// advanceConsumer fetches from a consumer of the embedded server until it has delivered target, and returns the
-// deliveries, which the caller must requeue. JetStream saves a consumer's position with a delay, and after a crash it
-// ignores acks beyond the saved position. A consumer created after recordTime is left alone.
+// advanceConsumer fetches messages from a consumer until the consumer has delivered target. It returns the fetched
+// deliveries, which the caller must requeue.
+//
+// JetStream saves a consumer's position with a delay, so a crash of the embedded server can move the position back.
+// JetStream ignores acks for messages beyond that position until they have been delivered again. advanceConsumer does
+// nothing if the consumer was created after recordTime.
 func (l *Log) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
 	if l.cfg.Broker.External() {
 		// An external server keeps running when this process crashes, so its consumers have not lost their position.

@@ -67,15 +67,15 @@ func (l *Log) writeRecord(rec *record) error {
 	l.recordStream.PublishOnce(rec.IDs, rec.IDRetention, size, func(err error) { done <- err }, msgs...)
 	err = <-done
 	if errors.Is(err, stream.ErrDuplicate) && l.isRecordStored(rec) {
-		// JetStream reported a duplicate because an earlier try stored this same record and the PubAck was lost. The
-		// transaction is therefore committed.
+		// The duplicate is this very record: an earlier attempt stored it, but the PubAck was lost. The transaction is
+		// therefore committed.
 		return nil
 	}
 	return err
 }
 
-// WasCommitted reports whether a transaction with the given deduplication ID has been committed and is still
-// remembered.
+// WasCommitted reports whether a transaction with the given deduplication ID has been committed. It returns false once
+// the ID has expired (see Transaction.IDRetention).
 func (l *Log) WasCommitted(id string) (bool, error) {
 	return l.hasSubject(l.recordStream.MarkerSubject(id))
 }
@@ -93,8 +93,8 @@ func (l *Log) hasSubject(subject string) (found bool, err error) {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
 		if found = err == nil; found {
-			// Wait until the stream is on disk, because the caller may confirm a transaction to a client based on the
-			// result.
+			// The message exists, but may not be on disk yet. Wait until it is, because the caller may go on to tell a
+			// client that its transaction is committed.
 			return l.cfg.Broker.AwaitDurable(ctx, streamName)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {

@@ -15,20 +15,21 @@ import (
 )
 
 const (
-	// recoveryDelay is how long this node waits, after it first sees an unfinished record, before it applies the record
-	// itself. It is also the interval between scans for records.
+	// recoveryDelay is the interval between scans for unfinished redo records. It is also how long this node waits
+	// before it applies a record that it has found, so that the node that wrote the record can finish first.
 	recoveryDelay = 5 * time.Second
-	// cleanupDelay is the wait before each of two cleanup steps. The first step deletes an applied record, and the
-	// second deletes its deduplication markers. The delay gives JetStream time to remove the acked messages. It must be
-	// less than half of recoveryDelay.
+	// cleanupDelay is how long a redo record is kept after its transaction was applied, which gives JetStream time to
+	// remove the acked messages. After the same delay again, the transaction's deduplication markers are deleted.
+	// cleanupDelay must be less than half of recoveryDelay.
 	cleanupDelay = 2 * time.Second
-	// sharedMarkerRetention is how long the deduplication markers of a deleted record are kept if another node may
-	// still be applying the record. It is longer than applying a record can take.
+	// sharedMarkerRetention is how long a transaction's deduplication markers are kept after its redo record is
+	// deleted, if another node may still be applying that record. The markers keep that node from storing the messages
+	// twice, so the value exceeds the time that applying a record can take.
 	sharedMarkerRetention = time.Minute
 	// cleanupInterval is how often applied records and their markers are checked for deletion.
 	cleanupInterval = time.Second
-	// maxScanGap is the longest normal time between two scans for unfinished redo records. After a longer gap, recovery
-	// counts as behind. catchUpDelay is how long recovery then needs to apply all the records that it finds.
+	// maxScanGap is the longest normal time between two scans for unfinished redo records. After a longer gap, such
+	// records may have piled up. catchUpDelay is the time that recovery is then assumed to need to apply all of them.
 	maxScanGap, catchUpDelay = recoveryDelay * 3 / 2, 2*recoveryDelay + cleanupInterval
 )
 
@@ -37,12 +38,14 @@ type pendingCleanup struct {
 	id              string // the record's ID; empty once the record is deleted
 	markers         []markerLocation
 	recordCreatedAt time.Time // when the record was created
-	delayStart      time.Time // start of the wait for the next deletion (first the record, then the markers)
-	appliedOnlyHere bool      // no other node can have started to apply this redo record
+	// delayStart is when the transaction was applied, or when its redo record was deleted. The delay before the next
+	// cleanup step is measured from this time.
+	delayStart      time.Time
+	appliedOnlyHere bool // true if no other node can have started to recover the transaction
 }
 
-// orphanRecord is a record in the stream that this node is not applying. Either another node wrote it, or this node
-// failed to apply it.
+// orphanRecord is a stored redo record that this node is not currently applying. Either another node wrote the record,
+// or this node tried to apply it and failed.
 type orphanRecord struct {
 	firstSeen   time.Time
 	errorLogged bool                              // a failure to recover the record was logged; used only by recoverAll
@@ -66,8 +69,8 @@ func (l *Log) runRecovery() {
 	}
 }
 
-// markScanDone notes a successful scan for unfinished redo records. If the previous scan was more than maxScanGap ago,
-// recovery has fallen behind. Recovery then counts as caught up only after delay has passed.
+// markScanDone records a successful scan for unfinished redo records. If the previous scan was more than maxScanGap
+// ago, records may have piled up. In that case isCaughtUpSince returns false until delay has passed.
 func (l *Log) markScanDone(delay time.Duration) {
 	now := time.Now()
 	l.mu.Lock()
@@ -78,24 +81,24 @@ func (l *Log) markScanDone(delay time.Duration) {
 	l.lastScan = now
 }
 
-// markRecoveryBehind notes that recovery has fallen behind, so the acks of a committed transaction may not have been
-// sent yet.
+// markRecoveryBehind records that a committed transaction could not be recovered, so its acks may be unsent. For the
+// next catchUpDelay, Commit checks that redelivered messages were not already acked by such a transaction.
 func (l *Log) markRecoveryBehind() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.caughtUpAt = time.Now().Add(catchUpDelay)
 }
 
-// isCaughtUpSince reports whether recovery has kept up from the given time until now. Keeping up means that every
-// unfinished record was applied before JetStream could redeliver the messages that it acks.
+// isCaughtUpSince reports whether recovery has completed all interrupted transactions promptly since startTime. If so,
+// JetStream cannot have redelivered a message that one of those transactions acks.
 func (l *Log) isCaughtUpSince(startTime time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.lastScan) <= maxScanGap && !startTime.Before(l.caughtUpAt)
 }
 
-// recoverAll scans the record stream and applies the orphan records that were first seen at least minAge ago, oldest
-// first.
+// recoverAll scans for redo records that this node is not already applying, and applies them, oldest first. It skips
+// records that it first saw less than minAge ago.
 func (l *Log) recoverAll(ctx context.Context, minAge time.Duration) error {
 	recordStream, chunkCounts, err := l.listRecords(ctx)
 	if err != nil {
@@ -135,8 +138,9 @@ func (l *Log) recoverRecord(ctx context.Context, recordStream jetstream.Stream, 
 	return nil
 }
 
-// listRecords returns the record stream and the number of chunks of each record, by ID. It waits until the records are
-// on disk, because the server also lists records whose fsync failed, and such records must not be applied.
+// listRecords returns the stream of redo records, and a map from each record's ID to its number of chunks. It waits
+// until the stream is synced to disk. The server also lists records whose sync has failed, and those must not be
+// applied.
 func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, chunkCounts map[string]int, err error) {
 	recordStream, err = l.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -169,7 +173,8 @@ func streamCapacity(cfg jetstream.StreamConfig) int64 {
 	return maxStreamBytes
 }
 
-// updateOrphans updates the set of orphan records from the result of listRecords, and returns a copy of the set.
+// updateOrphans updates l.orphans, the set of stored redo records that this node is not applying, and returns a copy of
+// it. chunkCounts is the result of listRecords.
 func (l *Log) updateOrphans(chunkCounts map[string]int) map[string]*orphanRecord {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -237,8 +242,8 @@ func (l *Log) purgeStaleMarkers(ctx context.Context) error {
 	numRecords := len(l.cleanups) + len(l.orphans)
 	l.mu.Unlock()
 	if numRecords > 0 {
-		// The remaining redo records still need their deduplication markers, so delete none. Stale markers expire by
-		// themselves, or are deleted after the next crash.
+		// Some redo records still exist, and their deduplication markers must be kept. Skip the purge. Leftover markers
+		// expire by themselves, or are purged when the process restarts after another crash.
 		return nil
 	}
 	var streamNames []string

@@ -21,8 +21,9 @@ import (
 const (
 	// streamName is the name of the stream that holds the redo records.
 	streamName = "natstomp_redo"
-	// maxStreamBytes is the size limit of the redo stream on the embedded server. On any server, stored transaction IDs
-	// may use only half of the stream's limit, so that room remains for records.
+	// maxStreamBytes is the size limit of the redo stream on the embedded server. The stream holds both redo records
+	// and the deduplication IDs of transactions. On any server, transactions with IDs are rejected while the stream is
+	// more than half full, so that room remains for records.
 	maxStreamBytes = 1 << 30
 	// markerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker is
 	// deleted soon after its redo record.
@@ -35,7 +36,8 @@ var (
 	ErrInDoubt = errors.New("it is not known whether the transaction is decided")
 	// ErrAlreadyAcked means that a message that the transaction acks has already been consumed elsewhere.
 	ErrAlreadyAcked = errors.New("a message is settled already")
-	// ErrTooManyIDs means that no more transaction IDs can be remembered until some have expired.
+	// ErrTooManyIDs means that the redo stream has no room for more deduplication IDs. Transactions that have IDs are
+	// rejected until older IDs have expired.
 	ErrTooManyIDs = errors.New("too many ids of transactions are remembered")
 )
 
@@ -51,7 +53,8 @@ type Config struct {
 	Logger *slog.Logger
 	// CleanStart is true if the previous process shut down cleanly.
 	CleanStart bool
-	// Timeout is how long Commit tries to apply a committed transaction before it leaves it to recovery.
+	// Timeout is how long Commit tries to apply a committed transaction. After that, the background recovery takes
+	// over.
 	Timeout time.Duration
 }
 
@@ -69,7 +72,9 @@ type Log struct {
 	deadLetters       []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
 	movingDeadLetters bool                     // guarded by mu; moveDeadLetters is running
 	lastScan          time.Time                // guarded by mu; time of the last successful scan for records
-	caughtUpAt        time.Time                // guarded by mu; when recovery did or will clear its backlog of records
+	// caughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It may be in
+	// the future. It is guarded by mu.
+	caughtUpAt time.Time
 
 	lifetime       context.Context // canceled by Stop while it holds mu; no goroutine starts afterwards
 	cancelLifetime context.CancelFunc
@@ -132,7 +137,7 @@ func (l *Log) Stop() {
 		markerDelay = cleanupDelay
 	}
 	recordDeletionTime := time.Now().Add(cleanupDelay)
-	l.cleanUp(recordDeletionTime) // The first call deletes the records, and the second their markers.
+	l.cleanUp(recordDeletionTime) // This call deletes the redo records; the next deletes their markers.
 	l.cleanUp(recordDeletionTime.Add(markerDelay))
 }
 

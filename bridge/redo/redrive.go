@@ -24,7 +24,8 @@ var ErrNoDLQ = errors.New("there is no dead-letter queue")
 // twice. It is much longer than stream.AckWait, after which JetStream could deliver the message again.
 const redriveIDRetention = time.Hour
 
-// DLQChannel returns the channel of queue's dead-letter queue. For a dead-letter queue it returns queue's own channel.
+// DLQChannel returns the channel name of the dead-letter queue that belongs to queue. If queue is itself a dead-letter
+// queue, its own channel name is returned.
 func DLQChannel(queue router.Route) string {
 	if IsDLQ(queue) {
 		return queue.Channel
@@ -36,8 +37,8 @@ func DLQChannel(queue router.Route) string {
 type RedriveResult struct {
 	// Moved is the number of messages that were moved back to their queues.
 	Moved int
-	// Skipped is the number of messages that were left in place. They came from topics or bound queues, where other
-	// subscribers would receive them a second time.
+	// Skipped is the number of messages that were left in the dead-letter queue because they came from a topic or a
+	// bound queue. Sending them there again would deliver them a second time to the other subscribers.
 	Skipped int
 	// More is true if the context ended before all messages were examined.
 	More bool
@@ -130,9 +131,11 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 	return fetched, moved, err
 }
 
-// commitRedrive commits a redrive transaction and returns the number of messages moved. A node that has since failed
-// may already have committed the move of some messages. commitRedrive then commits the other messages one by one, and
-// recovery completes the failed node's transaction.
+// commitRedrive commits a transaction that moves dead letters back to their queues, and returns the number of messages
+// moved.
+//
+// The commit fails if another node had already committed the move of one of the messages before it crashed.
+// commitRedrive then commits each message separately and skips those duplicates. Recovery completes their move.
 func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 	if len(tx.Acks) == 0 {
 		return 0, nil
@@ -143,7 +146,9 @@ func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 	case err == nil:
 		return len(tx.Acks), nil
 	case errors.Is(err, ErrInDoubt):
-		return 0, err // Messages that were not moved are redelivered after the ack wait.
+		// The transaction may have been committed, so the messages must not be requeued. If it was not committed,
+		// JetStream redelivers them after the ack wait.
+		return 0, err
 	case !alreadyMoved:
 		return 0, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks))
 	case len(tx.Acks) == 1:

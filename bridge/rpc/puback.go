@@ -16,16 +16,19 @@ import (
 )
 
 // JetStream sends a PubAck for every stored message that has a reply subject, even if the message was a request to a
-// service. A requester on a subject that some stream stores therefore receives a PubAck as well as the reply. The two
-// cannot be distinguished by their form: a PubAck has no headers, and a service may reply with the same JSON or forward
-// a PubAck of its own. A reply that looks like a PubAck is therefore checked against the stream that it names.
+// service. If a stream stores the request's subject, the requester therefore receives a PubAck as well as the service's
+// reply.
+//
+// The content does not tell the two apart. A PubAck is plain JSON without headers, and a service may reply with the
+// same JSON. If a reply looks like a PubAck, this package therefore asks the stream named in it whether that stream has
+// stored the request.
 
 const (
 	// pubAckCheckWorkers is the number of goroutines that check whether a reply is really a PubAck.
 	pubAckCheckWorkers = 16
-	// maxQueuedPubAckChecks limits how many replies that look like PubAcks may wait to be checked. Further such replies
-	// are dropped as PubAcks without a check. The queue only overflows under heavy traffic to a subject that a stream
-	// stores.
+	// maxQueuedPubAckChecks limits how many replies that look like PubAcks may wait to be checked. When the limit is
+	// reached, further lookalike replies are assumed to be PubAcks and are dropped. That happens only under heavy
+	// traffic to a subject that a stream stores.
 	maxQueuedPubAckChecks = 1_024
 	// pubAckCheckTimeout limits the JetStream requests that determine whether one reply is a PubAck.
 	pubAckCheckTimeout = 2 * time.Second
@@ -109,8 +112,9 @@ func (n *Node) isRealPubAck(candidate *pubAckCandidate) bool {
 	return isAck || err != nil
 }
 
-// isStoredByStream reports whether the stream named in ack has stored, or rejected, a message on subject at ack's
-// sequence.
+// isStoredByStream reports whether ack is really JetStream's response to a message on subject. The stream named in ack
+// must store that subject. If ack has a sequence number, the message stored under that number must have the same
+// subject.
 func isStoredByStream(ctx context.Context, js jetstream.JetStream, ack *pubAck, subject string) (bool, error) {
 	stream, err := js.Stream(ctx, ack.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -128,5 +132,6 @@ func isStoredByStream(ctx context.Context, js jetstream.JetStream, ack *pubAck, 
 		return true, nil
 	}
 	m, err := stream.GetMsg(ctx, *ack.Sequence)
-	return err != nil || m.Subject == subject, nil // If the message is gone, assume that it was stored and consumed.
+	// If the message cannot be read, assume that the stream stored it and that it has been consumed since.
+	return err != nil || m.Subject == subject, nil
 }

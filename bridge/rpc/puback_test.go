@@ -42,8 +42,8 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 	}
 }
 
-// TestPubAckRecognition checks which replies are dropped as PubAcks. Unknown fields must not hide a
-// PubAck, and a reply that only resembles a PubAck must be delivered.
+// TestPubAckRecognition checks which replies are dropped as PubAcks. A PubAck must be recognized even if it has unknown
+// JSON fields. A reply that only resembles a PubAck must be delivered.
 func TestPubAckRecognition(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
@@ -60,7 +60,7 @@ func TestPubAckRecognition(t *testing.T) {
 		`{"stream":"S","seq":1}`:                              true,
 		`{"stream":"S","seq":1,"new":{"field":true}}`:         true,
 		`{"error":{"code":503},"stream":"S","seq":0,"new":1}`: true,
-		`{"stream":"S","seq":2,"new":1}`:                      false, // Message 2 has another subject.
+		`{"stream":"S","seq":2,"new":1}`:                      false, // Sequence 2 is not on the request's subject.
 		`{"stream":"UNKNOWN","seq":1,"new":1}`:                false,
 		`{"stream":"S","status":"ok"}`:                        false,
 		`{"error":{"code":500},"stream":"S"}`:                 false,

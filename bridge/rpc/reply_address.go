@@ -27,9 +27,9 @@ import (
 //
 // A STOMP client can therefore neither see nor choose a NATS subject.
 //
-// When an address is used as the reply subject of a message, the message's own subject is inserted before the name. The
-// receiving node needs it to recognize the PubAck of a stream that stores the message. The unguessable name remains the
-// last token.
+// A message whose replies go to an address has the reply subject _natstomp.reply.<node>.<subject>.<name>, where
+// <subject> is the message's own subject. If a stream stores that subject, its PubAck also arrives at the address. The
+// issuing node needs <subject> to tell that PubAck from a real reply.
 const (
 	addressSubjectPrefix = "_natstomp.reply."
 	addressPrefix        = "/reply/"
@@ -144,7 +144,8 @@ func NewMessage(subject string, headers []frame.Header, body []byte) nats.Msg {
 	return m
 }
 
-// replySubject returns the reply subject for a message on subject whose replies go to the address channel.
+// replySubject returns the NATS reply subject for a message that is published on subject. channel is the reply address
+// that should receive the replies, without its /reply/ prefix.
 func replySubject(channel, subject string) string {
 	node, name, _ := strings.Cut(channel, ".")
 	return addressSubjectPrefix + node + "." + subject + "." + name
@@ -217,7 +218,9 @@ func (a *addressTable) stop() {
 // time.
 func (a *addressTable) receive(m *nats.Msg) {
 	if message.IsNoResponders(m) {
-		return // Ignore the "no responders" status: a topic without subscribers is not an error.
+		// The message that expected replies at this address had no subscriber. That is normal for a topic, so the
+		// server's "no responders" status is not passed on to the client.
+		return
 	}
 	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.nodeID)+1:])
 	if name[0] == sealedSubjectKind {
@@ -255,7 +258,9 @@ func (a *addressTable) deliver(m *nats.Msg, name string, buf []byte) []byte {
 	return buf
 }
 
-// forward publishes a reply that was sent through another node to the native requester's reply subject.
+// forward passes a STOMP client's reply on to the native NATS client that made the request. The requester's reply
+// subject is encrypted in name, and only this node can decrypt it. Replies sent through other nodes therefore come here
+// first.
 func (a *addressTable) forward(m *nats.Msg, name string) {
 	subject, err := a.decryptSubject(name)
 	if err == nil && subject != "" {
@@ -309,7 +314,8 @@ func (n *Node) canReplyTo(subject string) bool {
 	return !n.cfg.Router.IsReserved(subject)
 }
 
-// ExposeReply sets the reply-to header of m to a reply address that stands for m's reply subject.
+// ExposeReply lets STOMP clients reply to the NATS message m. It sets the reply-to header to a /reply destination that
+// leads to m's reply subject.
 func (n *Node) ExposeReply(m *nats.Msg) {
 	if m.Reply == "" || !n.canReplyTo(m.Reply) {
 		return

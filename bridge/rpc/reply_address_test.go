@@ -16,8 +16,8 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// TestAddressReachesItsNode checks that a reply address receives messages sent through another node, through its own
-// node and by a native client, until it is closed.
+// TestAddressReachesItsNode checks that a reply address receives messages from three sources: another node, its own
+// node and a native NATS client. After the address is closed, it receives no more messages.
 func TestAddressReachesItsNode(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
@@ -81,7 +81,9 @@ func TestForgedSeals(t *testing.T) {
 	channel := strings.TrimPrefix(node.nativeAddress(inbox), "/reply/")
 	nodeLength := strings.IndexByte(channel, '.')
 	forwarded := uint64(0)
-	for i := nodeLength + 2; i < len(channel)-1; i++ { // Some bits of the last character are only padding.
+	// Leave the last character unchanged. Some of its bits are only base64 padding, so changing it may not change the
+	// decoded address.
+	for i := nodeLength + 2; i < len(channel)-1; i++ {
 		forgedAddress := []byte(channel)
 		forgedAddress[i] = 'A'
 		if channel[i] == 'A' {
@@ -90,7 +92,8 @@ func TestForgedSeals(t *testing.T) {
 		if _, err := node.NewAddressMessage(string(forgedAddress), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
-		otherNode.sendToAddress(string(forgedAddress), "") // Only the issuing node can detect a forged address.
+		// The other node cannot decrypt the address, so it accepts the message. The issuing node must then drop it.
+		otherNode.sendToAddress(string(forgedAddress), "")
 		forwarded++
 	}
 	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwarded })

@@ -21,13 +21,13 @@ import (
 // tokenLength is the length of the unguessable part of a reply subject: 128 bits in base64url.
 const tokenLength = 22
 
-// pauseGracePeriod extends a deadline that passed during a process pause, because the reply may have arrived and still
-// be unread.
+// pauseGracePeriod is the extra time that a request gets if its deadline passed while the process was suspended. The
+// reply may have arrived in time and still be unread in the socket.
 const pauseGracePeriod = 250 * time.Millisecond
 
-// timeoutSeparator separates the random part of a reply subject from the requester's timeout in milliseconds. The reply
-// subjects of other NATS clients do not have this form. A responder on another node can therefore read the timeout from
-// the subject, and no header is needed.
+// timeoutSeparator precedes the requester's timeout in a reply subject, which ends in "<random token>~<milliseconds>".
+// A responder on another node reads the timeout from there, so no header is needed. The reply subjects of other NATS
+// clients do not have this form.
 const timeoutSeparator = "~"
 
 // Request is a SEND to a /command or /query destination.
@@ -50,7 +50,7 @@ type Request struct {
 type Response struct {
 	// Tail is the part of the MESSAGE frame that starts with the destination header.
 	Tail []byte
-	// Shared means that the receiver may retain Tail. It must never modify it.
+	// Shared is true if the receiver may keep Tail after the callback returns. Tail must never be modified.
 	Shared bool
 	// Outcome says whether the request succeeded.
 	Outcome Outcome
@@ -125,7 +125,9 @@ func (r *requestTable) start() error {
 		return err
 	}
 	r.sub = sub
-	return sub.SetPendingLimits(-1, -1) // Buffer replies without limit; pending requests bound their number.
+	// Let the subscription buffer any number of replies, so that none is dropped. The number of pending requests
+	// already limits how many replies are expected.
+	return sub.SetPendingLimits(-1, -1)
 }
 
 func (r *requestTable) stop() {
@@ -159,7 +161,8 @@ func (r *requestTable) remove(token string) *Pending {
 	return p
 }
 
-// expire completes a request with TimedOut. After a process pause it extends the deadline instead.
+// expire completes a request with the outcome TimedOut. If the process was suspended when the deadline passed, the
+// reply may still be unread, so expire extends the deadline instead.
 func (p *Pending) expire() {
 	if broker.WasPaused(p.deadline) {
 		p.table.mu.Lock()
@@ -209,7 +212,8 @@ func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
 	token := m.Subject[len(r.inboxPrefix):]
 	r.mu.Lock()
 	p := r.pendingByToken[token]
-	// A stream sends only one PubAck per message, so a second one must be a reply.
+	// A stream sends only one PubAck per request. If this stream's PubAck has already arrived, m must be the
+	// responder's reply, even though it looks like a PubAck.
 	alreadyAcked := p != nil && p.ackedByStream == ack.qualifiedStream()
 	r.mu.Unlock()
 	switch {

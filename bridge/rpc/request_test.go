@@ -109,9 +109,9 @@ func (node *testNode) respond(subject string, handler func(m *nats.Msg)) {
 	}
 }
 
-// TestRepliesRaceTheDeadline checks that each request gets exactly one response when replies arrive around the
-// deadline. Some replies are duplicated. A third of the requests have a long timeout and a third get no reply, so
-// replies and timeouts occur on any machine.
+// TestRepliesRaceTheDeadline checks that each request gets exactly one response when its reply arrives close to the
+// deadline, or arrives twice. A third of the requests have a long timeout and another third never get a reply. The test
+// therefore sees both replies and timeouts, whatever the machine's speed.
 func TestRepliesRaceTheDeadline(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
@@ -121,7 +121,7 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 	node.respond("stomp.query.race", func(m *nats.Msg) {
 		replyCount := 1 + rand.N(2)
 		replies.Add(int64(replyCount))
-		timers.Add(replyCount) // The test may call timers.Wait as soon as the first reply is sent.
+		timers.Add(replyCount) // Add before replying, because the first reply lets the test call timers.Wait.
 		for range replyCount {
 			time.AfterFunc(rand.N(6*time.Millisecond), func() {
 				defer timers.Done()
@@ -175,8 +175,8 @@ func TestDeadlinesInAnyOrder(t *testing.T) {
 	}
 }
 
-// TestCancelledRequestsAreSilent checks that a request that is canceled while its reply arrives is either completed or
-// counted as a late reply, but not both.
+// TestCancelledRequestsAreSilent checks what happens when requests are canceled while their replies are arriving. Each
+// reply must be either delivered or counted as late, but never both.
 func TestCancelledRequestsAreSilent(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)

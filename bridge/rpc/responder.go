@@ -89,9 +89,9 @@ type Service struct {
 	sub         *nats.Subscription
 }
 
-// Serve adds r to the responders of the route's subject. It calls onReady once: when the server has registered the
-// subscription, or with the error that prevented that. Requests may arrive earlier. Serve does not block, and onReady
-// must not block either.
+// Serve adds r to the responders of the route's subject. It does not block. onReady is called once, with nil when the
+// server has registered the subscription or with an error if that failed. onReady must not block. Requests may reach r
+// before onReady is called.
 func (n *Node) Serve(route router.Route, frameFormat message.View, r Responder, onReady func(error)) *Service {
 	s := &Service{n: n, frameFormat: frameFormat, responder: r}
 	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderGroup, s.dispatch, onReady)

@@ -20,9 +20,9 @@ const maxBufferedAcks = 200_000
 
 // nackFlushInterval is how long nacks with a redelivery delay are collected before they are sent together.
 //
-// Each delayed nack makes JetStream postpone its next redelivery check by 10 ms. Sending these nacks one by one could
-// therefore block redelivery. Pending acks postpone the same check by 100 ms, so the interval must not be a multiple of
-// 100 ms.
+// Each such nack makes JetStream postpone its next check for due redeliveries by 10 ms. A steady trickle of them could
+// therefore postpone redelivery forever. JetStream also postpones that check in steps of 100 ms while acks are waiting
+// to be processed, so the interval must not be a multiple of 100 ms.
 const nackFlushInterval = 150 * time.Millisecond
 
 // The payloads of JetStream's ack protocol.
@@ -119,11 +119,10 @@ func sortDeliveries(deliveries []Delivery) {
 	slices.SortFunc(deliveries, func(a, b Delivery) int { return cmp.Compare(a.Sequence, b.Sequence) })
 }
 
-// requeueDelay returns the redelivery delay for requeued messages. The delay is 0, except just before the embedded
-// server shuts down.
+// requeueDelay returns the redelivery delay for requeued messages. The delay is normally 0.
 //
-// JetStream forgets a plain nack when it restarts, but it saves a delayed nack. A delay of one nanosecond therefore
-// gets the message redelivered right after the restart.
+// Just before the embedded server shuts down, the delay is one nanosecond. JetStream saves a nack to disk only if the
+// nack has a delay. The saved nack makes JetStream redeliver the message right after the restart.
 func (c *Client) requeueDelay() time.Duration {
 	if c.serverClosing.Load() {
 		return time.Nanosecond
@@ -154,7 +153,7 @@ type bufferedAck struct {
 func (a *bufferedAck) Transmit(try int, _ uint64) {
 	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
 		// Drop a nack that was buffered for longer than AckWait. JetStream may have redelivered the message to another
-		// client by now.
+		// client by now, and the nack would take it away from that client.
 		a.ReportResult(try, nil, false)
 		return
 	}
@@ -165,9 +164,11 @@ func (a *bufferedAck) Transmit(try int, _ uint64) {
 // Complete implements resend.Item.
 func (a *bufferedAck) Complete(error) {}
 
-// sendConfirmedAcks sends an ack or nack for each delivery as a request, and calls done when all have been confirmed or
-// have failed. With an external server, acks are resent until they are confirmed. Nacks are resent only after an error
-// or a reconnect, because a duplicate nack could take the message away from its next recipient.
+// sendConfirmedAcks sends an ack or nack for each delivery as a request. It calls done when each request has been
+// confirmed or has failed.
+//
+// With an external server, an ack is also resent if its confirmation is overdue. A nack is resent only after an error
+// or a reconnect. If a nack arrived twice, the second copy could take the redelivered message away from another client.
 func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery) []byte, done func(error)) {
 	if len(deliveries) == 0 {
 		done(nil)
@@ -221,8 +222,9 @@ func (a *confirmedAck) Transmit(try int, _ uint64) {
 		if err == nil && message.IsNoResponders(m) {
 			err = ErrNoStream
 			info, _ := message.ParseAckSubject(a.reply)
-			// Retry for a queue even on the embedded server, because a queue's consumer is briefly deleted while a node
-			// checks whether the queue is in use.
+			// "No responders" means that the consumer does not exist. For a queue this can be temporary, because
+			// natstomp briefly deletes the consumer while it checks whether the queue is in use. Retry in that case,
+			// even on the embedded server.
 			mayRetry = mayRetry || info.Consumer == DurableName
 		}
 		a.ReportResult(try, err, mayRetry && isRetryablePublishError(err))
@@ -266,7 +268,8 @@ func (b *nackBatcher) flush() {
 	pending := b.unsentNacks
 	b.unsentNacks = nil
 	b.mu.Unlock()
-	now := time.Now() // Read the clock once, so that messages with the same due time stay in order.
+	// Compute all delays from the same clock reading, so that messages with the same due time are redelivered in order.
+	now := time.Now()
 	for _, nack := range pending {
 		if err := b.client.sendAck(nack.reply, nakPayload(nack.redeliverAt.Sub(now))); err != nil {
 			b.client.log.Debug("a message was not given back, it comes again after the ack wait", "err", err)

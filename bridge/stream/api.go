@@ -29,14 +29,14 @@ var ErrDeleting = errors.New("the stream is being deleted")
 
 // Error codes of the JetStream API and of PubAcks.
 const (
-	codeNoPeers            = 10005 // the stream cannot be placed; this may change when a server returns
+	codeNoPeers            = 10005 // no cluster server can host the stream; one may come back later
 	codeNotLeader          = 10009
 	codeWrongStream        = 10060 // the subject belongs to a stream other than the expected one
 	CodeSubjectOverlap     = 10065 // another stream already has the subject
-	CodeWrongLastSequence  = 10071 // to PublishOnce, this means that the batch was already stored
+	CodeWrongLastSequence  = 10071 // the expected last sequence did not match; PublishOnce found a duplicate
 	CodeUnfilteredExists   = 10099 // the work queue already has an unfiltered consumer
 	CodeFilterNotUnique    = 10100 // the work queue already has a consumer for these subjects
-	codeRollupFailed       = 10111 // invalid rollup header; see withoutDuplicates
+	codeRollupFailed       = 10111 // the message has an invalid Nats-Rollup header
 	CodeConsumerDeleted    = 10149 // the consumer is being deleted
 	codeMessageIDInProcess = 10158 // a message with the same ID is being stored
 	CodeLastSequenceBusy   = 10164 // a write that conflicts with the expected sequence is in progress
@@ -49,8 +49,8 @@ const (
 const (
 	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// electionAttemptTimeout is the timeout for each attempt that Retry makes during the first electionPeriod. It is
-	// short because JetStream may be electing a leader, and a request sent during an election never gets a response.
+	// electionAttemptTimeout is the timeout for each attempt of Retry until electionPeriod has passed. JetStream never
+	// responds to a request that arrives during a leader election, so a short timeout lets Retry try again sooner.
 	// Later attempts use checkTimeout.
 	electionAttemptTimeout = 2 * time.Second
 	electionPeriod         = 8 * time.Second
@@ -199,7 +199,7 @@ func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
 // ErrorCode returns the JetStream error code in err, or 0 if err is not a JetStream API error.
 func ErrorCode(err error) int {
 	if err == nil {
-		return 0 // Return early because errors.As allocates, and this runs for every stored message.
+		return 0 // Avoid the allocation in errors.As, because ErrorCode is called for every stored message.
 	}
 	var apiErr *jetstream.APIError
 	if errors.As(err, &apiErr) {

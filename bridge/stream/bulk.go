@@ -7,27 +7,29 @@ import (
 )
 
 const (
-	// MaxPageMessages limits the messages that a reader of a backlog may read at a time. After that many, the reader
-	// must let other readers go first. See Client.AwaitTurn.
+	// MaxPageMessages is the number of messages in a page. A subscription that works through a large backlog reads one
+	// page at a time, and then lets other such subscriptions take a turn. See Client.AwaitTurn.
 	MaxPageMessages = 64
 	// MaxPageBytes is the most bytes that a reader of a backlog may read before it lets other readers take a turn.
 	MaxPageBytes = 256 << 10
-	// maxSkipPageMessages limits the messages that a subscription requests at a time while it skips a long run of
-	// messages, for example because they do not match its selector. It replaces MaxPageMessages in that case.
+	// maxSkipPageMessages is how many messages a subscription may request at a time while it is skipping a long run of
+	// messages, for example because they do not match its selector. It is used instead of MaxPageMessages.
 	maxSkipPageMessages = 512
-	// turnTimeout is how long one reader of a backlog may keep the other readers waiting. After that time the
-	// bulkLimiter admits the next reader, because the current reader may be waiting for messages that never arrive.
+	// Subscriptions that read a large backlog take turns, and turnTimeout is the maximum length of one turn. The next
+	// reader is then admitted even if the current one has not finished, because it may be waiting for messages that
+	// never arrive.
 	turnTimeout = time.Second
-	// maxTurnDelay is the longest pause between the time when one reader of a backlog finishes a page of messages and
-	// the time when the next reader may start. The pause leaves processor time for live messages.
+	// Subscriptions that read a large backlog take turns, and maxTurnDelay is the longest pause between two turns. The
+	// pause leaves processor time for live messages.
 	maxTurnDelay = 10 * time.Millisecond
 	// minExternalBulkReaders is the minimum number of readers that may read a backlog concurrently from an external
 	// server. Such readers spend most of their time waiting for the network.
 	minExternalBulkReaders = 4
 )
 
-// bulkLimiter is a semaphore that makes bulk readers take turns, one page each. Bulk readers replay history, browse a
-// queue or skip a long run of messages. Without a limit they would occupy all processors and delay live messages.
+// bulkLimiter is a semaphore that limits how many subscriptions read a large backlog at the same time. Examples are
+// replaying history, browsing a queue and skipping a long run of messages. Without a limit, these readers would occupy
+// all processors and delay live messages.
 type bulkLimiter chan struct{}
 
 // newBulkLimiter returns a limiter that allows one reader for every two processors.
@@ -39,8 +41,9 @@ func newBulkLimiter(external bool) bulkLimiter {
 	return make(bulkLimiter, maxReaders)
 }
 
-// AwaitTurn blocks until the caller may read one page, which is at most MaxPageMessages messages and MaxPageBytes
-// bytes. The caller must call endTurn once when it has read the page. AwaitTurn returns nil if stop is closed first.
+// AwaitTurn blocks until it is the caller's turn to read from a large backlog. A turn allows at most MaxPageMessages
+// messages and MaxPageBytes bytes. The caller must call endTurn once when it has read them. AwaitTurn returns nil if
+// stop is closed first.
 //
 // To leave time for live messages, the next reader starts only after a pause. The pause is as long as the previous
 // turn, up to maxTurnDelay.
@@ -58,11 +61,12 @@ func (b bulkLimiter) AwaitTurn(stop <-chan struct{}) (endTurn func()) {
 	}
 }
 
-// limitToPage returns how many messages and bytes the puller may request while it reads a backlog. Readers of backlogs
-// take turns, and each turn allows one page of messages.
+// limitToPage returns how many messages and bytes the puller may request while it reads a large backlog. Readers of
+// backlogs take turns, so that they do not delay live messages.
 //
-// During the puller's turn, the result is the given credit, capped at one page. At other times limitToPage asks for a
-// turn and returns zero. The turn ends when the page has arrived.
+// If it is this puller's turn, limitToPage returns messages and bytes, capped at maxMessages and MaxPageBytes.
+// Otherwise it asks for a turn in the background and returns zero. A turn ends when the requested messages have
+// arrived.
 func (p *puller) limitToPage(maxMessages, messages, bytes int) (int, int) {
 	switch {
 	case messages <= 0 || bytes <= 0:

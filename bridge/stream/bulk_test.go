@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestBulkReadersTakeTurns checks that readers get their turns one at a time, in the order in which they asked. It also
-// checks that each turn is followed by a pause of the same length, and that a turn ends by itself after turnTimeout.
+// TestBulkReadersTakeTurns checks that readers of a backlog are admitted one at a time, in the order in which they
+// asked. Each reader's turn must be followed by a pause that is as long as the turn. A turn that the reader does not
+// end must expire after turnTimeout.
 func TestBulkReadersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, stop := make(bulkLimiter, 1), make(chan struct{})

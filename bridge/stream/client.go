@@ -41,8 +41,9 @@ type Client struct {
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
 
-	// trustedGeneration is the number of times that the control connection had connected when TrustCurrentLink was
-	// called. JetStream's delivery counts are assumed to be accurate until that number changes.
+	// trustedGeneration is the value of the control connection's reconnect counter when TrustCurrentLink was called at
+	// startup. JetStream's delivery counts are trusted until the next reconnect, which may mean that the server has
+	// restarted and lost them.
 	trustedGeneration   atomic.Uint64
 	scheduler           *resend.Scheduler // drives the retries and timeouts of all senders
 	streams             sync.Map          // the streams known to exist, as *Stream by name
@@ -60,9 +61,10 @@ type Client struct {
 	bulkLimiter
 	largePullSlots chan struct{} // semaphore for pulls without a byte limit
 
-	// wildcardMu keeps a subscription that matches all subjects from starting while a pull request is being canceled.
-	// That subscription could swallow a message sent to the pull's closed inbox. ListenOn takes the write lock, and
-	// cancelPulls holds the read lock across calls to NATS.
+	// wildcardMu keeps this node from subscribing to all subjects while it cancels a pull request. A pull is canceled
+	// by unsubscribing from its inbox. A subscription to all subjects matches that inbox too, so the server would keep
+	// sending queue messages there. ListenOn takes the write lock, and cancelPulls holds the read lock across calls to
+	// NATS.
 	wildcardMu              sync.RWMutex
 	unconfirmedWildcardSubs atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 
@@ -134,13 +136,13 @@ func (c *Client) abandonRequests() {
 	}
 }
 
-// SetServerClosing tells the Client that the embedded NATS server shuts down with it. From then on, messages are
-// requeued in a way that survives the restart.
+// SetServerClosing tells the Client that the embedded NATS server is about to shut down. From then on, messages are
+// requeued with nacks that JetStream saves to disk, so that they are redelivered right after the restart.
 func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 
-// TrustCurrentLink records that the node has finished discovering the existing streams. Until the control connection
-// next breaks, the Client assumes that JetStream's delivery counts are accurate. Messages of streams found during that
-// time are flagged as redelivered only if their count says so.
+// TrustCurrentLink is called at startup, after the node has discovered the existing streams. From then until the
+// control connection breaks, the Client trusts JetStream's delivery counts. For a stream that is first used during that
+// time, a message is flagged as redelivered only if its delivery count is above 1.
 func (c *Client) TrustCurrentLink() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
 
 // NotifyReconnect tells the Client that a NATS connection has reconnected. isControl is true for the control
@@ -243,7 +245,7 @@ func (c *Client) handleReconnect() {
 		st.Resubscribe()
 	}
 	if c.unhandledReconnects.Add(1) > 1 {
-		return // The goroutine that is running AfterOutage will call it again for this reconnect.
+		return // The goroutine that is still running AfterOutage will run it again for this reconnect.
 	}
 	c.Launch(func() {
 		for numReconnects := c.unhandledReconnects.Load(); numReconnects > 0; numReconnects = c.unhandledReconnects.Add(-numReconnects) {

@@ -52,7 +52,8 @@ func (p *CorePublisher) sendConfirmed(m *nats.Msg, done func(error)) {
 	p.sender.Send(&corePublish{Entry: resend.Entry{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
 }
 
-// corePublish is a core NATS message that counts as confirmed when a flush after it succeeds.
+// corePublish is a message that is published over core NATS, where there is no PubAck. It counts as confirmed once a
+// later flush of the connection succeeds.
 type corePublish struct {
 	resend.Entry
 	msg  *nats.Msg // nil for a Flush, which only confirms earlier messages

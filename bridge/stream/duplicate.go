@@ -11,19 +11,20 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/resend"
 )
 
-// duplicateRetryDelay gives the server time to finish storing another message with the same ID.
+// duplicateRetryDelay is the wait before a batch that was rejected as a duplicate is sent again. It gives the server
+// time to finish storing another message with the same ID.
 const duplicateRetryDelay = 20 * time.Millisecond
 
-// dropDuplicates handles an atomic batch that JetStream rejected because it contains a duplicate ID. JetStream does not
-// say which messages are duplicates, so dropDuplicates probes each ID and resubmits the other messages. It blocks, and
-// runs in its own goroutine.
+// dropDuplicates handles an atomic batch that JetStream rejected because one of its message IDs is a duplicate.
+// JetStream does not say which one. dropDuplicates therefore checks each ID with the server, and submits the batch
+// again without the duplicates. It blocks, and runs in its own goroutine.
 func (b *batch) dropDuplicates() {
 	c, sentBefore := b.stream.client, b.wasRetransmitted || b.Tries() > 1
 	unstoredMsgs, err := c.withoutDuplicates(b.msgs)
 	switch {
 	case err == nil && len(unstoredMsgs) == 0 && !sentBefore:
 		err = ErrDuplicate
-	case err == nil && len(unstoredMsgs) == 0: // An earlier transmission was stored, but its PubAck was lost.
+	case err == nil && len(unstoredMsgs) == 0: // An earlier attempt stored the batch, but the PubAck was lost.
 		b.finish(nil)
 		return
 	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
@@ -33,8 +34,8 @@ func (b *batch) dropDuplicates() {
 		// The duplicates could not be identified because of a temporary error, so submit the whole batch again.
 		unstoredMsgs, err = b.msgs, nil
 	case len(unstoredMsgs) == len(b.msgs):
-		// JetStream rejected the batch as a duplicate, but now knows none of its IDs. Either the duplicate ID has just
-		// expired or its message is still being stored, so wait before trying again.
+		// JetStream rejected the batch for a duplicate ID, but checking the IDs one by one found no duplicate. Either
+		// that ID has just expired, or its message is still being stored. Wait briefly before sending the batch again.
 		c.Sleep(duplicateRetryDelay)
 	}
 	if err != nil {
@@ -49,8 +50,9 @@ func (b *batch) dropDuplicates() {
 	retryBatch.submit()
 }
 
-// withoutDuplicates returns the messages whose IDs JetStream has not seen. It probes each ID by publishing it with an
-// invalid rollup header. JetStream checks for a duplicate before it rejects that header, so the probe is never stored.
+// withoutDuplicates returns the messages whose IDs JetStream has not seen. To test an ID, it publishes a probe message
+// with that ID and an invalid Nats-Rollup header. JetStream reports a duplicate if it knows the ID, and otherwise
+// rejects the header. In neither case is the probe stored.
 func (c *Client) withoutDuplicates(msgs []*nats.Msg) (unstoredMsgs []*nats.Msg, probeErr error) {
 	var wg sync.WaitGroup
 	results := make([]error, len(msgs))

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// orderedInactiveTimeout is how long the server keeps the consumer of an OrderedReader that does not pull. If the
-	// reader continues later, it creates a new consumer.
+	// orderedInactiveTimeout is how long an OrderedReader may go without pulling before the server deletes its
+	// consumer. If the reader continues later, it creates a new consumer.
 	orderedInactiveTimeout = 5 * time.Minute
 	// orderedMaxOutstanding limits the messages that an OrderedReader has requested and not yet received.
 	orderedMaxOutstanding = 2_048
-	// orderedCheckInterval is how often an OrderedReader retries creating its consumer, and checks whether it has
-	// delivered the last message of a bounded replay.
+	// orderedCheckInterval is the interval of an OrderedReader's periodic work. The reader retries a failed attempt to
+	// create its consumer, and checks whether a replay has reached its end.
 	orderedCheckInterval = time.Second
 )
 
@@ -61,14 +61,14 @@ type OrderedReader struct {
 	nextSeq          uint64 // all earlier stream sequences were delivered or skipped
 	streamCreatedAt  int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
 	lastSeqAtStart   uint64 // the stream's last sequence when the reader started
-	// resumingSnapshot is true if the consumer was recreated while the reader was still delivering the last stored
-	// message of each channel. It applies only to StartLastPerChannel.
+	// A reader with StartLastPerChannel first delivers a snapshot: the last stored message of each channel.
+	// resumingSnapshot is true if the consumer had to be recreated before that snapshot was complete.
 	resumingSnapshot      bool
 	subscribedAt          time.Time // when the reader started, by the server's clock
 	readingHistory        bool      // a backlog of old messages is being read, one page at a time
 	encodeBuf             []byte
 	numDelivered          int    // number of messages delivered
-	noMessagesLeft        bool   // a replay that stops at lastSeqAtStart has no more messages to deliver
+	noMessagesLeft        bool   // all messages that were stored when the replay started have been read
 	endFrameDelivered     bool   // the final MESSAGE frame, with browser:end, has been delivered
 	consumerSeqAtLastTick uint64 // consumerSeq at the previous call of tick
 }
@@ -137,8 +137,9 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.StoredAt.Before(o.start.Time):
 		return
 	case o.resumingSnapshot && info.Sequence > o.lastSeqAtStart:
-		// The current consumer delivers only the last message of each channel. That is wrong for messages stored after
-		// the reader started, so switch to a consumer that delivers all of those.
+		// The reader has delivered the last stored message of each channel, and has now reached the messages that were
+		// stored after it started. The recreated consumer would deliver only the last of those for each channel.
+		// Replace it with a consumer that delivers all of them.
 		o.nextSeq = o.lastSeqAtStart + 1
 		o.recreateConsumer()
 		return
@@ -177,13 +178,14 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	return ok
 }
 
-// pullCredit returns how much the reader may request now. That is the receiver's credit, limited to one page at a time
-// while the reader works through a backlog of old messages. If a bounded replay has no messages left, pullCredit
-// delivers the frame that marks the end.
+// pullCredit returns how many messages and bytes the reader may request now. Normally that is the receiver's credit.
+// While the reader works through a backlog of old messages, it is capped at MaxPageMessages.
+//
+// If a replay has reached its end, pullCredit also delivers the final browser:end frame.
 func (o *OrderedReader) pullCredit() (messages, bytes int) {
 	if o.noMessagesLeft {
-		// Deliver the final browser:end frame only if the receiver has credit or has already accepted a message.
-		// Otherwise the receiver is not ready for frames yet.
+		// The replay is complete, so deliver the final browser:end frame. If the receiver has no credit and has never
+		// accepted a message, it is not ready for frames yet, and the frame is delivered by a later call.
 		if messages, _ = o.receiver.Credit(0); messages > 0 || o.numDelivered > 0 {
 			o.deliverEndAndHalt()
 		}
@@ -205,7 +207,8 @@ func (o *OrderedReader) pullCredit() (messages, bytes int) {
 // reportLost implements subscriber.
 func (o *OrderedReader) reportLost(err error) { o.lostOnce.Do(func() { o.receiver.Lost(err) }) }
 
-// hasMissedDelivery reports whether the idle heartbeat m mentions a delivery that has not arrived.
+// hasMissedDelivery reports whether a message was lost on its way from the server. m is an idle heartbeat, which
+// carries the consumer sequence of the last message that the server sent.
 func (o *OrderedReader) hasMissedDelivery(m *nats.Msg) bool {
 	lastSentSeq, err := strconv.ParseUint(m.Header.Get("Nats-Last-Consumer"), 10, 64)
 	return err == nil && lastSentSeq > o.consumerSeq
@@ -251,7 +254,8 @@ func (o *OrderedReader) deleteConsumer() {
 	o.forgetPulls()
 	_ = o.sub.Unsubscribe() // Unsubscribe fails only if the connection is closed.
 	o.messages = make(chan *nats.Msg, cap(o.messages))
-	// Do not wait for the response. If the request is lost, the server removes the inactive consumer later.
+	// Delete the consumer without waiting for the response. If the request is lost, the server deletes the consumer
+	// later because it is inactive.
 	_ = o.client.cfg.Broker.Control.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+o.consumer.Name, nil)
 }
 
@@ -268,7 +272,8 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		InactiveThreshold: orderedInactiveTimeout,
 	}
 	SetFilters(&cfg, o.filters)
-	info, err := o.client.StreamInfo(ctx, o.stream.Name) // Another node may have recreated the stream.
+	// Read the stream's creation time, to detect whether another node has recreated the stream.
+	info, err := o.client.StreamInfo(ctx, o.stream.Name)
 	if err != nil {
 		return err
 	}
@@ -331,8 +336,9 @@ func (o *OrderedReader) deliverEndAndHalt() {
 	o.Halt()
 }
 
-// isConsumerDrained asks the server whether the consumer has no messages left and all its deliveries have arrived. This
-// detects the end even if the last expected messages were removed from the stream.
+// isConsumerDrained asks the server whether the reader has received every message that its consumer will deliver. A
+// replay needs this check if its last messages were deleted from the stream, because it would otherwise wait for them
+// forever.
 func (o *OrderedReader) isConsumerDrained() bool {
 	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
 	defer cancel()

@@ -21,7 +21,8 @@ const (
 	pinTTL = AckWait
 	// maxHandoverPause limits how long an exclusive queue is paused while messages are requeued.
 	maxHandoverPause = 3 * time.Second
-	// maxPriority is the highest priority of a subscription. In JetStream the order is reversed: 0 is the highest.
+	// maxPriority is the highest priority that a subscription can have. JetStream treats 0 as the highest, so pull
+	// requests carry maxPriority minus the subscription's priority.
 	maxPriority = 9
 )
 
@@ -48,8 +49,9 @@ func (p Policy) Apply(cfg *jetstream.ConsumerConfig) {
 	}
 }
 
-// setPinID records the subscription's pin ID, which is empty unless it is the active subscription of an exclusive
-// queue. It also rebuilds the policy fields that every pull request includes.
+// setPinID records the pin ID, which JetStream assigns to the one active subscription of an exclusive queue. For any
+// other subscription the ID is empty. setPinID also rebuilds the JSON fields for group, priority and pin ID that are
+// added to every pull request.
 func (s *Subscription) setPinID(pinID string) {
 	s.pinID = pinID
 	switch {
@@ -62,9 +64,9 @@ func (s *Subscription) setPinID(pinID string) {
 	}
 }
 
-// refreshPin keeps this subscription active on an exclusive queue while the client has no credit. JetStream picks
-// another subscription if the active one stops pulling. refreshPin therefore sends a pull that is limited to one byte
-// and so returns no message.
+// refreshPin keeps this subscription the active one on an exclusive queue while its client cannot take more messages.
+// JetStream activates another subscription if the active one stops pulling. refreshPin therefore sends a dummy pull
+// request, whose limit of one byte is too small for any message.
 func (s *Subscription) refreshPin() {
 	if s.pinID == "" || time.Since(s.lastPinRefresh) < pinTTL/3 {
 		return
@@ -76,8 +78,9 @@ func (s *Subscription) refreshPin() {
 	}
 }
 
-// pauseIfPinned pauses the consumer of an exclusive queue until resume is called, or for maxHandoverPause. Without the
-// pause, the pulls of standby subscriptions would make JetStream reorder the messages that are being requeued.
+// pauseIfPinned pauses the queue's consumer if this is the active subscription of an exclusive queue. The pause lasts
+// until resume is called, but at most maxHandoverPause. Callers requeue messages during the pause. Without it, pull
+// requests from the standby subscriptions would make JetStream redeliver those messages out of order.
 func (s *Subscription) pauseIfPinned() (resume func()) {
 	if s.pinID == "" {
 		return func() {}

@@ -43,8 +43,8 @@ func ParsePubAck(m *nats.Msg) error {
 		return errNotPubAck
 	}
 	switch {
-	// A response without a stream name comes from some other subscriber, because JetStream names the stream even in an
-	// error.
+	// JetStream always names the stream, even in an error response. A response without a stream name therefore comes
+	// from another subscriber to the subject.
 	case ack.Stream == "":
 		return errNotPubAck
 	case ack.Error == nil && ack.Duplicate:

@@ -48,8 +48,8 @@ const (
 	maxBatchesInFlight = 16
 	// clientIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
 	clientIDPrefix = "stomp-"
-	// maxTTL is the longest TTL that is set. A message with a longer one never expires, because the value could
-	// overflow JetStream's nanosecond timestamps.
+	// maxTTL is the longest TTL that natstomp passes to JetStream. A longer TTL could overflow JetStream's nanosecond
+	// timestamps, so a message that expires later is stored without a TTL.
 	maxTTL = 100 * 365 * 24 * time.Hour
 	// maxStoredHeaderBytes limits the size of a stored message's headers. It is JetStream's limit of 64 KiB, minus room
 	// for the headers that natstomp and the server add later.
@@ -58,8 +58,8 @@ const (
 	headerReserve = 2 << 10
 )
 
-// NewMessage returns the NATS message to publish for a SEND. For a bound stream it adds a header that makes any other
-// stream reject the message.
+// NewMessage returns the NATS message to publish for a SEND. If the destination is bound to an existing stream, the
+// message gets a Nats-Expected-Stream header, so that no other stream stores it.
 func (st *Stream) NewMessage(subject string, headers nats.Header, body []byte) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Header: headers, Data: body}
 	if st.Bound && st.Name != "" {
@@ -122,16 +122,17 @@ type batch struct {
 	singleMsgArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
 	size           int          // bytes reserved with Window.Acquire
 	hasMarker      bool         // PublishOnce deduplicates the batch, so it needs no message IDs
-	// wasRetransmitted is true if dropDuplicates built this batch from a batch that had been sent more than once.
+	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
+	// dropDuplicates has replaced with this one.
 	wasRetransmitted bool
-	// seqBeforeSend is the sequence in the stream's latest PubAck when the batch was first sent. It tells two kinds of
-	// duplicate apart. A duplicate at or below this sequence is an older message with the same ID. A duplicate above it
-	// is an earlier transmission of this batch.
+	// seqBeforeSend is the stream's last known sequence when the batch was first sent. If JetStream later reports a
+	// duplicate with a higher sequence, that duplicate is this batch itself, stored by an earlier attempt. Otherwise it
+	// is an older message with the same ID.
 	seqBeforeSend uint64
 	done          func(error)
 
-	// sentGeneration identifies the NATS link on which the batch was last sent. It is 1 plus the number of times that
-	// the connection had connected, or 0 if the batch was not sent.
+	// sentGeneration is used to tell whether NATS has reconnected since the batch was last sent. It is 0 if the batch
+	// has not been sent. Otherwise it is 1 plus the value that the connection's reconnect counter had then.
 	sentGeneration atomic.Uint64
 }
 
@@ -204,7 +205,7 @@ func (b *batch) Transmit(try int, generation uint64) {
 	b.sentGeneration.Store(generation + 1)
 	st.publish(msgs, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
-			b.sentGeneration.Store(0) // The connection was down, so no subscriber has received the batch.
+			b.sentGeneration.Store(0) // The connection was down, so record the batch as not sent.
 		}
 		if err == nil {
 			err = ParsePubAck(m)
@@ -215,8 +216,9 @@ func (b *batch) Transmit(try int, generation uint64) {
 			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
-		// If the duplicate was stored after this batch was first sent, it is an earlier transmission of this batch. The
-		// comparison also uses lastAckedSeq, because a recreated stream starts again at sequence 1.
+		// JetStream reports a duplicate for a batch that was sent more than once. If the duplicate's sequence is higher
+		// than the stream's sequence before the first attempt, an earlier attempt stored this batch. The min covers a
+		// stream that was recreated meanwhile and has restarted at sequence 1.
 		case errors.Is(err, ErrDuplicate) && (b.wasRetransmitted || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
 			err = nil // An earlier try was stored, but its PubAck was lost.
 		}
@@ -274,8 +276,8 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 			return
 		}
 		if err := c.cfg.Broker.Data.PublishMsg(&m); err != nil {
-			// The server discards the messages sent so far, because the last message, which commits the batch, never
-			// arrives.
+			// The incomplete batch needs no cleanup. The server discards an atomic batch if its last message, which
+			// commits it, never arrives.
 			done(nil, err)
 			return
 		}

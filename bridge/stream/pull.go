@@ -14,7 +14,8 @@ const (
 	pullExpiry = 30 * time.Second
 	// heartbeatInterval is how often the server confirms that an idle pull is still open.
 	heartbeatInterval = 5 * time.Second
-	// externalHeartbeatInterval replaces heartbeatInterval for an external server, which can fail and lose its pulls.
+	// externalHeartbeatInterval is used instead of heartbeatInterval with an external server. It is shorter, so that
+	// pull requests lost in a server failure are noticed sooner.
 	externalHeartbeatInterval = 2 * time.Second
 	// maxMissedHeartbeats is the number of silent heartbeat intervals after which a pull counts as lost.
 	maxMissedHeartbeats = 3
@@ -22,12 +23,12 @@ const (
 	maxPullBytes = 1 << 20
 	// pullRetryDelay is the delay after a pull has failed.
 	pullRetryDelay = 500 * time.Millisecond
-	// A large pull requests a single oversized message, without a byte limit. largePullExpiry is how long such a pull
-	// waits on the server. A no-wait pull could come back empty, because the server's pending count lags, and would
-	// then be repeated in a tight loop.
+	// A large pull is a pull request without a byte limit, which fetches a single oversized message. largePullExpiry is
+	// how long the server keeps that request open. The request has to wait a little, because the server's count of
+	// pending messages can lag. A request that did not wait could come back empty and be repeated in a tight loop.
 	//
-	// A busy server may need longer to load the message, so the expiry doubles each time a large pull comes back empty,
-	// up to maxExpiryDoublings times.
+	// A busy server may need longer to load the message. The expiry therefore doubles each time a large pull comes back
+	// empty, up to maxExpiryDoublings times.
 	largePullExpiry, maxExpiryDoublings = 20 * time.Millisecond, 6
 	// maxLargePulls limits the large pulls that are open on this node. A large pull requests a single message without a
 	// byte limit.
@@ -35,10 +36,12 @@ const (
 	// largePullRetryDelay is the delay before retrying a pull for an oversized message when maxLargePulls such pulls
 	// are already open.
 	largePullRetryDelay = 10 * time.Millisecond
-	// inboxStatusSlots is the extra capacity of the inbox channel for status messages.
+	// inboxStatusSlots is extra capacity in a puller's message channel. It leaves room for the server's status
+	// messages, such as heartbeats, which arrive in addition to the requested messages.
 	inboxStatusSlots = 64
-	// minPullCapacity is the lowest value of puller.maxOutstanding for a Subscription. It lets even a subscription with
-	// a small prefetch quickly skip messages that are not due yet or do not match its selector.
+	// minPullCapacity is the lower bound for a Subscription's limit on requested messages. A subscription skips
+	// messages that are not due yet or do not match its selector. The bound lets it skip them quickly even if its
+	// prefetch is small.
 	minPullCapacity = 256
 	// maxReceiveBurst is the number of messages that puller.loop handles in a row before it checks for other events.
 	maxReceiveBurst = 64
@@ -55,23 +58,26 @@ type CreditSource interface {
 // puller is the pull loop that Subscription and OrderedReader share. It sends JetStream pull requests for as many
 // messages and bytes as the receiver has credit for, and passes the responses to a pullHandler.
 //
-// The puller tracks what its open pulls may still deliver in outstanding and outstandingBytes. Arriving messages and
-// the status that ends a pull reduce those numbers. There are three ways to pull:
-//   - An OrderedReader never requeues, so its pulls wait on the server and overlap.
-//   - A Subscription has one pull open at a time, so that it can stop without losing track of a message. While there is
-//     a backlog it sends no-wait pulls, which end by themselves. Otherwise it waits for a single message.
-//   - A Subscription to a prioritized queue always keeps a pull open, so its pulls wait and overlap. During any gap
-//     between pulls, the messages would go to a lower priority.
+// The fields outstanding and outstandingBytes count what the open pulls may still deliver. They decrease when a message
+// arrives, and when the server reports that a pull has ended. There are three ways to pull:
+//   - An OrderedReader may have several pulls open, which wait on the server for messages.
+//   - A Subscription has only one pull open, so that it knows which messages to requeue when it stops. While there is a
+//     backlog, it sends no-wait pulls, which end as soon as no message is available. Otherwise it waits for one
+//     message.
+//   - A Subscription to a prioritized queue sends the next pull before the previous one ends. If it had no open pull
+//     even briefly, JetStream would deliver to a subscription with a lower priority.
 //
-// A message that exceeds the byte credit is fetched alone, by a large pull that has no byte limit.
+// A message that is larger than the receiver's byte credit is fetched alone, by a "large pull" that has no byte limit.
 type puller struct {
-	client          *Client
-	stream          *Stream
-	consumer        *Consumer
-	credit          func() (messages, bytes int) // how much may be requested now
-	messageSizes    *sizeTracker                 // nil for an OrderedReader, which never requeues
-	maxOutstanding  int                          // limit on the messages requested and not yet received
-	heartbeatPeriod time.Duration                // idle heartbeat interval of the pulls
+	client   *Client
+	stream   *Stream
+	consumer *Consumer
+	credit   func() (messages, bytes int) // how much may be requested now
+	// messageSizes estimates the size of the largest recent message, so that each pull leaves room for its redelivery.
+	// It is nil for an OrderedReader, which never requeues messages.
+	messageSizes    *sizeTracker
+	maxOutstanding  int           // limit on the messages requested and not yet received
+	heartbeatPeriod time.Duration // idle heartbeat interval of the pulls
 	wake            chan struct{}
 	reconnected     chan struct{} // signaled when the server may have lost the open pulls
 	// grantedTurns receives a value when the puller may read one page of a backlog. The value is the function to call
@@ -86,24 +92,25 @@ type puller struct {
 	inbox              string
 	sub                *nats.Subscription
 	messages           chan *nats.Msg
-	oldInboxes         []*nats.Subscription // inboxes of abandoned pulls, which the server may still serve
+	oldInboxes         []*nats.Subscription // earlier inboxes, kept open because a pull presumed lost may still deliver
 	oldInboxesExpiry   time.Time
 	outstanding        int  // messages requested and not yet received
 	outstandingBytes   int  // bytes requested and not yet received
 	nextSizeLowerBound int  // lower bound on the next message's size in bytes; 0 if unknown
-	largePullOpen      bool // the only open pull requests one oversized message without a byte limit
-	hasWaitingPull     bool // a Subscription's open pull waits on the server for new messages
-	keepPullOpen       bool // pulls overlap, so that one is open whenever there is credit
-	hasBacklog         bool // a Subscription's consumer may have more messages now
-	emptyLargePulls    int  // pulls for an oversized message that came back empty in a row
+	largePullOpen      bool // a pull for one oversized message is open; no other pull may be sent
+	hasWaitingPull     bool // the latest pull waits for new messages instead of ending when none is available
+	keepPullOpen       bool // send the next pull before the previous one ends, so that one is always open
+	hasBacklog         bool // the server may have more messages ready for this Subscription
+	emptyLargePulls    int  // number of consecutive pulls for an oversized message that returned nothing
 	lastLargePullEmpty bool // the last pull had no byte limit and returned no message
-	consumerMissing    bool // no pull is sent until the consumer is recreated
-	consecutiveSkips   int  // messages in a row that were not delivered to the receiver
+	consumerMissing    bool // true while the consumer is being recreated; no pull is sent meanwhile
+	consecutiveSkips   int  // number of consecutive messages skipped by a selector or a delivery delay
 	pullsExceedCredit  bool // more messages are requested than the receiver has credit for
-	// turnRequested is true while the puller waits for, or holds, permission to read one page of a backlog.
+	// Subscriptions that read a large backlog take turns. turnRequested is true while this puller waits for its turn or
+	// has it.
 	turnRequested bool
 	endTurn       func() // ends this puller's turn to read a large backlog; nil if it has no turn
-	pageRequested bool   // the pull for the current turn has been sent
+	pageRequested bool   // this puller has used its turn to request a part of a large backlog
 	lastActivity  time.Time
 	retryTimer    <-chan time.Time // if not nil, no pull is sent until it fires
 }
@@ -125,8 +132,8 @@ func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, 
 	}
 	st, heartbeat, capacity := consumer.Source, heartbeatInterval, maxOutstanding
 	if st.client.cfg.Broker.External() {
-		// After a pull is lost, its old inbox and the new inbox can both receive messages. The channel therefore needs
-		// twice the capacity.
+		// An external server can lose a pull request, which is then repeated with a new inbox. If the first request was
+		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
 		heartbeat, capacity = externalHeartbeatInterval, 2*maxOutstanding
 	}
 	return puller{
@@ -156,9 +163,11 @@ func (p *puller) forgetPulls() {
 	p.releaseLargePull()
 }
 
-// loop sends pulls and dispatches events to handler until p.stop is closed. The caller must call forgetPulls
-// afterwards. If the process was suspended, loop skips the next timeout check, because responses may still be unread in
-// the socket.
+// loop sends pull requests and dispatches events to handler until p.stop is closed. The caller must call forgetPulls
+// afterwards.
+//
+// After the process was suspended, loop skips the next check for timeouts. Responses that arrived in time may still be
+// unread in the socket.
 func (p *puller) loop(interval time.Duration, handler pullHandler) {
 	handlerTicker := time.NewTicker(interval)
 	defer handlerTicker.Stop()
@@ -207,8 +216,8 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 	}
 }
 
-// receiveBurst handles the messages that have already arrived, up to maxReceiveBurst, so that the loop reads the clock
-// and the credit only once for all of them.
+// receiveBurst handles up to maxReceiveBurst messages that have already arrived. Handling them together saves the pull
+// loop from reading the clock and the receiver's credit for each message.
 func (p *puller) receiveBurst(handler pullHandler) {
 	for range maxReceiveBurst - 1 {
 		select {

@@ -15,8 +15,9 @@ func (p *puller) pullSubject() string {
 	return p.client.APIPrefix + "CONSUMER.MSG.NEXT." + p.stream.Name + "." + p.consumer.Name
 }
 
-// pullBudget returns how much the next pull may request. Zero messages means that no pull should be sent now. No pull
-// may overlap a pull without a byte limit, because the puller could not tell to which pull the arriving bytes belong.
+// pullBudget returns how many messages and bytes the next pull request may ask for. Zero messages means that no request
+// should be sent now. The result is always zero while a pull without a byte limit is open. If another pull overlapped
+// it, the puller could not tell which pull the arriving bytes belong to.
 func (p *puller) pullBudget() (messages, bytes int) {
 	switch {
 	case p.largePullOpen, p.messageSizes != nil && p.outstanding > 0 && !p.keepPullOpen:
@@ -36,8 +37,8 @@ func (p *puller) pullBudget() (messages, bytes int) {
 		maxBytes = min(maxBytes, p.consumer.maxBytes)
 	}
 	bytes = min(bytes-p.outstandingBytes, maxBytes)
-	// While an earlier pull is open, send another only if it can request at least as much as the earlier pulls have yet
-	// to deliver. This avoids many small pull requests.
+	// To avoid many small pull requests, do not top up the open pulls too early. Wait until the new request can ask for
+	// at least as much as the open pulls have yet to deliver.
 	if p.outstanding > 0 && (messages < p.outstanding || p.messageSizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
 		return 0, 0
 	}
@@ -55,8 +56,9 @@ func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadat
 	return false
 }
 
-// creditWithSkips returns the receiver's credit, increased after a long run of skipped messages. The next messages will
-// probably be skipped too, and those use no credit.
+// creditWithSkips returns how many messages and bytes may be requested for the receiver. After a long run of skipped
+// messages, it allows more messages than the receiver has credit for. The next messages will probably be skipped too,
+// and skipped messages use no credit.
 func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
 	messages, bytes = receiver.Credit(p.outstanding)
 	p.pullsExceedCredit = p.pullsExceedCredit && p.outstanding > 0
@@ -66,8 +68,8 @@ func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
 	return messages, bytes
 }
 
-// isReceiverFull reports whether the puller has requested more than the receiver's credit and that credit is now used
-// up.
+// isReceiverFull reports whether the receiver has no room for a message that has arrived. That can happen only if
+// creditWithSkips has requested more messages than the receiver had credit for.
 func (p *puller) isReceiverFull(receiver CreditSource) bool {
 	if !p.pullsExceedCredit {
 		return false
@@ -82,15 +84,16 @@ func (p *puller) pull() {
 	if messages == 0 {
 		return
 	}
-	// Request only as many messages as are sure to fit. If a requeued message exceeds the bytes left in a pull,
-	// JetStream moves it behind the others, which breaks the order.
+	// If a requeued message does not fit into a pull's remaining byte limit, JetStream moves it behind the other
+	// messages, which breaks the order. To prevent that, assume that every message is as large as the largest recent
+	// one, and request only as many as then fit.
 	largestSize := p.messageSizes.largestSize()
 	needsLargePull := p.nextSizeLowerBound > 0 && (p.messageSizes != nil || p.nextSizeLowerBound >= bytes) || largestSize > bytes && !p.lastLargePullEmpty
 	waitForMessages := false
 	switch {
 	case needsLargePull && p.outstanding == 0:
-		// Fetch the oversized message alone, with a pull that has no byte limit. To bound memory use, each such pull
-		// must take one of the node's largePullSlots.
+		// The next message may exceed the byte limit of a normal pull, so fetch it alone with a pull that has no byte
+		// limit. To bound memory use, the semaphore largePullSlots limits how many such pulls this node has open.
 		select {
 		case p.client.largePullSlots <- struct{}{}:
 		default:
@@ -140,8 +143,8 @@ func (p *puller) encodeRequest(messages, bytes int, waitForMessages bool) []byte
 	return append(request, '}')
 }
 
-// appendExpiryAndHeartbeat appends the fields of a pull that waits. JetStream requires the heartbeat interval to be at
-// most half of the expiry.
+// appendExpiryAndHeartbeat appends the "expires" and "idle_heartbeat" fields to the JSON of a pull request that waits
+// for messages. JetStream requires the heartbeat interval to be at most half of the expiry.
 func (p *puller) appendExpiryAndHeartbeat(request []byte) []byte {
 	heartbeat := p.heartbeatPeriod
 	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 && maxExpiry < pullExpiry {
@@ -159,8 +162,8 @@ func (p *puller) appendExpiry(request []byte, expires time.Duration) []byte {
 	return strconv.AppendInt(append(request, `,"expires":`...), int64(expires), 10)
 }
 
-// countDelivery records the size of a delivered message and subtracts the message from the outstanding totals, unless
-// it belongs to an abandoned pull.
+// countDelivery records the size of a delivered message, and subtracts the message from what the open pulls have yet to
+// deliver. A message that arrives on an old inbox is not subtracted, because its pull is no longer counted.
 func (p *puller) countDelivery(m *nats.Msg) {
 	p.messageSizes.record(m.Size())
 	if m.Sub != p.sub {
@@ -171,9 +174,11 @@ func (p *puller) countDelivery(m *nats.Msg) {
 	p.lastLargePullEmpty, p.emptyLargePulls, p.nextSizeLowerBound = false, 0, 0
 }
 
-// pullRemainder returns how many messages and bytes a finished pull did not deliver, according to its status message m.
-// The status of a no-wait pull does not contain these numbers. Such a pull is always the only open one, so its
-// remainder is everything outstanding. pullRemainder also counts the large pulls that came back empty.
+// pullRemainder returns how many of the requested messages and bytes a finished pull did not deliver. m is the status
+// message that ended the pull, and normally has these numbers in its headers.
+//
+// The status of a no-wait pull lacks the headers. No other pull is open at the same time, so everything outstanding is
+// returned. As a side effect, pullRemainder counts the pulls for an oversized message that came back empty.
 func (p *puller) pullRemainder(m *nats.Msg, code string) (messages, bytes int) {
 	messages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
 	if p.largePullOpen || err != nil {
@@ -189,13 +194,15 @@ func (p *puller) pullRemainder(m *nats.Msg, code string) (messages, bytes int) {
 	return messages, bytes
 }
 
-// sizeMargin is how many bytes larger a message can be when it is redelivered, because the numbers in its reply subject
-// grow.
+// sizeMargin is added to a message's size, in bytes, to allow for its redelivery. The size includes the reply subject,
+// whose delivery count and sequence numbers can have more digits the next time.
 const sizeMargin = 64
 
-// sizeTracker estimates the largest message that a consumer has recently delivered to this node. Any delivered message
-// may be requeued, and pulls must then have room for it. The estimate decays by 1/1024 with each message, so that one
-// large message does not slow the consumer down forever. A nil sizeTracker reports 0.
+// sizeTracker estimates the size of the largest message that a consumer has recently delivered to this node. That
+// message may be requeued, so each pull request must have a byte limit large enough to receive it again.
+//
+// The estimate decays by 1/1024 with each message, so that one large message does not slow the consumer down forever. A
+// nil sizeTracker reports 0.
 type sizeTracker struct{ largestEstimate atomic.Int64 }
 
 func (s *sizeTracker) largestSize() int {
@@ -218,8 +225,9 @@ func (s *sizeTracker) record(size int) {
 	}
 }
 
-// subtractBytes reduces the outstanding bytes. When they reach exactly zero, the server ends the pull without a status,
-// so no more messages are outstanding either.
+// subtractBytes reduces the number of bytes that the open pulls may still deliver. When a pull's byte limit is used up
+// exactly, the server ends the pull without sending a status message. subtractBytes therefore also resets the count of
+// outstanding messages when no bytes are left.
 func (p *puller) subtractBytes(bytes int) {
 	p.outstandingBytes = max(p.outstandingBytes-bytes, 0)
 	if p.outstandingBytes == 0 && !p.largePullOpen {
@@ -260,7 +268,8 @@ func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
 	case description == "Message Size Exceeds MaxBytes":
 		p.nextSizeLowerBound = max(p.nextSizeLowerBound, bytes, 1)
 	case description == "Consumer Deleted", code == "503":
-		// The consumer was deleted or the server is unavailable. Returning false makes the caller find out which.
+		// The consumer was deleted or the server is unavailable. Return false, so that the caller checks whether the
+		// consumer still exists, or recreates it.
 		p.forgetPulls()
 		p.retryTimer = time.After(pullRetryDelay)
 		return false

@@ -16,9 +16,11 @@ const (
 	fetchTimeout = 2 * time.Second
 	// cancelRetryInterval is how often a stopped subscription tries again to cancel a pull that is still open.
 	cancelRetryInterval = time.Second
-	// flushTimeout limits the wait for a flush of the control connection, and for a requeue on an external server.
+	// flushTimeout limits the wait for a flush of the control connection. It also limits how long Requeue waits for an
+	// external server to confirm the nacks.
 	flushTimeout = 3 * time.Second
-	// inFlightPeriod is how long after the last activity on a pull the server may still have been sending messages.
+	// inFlightPeriod is used when a pull is canceled. If the pull was sent or received a message within this period,
+	// the server may have been in the middle of delivering more messages to it.
 	inFlightPeriod = time.Second
 	// maxPauseAfterAckTimeout limits how long a subscription stops pulling after its client has missed an ack timeout.
 	// The pause lets other subscriptions get the requeued messages.
@@ -26,9 +28,10 @@ const (
 )
 
 // Stop stops pulling and requeues, in stream order, the client's unacked messages and those that were still in flight.
-// After the last delivery, Stop calls takeUnacked to get the client's unacked messages. The receiver must already
-// refuse new messages. If a pull cannot be canceled, a background goroutine requeues any messages that the pull still
-// delivers.
+// The receiver must already refuse new messages. Stop calls takeUnacked once, after the last delivery, to get the
+// client's unacked messages.
+//
+// If an open pull request cannot be canceled, a background goroutine requeues any messages that still arrive for it.
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
@@ -73,9 +76,10 @@ func (s *Subscription) requeueIfIdle() {
 	}
 }
 
-// requeueExpired nacks the messages whose ack timeout has expired, and gives other subscriptions the first chance to
-// get them. JetStream serves the oldest pull first, so this subscription cancels its pulls. It pulls again when the
-// messages are due for redelivery, or at the latest after maxPauseAfterAckTimeout.
+// requeueExpired nacks the messages whose ack timeout has expired, so that they can go to another subscription.
+// JetStream serves the oldest pull request first, and could return the messages to this subscription. To prevent that,
+// this subscription cancels its pulls and pauses until the messages are due for redelivery. The pause lasts at most
+// maxPauseAfterAckTimeout.
 func (s *Subscription) requeueExpired(expired []Delivery) {
 	isShared := s.consumer.Policy != Exclusive
 	if isShared && s.outstanding > 0 {
@@ -100,8 +104,9 @@ func (s *Subscription) requeueExpired(expired []Delivery) {
 // hasOpenPull reports whether the server may still have a pull of this subscription.
 func (s *Subscription) hasOpenPull() bool { return s.outstanding > 0 || len(s.oldInboxes) > 0 }
 
-// closePulls cancels the open pulls so that the server sends no message to a closed inbox. Pulls cannot be canceled
-// while some NATS client is subscribed to all subjects; hasOpenPull then remains true.
+// closePulls cancels the subscription's open pull requests and closes their inboxes. A pull cannot be canceled while
+// any NATS client is subscribed to all subjects. In that case the inboxes stay open, and hasOpenPull keeps returning
+// true.
 func (s *Subscription) closePulls() {
 	if !s.client.cfg.Broker.Control.IsConnected() { // No messages are in flight while the connection is down.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
@@ -120,16 +125,17 @@ func (s *Subscription) cancelPulls() error {
 	}
 	wasOpen := s.hasOpenPull()
 	if wasOpen {
-		// Keep this node from subscribing to all subjects until the pull is canceled. Such a subscription would also
-		// match the pull's closed inbox, and would swallow a queue message sent there.
+		// The pull is canceled by unsubscribing from its inbox. Until that is done, keep this node from subscribing to
+		// all subjects. Such a subscription would match the inbox too, so the server would keep sending queue messages
+		// there.
 		s.client.wildcardMu.RLock()
 		defer s.client.wildcardMu.RUnlock()
 		if hasCatchAll, err := s.client.hasCatchAllSubscriber(); err != nil || hasCatchAll {
 			return err
 		}
 	}
-	// Drain keeps receiving until the server has processed the unsubscribe. A plain Unsubscribe would drop the messages
-	// in flight, and they would stay unacked until the ack wait expires.
+	// Unsubscribe with Drain, which keeps receiving until the server has processed the request. A plain Unsubscribe
+	// would drop the messages in flight, and they would stay unacked until the ack wait expires.
 	s.closeInboxes((*nats.Subscription).Drain)
 	if err := s.client.FlushControl(); err != nil {
 		return err
@@ -138,15 +144,17 @@ func (s *Subscription) cancelPulls() error {
 	if !wasOpen {
 		return nil
 	}
-	// Requesting the consumer info makes the server notice now that the inbox is closed. Otherwise the server would
-	// notice only when it tried to deliver a requeued message there, and would move that message behind the others.
+	// Request the consumer info only for its side effect: the server drops the pulls whose inbox is closed. Without the
+	// request, the server could try to deliver a requeued message to the closed inbox, and would then move that message
+	// behind the others.
 	_, err := s.client.cfg.Broker.Control.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
 	if err == nil && s.outstanding > 0 && time.Since(s.lastActivity) < inFlightPeriod {
 		err = s.fetchUndelivered()
 	}
 	if err == nil && s.outstanding > 0 {
-		// A client may have subscribed to all subjects just now. The server then still sees a subscriber for the closed
-		// inbox and keeps the pull open, so subscribe to the inbox again.
+		// Check again for a subscription to all subjects, which a client may have created in the meantime. Such a
+		// subscription matches the closed inbox, so the server keeps the pull open. In that case, subscribe to the
+		// inbox again so that the pull's messages are not missed.
 		if hasCatchAll, _ := s.client.hasCatchAllSubscriber(); hasCatchAll {
 			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
@@ -164,8 +172,9 @@ func (s *Subscription) closeInboxes(unsubscribe func(*nats.Subscription) error) 
 	s.oldInboxes = nil
 }
 
-// awaitNoWaitPull receives messages until an open no-wait pull has ended, which happens quickly. If its inbox were
-// closed instead, the messages in flight would be redelivered ahead of the requeued ones.
+// awaitNoWaitPull receives messages until the open no-wait pull, if there is one, has ended. Such a pull ends quickly
+// by itself. Canceling it could break the order, because JetStream would redeliver its messages in flight ahead of
+// older messages that are requeued later.
 func (s *Subscription) awaitNoWaitPull() error {
 	s.receiveAll()
 	timeout := time.NewTimer(fetchTimeout)
@@ -181,9 +190,11 @@ func (s *Subscription) awaitNoWaitPull() error {
 	return nil
 }
 
-// ListenOn subscribes to subject with nc.SubscribeConfirmed. If nc is the wildcard connection, ListenOn first waits for
-// any pull that is being canceled. A subject that starts with a wildcard also matches the pull's inbox, so the new
-// subscription could swallow a queue message.
+// ListenOn subscribes to subject with nc.SubscribeConfirmed. Use it for subjects that may start with a wildcard.
+//
+// Such a subject can match the inbox of a pull request that is being canceled, and the server would then keep sending
+// queue messages to that inbox. If nc is the connection for wildcard subscriptions, ListenOn therefore first waits for
+// running cancellations to finish.
 func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	if nc != c.cfg.Broker.Wildcard {
 		return nc.SubscribeConfirmed(subject, group, receive, onReady)
@@ -198,8 +209,9 @@ func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.M
 }
 
 // hasCatchAllSubscriber reports whether any client is subscribed to all subjects, for example to /topic/> or, natively,
-// to ">". The server then sees a subscriber for a closed inbox, keeps serving its pull, and counts those messages as
-// delivered. The caller must hold wildcardMu.
+// to ">". While such a subscription exists, closing an inbox does not cancel its pull request. The server still sees a
+// subscriber for the inbox, so it keeps sending messages there and counts them as delivered. The caller must hold
+// wildcardMu.
 func (c *Client) hasCatchAllSubscriber() (bool, error) {
 	if c.unconfirmedWildcardSubs.Load() > 0 {
 		return true, nil
@@ -246,10 +258,11 @@ func (s *Subscription) receiveAll() {
 	}
 }
 
-// fetchUndelivered fetches the messages that the server was about to send when the inbox closed, so that they can be
-// requeued in order. Otherwise they would be redelivered ahead of the requeued messages.
+// fetchUndelivered fetches the messages that the server was about to send when the pull's inbox was closed. JetStream
+// would redeliver them ahead of the client's older unacked messages. Fetching them allows all messages to be requeued
+// together, in order.
 //
-// Two fetches are needed. The server sends in order, so the response to the first fetch proves that the server has
+// Two fetches are needed. The server handles pulls in order, so the response to the first fetch proves that it has
 // noticed the closed inbox. The second fetch then gets the undelivered messages before any others.
 func (s *Subscription) fetchUndelivered() error {
 	if err := s.fetchForRequeue(1); err != nil {

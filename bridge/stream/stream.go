@@ -18,15 +18,16 @@ import (
 const (
 	// checkTimeout is the timeout for one request that checks a stream or consumer.
 	checkTimeout = 5 * time.Second
-	// consumerRecheckDelay is the time between the two checks that must both fail before a consumer counts as deleted.
-	// A server that has just started may not have loaded all consumers yet.
+	// A consumer counts as deleted only after two checks have failed to find it, because a server that has just started
+	// may not have loaded all consumers. consumerRecheckDelay is the time between the two checks.
 	consumerRecheckDelay = 2 * time.Second
-	// streamRecheckDelay is the time between the two checks that must both fail before a stream counts as deleted. A
-	// node that deletes a stream announces that to the other nodes, and the delay leaves time for the announcement to
-	// arrive.
+	// A stream counts as deleted only after two checks have failed to find it, and streamRecheckDelay is the time
+	// between them. If another natstomp node deleted the stream, its announcement can arrive during the delay. The
+	// deletion is then not reported as data loss.
 	streamRecheckDelay = time.Second
-	// topicResendTimeout is how long to wait for a PubAck before resending a message to a stream of stored topics (see
-	// EnableResend). The timeout is long because native subscribers receive every copy.
+	// topicResendTimeout is how long to wait for a PubAck before a message to a stored topic is sent again (see
+	// EnableResend). The timeout is long to keep resends rare, because native NATS subscribers receive each resend as a
+	// duplicate.
 	topicResendTimeout = 5 * time.Second
 )
 
@@ -40,31 +41,34 @@ const (
 type Stream struct {
 	client *Client
 	Name   string // name of the JetStream stream; empty if only the subject is known
-	// Bound is true for an existing stream that a destination is bound to and that natstomp does not own. Publishes
-	// must be stored in exactly this stream.
+	// Bound is true if the stream is managed outside natstomp and a destination is bound to it in the configuration.
+	// Messages published through this handle must not be stored in any other stream.
 	Bound      bool
 	Watermark  Watermark
 	Window     *Window
 	batchSlots chan struct{} // semaphore for atomic batches in flight
 	sender     resend.Sender
-	// SingleSubject is true if all messages of the stream have the same subject. A PubAck that names another
-	// stream is then ignored, since it comes from a subscriber that stored the message elsewhere.
+	// SingleSubject is true if all messages of the stream have the same subject, as in a queue. A publish then ignores
+	// PubAcks that name another stream. Such a PubAck comes from a subscriber to the subject that has stored the
+	// message elsewhere.
 	SingleSubject bool
 	// Ensure creates the stream and its consumers if they are missing. It is nil if natstomp does not own the stream.
 	Ensure func(context.Context) error
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
-	// copyForResend returns a copy of a message, with a flag that marks the copy as a repeat. The copy is published in
-	// place of the original when a message is sent again without a reconnect in between. copyForResend may be nil.
+	// copyForResend returns a copy of a message that is marked as a repeat, so that subscribers can drop it. The copy
+	// is sent instead of the original when a publish is retried. After a reconnect, the unmarked original is sent,
+	// because subscribers may have missed it. copyForResend may be nil.
 	copyForResend func(*nats.Msg) *nats.Msg
 
-	lastAckedSeq            atomic.Uint64 // stream sequence in the latest PubAck; tracked only if sender.Idempotent
+	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck; tracked only if publishes may be resent
 	verifyRunning           atomic.Bool   // verifyAsync is running
 	watermarkRefreshRunning atomic.Bool   // refreshWatermarkAsync is running
 	createdAt               atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
-	// lastSeenGeneration is the number of times that the control connection had connected when the stream was last seen
-	// to exist. If that number has changed, this node may have missed the stream's deletion.
+	// lastSeenGeneration is the value of the control connection's reconnect counter when the stream was last seen to
+	// exist. If the counter has changed since, this node was disconnected and may have missed the announcement of the
+	// stream's deletion.
 	lastSeenGeneration atomic.Uint64
 	deletedAt          atomic.Int64 // when a node announced that it deletes the stream, in Unix nanoseconds
 	replacedAt         atomic.Int64 // when this node noticed that the stream was recreated, in Unix nanoseconds
@@ -106,9 +110,11 @@ func NewStream(c *Client, name string) *Stream {
 	return st
 }
 
-// EnableResend makes the stream resend unconfirmed messages even on the embedded server. It is for streams of stored
-// topics, which can miss a message while their subjects change. Topic subscribers see every transmission. copyForResend
-// must therefore return a copy of the message that subscribers can recognize as a repeat.
+// EnableResend makes the stream resend a message whose PubAck does not arrive, even on the embedded server. Streams of
+// stored topics need this, because they can miss a message while their list of subjects is being updated.
+//
+// The topic's live subscribers receive the resent message too. copyForResend must therefore return a copy that they can
+// recognize as a repeat.
 func (st *Stream) EnableResend(copyForResend func(*nats.Msg) *nats.Msg) {
 	st.copyForResend, st.sender.Idempotent, st.sender.ResponseTimeout = copyForResend, true, topicResendTimeout
 }
@@ -145,8 +151,8 @@ func (st *Stream) forEachSubscriber(f func(subscriber)) {
 // Resubscribe makes all subscriptions abandon their open pulls and pull again.
 func (st *Stream) Resubscribe() { st.forEachSubscriber(subscriber.resubscribe) }
 
-// Recheck returns the current info of a stream that this node has found before. It returns nil, nil if the stream was
-// never found or has disappeared. If a stream that natstomp owns has disappeared without natstomp deleting it, Recheck
+// Recheck asks the server for the current info of a stream that this node has found before. It returns nil, nil if the
+// stream was never found or no longer exists. If one of natstomp's own streams was deleted from outside, Recheck also
 // reports the data loss.
 func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 	created := st.createdAt.Load()
@@ -165,9 +171,9 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 		return info, err
 	}
 	if st.Ensure != nil {
-		// A missing stream is reported as data loss unless natstomp deleted it. That is the case if a node announced
-		// the deletion after the stream was created. It may also be the case if the stream can expire and this node was
-		// disconnected, because the node would then have missed the announcement.
+		// Report the missing stream as data loss, unless natstomp itself deleted it. Nodes announce their deletions,
+		// and deletedAt is the time of the last announcement. This node may have missed an announcement while it was
+		// disconnected. After a reconnect, a stream with an idle expiry is therefore assumed to have expired.
 		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.lastSeenGeneration.Load() != st.client.cfg.Broker.Control.Generation()
 		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
 			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
@@ -182,9 +188,9 @@ func (c *Client) reportLoss(stream, message string) {
 	c.cfg.Audit.Warn("stream.lost", "stream", stream)
 }
 
-// resetState forgets all sequence numbers recorded for the stream, because a recreated stream starts again at sequence
-// 1. created is the creation time of the old stream. resetState returns false if that stream's state has already been
-// cleared.
+// resetState forgets the sequence numbers recorded for a deleted stream, because a recreated stream starts again at
+// sequence 1. created is the creation time of the deleted stream. resetState returns false if the state of that stream
+// was already reset.
 func (st *Stream) resetState(created int64) bool {
 	if created == 0 || !st.createdAt.CompareAndSwap(created, 0) {
 		return false
@@ -211,18 +217,18 @@ func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 	if st.client.cfg.Broker.External() {
 		st.Watermark.replicas.Store(int32(info.Config.Replicas))
 		if generation == st.client.trustedGeneration.Load() {
-			// This node has not reconnected since startup, so JetStream's delivery counts can be trusted and the
-			// watermark is marked as up to date. If invalidateWatermark was called earlier, the swap fails and the
-			// watermark stays invalid.
+			// This node has not reconnected since startup, so JetStream's delivery counts are trusted. Mark the
+			// redelivery watermark as up to date, which lets subscriptions pull. The swap has no effect if
+			// invalidateWatermark has already recorded a possible server restart.
 			st.Watermark.validGeneration.CompareAndSwap(0, generation+validGenerationBase)
 		}
 	}
 	st.client.streams.Store(st.Name, st)
 }
 
-// recordAckedSeq records the stream sequence from a PubAck. Sequences normally increase, unless the stream was
-// recreated. Any other step backward means that the stream's only server restarted with older data, which is reported
-// as data loss.
+// recordAckedSeq records the stream sequence from a PubAck, and uses it to detect lost messages. The sequence normally
+// increases with each PubAck. If it goes backward in a single-replica stream that was not recreated, the server has
+// restarted with older data. recordAckedSeq reports that as data loss.
 func (st *Stream) recordAckedSeq(sequence uint64) {
 	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicas.Load() != 1 {
 		return
@@ -237,8 +243,9 @@ func (st *Stream) recordAckedSeq(sequence uint64) {
 	})
 }
 
-// verifyAsync runs verify in the background, unless it is already running, and then resumes or fails the waiting
-// publishes. It does not block.
+// verifyAsync checks in the background that the stream exists, and recreates it if necessary (see verify). It then
+// resumes the waiting publishes, or fails them if the stream cannot be recreated. It does nothing if a check is already
+// running.
 func (st *Stream) verifyAsync() {
 	if st.Name == "" || !st.verifyRunning.CompareAndSwap(false, true) {
 		return
@@ -259,9 +266,9 @@ func (st *Stream) verifyAsync() {
 	})
 }
 
-// verify checks that the stream exists. If a stream that natstomp owns is missing, verify recreates it. If a stream
-// that natstomp does not own is missing, verify fails its publishes and subscriptions with the result of notFoundError,
-// and returns that error. Any other error means that the check itself failed.
+// verify checks that the stream exists, and recreates a missing stream if natstomp owns it. If any other stream is
+// missing, verify fails its publishes and subscriptions, and returns ErrBindingNotFound or ErrNoStream. Any other error
+// means that the check itself failed.
 func (st *Stream) verify() error {
 	ctx, cancel := st.client.WithTimeout(max(2*checkTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
@@ -289,12 +296,12 @@ func (st *Stream) notFoundError() error {
 	return ErrNoStream
 }
 
-// SetSubjects records the current subjects of a stream of stored topics. If the subjects have changed, the server may
-// have missed recent publishes, so those are resent sooner.
+// SetSubjects records the current subjects of a stream of stored topics. The stream may have missed publishes while its
+// subjects were changing, so after a change unconfirmed publishes are resent sooner than usual.
 //
-// A pending publish on a subject that the stream no longer has will never get a PubAck, but must still reach the
-// topic's live subscribers. If it was sent since the last reconnect, a flush of the connection confirms it. Otherwise
-// it is sent again over core NATS.
+// If a subject was removed, pending publishes to it will never get a PubAck. They must still reach the topic's live
+// subscribers, so they are completed as core NATS messages. A message that was sent since the last reconnect is
+// confirmed by flushing the connection. Any other message is sent again.
 func (st *Stream) SetSubjects(subjects []string) {
 	st.mu.Lock()
 	changed := !slices.Equal(st.subjects, subjects)

@@ -22,8 +22,9 @@ const (
 	// AckWait is how long JetStream waits for an ack or a progress report before it redelivers a message. It determines
 	// how soon the messages of a crashed node are redelivered.
 	AckWait = 30 * time.Second
-	// parentSubjectNackDelay is the redelivery delay for a message on subject "a" that reaches a subscription to "a.>".
-	// The subscription nacks such a message so that another subscriber can get it.
+	// parentSubjectNackDelay applies when a subscription to "a.>" receives a message on subject "a" from a shared
+	// consumer. The wildcard does not match that subject, so the subscription nacks the message with this delay and
+	// leaves it to another subscriber.
 	parentSubjectNackDelay = time.Second
 )
 
@@ -40,8 +41,8 @@ type Consumer struct {
 	errConsumerGone error         // reported to subscriptions if the consumer no longer exists
 	Policy          Policy        // how messages are distributed among the subscriptions
 	messageSizes    sizeTracker
-	// EnsuredWithStream is true if Source.Ensure recreates the consumer along with the stream. The consumer's existence
-	// then needs no separate check.
+	// EnsuredWithStream is true if Source.Ensure recreates the consumer along with the stream. Checking the stream is
+	// then enough to know that the consumer exists.
 	EnsuredWithStream bool
 
 	// The following fields are set only for durable subscriptions.
@@ -84,23 +85,24 @@ func (c *Consumer) verify() error {
 	return err
 }
 
-// isBeforeStart reports whether a message precedes the start position of a durable subscription. The server can deliver
-// such messages if that position was beyond the end of the stream.
+// isBeforeStart reports whether a message precedes the requested start position of a durable subscription. If that
+// position was beyond the end of the stream, the server starts at the end instead and delivers such messages.
 func (c *Consumer) isBeforeStart(sequence uint64, storedAt time.Time) bool {
 	return sequence < c.MinSequence || storedAt.Before(c.MinTime)
 }
 
-// isOutsideFilters reports whether subject does not belong to the durable subscription. This happens if the consumer
-// was deleted and recreated under the same name for another destination.
+// isOutsideFilters reports whether subject matches none of the durable subscription's filters. Such a message can
+// arrive if the consumer was deleted and then recreated under the same name for another destination.
 func (c *Consumer) isOutsideFilters(subject string) bool {
 	return len(c.Filters) > 0 && !slices.ContainsFunc(c.Filters, func(filter string) bool { return router.Covers(filter, subject) })
 }
 
-// isParentSubject reports whether subject is the parent of the subscription's trailing wildcard, as "a" is for "a.>".
+// isParentSubject reports whether subject is the subscription's filter without its trailing wildcard. For example, "a"
+// is the parent of "a.>".
 //
-// The consumer can deliver a message on the parent subject in two cases. Another subscriber of the consumer may have
-// permission to read that subject. Or the message was unacked at another subscriber when this subscriber removed the
-// subject from the consumer's filters.
+// A message on the parent subject can arrive because the consumer is shared. Another subscriber, who has permission to
+// read that subject, may have it in the consumer's filters. Even after the subject is removed from the filters,
+// JetStream still redelivers the messages that the other subscriber left unacked.
 func (c *Consumer) isParentSubject(subject string) bool {
 	parent, hasWildcard := strings.CutSuffix(c.Filters[0], ".>")
 	return hasWildcard && router.Covers(parent, subject)
@@ -138,7 +140,9 @@ type Subscription struct {
 	SubscribeOptions
 	receiver Receiver
 
-	consumerCheckRunning atomic.Bool // a background check that the consumer exists is running; no pulls are sent
+	// consumerCheckRunning is true while a goroutine checks whether the consumer still exists. No pull requests are
+	// sent in the meantime.
+	consumerCheckRunning atomic.Bool
 	lostOnce             sync.Once
 
 	// The following fields need no lock, because one goroutine uses them at a time: first run, then Stop, and finally
@@ -148,8 +152,9 @@ type Subscription struct {
 	pinID              string // set while this is the active subscription of an exclusive queue
 	encodeBuf          []byte
 	toRequeue          []Delivery // messages that the receiver did not accept
-	// receiverFull is true after the receiver has refused a message. Later messages are then refused too, until all of
-	// them are requeued, so that they keep their order.
+	// receiverFull is true after the receiver has refused a message. While it is true, later messages are not offered
+	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
+	// requeued.
 	receiverFull bool
 }
 
@@ -200,9 +205,9 @@ func (s *Subscription) run() {
 	s.closePulls()
 }
 
-// pullCredit returns how much the subscription may request now. The result is zero while the consumer's existence is
-// being checked. It is also zero after an outage, until it is known which messages to flag as redelivered (see
-// Watermark).
+// pullCredit returns how many messages and bytes the subscription may request now. It returns zero while a check of the
+// consumer's existence is running. After a NATS outage, it also returns zero until the stream's Watermark has been
+// updated, because that decides which messages are flagged as redelivered.
 func (s *Subscription) pullCredit() (messages, bytes int) {
 	if s.consumerCheckRunning.Load() {
 		return 0, 0
@@ -212,17 +217,18 @@ func (s *Subscription) pullCredit() (messages, bytes int) {
 		return 0, 0
 	}
 	messages, bytes = s.creditWithSkips(s.receiver)
-	// Skipped messages use none of the client's credit, so credit does not slow down a long run of them. Read such a
-	// run one page at a time, to leave processor time for other clients.
+	// The subscription is skipping many messages, for example because of its selector. Skipped messages use no credit,
+	// so flow control does not slow the subscription down. Request them in limited pages instead, to leave processor
+	// time for other clients.
 	if s.hasBacklog && s.consecutiveSkips > MaxPageMessages {
 		return s.limitToPage(maxSkipPageMessages, messages, bytes)
 	}
 	return messages, bytes
 }
 
-// handleLostPulls implements pullHandler by switching to a new inbox. The server may still serve a pull that was
-// presumed lost, so the old inbox stays open until that pull must have expired. Only the pulls on the new inbox count
-// against the receiver's credit.
+// handleLostPulls implements pullHandler. It switches to a new inbox for future pull requests. A pull that seems lost
+// may still deliver messages, so the old inbox stays open until that pull has certainly expired. Only the pulls on the
+// new inbox count against the receiver's credit.
 func (s *Subscription) handleLostPulls() {
 	old := s.sub
 	if err := s.openInbox(); err != nil {
@@ -235,9 +241,9 @@ func (s *Subscription) handleLostPulls() {
 // reportLost implements subscriber.
 func (s *Subscription) reportLost(err error) { s.lostOnce.Do(func() { s.receiver.Lost(err) }) }
 
-// verifyAsync checks in the background whether the consumer still exists, and suspends pulling in the meantime. If the
-// consumer exists, the server was only unavailable and may have lost its delivery counts. The messages already stored
-// may then be flagged as redelivered (see Watermark).
+// verifyAsync checks in the background whether the consumer still exists after a pull has failed. Pulling is suspended
+// in the meantime. If the consumer exists, the server may have restarted and lost its delivery counts. The stream's
+// Watermark is then invalidated, so that repeated deliveries are still flagged as redelivered.
 func (s *Subscription) verifyAsync() {
 	if !s.consumerCheckRunning.CompareAndSwap(false, true) {
 		return
@@ -253,8 +259,9 @@ func (s *Subscription) verifyAsync() {
 	})
 }
 
-// checkConsumer blocks until it is known whether the subscribed consumer still exists. After maxMisses checks have
-// found it missing, it reports the loss to the receiver. It also returns false if the subscription stops.
+// checkConsumer blocks until it knows whether the subscription's consumer still exists. If maxMisses checks find the
+// consumer missing, checkConsumer reports the loss to the receiver and returns false. It also returns false if the
+// subscription stops.
 func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
 	for !s.client.isStopping() {
 		err := s.consumer.verify()
@@ -335,8 +342,8 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.View.Version, destination, m, &meta)
 	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
 		s.toRequeue = append(s.toRequeue, d)
-		// The message waits in toRequeue until the receiver's refused messages are requeued. If the receiver is closed,
-		// Stop does that.
+		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
+		// is requeued.
 		s.receiverFull = true
 	}
 	if cap(s.encodeBuf) > message.MinSharedBodySize {
@@ -344,9 +351,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 }
 
-// checkExpired reports whether the message's TTL has run out, and if so counts the message in Stats.Expired. JetStream
-// can deliver expired messages shortly after the server has started. The check is skipped for an external server, whose
-// clock may differ.
+// checkExpired reports whether the message's TTL has run out, and if so counts the message in Stats.Expired. The check
+// is needed because JetStream can deliver expired messages shortly after the server has started. With an external
+// server the result is always false, because that server's clock may differ from this node's.
 func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 	if s.client.cfg.Broker.External() {
 		return false
@@ -367,8 +374,8 @@ func (s *Subscription) tick(now time.Time) {
 		stillHeld = nil
 	} else {
 		s.lastProgressReport = now
-		// JetStream reports a deleted consumer only to open pulls. A durable subscription without an open pull must
-		// therefore check for itself that its consumer still exists.
+		// When a consumer is deleted, JetStream notifies only the clients that have a pull request open. This durable
+		// subscription may have none, so it checks periodically that its consumer still exists.
 		if s.outstanding == 0 && !s.consumer.Created.IsZero() {
 			s.client.Launch(func() { s.checkConsumer(2) })
 		}

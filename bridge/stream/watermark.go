@@ -4,26 +4,24 @@ import (
 	"sync/atomic"
 )
 
-// Watermark is the highest stream sequence that may have been delivered before, regardless of JetStream's delivery
-// count. Messages at or below it are flagged as redelivered.
+// Watermark is the highest stream sequence that may already have been delivered. Messages at or below it are flagged as
+// redelivered, whatever their JetStream delivery count. The count alone is not enough, because the server writes it to
+// disk with a delay. After a restart, the server can report a second delivery as the first.
 //
-// A server writes delivery counts to disk with a delay. After a restart it can therefore report a second delivery as
-// the first.
-//
-// For the embedded server, the watermark is set at startup (see Client.RestoreWatermark). For a single-replica stream
-// on an external server, every interruption raises it to the stream's last sequence. Subscriptions do not pull until it
-// has been raised.
+// With the embedded server, the watermark is set at startup (see Client.RestoreWatermark). With an external server, it
+// is needed only for streams with a single replica. After every outage it is raised to the stream's last sequence, and
+// subscriptions do not pull until that is done.
 type Watermark struct {
 	sequence atomic.Uint64
 	replicas atomic.Int32 // the stream's replica count; set only for an external server
-	// validGeneration identifies the period for which the watermark is up to date. It holds the generation (connect
-	// count) of the control connection plus validGenerationBase. Two values are special: 0 means that the watermark was
-	// never validated, and 1 that it was invalidated.
+	// validGeneration is used to tell whether NATS has reconnected since the watermark was last updated. It holds the
+	// control connection's reconnect counter at that time, plus validGenerationBase. The value 0 means that the
+	// watermark was never updated, and 1 that it was invalidated.
 	validGeneration atomic.Uint64
 }
 
-// validGenerationBase is added to a connection generation before it is stored in Watermark.validGeneration, so that the
-// result differs from the special values 0 and 1.
+// validGenerationBase is added to the reconnect counter that is stored in Watermark.validGeneration. The offset keeps
+// the values 0 and 1 free to mean "never updated" and "invalidated".
 const validGenerationBase = 2
 
 // Sequence returns the highest stream sequence that may have been delivered before.
@@ -57,19 +55,19 @@ func (c *Client) Watermarks() map[string]uint64 {
 	return watermarks
 }
 
-// isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. The result is always
-// true for the embedded server. It is also true for replicated streams, whose delivery counts survive the loss of a
-// server.
+// isWatermarkValid reports whether it is known which of the stream's messages to flag as redelivered. Subscriptions
+// pull only while it is true. It is always true for the embedded server. It is also always true for replicated streams,
+// whose delivery counts survive the loss of a server.
 func (st *Stream) isWatermarkValid() bool {
 	return !st.client.cfg.Broker.External() || st.Watermark.replicas.Load() > 1 || st.Watermark.validGeneration.Load() == st.client.cfg.Broker.Control.Generation()+validGenerationBase
 }
 
-// invalidateWatermark records that the stream's server may have restarted and lost its delivery counts. See
-// isWatermarkValid for the effect.
+// invalidateWatermark records that the stream's server may have restarted and lost its delivery counts. Subscriptions
+// to a single-replica stream on an external server then stop pulling until the watermark has been updated.
 func (st *Stream) invalidateWatermark() { st.Watermark.validGeneration.Store(1) }
 
-// refreshWatermarkAsync makes all messages now in the stream count as possibly delivered before. It reads the stream's
-// last sequence in the background, and then wakes the subscriptions.
+// refreshWatermarkAsync raises the watermark to the stream's last sequence, so that every message now in the stream
+// will be flagged as redelivered. It works in the background, and wakes the subscriptions when it is done.
 func (st *Stream) refreshWatermarkAsync() {
 	if !st.watermarkRefreshRunning.CompareAndSwap(false, true) {
 		return

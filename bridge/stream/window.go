@@ -6,18 +6,19 @@ import (
 )
 
 const (
-	// maxWindowMessages and maxWindowBytes limit the publishes of this node that wait for one stream's PubAcks.
-	// JetStream rejects publishes when more than 100,000 messages or 128 MiB are queued.
+	// maxWindowMessages and maxWindowBytes limit how much this node may publish to one stream without having received
+	// the PubAcks. They stay well below JetStream's own limits of 100,000 queued messages and 128 MiB, above which it
+	// rejects publishes.
 	maxWindowMessages = 4_000
 	maxWindowBytes    = 32 << 20
 )
 
 // Window limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It also
-// counts the node's subscriptions to the stream.
+// counts the node's subscriptions to the stream. Its methods are safe for concurrent use.
 //
-// The window makes it safe to delete a stream. CloseIfUnused blocks new publishers and subscribers, and Drain waits for
-// the publishes in flight. Then either Open lets the blocked callers continue, or the window is marked as deleted and
-// they must look the stream up again. Its methods are safe for concurrent use.
+// A Window also makes it safe to delete a stream. First, CloseIfUnused blocks new publishers and subscribers, and Drain
+// waits for the publishes in flight. If the stream is kept after all, Open lets the blocked callers continue. If it is
+// deleted, their calls return false and they must look the stream up again.
 type Window struct {
 	maxMessages, maxBytes int
 
@@ -35,9 +36,9 @@ func newWindow(messages, bytes int) *Window {
 	return w
 }
 
-// Acquire reserves room for a publish of the given size. It blocks while too much is in flight, or while the window is
-// closed for a possible deletion of the stream. If no publish is in flight, any size is accepted. Every reservation is
-// released within the publish timeout. Acquire returns false if the stream was deleted.
+// Acquire reserves room for a publish of the given size, and returns false if the stream was deleted. It blocks while
+// too much is in flight, or while natstomp is deciding whether to delete the stream. If no publish is in flight, any
+// size is accepted. Each publish releases its room within the publish timeout.
 func (w *Window) Acquire(messages, bytes int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,8 +137,8 @@ func (w *Window) markDeleted() {
 	w.stateChanged.Broadcast()
 }
 
-// MarkDeletedIfUnused marks the stream as deleted and returns true, unless the window is closed or has subscriptions or
-// messages in flight.
+// MarkDeletedIfUnused marks the stream as deleted if it has no subscriptions and no messages in flight, and reports
+// whether it did so. It also returns false while the window is closed by CloseIfUnused.
 func (w *Window) MarkDeletedIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -8,9 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// aio submits fdatasync for many files in one io_submit(2) call (Linux 4.18), so that they share one journal commit and
-// one disk flush. One goroutine per file would not have that effect, because Go starts another thread only after a
-// system call has blocked for a while. With few cores the calls would run one after another, each with its own flush.
+// aio syncs many files with one call of io_submit(2), which supports fdatasync since Linux 4.18. The files then share
+// one file system journal commit and one disk flush.
+//
+// One goroutine per file would not achieve that. Go starts another thread only after a system call has blocked for a
+// while. On a machine with few cores, the syncs would therefore run one after another, each with its own flush.
 //
 // The zero value is ready to use. It is not safe for concurrent use.
 type aio struct {
@@ -19,7 +21,7 @@ type aio struct {
 	pendingSyncCount uintptr  // number of submitted syncs that have not finished
 }
 
-// iocb is struct iocb of linux/aio_abi.h.
+// iocb describes one asynchronous I/O request. It mirrors struct iocb in linux/aio_abi.h.
 type iocb struct {
 	data   uint64
 	_      [2]uint32
@@ -29,7 +31,7 @@ type iocb struct {
 	_      [5]uint64
 }
 
-// ioEvent is io_event of linux/aio_abi.h.
+// ioEvent holds the result of one asynchronous I/O request. It mirrors struct io_event in linux/aio_abi.h.
 type ioEvent struct {
 	data   uint64
 	_      uint64
@@ -37,7 +39,7 @@ type ioEvent struct {
 	_      int64
 }
 
-// cmdFdatasync is IOCB_CMD_FDSYNC.
+// cmdFdatasync is the AIO opcode for fdatasync, which the kernel calls IOCB_CMD_FDSYNC.
 const cmdFdatasync = 3
 
 // submit starts syncing up to maxParallelSyncs files. The caller must then call await. submit skips files that it
@@ -82,7 +84,8 @@ func (a *aio) await() (syncedIndexes []int, err error) {
 		if errno == unix.EINTR {
 			continue
 		}
-		// The results of the syncs are lost. The kernel reports a failed sync only once, so assume that one has failed.
+		// If io_getevents failed, it is unknown whether the syncs succeeded. Repeating them would not help, because the
+		// kernel reports a write error only once. Treat the syncs as failed.
 		if errno != 0 {
 			a.close()
 			return nil, os.NewSyscallError("io_getevents", errno)

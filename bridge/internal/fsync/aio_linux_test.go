@@ -39,8 +39,9 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 	}
 }
 
-// TestRoundOverManyStreams checks that one round syncs several streams before it calls their waiters. In most streams
-// the newest block grows, one stream gets new blocks, and one is unchanged.
+// TestRoundOverManyStreams checks that one round of syncs writes several streams to disk before it runs the callbacks
+// passed to Wait. Three streams have data appended to their newest block file, one has new block files, and one is
+// unchanged.
 func TestRoundOverManyStreams(t *testing.T) {
 	t.Parallel()
 	js, store := startServer(t)

@@ -11,15 +11,16 @@ import (
 	"time"
 )
 
-// trackedDir tracks which files of a JetStream directory are on disk. It relies on JetStream appending only to the
-// newest block, and changing every other file by replacing it.
+// trackedDir tracks which files of a JetStream directory have been synced to disk. It relies on how JetStream writes:
+// only the newest message block file is appended to. Any other file is changed by replacing it with a new file.
 type trackedDir struct {
 	path       string
 	shouldSync func(name string) bool // selects the files that must be synced
 
 	infoAtLastListing os.FileInfo // the directory's metadata at the last listing; nil before the first listing
-	// listingValid means that fileNames can be reused until the directory's metadata changes. It is false if a listed
-	// file could not be synced, or if the modification time is too recent to reveal another change.
+	// listingValid is true if the cached fileNames can be reused until the directory's metadata changes. It is false
+	// after a failed sync. It is also false if the directory had been modified just before it was listed, because a
+	// further change might leave the modification time the same.
 	listingValid   bool
 	fileNames      []string               // the selected files, with the newest block last
 	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name
@@ -36,8 +37,9 @@ func isUnchanged(a, b os.FileInfo) bool {
 	return a != nil && b != nil && os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }
 
-// isModTimeReliable reports whether any further change to a directory is certain to give it a new modification time.
-// Kernels take that time from a clock with steps of up to 10 ms, and some file systems store only seconds.
+// isModTimeReliable reports whether a directory's modification time is old enough that the next change is certain to
+// update it. Two changes in quick succession can get the same time. The kernel's clock advances in steps of up to 10
+// ms, and some file systems store only whole seconds.
 func isModTimeReliable(info os.FileInfo, now time.Time) bool {
 	age := now.Sub(info.ModTime())
 	return age > 3*time.Second || age > 20*time.Millisecond && info.ModTime().Nanosecond() != 0
@@ -55,8 +57,8 @@ func (d *trackedDir) isListingCurrent() bool {
 // filePath returns the path of a file in the directory.
 func (d *trackedDir) filePath(name string) string { return d.path + string(filepath.Separator) + name }
 
-// refreshListing reads the directory's entries again, unless the directory is certainly unchanged. It reports whether
-// it read them.
+// refreshListing updates the cached list of the directory's files, unless the directory is certainly unchanged. It
+// reports whether it read the directory again.
 func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	now := time.Now()
 	info, err := os.Stat(d.path)
@@ -89,14 +91,15 @@ func blockNumber(name string) int {
 	return number
 }
 
-// sync syncs the files that have changed. It reports whether files may also have been added, renamed or removed.
+// sync syncs the files that have changed. It reports whether it had to list the directory again, which means that files
+// may have been added, renamed or removed.
 func (d *trackedDir) sync() (relisted bool, err error) {
 	if relisted, err = d.refreshListing(); err != nil {
 		return false, err
 	}
 	names := d.fileNames
 	if !relisted && len(names) > 0 {
-		names = names[len(names)-1:] // JetStream appends only to the newest block, so the other files need no sync.
+		names = names[len(names)-1:] // No file was added or replaced, so only the newest block can have changed.
 	}
 	for _, name := range names {
 		if err := d.syncFile(name); err != nil {
@@ -109,7 +112,8 @@ func (d *trackedDir) sync() (relisted bool, err error) {
 // syncFile syncs a file if it has changed since its last sync.
 func (d *trackedDir) syncFile(name string) error {
 	path := d.filePath(name)
-	// Stat runs before the sync. If the file grows during the sync, the next call then sees a change and syncs again.
+	// Read the file's size and modification time before syncing it, not afterwards. If the file grows during the sync,
+	// the next call then sees a change and syncs the file again.
 	info, err := os.Stat(path)
 	if err == nil && isUnchanged(d.infoAtLastSync[name], info) {
 		return nil

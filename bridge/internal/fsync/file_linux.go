@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncData syncs the contents of a file, but not its timestamps, which would double the cost.
+// syncData syncs the contents of a file with fdatasync. A full fsync would also write the file's timestamps, at twice
+// the cost.
 func syncData(path string) error {
 	return withFile(path, func(f *os.File) error {
 		err := unix.Fdatasync(int(f.Fd()))
@@ -37,9 +38,10 @@ func fileSystemType(dir string) (int64, error) {
 	return int64(s.Type) & 0xffffffff, nil //nolint:unconvert // The type of s.Type depends on the architecture.
 }
 
-// DropPageCache evicts the files below dir from the page cache, so that the server reads them from disk. Call it before
-// the server starts. After a failed sync, Linux keeps serving the unwritten pages as if they were on disk. Pages that
-// are still waiting to be written are not evicted.
+// DropPageCache evicts the files below dir from the page cache. Call it before the server starts.
+//
+// After a failed sync, Linux keeps serving the data from the cache, although that data never reached the disk. Evicting
+// it makes the server read what is really on disk. Pages that are still waiting to be written are not evicted.
 func DropPageCache(dir string) error {
 	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {

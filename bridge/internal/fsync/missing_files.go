@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// maxSyncAttempts is how many times a stream is synced before its missing files count as an error. The files of a
-	// healthy stream are only missing during a purge, so every attempt would have to coincide with a new purge.
+	// maxSyncAttempts is how many times the Syncer tries to sync a stream whose files are missing before it reports an
+	// error. Purging a stream removes its files briefly. A healthy stream would have to be purged during every attempt
+	// to reach this limit.
 	maxSyncAttempts = 20
 	// memoryStreamRecheckInterval is how long the Syncer remembers that a stream is stored in memory, so that it need
 	// not ask the server at every sync.
@@ -31,13 +32,14 @@ const (
 	NoStream
 )
 
-// LookupFunc asks the server about a stream. It must read the stream's state, which makes the server finish a running
-// purge first. The Syncer calls it, possibly concurrently, only for streams whose files it cannot find.
+// LookupFunc asks the server whether a stream exists and how it is stored. The Syncer calls it, possibly concurrently,
+// when it cannot find a stream's files. The files may be missing because a purge is running. The function must
+// therefore request the stream's state, which the server returns only after the purge has finished.
 type LookupFunc func(stream string) (StreamKind, error)
 
-// syncAwaitedStream syncs a stream for which callers of Wait are waiting. Missing files are an error, unless the server
-// confirms that the stream is a memory stream or no longer exists. A purge, or a deletion followed by a creation,
-// removes the files only briefly, so the sync is repeated after each lookup.
+// syncAwaitedStream syncs a stream for which callers of Wait are waiting. If the stream's files are missing, it asks
+// the server about the stream. A memory stream or a deleted stream needs no sync. For a file stream the sync is tried
+// again, because purging or recreating a stream removes its files only briefly.
 func (s *Syncer) syncAwaitedStream(st *stream) error {
 	for range maxSyncAttempts {
 		if err := s.sync(st, false); !errors.Is(err, ErrFilesNotFound) {
@@ -60,8 +62,8 @@ func (s *Syncer) syncAwaitedStream(st *stream) error {
 	return fmt.Errorf("%s: %w", st.dir, ErrFilesNotFound)
 }
 
-// syncIfPresent syncs a stream that was found by listing the store. Missing files are not an error here, because the
-// stream may be in the middle of its creation, a purge or its deletion, and no PubAck depends on the result.
+// syncIfPresent syncs a stream that was found by listing the store directory. It ignores missing files, because the
+// server may be creating, purging or deleting the stream. That is safe because no publisher is waiting for this sync.
 func (s *Syncer) syncIfPresent(st *stream, withConsumers bool) error {
 	if err := s.sync(st, withConsumers); !errors.Is(err, ErrFilesNotFound) {
 		return err

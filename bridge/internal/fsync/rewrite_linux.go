@@ -28,7 +28,8 @@ const (
 	zfsMagic      = 0x2fc12fc1
 )
 
-// compactionGuard makes JetStream's writes to compacted blocks synchronous. It is safe for concurrent use.
+// compactionGuard keeps a power cut from destroying a message block file that JetStream has just compacted. It does so
+// by making the writes to the compacted file synchronous. It is safe for concurrent use.
 type compactionGuard struct {
 	fd      int      // the file descriptor of the inotify instance
 	inotify *os.File // the inotify(7) instance; nil if none was available
@@ -50,13 +51,15 @@ func newCompactionGuard() *compactionGuard {
 	return r
 }
 
-// protect watches a blocks directory, sets the sync attribute on it, and clears the attribute on its newest block. Call
-// it whenever the directory is new or its list of blocks may have changed.
+// protect makes JetStream's compactions in a stream's block directory synchronous, by setting the sync attribute
+// (chattr +S) on the directory. Ordinary appends must stay fast, so protect clears the attribute on the newest block
+// file and watches the directory for new ones. Call it whenever the directory is new or its list of blocks may have
+// changed.
 func (r *compactionGuard) protect(blocks *trackedDir) error {
 	r.mu.Lock()
 	if r.watchedDirs != nil {
-		// A failure to add the watch is harmless. The sync attribute of a new block is then cleared at the next sync
-		// instead of immediately.
+		// The inotify watch is only an optimization, so an error is ignored. Without the watch, writes to a new block
+		// file stay synchronous, and therefore slow, until the next sync clears the file's sync attribute.
 		if watchDescriptor, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil {
 			r.watchedDirs[watchDescriptor] = blocks.path
 		}
@@ -68,7 +71,8 @@ func (r *compactionGuard) protect(blocks *trackedDir) error {
 	return setSyncAttribute(blocks.filePath(blocks.fileNames[len(blocks.fileNames)-1]), false)
 }
 
-// run clears the sync attribute on each new block until close is called.
+// run waits for inotify to report new block files, and turns off synchronous writes for each of them. It returns when
+// close is called.
 func (r *compactionGuard) run() {
 	buffer := make([]byte, 4096)
 	for {

@@ -13,13 +13,13 @@ import (
 // stream tracks which files of one JetStream stream are on disk.
 type stream struct {
 	dir string
-	// compactionGuard protects compacted block files from a power cut. It is nil if the file system needs no
-	// protection, because it writes a file's data before renaming the file.
+	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
+	// file systems such as ext4, which do not have this problem.
 	compactionGuard *compactionGuard
-	lastRoundAt     time.Time // guarded by Syncer.mu; start of the last round that included the stream
+	lastRoundAt     time.Time // guarded by Syncer.mu; when the stream was last synced for a caller of Wait
 
-	// inMemoryUntil is the time until which the stream is assumed to be a memory stream without asking the server
-	// again. Only syncAwaitedStream uses the field, so it needs no lock.
+	// inMemoryUntil caches the server's response that this is a memory stream, which has no files to sync. Until this
+	// time, the server is not asked again. Only syncAwaitedStream uses the field, so it needs no lock.
 	inMemoryUntil time.Time
 
 	mu           sync.Mutex
@@ -63,8 +63,8 @@ func (st *stream) hasSameFiles() bool {
 	return st.configFiles.isListingCurrent() && st.blocks.isListingCurrent() && st.consumersDir.isListingCurrent()
 }
 
-// statGrownBlock returns the current state of the newest known block if it has changed since its last sync, and nil
-// otherwise. The caller must hold st.mu.
+// statGrownBlock returns the file info of the stream's newest known block file if that file has changed since its last
+// sync. Otherwise it returns nil. The caller must hold st.mu.
 func (st *stream) statGrownBlock() os.FileInfo {
 	names := st.blocks.fileNames
 	if len(names) == 0 {
@@ -124,9 +124,9 @@ func (st *stream) syncBlocks() error {
 	return st.compactionGuard.protect(&st.blocks)
 }
 
-// syncConsumers syncs the files of new consumers. It syncs the state of existing consumers only if withState is set,
-// which is only needed for a clean stop. JetStream rewrites that state constantly, and an outdated state merely causes
-// redeliveries.
+// syncConsumers syncs the files of new consumers. If withState is set, it also syncs the ack state of existing
+// consumers. That is done only at shutdown, because JetStream rewrites the state constantly, and losing an update
+// merely causes redeliveries.
 func (st *stream) syncConsumers(withState bool) error {
 	relisted, err := st.consumersDir.refreshListing()
 	if err != nil || !relisted && !withState {
@@ -172,11 +172,12 @@ func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
 	return d, SyncDir(d.path)
 }
 
-// StreamsWithData returns the names of the streams in natstomp's account whose newest block is not empty. storeDir is
-// the "jetstream" directory of a server that is not running.
+// StreamsWithData returns the names of the streams in natstomp's account whose newest block file is not empty. storeDir
+// is the "jetstream" directory of a server that is not running.
 //
-// After a power cut, these streams end with the last message that reached the disk. Other streams may appear to end
-// earlier: JetStream removes a consumed block, and the record of that removal in the next block may have been lost.
+// After a power cut, the last sequence of these streams is that of the last message that reached the disk. A stream
+// whose newest block is empty may report a lower sequence. JetStream deletes a block once it is consumed and records
+// the deletion in the next block, and the power cut may have lost that record.
 func StreamsWithData(storeDir string) (names []string) {
 	// A read error is ignored. The directory does not exist before the first start, and the server reports any other
 	// problem when it opens the store.

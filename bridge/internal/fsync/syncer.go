@@ -18,24 +18,25 @@ import (
 const (
 	// backgroundSyncInterval is how often the Syncer syncs the streams for which no caller is waiting.
 	backgroundSyncInterval = time.Second
-	// minIdleForBackgroundSync is how long a stream must have had no waiters before the background sync includes it. A
-	// stream with more recent waiters is busy, and a background sync would delay its next waiters.
+	// minIdleForBackgroundSync keeps the background sync away from busy streams, where it would delay the publishers
+	// that wait for a sync. A stream is skipped if it was synced for a caller of Wait within this time.
 	minIdleForBackgroundSync = backgroundSyncInterval / 10
-	// maxParallelSyncs is how many streams with waiters are synced at the same time.
+	// maxParallelSyncs is how many streams are synced at the same time for callers of Wait.
 	maxParallelSyncs = 64
 	// maxBackgroundSyncs is how many streams the background sync handles at a time.
 	maxBackgroundSyncs = 4
-	// minCommitDelay and commitDelayDivisor determine how long the Syncer waits for more PubAcks before a round of
-	// syncs. Waiting helps because a PubAck that just misses a round has to wait for two rounds. The delay is the
-	// duration of the previous round divided by commitDelayDivisor, but at least minCommitDelay.
+	// The Syncer waits briefly before each round of syncs, so that more publishes can share the round. A publish that
+	// just misses a round has to wait for both that round and the next. The delay is the duration of the previous round
+	// divided by commitDelayDivisor, but at least minCommitDelay.
 	minCommitDelay     = 100 * time.Microsecond
 	commitDelayDivisor = 4
-	// maxCommitDelayFactor caps the growth of the delay before a round of syncs. The delay is multiplied by the number
-	// of streams in the previous round, but by no more than this value.
+	// The delay before a round of syncs is multiplied by the number of streams in the previous round.
+	// maxCommitDelayFactor is the upper limit of that multiplier.
 	maxCommitDelayFactor = 8
-	// maxCommitDelay limits the delay before a round of syncs, which would otherwise be long after one very slow sync.
+	// maxCommitDelay limits the delay before a round of syncs. The delay is derived from the duration of the previous
+	// round, so without a limit one very slow sync would cause a long delay.
 	maxCommitDelay = 50 * time.Millisecond
-	// globalStreamsDir is the directory, within the store, of the streams in the global account, which natstomp uses.
+	// globalStreamsDir is the directory of natstomp's streams, relative to the store. "$G" is NATS's global account.
 	globalStreamsDir = "$G/streams/"
 )
 
@@ -52,12 +53,12 @@ var (
 	ErrStopped = errors.New("stopped")
 )
 
-// Syncer syncs the streams of a JetStream store to disk. It serves waiters in rounds: each round syncs every stream
-// that has waiters once. It is safe for concurrent use.
+// Syncer syncs the streams of a JetStream store to disk. It groups the calls of Wait into rounds. A round syncs each
+// requested stream once, however many callers are waiting for it. A Syncer is safe for concurrent use.
 type Syncer struct {
 	dir string
-	// compactionGuard protects compacted block files from a power cut. It is nil if the file system needs no
-	// protection, because it writes a file's data before renaming the file.
+	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
+	// file systems such as ext4, which do not have this problem.
 	compactionGuard    *compactionGuard
 	expectsMorePubAcks func() bool
 	lookupStream       LookupFunc
@@ -113,8 +114,9 @@ func (s *Syncer) Err() error {
 	return nil
 }
 
-// Fail records that a sync of the store has failed. It is exported because the kernel reports a write error only to the
-// first caller of fsync, which may be the server.
+// Fail records that a sync of the store has failed. Call it when the NATS server reports that one of its own syncs has
+// failed. The kernel reports a write error only to the first caller of fsync, so the Syncer would not see that error
+// itself.
 func (s *Syncer) Fail(err error) {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
 	s.firstErr.CompareAndSwap(nil, &err)
@@ -154,7 +156,7 @@ func (s *Syncer) trackStream(relativePath string) *stream {
 	return st
 }
 
-// runRounds runs a round whenever there are waiters, and a final round when the Syncer stops.
+// runRounds runs a round of syncs whenever callers of Wait are waiting, and a final round when the Syncer stops.
 func (s *Syncer) runRounds() {
 	defer s.aio.close()
 	var delay time.Duration
@@ -167,8 +169,8 @@ func (s *Syncer) runRounds() {
 		}
 		s.waitForMorePubAcks(max(minCommitDelay, delay))
 		start := time.Now()
-		// The delay before the next round follows the duration of this round. It falls by at most half per round, so
-		// that one unusually fast round has little effect.
+		// Compute the delay before the next round of syncs from the duration of this round. The delay falls by at most
+		// half per round, so that one unusually fast round has little effect.
 		if streams := s.runRound(); streams > 0 {
 			delay = max(delay/2, time.Since(start)/commitDelayDivisor*time.Duration(min(streams, maxCommitDelayFactor)))
 			delay = min(delay, maxCommitDelay)
@@ -179,7 +181,7 @@ func (s *Syncer) runRounds() {
 // waitForMorePubAcks returns when no more PubAcks are expected, or after maxDelay.
 func (s *Syncer) waitForMorePubAcks(maxDelay time.Duration) {
 	for start := time.Now(); ; {
-		runtime.Gosched() // Let goroutines that are about to publish run first.
+		runtime.Gosched() // Let publishers run first, so that their messages can join the coming round of syncs.
 		remaining := maxDelay - time.Since(start)
 		if remaining <= 0 || !s.expectsMorePubAcks() {
 			return
@@ -222,8 +224,8 @@ func (s *Syncer) runRound() int {
 	return len(streams)
 }
 
-// syncNewestBlocks syncs the newest blocks of several streams in one batch. It returns the streams that are now
-// completely synced, because none of their other files have changed.
+// syncNewestBlocks syncs the newest block file of each stream, all in one batch. It returns the streams that need no
+// further sync, because that file was the only one that had changed.
 func (s *Syncer) syncNewestBlocks(streams []*stream) (syncedStreams []*stream) {
 	var (
 		grownStreams []*stream

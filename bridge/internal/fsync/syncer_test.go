@@ -84,7 +84,7 @@ func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 		}
 		for _, entry := range entries {
 			if !d.shouldSync(entry.Name()) {
-				continue // Skip entries that are never synced, because JetStream may remove them at any time.
+				continue // The Syncer ignores this file, and JetStream may remove it at any time.
 			}
 			info, err := entry.Info()
 			if err != nil {
@@ -270,7 +270,8 @@ func TestMissingStoreDirectoryFails(t *testing.T) {
 	}
 }
 
-// TestMissingFiles checks the result of syncing a stream that has no message blocks, for each result of the LookupFunc.
+// TestMissingFiles checks what happens when a stream's block files are missing. The sync must fail for a file stream,
+// and succeed if the server reports a memory stream or a deleted stream.
 func TestMissingFiles(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

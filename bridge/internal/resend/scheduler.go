@@ -38,11 +38,11 @@ func (s *Scheduler) Wake() {
 // NotifyReconnect records that NATS has reconnected. Run then checks all Senders and calls its afterReconnect argument.
 func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
 
-// Run checks the Senders periodically until stop is closed, and then one last time. If the process was suspended, Run
-// skips the next check, because responses may still be unread in the socket.
+// Run checks the Senders periodically until stop is closed, and then one last time. After the process was suspended,
+// Run skips one check. Responses may still be unread in the socket, and the check would wrongly treat them as overdue.
 //
-// After NotifyReconnect, Run first transmits the waiting items and then calls afterReconnect. Buffered acks therefore
-// reach the server before any new pulls.
+// After NotifyReconnect, Run first transmits the waiting items and then calls afterReconnect. Acks that were buffered
+// during the outage therefore reach the server before afterReconnect requests new messages.
 func (s *Scheduler) Run(stop <-chan struct{}, afterReconnect func()) {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()

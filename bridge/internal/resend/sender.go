@@ -69,25 +69,27 @@ func (e *Entry) Tries() int { return e.numTries }
 // WasInFlight reports whether the item was waiting for a response when it was removed.
 func (e *Entry) WasInFlight() bool { return e.inFlight }
 
-// ReportResult reports the outcome of one try. If retry is true, err is temporary and the item is sent again later.
-// Otherwise the item completes with err. broker.ErrTimeout is ignored, because the item's deadline decides when to
-// give up.
+// ReportResult reports the outcome of one attempt to transmit the item. If retry is true, err is temporary and the item
+// is sent again later. Otherwise the item completes with err. A result of broker.ErrTimeout is ignored, because only
+// the item's Deadline decides when to give up.
 func (e *Entry) ReportResult(try int, err error, retry bool) {
 	s := e.sender
 	s.mu.Lock()
 	isLatestTry := try == e.numTries
 	switch {
 	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatestTry:
-		// Ignore this result. Either the item is already finished, or a later try or the item's deadline will decide
-		// the outcome.
+		// Ignore a result that cannot decide the item's outcome. The item may already be finished. A timeout of one
+		// attempt does not count, because only the item's deadline can make it time out. A temporary error does not
+		// count if a newer attempt has already been made.
 		s.mu.Unlock()
 		return
 	case retry:
 		e.lastErr, s.nextUnsentIndex = err, 0
 		s.setInFlight(e, false)
 		s.startRetrying(time.Now())
-		// Call OnStall only when no items are in flight. OnStall may recreate the stream, and items still in flight
-		// could then be stored ahead of the rejected item.
+		// The server rejected this item with a temporary error. Call OnStall only after the responses to all other
+		// items have arrived. OnStall may recreate the stream, and items still in flight could then be stored ahead of
+		// this one.
 		if s.numInFlight == 0 && s.OnStall != nil {
 			s.OnStall()
 		}
@@ -97,8 +99,8 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 	s.madeProgress = true
 	if s.state == stateRetrying {
 		if s.Idempotent && isLatestTry && try > 1 {
-			// This item succeeded only when it was sent again. The items that followed its lost transmission were
-			// probably lost too, so send them again.
+			// An earlier transmission of this item was lost. The items that were sent after it were probably lost too,
+			// so send them again.
 			s.markAllUnsent()
 		}
 		s.state = stateCatchingUp
@@ -125,8 +127,8 @@ type Sender struct {
 	Scheduler *Scheduler
 	// Conn is the connection that carries the items. It is required.
 	Conn *broker.Conn
-	// Idempotent is true if an item may safely arrive twice. Only then is an item sent again merely because its
-	// response is overdue.
+	// Idempotent is true if an item may safely arrive twice. The Sender then also resends items whose response is
+	// overdue. If it is false, the Sender resends only after a temporary error or a reconnect.
 	Idempotent bool
 	// ResponseTimeout is the time after which a response is overdue. The default and minimum is MinBackoff.
 	ResponseTimeout time.Duration
@@ -139,11 +141,16 @@ type Sender struct {
 	// nextUnsentIndex is where the search for the next entry to transmit starts. All earlier entries in queue are in
 	// flight or finished. It is guarded by mu.
 	nextUnsentIndex int
-	numInFlight     int           // guarded by mu
-	state           senderState   // guarded by mu
-	generation      uint64        // guarded by mu; Conn.Generation() when sending started; detects a reconnect
-	madeProgress    bool          // guarded by mu; an item got its final response since the last processQueue
-	lastProgress    time.Time     // guarded by mu; when processQueue last saw madeProgress, or sending started
+	numInFlight     int         // guarded by mu
+	state           senderState // guarded by mu
+	// generation is the connection's reconnect counter at the time when the queued items were sent. If the counter has
+	// changed since, the items are sent again. It is guarded by mu.
+	generation uint64
+	// madeProgress is true if an item has received its final response since processQueue last ran. It is guarded by mu.
+	madeProgress bool
+	// lastProgress is roughly when an item last received its final response, or when sending started if that is later.
+	// It is guarded by mu.
+	lastProgress    time.Time
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item
 	lossSuspectedAt time.Time     // guarded by mu; time of the latest call to SuspectLoss
@@ -192,9 +199,11 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 	return s.Conn.PublishMsg(m)
 }
 
-// Resume tells the Sender that the problem reported through OnStall is fixed, so that the first retry need not wait for
-// its backoff. replacedAt is when the stream that receives the items was last recreated. Items that were sent before
-// that time and still have no response count as lost.
+// Resume tells the Sender that the problem reported through OnStall is fixed, so that it can retry without waiting for
+// the initial backoff.
+//
+// replacedAt is when the destination stream was last recreated. An item that was sent before that time and still has no
+// response is treated as lost, and is sent again.
 func (s *Sender) Resume(replacedAt time.Time) {
 	now := time.Now()
 	s.mu.Lock()
@@ -227,8 +236,8 @@ func (s *Sender) FailAll(err error) {
 	}
 }
 
-// Remove removes the items for which match returns true, and returns them in order without calling Complete. Items
-// that were transmitted may have arrived. match is called with the Sender's lock held.
+// Remove removes the items for which match returns true, and returns them in order without calling Complete. A removed
+// item may already have reached the server. match is called with the Sender's lock held.
 func (s *Sender) Remove(match func(Item) bool) []Item {
 	return s.removeEntries(func(e *Entry) bool { return match(e.item) })
 }
@@ -253,8 +262,9 @@ func (s *Sender) Len() int {
 	return len(s.queue)
 }
 
-// transmitAndUnlock marks e as in flight, releases s.mu and transmits e. If the connection has reconnected, it leaves
-// the transmission to the Scheduler, because earlier items may have been lost and must be sent first.
+// transmitAndUnlock marks e as in flight, releases s.mu and transmits e. If NATS has reconnected since the earlier
+// items were sent, those items may be lost and e must not overtake them. In that case e is not transmitted here, and
+// the Scheduler sends the whole queue again in order.
 func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
 	e.numTries++
 	e.sentAt = now
@@ -324,9 +334,9 @@ func (s *Sender) nextUnsent() *Entry {
 	return nil
 }
 
-// isOverdue reports whether the oldest item appears to be lost. The item must have been sent more than MinBackoff ago.
-// In addition, either a later item has already finished, or no item has been confirmed for the duration of timeout. The
-// caller must hold s.mu.
+// isOverdue reports whether the oldest item appears to be lost. There are two signs of loss: a later item has already
+// finished, or no item has been confirmed within timeout. An item that was sent less than MinBackoff ago is never
+// overdue. The caller must hold s.mu.
 func (s *Sender) isOverdue(now time.Time, timeout time.Duration) bool {
 	age := now.Sub(s.queue[0].sentAt)
 	return age > MinBackoff &&
@@ -384,8 +394,8 @@ func (s *Sender) processQueue(now time.Time) (hasQueued bool) {
 	return len(s.queue) > 0
 }
 
-// retryOldest transmits the oldest item again, unless it is in flight and not considered lost. The caller must hold
-// s.mu, which is released during the transmission.
+// retryOldest transmits the oldest item again, unless its response may still arrive. The caller must hold s.mu, which
+// is released during the transmission.
 func (s *Sender) retryOldest(now time.Time) {
 	oldest := s.queue[0]
 	if s.shouldResendOldest(now) {
@@ -397,7 +407,8 @@ func (s *Sender) retryOldest(now time.Time) {
 	}
 }
 
-// failExpired completes the items whose deadline has passed with broker.ErrTimeout and their last error, if any.
+// failExpired fails the items whose deadline has passed. The error wraps broker.ErrTimeout and the item's last
+// temporary error, if it had one.
 func (s *Sender) failExpired(now time.Time) {
 	for _, item := range s.removeEntries(func(e *Entry) bool { return !e.Deadline.IsZero() && now.After(e.Deadline) }) {
 		err := broker.ErrTimeout

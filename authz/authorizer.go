@@ -12,14 +12,16 @@ import (
 // Config configures an [Authorizer]. The zero value is valid.
 type Config struct {
 	// Model is the text of a Casbin model. The default is [DefaultModel]. A custom model may change the effect, the
-	// roles and the matcher. It must keep the request and policy fields, and its matcher must include chanMatch(r.chan,
-	// p.chan, r.sub) as a top-level && condition.
+	// roles and the matcher, but must keep the request and policy fields. Its matcher must include this condition,
+	// joined to any others with && and outside of all parentheses:
+	//
+	//	chanMatch(r.chan, p.chan, r.sub)
 	Model string
 	// Changed, if not nil, is called after each attempt to load a policy, successful or not, with the resulting status.
 	// It runs on the goroutine that made the attempt, with no lock held. Calls may be concurrent.
 	Changed func(Status)
-	// Logger records errors in evaluating a request, which only an incorrect Model can cause. By default they are
-	// discarded.
+	// Logger records errors that occur while a request is evaluated. Only an incorrect Model can cause them. If Logger
+	// is nil, the errors are discarded.
 	Logger *slog.Logger
 }
 
@@ -31,7 +33,8 @@ type Status struct {
 	Rules        int       // Rules is the number of rules ("p" lines) in the active policy.
 	RoleBindings int       // RoleBindings is the number of role assignments ("g" lines) in the policy.
 
-	Err         error     // Err is the error of the last load attempt. If it is not nil, the active policy is out of date.
+	// Err is the error of the last load attempt, or nil. After a failed attempt the previous policy stays active.
+	Err         error
 	FailedAt    time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
 	FailedLoads uint64    // FailedLoads counts all failed load attempts.
 }
@@ -165,9 +168,10 @@ func (a *Authorizer) Status() Status {
 // Session returns a session for an identity and the roles from its login. Role names do not include the "role:" prefix.
 // An empty identity stands for an anonymous client.
 //
-// The error wraps [ErrIdentity]. An identity is rejected if it is malformed or could be confused with a role or
-// wildcard. An identity that is not a single channel token, such as "a.b", is also rejected if it is subject to a deny
-// rule with {sub}. The channel that such a rule denies would be undefined.
+// Session returns an error that wraps [ErrIdentity] in these cases:
+//   - The identity is malformed, or could be confused with a role or a wildcard.
+//   - A deny rule with the placeholder {sub} applies to the identity, but the identity cannot replace the placeholder.
+//     Only a single channel token can replace it, so "a.b", for example, cannot.
 func (a *Authorizer) Session(identity string, roles []string) (*Session, error) {
 	if err := checkIdentity(identity); err != nil {
 		return nil, err

@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// TestChangedReportsEachAttempt loads valid and invalid policies concurrently. It checks that the status reported for a
-// valid policy never carries the error of another attempt. A caller that saw such an error would assume that the policy
-// is unchanged and would not recheck its sessions.
+// TestChangedReportsEachAttempt checks that Config.Changed receives the result of each load attempt when valid and
+// invalid policies are loaded concurrently. A successful load must never be reported with the error of another attempt.
+// Otherwise the callback would miss the policy change and would not recheck the open sessions.
 func TestChangedReportsEachAttempt(t *testing.T) {
 	t.Parallel()
 	const loadsPerPolicy = 2_000
@@ -30,7 +30,7 @@ func TestChangedReportsEachAttempt(t *testing.T) {
 	for _, text := range []string{"p, *, events, a, *, allow", "p, *, events, a, *, alow"} {
 		wg.Go(func() {
 			for range loadsPerPolicy {
-				_ = a.Load("test", []byte(text)) // The Config.Changed callback counts successes and failures.
+				_ = a.Load("test", []byte(text)) // The Config.Changed callback counts the errors.
 			}
 		})
 	}

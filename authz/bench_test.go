@@ -105,8 +105,8 @@ func BenchmarkLogins(b *testing.B) {
 	}
 }
 
-// BenchmarkRecheck measures rechecking 5,000 sessions with one subscription each after a policy of 1,000 rules is
-// reloaded.
+// BenchmarkRecheck measures how long it takes to authorize 5,000 subscriptions again after a policy reload. Each
+// subscription has its own session, and the policy has 1,000 rules.
 func BenchmarkRecheck(b *testing.B) {
 	text := []byte(manyRolesPolicy(1000))
 	a := newAuthorizer(b, string(text))
@@ -143,8 +143,8 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// BenchmarkDecideDuringLoads measures pairs of decisions, one cached and one uncached, while a policy of 100,000 rules
-// is reloaded continuously.
+// BenchmarkDecideDuringLoads measures authorization while a policy of 100,000 rules is reloaded continuously. Each
+// iteration makes one cached and one uncached decision.
 func BenchmarkDecideDuringLoads(b *testing.B) {
 	text := []byte(manyRolesPolicy(100_000))
 	a := newAuthorizer(b, string(text))

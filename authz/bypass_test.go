@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// These tests try known ways to bypass authorization, as far as the destination parser and the policy can prevent them.
-// The tests of connector and bridge check that every code path consults a Session.
+// The tests in this file try known ways to bypass authorization. They cover only the destination parser and the policy.
+// Tests in the packages connector and bridge check that every code path asks a Session for permission.
 
 // authorize parses a destination as SEND and SUBSCRIBE do and checks the permission for the resulting route.
 func authorize(r *router.Router, s *authz.Session, a authz.Action, destination string) (allowed bool, err error) {
@@ -35,7 +35,8 @@ func newRouter(t testing.TB) *router.Router {
 	return r
 }
 
-// checkAccess checks that each destination has the result want: "allowed", "denied", or "refused" by the parser.
+// checkAccess checks that action a has the outcome want for each destination. want is "allowed" or "denied" for a
+// decision of the policy, or "refused" if the destination must fail to parse.
 func checkAccess(t *testing.T, s *authz.Session, a authz.Action, want string, destinations ...string) {
 	t.Helper()
 	r := newRouter(t)
@@ -82,8 +83,8 @@ func TestCaseAndPrefixAliases(t *testing.T) {
 		checkAccess(t, s, a, "allowed", "/topic/ok/a", "/events/ok/a", "topic/ok.a", "/queue/ok/a", "/queues/ok/a", "/store/ok/secret", "/topic/ok/SECRET")
 		checkAccess(t, s, a, "denied", "/topic/ok/secret", "/events/ok/secret", "topic/ok.secret", "events/ok.secret", "/queue/ok/secret",
 			"/queues/ok.secret", "queue/ok/secret", "/topic/OK/secret")
-		// The parser does not recognize a misspelled prefix. It treats that segment as the first token of the channel,
-		// so the rules for the intended destination do not apply.
+		// A misspelled prefix such as /TOPIC/ is parsed as the first token of the channel. The resulting channel,
+		// "TOPIC.ok.a", matches no allow rule and is denied.
 		checkAccess(t, s, a, "denied", "/TOPIC/ok/a", "/Topic/ok/a", "/Queue/ok/a", "/QUEUES/ok/a", "/topic_store/ok/a")
 	}
 }
@@ -98,8 +99,8 @@ func TestPathTraversal(t *testing.T) {
 
 func TestEncodedDestinations(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, alice, events, a.>, *, allow\np, alice, events, a.secret, *, deny\np, alice, events, a.gr\u00f6\u00dfe, *, deny"), "alice")
-	// Destinations are not decoded or normalized. These lookalikes of the denied channels are therefore different
-	// channels with different NATS subjects, and the deny rules do not apply to them.
+	// These destinations only look like the ones that the policy denies. The parser does not decode or normalize them,
+	// so they name different channels with different NATS subjects. The deny rules therefore do not apply.
 	checkAccess(t, s, authz.Write, "allowed", "/topic/a/%73ecret", "/topic/a/%2573ecret", "/topic/a/s\u0435cret", "/topic/a/secret\u200b", "/topic/a/gro\u0308\u00dfe")
 	checkAccess(t, s, authz.Write, "denied", "/topic/a/secret", "/topic/a/gr\u00f6\u00dfe", "/topic%2fa/b", "/%74opic/a/b")
 	checkAccess(t, s, authz.Write, "refused", "/topic/a/b\x00", "/topic/a/\xc0\xaf", "/topic/a/\xff", "/topic/a/b\r", "/topic/a/b\n", "/topic/a\tb", "/topic/a/ b", "/topic/a/b\x7f", "/topic/a/\u0085b")
@@ -118,11 +119,12 @@ func TestConfusableIdentities(t *testing.T) {
 		checkAccess(t, s, authz.Read, "allowed", "/topic/public")
 		checkAccess(t, s, authz.Write, "denied", "/topic/a", "/topic/public", "/queue/a")
 	}
-	// A cache that joins its key fields with "$$", as Casbin's does, would confuse these two sessions.
+	// Casbin's own cache joins the fields of a request with "$$" to form a key. A cache like that could mistake the
+	// identity "alice$$events" for "alice". Our cache must keep the two apart.
 	alice, forged := newSession(t, a, "alice"), newSession(t, a, "alice$$events")
 	checkAccess(t, alice, authz.Write, "allowed", "/topic/a")
 	checkAccess(t, forged, authz.Write, "denied", "/topic/a")
-	// A role from the login never matches an identity or "*".
+	// A login role must not gain the permissions of a user with the same name, or of a role with a similar name.
 	for _, role := range []string{"alice", "*", "", "role:admin", "Admin"} {
 		checkAccess(t, newSession(t, a, "bob", role), authz.Write, "denied", "/topic/a", "/queue/a")
 	}
@@ -147,8 +149,9 @@ func TestIdentityPlaceholder(t *testing.T) {
 		}
 	}
 
-	// If a deny rule with {sub} applies to an identity that is not a single token, new sessions are rejected and
-	// existing sessions lose all permissions.
+	// This policy has a deny rule with the identity placeholder {sub}, and applies it to the identity "a.b". That
+	// identity has two tokens, so it cannot replace the placeholder. Its existing session must lose all permissions,
+	// and a new session must be rejected.
 	const placeholderDenyPolicy = "p, *, *, >, *, allow\np, role:staff, events, log.{sub}, *, deny\ng, a.b, role:staff"
 	authorizer := newAuthorizer(t, "p, *, *, >, *, allow")
 	staffSession := newSession(t, authorizer, "a.b")
@@ -185,7 +188,8 @@ func TestWildcardSubscriptions(t *testing.T) {
 	checkAccess(t, s, authz.Read, "allowed", "/topic/a/b", "/topic/a/b/*", "/topic/a/b/**", "/topic/a/secret", "/topic/a/*")
 	checkAccess(t, s, authz.Read, "denied", "/topic/a/>", "/topic/a/#", "/topic/a/secret/x", "/topic/a/*/x", "/topic/>", "/topic/*/secret/x", "/topic/*",
 		"/topic/b/*", "/topic/*/b", "/topic/a/secret/*", "/events/a.**")
-	// A single allow rule must cover the subscription. Two rules that cover it together are not enough.
+	// A single allow rule must cover the whole wildcard subscription. The rules for "*" and "*.>" together match every
+	// channel, but a subscription to ">" is still denied.
 	twoRules := newSession(t, newAuthorizer(t, "p, alice, events, *, read, allow\np, alice, events, *.>, read, allow"), "alice")
 	checkAccess(t, twoRules, authz.Read, "allowed", "/topic/*", "/topic/*/>")
 	checkAccess(t, twoRules, authz.Read, "denied", "/topic/>")
@@ -203,8 +207,8 @@ func TestStoredReadsNeedReadPermission(t *testing.T) {
 	checkAccess(t, s, authz.Read, "allowed", "/queue/q")
 }
 
-// TestGroupsDoNotBypassDeny checks that a deny rule applies to the channel that a group subscription uses. The group
-// name is not part of the channel.
+// TestGroupsDoNotBypassDeny checks that a deny rule also blocks a subscription that joins a consumer group. The group
+// name is not part of the channel, so the decision is the same as for a subscription without a group.
 func TestGroupsDoNotBypassDeny(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, *, *, >, *, allow\np, alice, queues, jobs, read, deny\np, alice, events, jobs, read, deny"), "alice")
 	checkAccess(t, s, authz.Read, "denied", "/queue/jobs", "/topic/jobs", "/queues/jobs")
@@ -237,7 +241,8 @@ func TestReservedSubjects(t *testing.T) {
 			checkAccess(t, s, authz.Write, "refused", prefix+name)
 		}
 	}
-	// Reserved names such as $JS are allowed where they do not become the first token of the NATS subject.
+	// A name such as $JS is reserved only as the first token of a NATS subject. These destinations put it later in the
+	// subject, so they are allowed.
 	checkAccess(t, s, authz.Write, "allowed", "/queue/$JS/API/x", "/topic/a/$JS", "$JS.API.x")
 }
 
@@ -272,8 +277,8 @@ func TestReplyDestinations(t *testing.T) {
 	checkAccess(t, s, authz.Write, "refused", "/topic/_INBOX/x", "/_INBOX.x")
 }
 
-// TestInboxesAreReserved checks that no destination can reach the subjects that receive replies. A test in package
-// bridge checks that those subjects cannot be guessed.
+// TestInboxesAreReserved checks that the NATS subjects for replies are reserved, so that clients cannot subscribe to
+// them. A test in package bridge checks that those subjects cannot be guessed.
 func TestInboxesAreReserved(t *testing.T) {
 	r := newRouter(t)
 	for _, subject := range []string{"_INBOX.abc.1", "_natstomp.reply.x", "$SYS.x", "stomp.query.x"} {

@@ -15,16 +15,20 @@ type request struct {
 	action            Action
 }
 
-// engine evaluates requests with Casbin, which only this file imports. It keeps a pool of enforcers for one model. An
-// enforcer can handle only one request at a time, because the candidate rules are stored in it for that request.
+// engine evaluates requests with the Casbin library. No other file of the package imports Casbin.
+//
+// An engine keeps a pool of Casbin enforcers for one model. Each decision takes an enforcer from the pool and loads it
+// with only the rules that could match the request. An enforcer can therefore handle only one request at a time.
 type engine struct {
 	modelText  string
 	evaluators sync.Pool // Holds idle *evaluator values.
 }
 
-// evaluator is a Casbin enforcer together with the rules and subjects of the current request. It does not use Casbin's
-// role manager. That manager does not know the roles from a session's login and stops at ten levels of inheritance. It
-// also caches every name without limit.
+// evaluator is a Casbin enforcer together with the rules, the identity and the roles for the request that it is
+// evaluating.
+//
+// An evaluator looks up roles itself, because Casbin's role manager has three drawbacks. It does not know the roles
+// from a session's login, it stops at ten levels of inheritance, and it caches every name without limit.
 type evaluator struct {
 	enforcer *casbin.Enforcer
 	rules    *model.Assertion
@@ -36,8 +40,8 @@ func newEvaluator(modelText string) (*evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Remove the role definition from the model. Otherwise Casbin would replace our implementation of the matcher
-	// function g with one that uses its role manager.
+	// The matcher calls the function g to check roles, and ev.hasRole implements that function. If the model kept its
+	// role definition "g", Casbin would replace ev.hasRole with its own implementation.
 	delete(m, "g")
 	ev := &evaluator{rules: m["p"]["p"]}
 	if ev.enforcer, err = casbin.NewEnforcer(m); err != nil {
@@ -51,7 +55,8 @@ func newEvaluator(modelText string) (*evaluator, error) {
 	return ev, nil
 }
 
-// hasRole implements the matcher function g(r.sub, p.sub).
+// hasRole implements g(r.sub, p.sub) in the model's matcher. It reports whether the rule's subject is the requesting
+// identity or one of its roles.
 func (ev *evaluator) hasRole(args ...any) (any, error) {
 	values, err := stringArgs("g", 2, args)
 	return err == nil && (values[0] == ev.subjects.identity && ev.subjects.has(values[1])), err
@@ -114,8 +119,8 @@ func parseModel(text string) (*modelDefinition, error) {
 	return def, nil
 }
 
-// selfTest evaluates sample requests against matching and non-matching rules of both effects, so that errors in the
-// model surface at startup.
+// selfTest evaluates a few sample requests against sample allow and deny rules. An error in the model then shows up at
+// startup instead of at a client's first request.
 func (e *engine) selfTest() error {
 	sampleSubjects := &subjectSet{identity: "a", names: []string{"a"}, nameSet: map[string]struct{}{"a": {}}}
 	allowRule, denyRule := Rule{0, "a", "events", "a", "write", effectAllow}, Rule{0, "a", "events", "a", "write", effectDeny}
@@ -130,8 +135,9 @@ func (e *engine) selfTest() error {
 	return nil
 }
 
-// decide evaluates r against rows, which must be in policy order. rowIndex is the index of the deciding row, or -1 if
-// no row decided. It is safe for concurrent use.
+// decide evaluates the request r against rows. Each row is one rule in Casbin's format, and the rows must be in the
+// order of the policy. rowIndex is the index of the row that decided the request, or -1 if none did. decide is safe for
+// concurrent use.
 func (e *engine) decide(r request, rows [][]string) (allowed bool, rowIndex int, err error) {
 	ev, _ := e.evaluators.Get().(*evaluator)
 	if ev == nil {
@@ -148,7 +154,8 @@ func (e *engine) decide(r request, rows [][]string) (allowed bool, rowIndex int,
 	}
 	rowIndex = -1
 	for i := range rows {
-		// Casbin returns the deciding row itself and not a copy, so comparing addresses identifies the row.
+		// Find the index of the deciding rule. Casbin returns the same slice that it was given, so the addresses can be
+		// compared.
 		if len(rule) > 0 && &rule[0] == &rows[i][0] {
 			rowIndex = i
 		}
@@ -156,8 +163,8 @@ func (e *engine) decide(r request, rows [][]string) (allowed bool, rowIndex int,
 	return allowed, rowIndex, nil
 }
 
-// sortBySubjectPriority sorts rows in place for the subjectPriority effect: the rules for a member of a role come
-// before the rules for that role. bindings holds the g lines of the policy.
+// sortBySubjectPriority sorts the rules in rows in place, as Casbin's subjectPriority effect requires. The rules for a
+// member of a role then come before the rules for the role itself. bindings holds the policy's role assignments.
 func (e *engine) sortBySubjectPriority(rows, bindings [][]string) error {
 	m, err := model.NewModelFromString(e.modelText)
 	if err != nil {

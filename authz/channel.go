@@ -18,13 +18,14 @@ const (
 // identityPlaceholder is the token in a rule's channel that stands for the session's identity.
 const identityPlaceholder = "{sub}"
 
-// denyMarker is a prefix that tells chanMatch that a channel belongs to a deny rule. Casbin passes only the rule's
-// channel to chanMatch, not its effect. No valid channel starts with this byte.
+// denyMarker is prepended to the channel of each deny rule that is passed to Casbin. chanMatch treats allow and deny
+// rules differently, but receives only the rule's channel, so it recognizes deny rules by this prefix. No valid channel
+// starts with this byte.
 const denyMarker = "\x00"
 
 // chanMatch reports whether the channel of a rule matches the requested channel, which may contain wildcards. An allow
-// rule must cover every channel that the request matches. A deny rule, marked by denyMarker, only needs to overlap with
-// the request.
+// rule matches only if it includes every channel that the request could reach. A deny rule matches if it includes at
+// least one of those channels. ruleChannel starts with denyMarker if it belongs to a deny rule.
 func chanMatch(channel, ruleChannel, identity string) bool {
 	if pattern, ok := strings.CutPrefix(ruleChannel, denyMarker); ok {
 		return matchChannel(pattern, channel, identity, true)
@@ -43,13 +44,13 @@ func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool 
 		case patternToken == ">":
 			return true
 		case channelToken == ">":
-			// The ">" in the requested channel matches more channels than the rest of the pattern does. The pattern
-			// therefore overlaps with the requested channel but does not cover it.
+			// The requested channel has ">" here and the rule's pattern has a narrower token. The pattern therefore
+			// matches some of the requested channels, but not all of them.
 			return overlapSuffices
 		case patternToken == "*":
 		case patternToken == identityPlaceholder && !isToken(identity):
-			// The identity is not a valid token, so it cannot replace {sub}. To be safe, {sub} then matches no token in
-			// an allow rule and every token in a deny rule.
+			// An identity such as "a.b" is not a single token, so it cannot replace the placeholder {sub}. To err on
+			// the side of denial, the placeholder then matches nothing in an allow rule and any token in a deny rule.
 			if !overlapSuffices {
 				return false
 			}
@@ -70,7 +71,7 @@ func isToken(s string) bool {
 	return s != "" && len(s) <= maxChannelLength && !strings.ContainsAny(s, "./*>") && !hasOuterSpace(s) && checkCharacters(s) == nil
 }
 
-// hasOuterSpace reports whether token starts or ends with a space. No destination produces such a token.
+// hasOuterSpace reports whether token starts or ends with a space. The destination parser rejects such tokens.
 func hasOuterSpace(token string) bool { return token[0] == ' ' || token[len(token)-1] == ' ' }
 
 // isChannel reports whether s is a channel that package router could return for a SEND or SUBSCRIBE. It does not

@@ -8,10 +8,13 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// TestChannelMatching checks single rules against channels, for the identity alice. As an allow rule, rule must allow
-// exactly the channels in covers. As a deny rule, it must deny the channels in overlaps and not those in disjoint. In
-// particular, a rule does not cover its subchannels, and tokens after a "*" must still match.
-// It covers reports FR-117 and FR-119 (see test/field/reports_test.go).
+// TestChannelMatching checks which channels a single rule matches for the identity alice. Each case tests the rule
+// twice:
+//   - As an allow rule, it must allow only the channels listed in covers.
+//   - As a deny rule, it must deny the channels listed in overlaps, but not those listed in disjoint.
+//
+// In particular, a rule for "a" does not match "a.b", and the tokens after a "*" must still match. The test covers
+// reports FR-117 and FR-119 (see test/field/reports_test.go).
 func TestChannelMatching(t *testing.T) {
 	for _, tt := range []struct{ rule, covers, overlaps, disjoint string }{
 		{"a", "a", "a * >", "b a.a A aa a.> *.> a.*"},

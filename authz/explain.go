@@ -8,12 +8,13 @@ import (
 
 // Explanation describes how a decision was reached.
 type Explanation struct {
-	Allowed  bool        `json:"allowed"`
-	Epoch    uint64      `json:"epoch"`    // Epoch identifies the policy used, or is 0 if none is loaded.
-	Subjects []string    `json:"subjects"` // Subjects are the session's identity and roles, without "*".
-	Rule     *Rule       `json:"rule"`     // Rule is the deciding rule, or nil if no rule decided.
-	Reason   string      `json:"reason"`   // Reason is a short description of the decision.
-	Others   []OtherRule `json:"others"`   // Others lists all other rules in policy order.
+	Allowed bool   `json:"allowed"`
+	Epoch   uint64 `json:"epoch"` // Epoch identifies the policy used, or is 0 if none is loaded.
+	// Subjects lists the session's identity and roles. It omits "*", which applies to every session.
+	Subjects []string    `json:"subjects"`
+	Rule     *Rule       `json:"rule"`   // Rule is the deciding rule, or nil if no rule decided.
+	Reason   string      `json:"reason"` // Reason is a short description of the decision.
+	Others   []OtherRule `json:"others"` // Others lists every rule except the deciding rule, in the order of the policy.
 }
 
 // OtherRule is a rule that did not decide the request.
@@ -71,8 +72,8 @@ func (p *compiledPolicy) decisionReason(r request, result Explanation, err error
 	return "no rule allows"
 }
 
-// explainRule reports whether the rule at ruleIndex, which did not decide the request, matches it, and why it did not
-// decide.
+// explainRule explains why the rule at ruleIndex did not decide the request r. It reports whether the rule matches the
+// request, and returns a short reason for Explanation.Others.
 func (p *compiledPolicy) explainRule(r request, ruleIndex int, result Explanation) (matched bool, reason string) {
 	rule := &p.rules[ruleIndex]
 	if !p.hasDefaultMatcher {

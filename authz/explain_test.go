@@ -88,8 +88,9 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// TestSwappedRoleArguments checks that, in a model that swaps the arguments of the role function g, only the rules for
-// the identity itself match.
+// TestSwappedRoleArguments uses a custom model that calls the role function as g(p.sub, r.sub), with its arguments
+// swapped. It checks that a user then gets only the permissions granted to the user's own name, and none of the user's
+// roles.
 func TestSwappedRoleArguments(t *testing.T) {
 	a, err := authz.New(authz.Config{Model: strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "g(p.sub, r.sub)", 1)})
 	if err != nil {
@@ -104,8 +105,8 @@ func TestSwappedRoleArguments(t *testing.T) {
 	}
 }
 
-// TestExplainWithoutDecidingRule checks the reasons given when no policy is loaded and when the identity is not a
-// single token.
+// TestExplainWithoutDecidingRule checks the reason that Explain gives for two denials that no rule decided. In the
+// first, no policy is loaded. In the second, the identity "x.y" cannot replace the placeholder {sub} in a deny rule.
 func TestExplainWithoutDecidingRule(t *testing.T) {
 	a, err := authz.New(authz.Config{})
 	if err != nil {
@@ -121,8 +122,7 @@ func TestExplainWithoutDecidingRule(t *testing.T) {
 	}
 }
 
-// TestExplainCustomModel checks Explain with a custom matcher, for which only Casbin can determine whether a rule
-// matches.
+// TestExplainCustomModel checks that Explain uses the matcher of a custom model to decide which rules match.
 func TestExplainCustomModel(t *testing.T) {
 	a, err := authz.New(authz.Config{Model: modelVariants["root"](authz.DefaultModel)})
 	if err != nil {

@@ -39,7 +39,8 @@ type File struct {
 	lastInfo fs.FileInfo // The file's metadata at the last read, or nil if Stat failed.
 }
 
-// readResult identifies the result of reading the file, so that an unchanged result can be ignored.
+// readResult summarizes one read of the policy file. If two consecutive reads have equal results, the second is
+// ignored.
 type readResult struct {
 	checksum [sha256.Size]byte
 	errText  string // The read error, or "" if the read succeeded.
@@ -54,7 +55,7 @@ func NewFile(a *Authorizer, path string) *File {
 // error or a *[PolicyError]. In both cases the previous policy stays active and [Status] reports the error.
 func (f *File) Reload() error { return f.load(true) }
 
-// poll reloads the file if its identity, size or modification time has changed since the last read.
+// poll reloads the file if it has been replaced, or if its size or modification time has changed since the last read.
 func (f *File) poll() {
 	f.mu.Lock()
 	previousInfo := f.lastInfo
@@ -79,7 +80,8 @@ func (f *File) load(force bool) error {
 		f.authorizer.ReportLoadError(f.path, err)
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
-	// f.mu is still held here, so policies are loaded in the order in which they were read.
+	// Load the policy before releasing f.mu. Otherwise two concurrent calls could load their policies in the wrong
+	// order, and the older policy would end up active.
 	status, err := f.authorizer.loadWithoutNotify(f.path, text)
 	f.mu.Unlock()
 	f.authorizer.notifyChanged(status)
@@ -129,12 +131,12 @@ func (f *File) Run(ctx context.Context) error {
 	return nil
 }
 
-// run is the event loop of Run. It calls updateWatches whenever the path may resolve through different directories than
-// before.
+// run is the event loop of Run. Before each check of the file it calls updateWatches, because a changed symbolic link
+// may have moved the file to a directory that is not watched yet.
 func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchErrors <-chan error, updateWatches func()) {
 	pollTicker := time.NewTicker(f.pollInterval)
 	defer pollTicker.Stop()
-	// The timer starts at once, so that changes made before the watch started are loaded too.
+	// Start the timer now, without waiting for an event. The file may have changed before the watch was set up.
 	debounce := time.NewTimer(debounceDelay)
 	defer debounce.Stop()
 	var firstEventAt time.Time // The time of the first unhandled event, or zero if there is none.
@@ -164,7 +166,7 @@ func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchError
 		case <-debounce.C:
 			firstEventAt = time.Time{}
 			updateWatches()
-			_ = f.load(false) // Authorizer.Status reports a failed load.
+			_ = f.load(false) // The error can be ignored here, because Authorizer.Status reports it.
 		}
 	}
 }
@@ -183,7 +185,8 @@ func (w *dirWatcher) watchPath(path string) {
 	for range maxSymlinks {
 		directory := filepath.Dir(path)
 		wantedDirs = append(wantedDirs, directory)
-		// A directory in the path may be a symbolic link too.
+		// The directory may itself be reached through a symbolic link. In that case also watch the link's target and
+		// the directory's parent.
 		if resolvedPath, err := filepath.EvalSymlinks(directory); err == nil && resolvedPath != directory {
 			wantedDirs = append(wantedDirs, resolvedPath, filepath.Dir(directory))
 		}

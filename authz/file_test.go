@@ -35,8 +35,8 @@ type watchFixture struct {
 	cancel     context.CancelFunc
 }
 
-// startWatching loads the policy file at path and watches it until the test ends. With a long pollInterval, only file
-// system events trigger a reload.
+// startWatching loads the policy file at path and watches it until the test ends. Pass a long pollInterval to rule out
+// polling, so that only file system events trigger a reload.
 func startWatching(t *testing.T, path string, pollInterval time.Duration) *watchFixture {
 	t.Helper()
 	w := &watchFixture{t: t, statuses: make(chan authz.Status, 100), path: path, runResult: make(chan error, 1)}
@@ -140,7 +140,7 @@ func TestFileChanges(t *testing.T) {
 	w.waitForLoad(true)
 	w.checkOnlyAllowed("a")
 
-	must(t, os.Rename(path, path+"~")) // Move the file to a backup, so that it is briefly missing.
+	must(t, os.Rename(path, path+"~")) // Rename the file to a backup name, as some editors do before they save.
 	writeFile(t, path, policyAllowingB)
 	w.waitForLoad(true)
 	w.checkOnlyAllowed("b")
@@ -148,7 +148,8 @@ func TestFileChanges(t *testing.T) {
 	must(t, os.Remove(path))
 	w.waitForError(": cannot be read: no such file or directory")
 	w.checkOnlyAllowed("b")
-	// Write the policy that is already active. The watcher must still report a successful load, to clear the error.
+	// Recreate the deleted file with the policy that is still active. The watcher must report a successful load even
+	// though the policy is unchanged, because that clears the earlier read error.
 	writeFile(t, path, policyAllowingB)
 	w.waitForLoad(true)
 	w.checkOnlyAllowed("b")
@@ -167,8 +168,8 @@ func TestFileChanges(t *testing.T) {
 	w.checkOnlyAllowed("b")
 }
 
-// TestFileDebounce checks that the intermediate states of a file written in several steps are not loaded, and that
-// continuous changes do not postpone loading forever.
+// TestFileDebounce checks that a file written in several quick steps is loaded only once it is complete. It also checks
+// that continuous changes do not postpone loading forever.
 func TestFileDebounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "policy.csv")
@@ -207,8 +208,8 @@ func TestFileDebounce(t *testing.T) {
 	})
 }
 
-// TestFileSymlinks simulates a Kubernetes volume. The file is a symbolic link into a directory that is itself a link,
-// and only the directory link changes.
+// TestFileSymlinks checks that the watcher detects an update of a Kubernetes volume. There, policy.csv is a symbolic
+// link to ..data/policy.csv, and ..data is a link to a directory. An update changes only the ..data link.
 func TestFileSymlinks(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

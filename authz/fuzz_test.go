@@ -8,8 +8,8 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// FuzzPolicy checks that any text is either loaded or rejected with well-formed errors, and that Allowed and Explain
-// agree in both cases.
+// FuzzPolicy loads arbitrary text as a policy. The text must either be accepted or be rejected with well-formed errors.
+// In both cases, Allowed and Explain must then reach the same decision.
 func FuzzPolicy(f *testing.F) {
 	for _, seed := range []string{"", explainPolicy, "p, alice, events, a, read, allow", "g, a, role:b\ng, role:b, role:b", "p,\"a\n\",x", "\ufeffp, *, *, >, *, deny", "p, *, events, {sub}.>, *, deny"} {
 		f.Add(seed)
@@ -50,7 +50,7 @@ func FuzzPolicy(f *testing.F) {
 	})
 }
 
-// FuzzChannels compares the matching of one rule and one channel with a reference implementation on token slices.
+// FuzzChannels checks whether a rule matches a channel, and compares the result with a simple reference implementation.
 func FuzzChannels(f *testing.F) {
 	f.Add("a.*.>", "a.b.c", "alice")
 	f.Add("{sub}.*", "alice.>", "alice")

@@ -31,13 +31,16 @@ var (
 	ruleFields    = []string{"p_sub", "p_res", "p_chan", "p_act", "p_eft"}
 )
 
-// chanCondition is the condition that every matcher must contain, in Casbin's internal form and without spaces.
+// chanCondition is the channel check that the matcher of every model must contain. It is spelled as Casbin stores it
+// (r_chan for r.chan), and without spaces.
 const chanCondition = "chanMatch(r_chan,p_chan,r_sub)"
 
-// subjectPriorityEffect gives the rules for a member of a role precedence over the rules for that role.
+// subjectPriorityEffect is the Casbin policy effect under which a rule for a member of a role overrides a rule for the
+// role itself.
 const subjectPriorityEffect = "subjectPriority(p_eft)||deny"
 
-// supportedEffects lists the policy effects that Casbin implements, in its internal form and without spaces.
+// supportedEffects lists the policy effects that Casbin implements. They are spelled as Casbin stores them (p_eft for
+// p.eft), and without spaces.
 var supportedEffects = []string{
 	"some(where(p_eft==allow))", "!some(where(p_eft==deny))", "some(where(p_eft==allow))&&!some(where(p_eft==deny))",
 	"priority(p_eft)||deny", subjectPriorityEffect,
@@ -46,13 +49,15 @@ var supportedEffects = []string{
 // modelDefinition is a parsed Casbin model.
 type modelDefinition struct {
 	requestFields, ruleFields []string
-	roleDefinitions           []string // The values of the g definitions.
+	roleDefinitions           []string // The values of the model's role definitions ("g = ...").
 	effect                    string
 	matcher                   string
-	unsupportedDefinitions    []string // The names of any definitions other than r, p, g, e and m.
+	// The names of the definitions that are not supported, such as a second role definition "g2".
+	unsupportedDefinitions []string
 }
 
-// validate returns an error if the model would break the guarantees of this package.
+// validate returns an error if the model uses a field, effect or function that this package does not support, or if its
+// matcher does not check the channel.
 func (d *modelDefinition) validate() error {
 	switch {
 	case len(d.unsupportedDefinitions) > 0:
@@ -71,7 +76,8 @@ func (d *modelDefinition) validate() error {
 	return d.checkMatcher()
 }
 
-// These regular expressions find function calls and regular expression operators in the matcher of a Casbin model.
+// These regular expressions search the matcher of a Casbin model. The first finds function calls, and the second finds
+// the operators =~ and !~.
 var (
 	functionCallPattern   = regexp.MustCompile(`([A-Za-z_][A-Za-z0-9_.]*)\s*\(`)
 	regexpOperatorPattern = regexp.MustCompile(`[=!]~`)
@@ -93,21 +99,23 @@ func (d *modelDefinition) checkMatcher() error {
 	return nil
 }
 
-// usesSubjectPriority reports whether the effect depends on the role hierarchy.
+// usesSubjectPriority reports whether the model's policy effect is subjectPriority, which ranks rules by the role
+// hierarchy.
 func (d *modelDefinition) usesSubjectPriority() bool {
 	return removeSpaces(d.effect) == subjectPriorityEffect
 }
 
-// hasDefaultMatcher reports whether the model uses the matcher of DefaultModel, which allows rules to be indexed by
-// subject.
+// hasDefaultMatcher reports whether the model uses the matcher of DefaultModel. With that matcher a rule applies only
+// to the identity or role that it names, so the rules can be indexed by that name.
 func (d *modelDefinition) hasDefaultMatcher() bool {
 	_, matcher, _ := strings.Cut(DefaultModel, "\nm = ")
 	matcher = strings.NewReplacer("r.", "r_", "p.", "p_").Replace(matcher)
 	return removeSpaces(d.matcher) == removeSpaces(matcher)
 }
 
-// splitConjunction splits expression at its top-level && operators. It returns false if the expression is unbalanced or
-// has a top-level operator of lower precedence.
+// splitConjunction splits expression at the && operators outside of parentheses. It returns false if parentheses or
+// quotes are unbalanced. It also returns false if an operator with lower precedence, such as ||, appears outside of
+// parentheses.
 func splitConjunction(expression string) ([]string, bool) {
 	var parts []string
 	depth, begin, quote := 0, 0, byte(0)

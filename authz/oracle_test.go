@@ -14,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// scenario is a policy and a login. Its alphabet is small enough for a test to enumerate all channels.
+// scenario is a generated policy together with the identity and roles of one client. The rules use only a few distinct
+// tokens, so a test can try every possible channel.
 type scenario struct {
 	rules      []authz.Rule
 	bindings   [][2]string
@@ -22,7 +23,8 @@ type scenario struct {
 	loginRoles []string
 }
 
-// channelAlphabet holds the tokens from which test channels are built. Rules never use the last token, "z".
+// channelAlphabet holds the tokens from which test channels are built. No rule names the last token, "z", so only a
+// wildcard can match it.
 var channelAlphabet = []string{"a", "b", "al", "z"}
 
 // maxPatternTokens is the maximum number of tokens in a generated rule or subscription. Generated channels without
@@ -48,7 +50,7 @@ func randomScenario(r *rand.Rand) scenario {
 	for range r.IntN(2) {
 		s.loginRoles = append(s.loginRoles, pick("1", "2", "3"))
 	}
-	// Drop the rules whose subject would make the policy invalid.
+	// Drop the rules for the identities "" and "x*", because a policy that names them is invalid.
 	s.rules = slices.DeleteFunc(s.rules, func(r authz.Rule) bool { return r.Subject == "" || r.Subject == "x*" })
 	return s
 }
@@ -149,13 +151,15 @@ func (s channelSet) subtract(other channelSet) channelSet {
 	return s
 }
 
-// subjects returns the set of rule subjects that apply to the scenario's login.
+// subjects returns the names under which a rule can apply to the scenario's client: "*", its identity and all of its
+// roles.
 func (s scenario) subjects() map[string]bool {
 	all := map[string]bool{"*": true, s.identity: s.identity != ""}
 	for _, c := range s.loginRoles {
 		all["role:"+c] = true
 	}
-	// A chain of inherited roles cannot be longer than the number of bindings, so this many passes find all roles.
+	// Each pass adds at least one more level of inherited roles. There cannot be more levels than role bindings, so one
+	// pass per binding is enough.
 	for range s.bindings {
 		for _, l := range s.bindings {
 			if all[l[0]] {
@@ -166,9 +170,11 @@ func (s scenario) subjects() map[string]bool {
 	return all
 }
 
-// applicableRules returns the rules that apply to the login, resource and action, with {sub} replaced by the identity.
-// If the identity is not a single token, rules with {sub} are omitted. In that case denyAll is true if the login has a
-// deny rule with {sub}.
+// applicableRules returns the rules that apply to the scenario's client for a resource and action. It replaces the
+// placeholder {sub} in them with the client's identity.
+//
+// An identity that is not a single token cannot replace the placeholder, so those rules are omitted. If one of the
+// client's deny rules has the placeholder, denyAll is then true.
 func (s scenario) applicableRules(resource, action string) (rules []authz.Rule, denyAll bool) {
 	subjects := s.subjects()
 	for _, r := range s.rules {
@@ -204,8 +210,8 @@ func allowedChannels(rules []authz.Rule) (allowed channelSet) {
 	return allowed
 }
 
-// isSubscriptionAllowed decides a wildcard subscription by enumerating channels. One allow rule must cover all matching
-// channels, and no deny rule may match any of them.
+// isSubscriptionAllowed reports whether rules allow a wildcard subscription to pattern. It enumerates the channels that
+// pattern matches. A single allow rule must match all of them, and no deny rule may match any of them.
 func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 	covered := false
 	for _, r := range rules {
@@ -289,8 +295,9 @@ var modelVariants = map[string]func(string) string{
 	"root":     strings.NewReplacer(`(p.res == "*"`, `(r.sub == "al" || p.res == "*"`).Replace,
 }
 
-// TestMatchesPlainCasbin checks that the rule index and role resolution do not change any decision. It compares with a
-// plain Casbin enforcer that has all rules and uses Casbin's own role manager.
+// TestMatchesPlainCasbin checks that this package reaches the same decisions as an unmodified Casbin enforcer. That
+// enforcer gets all rules and uses Casbin's own role manager, whereas this package preselects the rules and resolves
+// roles itself.
 func TestMatchesPlainCasbin(t *testing.T) {
 	r := rand.New(rand.NewPCG(15, 16))
 	for name, edit := range modelVariants {
@@ -305,12 +312,12 @@ func TestMatchesPlainCasbin(t *testing.T) {
 			}
 			for range tier.Pick(100, 20, 300) {
 				sc := randomScenario(r)
-				// Skip empty policies and anonymous clients. Plain Casbin would treat the empty identity as an ordinary
-				// name.
+				// Skip empty policies and anonymous clients. An anonymous client has the empty identity, which the
+				// unmodified Casbin enforcer would treat as an ordinary user name.
 				if len(sc.rules) == 0 || sc.identity == "" {
 					continue
 				}
-				sc.loginRoles = nil // Plain Casbin has no roles from a login, only those that the policy assigns.
+				sc.loginRoles = nil // An unmodified Casbin enforcer knows only the roles that the policy assigns.
 				if name == "no roles" {
 					sc.bindings = nil
 				}
@@ -336,7 +343,8 @@ func TestMatchesPlainCasbin(t *testing.T) {
 	}
 }
 
-// newPlainEnforcer returns a Casbin enforcer with the whole policy and a chanMatch for channels without wildcards.
+// newPlainEnforcer returns an unmodified Casbin enforcer that holds the whole policy. Its chanMatch function supports
+// only requested channels without wildcards.
 func newPlainEnforcer(t *testing.T, text string, sc scenario) *casbin.Enforcer {
 	t.Helper()
 	m, err := model.NewModelFromString(text)

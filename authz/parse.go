@@ -23,7 +23,7 @@ type parsedPolicy struct {
 	rules             []Rule
 	bindings          []roleBinding
 	errors            []LineError
-	omittedErrorCount int // The number of errors beyond maxReportedErrors.
+	omittedErrorCount int // The number of errors that were dropped once maxReportedErrors was reached.
 }
 
 // parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
@@ -83,7 +83,8 @@ func (p *parsedPolicy) parseLine(lineNumber int, line string) {
 	}
 }
 
-// lineFields holds the fields of a line. count includes any fields that do not fit in values.
+// lineFields holds the comma-separated fields of a policy line. count is the number of fields in the line, and can
+// exceed the length of values.
 type lineFields struct {
 	values [6]string
 	count  int
@@ -145,7 +146,7 @@ func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 
 var actions = []string{"read", "write"}
 
-// These maps translate common mistakes to the valid names, for use in error messages.
+// These maps translate commonly mistaken names in a rule to the valid names, so that error messages can suggest a fix.
 var (
 	resourceHints = map[string]string{
 		"event": "events", "topic": "events", "topics": "events", "store": "events_store", "topic-store": "events_store",

@@ -130,7 +130,7 @@ func TestPolicyFormatting(t *testing.T) {
 	}
 }
 
-// TestModelErrors checks that New rejects models that would break the guarantees of the package.
+// TestModelErrors checks that New rejects invalid and unsupported Casbin models.
 func TestModelErrors(t *testing.T) {
 	edit := func(old, replacement string) string { return strings.Replace(authz.DefaultModel, old, replacement, 1) }
 	for _, tt := range []struct{ name, model, want string }{

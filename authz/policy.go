@@ -5,14 +5,14 @@ import "slices"
 // compiledPolicy is a policy that has been indexed for evaluation. It is immutable and safe for concurrent use.
 type compiledPolicy struct {
 	engine            *engine
-	hasDefaultMatcher bool // If true, rules match only by subject, resource, action and channel.
+	hasDefaultMatcher bool // Whether the model uses the matcher of DefaultModel.
 	rules             []Rule
-	// rulesBySubject maps a subject to the indexes of its rules in the rules field. If the model has a custom matcher,
-	// all rules are listed under "*".
+	// rulesBySubject maps a rule's subject (an identity, a role or "*") to the positions of its rules in the rules
+	// slice. If the model has a custom matcher, all rules are listed under "*".
 	rulesBySubject     map[string][]int32
 	rolesByMember      map[string][]string
 	bindingCount       int
-	hasPlaceholderDeny map[string]bool // The subjects that have a deny rule containing {sub}.
+	hasPlaceholderDeny map[string]bool // The identities and roles that have a deny rule with the placeholder {sub}.
 }
 
 // compile indexes a policy that was parsed without errors.
@@ -33,7 +33,8 @@ func compile(e *engine, def *modelDefinition, parsed *parsedPolicy) (*compiledPo
 		r := &p.rules[i]
 		subject := r.Subject
 		if !p.hasDefaultMatcher {
-			// A custom matcher may apply a rule to any subject, so the rule must be a candidate for every request.
+			// A custom matcher may apply a rule to clients other than the one that the rule names. Index the rule under
+			// "*", so that it is considered for every client.
 			subject = matchAny
 		}
 		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
@@ -44,14 +45,16 @@ func compile(e *engine, def *modelDefinition, parsed *parsedPolicy) (*compiledPo
 	return p, nil
 }
 
-// sortBySubjectPriority sorts the rules so that those for a member of a role come before those for the role.
+// sortBySubjectPriority sorts p.rules so that the rules for a member of a role come before the rules for the role
+// itself.
 func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 	bindingRows := make([][]string, len(bindings))
 	for i, binding := range bindings {
 		bindingRows[i] = []string{binding.member, binding.role}
 	}
 	rows := make([][]string, len(p.rules))
-	// Each rule is keyed by the address of the first field of its Casbin row, which identifies the row after sorting.
+	// Casbin sorts rows, which are the rules as string slices. ruleByRow maps each row back to its Rule afterwards. The
+	// key is the address of the row's first element, which sorting does not change.
 	ruleByRow := make(map[*string]Rule, len(rows))
 	for i, r := range p.rules {
 		rows[i] = r.casbinRow()
@@ -66,8 +69,8 @@ func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 	return nil
 }
 
-// decide evaluates r and denies it if the channel is invalid or an error occurs. ruleIndex is the index of the deciding
-// rule, or -1 if no rule decided.
+// decide reports whether the policy allows the request r. A request is denied if its channel is invalid or its
+// evaluation fails. ruleIndex is the index of the deciding rule, or -1 if no rule decided.
 func (p *compiledPolicy) decide(r request) (allowed bool, ruleIndex int, err error) {
 	if r.subjects.denyAll || !isChannel(r.channel) {
 		return false, -1, nil

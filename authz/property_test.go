@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// destinationFragments are the building blocks of random destinations. They are chosen to produce near-duplicates and
-// special characters.
+// destinationFragments are the building blocks of random destinations. They are chosen so that many destinations look
+// alike or contain special characters.
 var destinationFragments = []string{
 	"/", "/", "/", ".", ".", "a", "b", "secret", "secret", "SECRET", "ok", "ok", "Ok", "*", ">", "#", "**", "..", "//", "%2e", "\u00f6", "o\u0308",
 	"\u200b", "\xff", "\x00", "\r\n", " ", "%20", "$JS", "_INBOX", "stomp", "queue", "topic", "{sub}", "alice", ",", "?",
@@ -22,8 +22,9 @@ var destinationPrefixes = []string{
 	"/events-store/", "/command/", "/commands/", "/query/", "/queries/", "", "/", "//topic/", "/topic//", "/reply/", "/topic_store/", "/exchange/amq.topic/", "/exchange/amq.direct/",
 }
 
-// TestDecisionMatchesNATSSubject checks that no spelling of a destination is authorized as one channel and then sent to
-// another. The decision for the parsed route must equal an independent decision based only on the NATS subject.
+// TestDecisionMatchesNATSSubject checks that a destination cannot be authorized as one channel but published to
+// another. It generates random destinations and authorizes each one twice: from its parsed route, and independently
+// from its NATS subject. The two decisions must be equal.
 func TestDecisionMatchesNATSSubject(t *testing.T) {
 	destinationCount := tier.Pick(20_000, 5_000, 1_000_000)
 	rules := []authz.Rule{
@@ -41,7 +42,7 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, policy.String()), "alice")
 	r := newRouter(t)
 	resourceByPrefix := map[string]string{"stomp.store.": "events_store", "stomp.queue.": "queues", "stomp.command.": "commands", "stomp.query.": "queries"}
-	routeBySubject := make(map[string]router.Route) // Each subject must belong to a single pattern and channel.
+	routeBySubject := make(map[string]router.Route) // Used to detect two different routes with the same NATS subject.
 	random := rand.New(rand.NewPCG(3, 6))
 	var parsed, allowed, denied int
 	for range destinationCount {
@@ -89,7 +90,8 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 	}
 }
 
-// referenceDecision evaluates rules on token slices, without using the code under test.
+// referenceDecision reports whether rules allow access to a channel. It is a simple implementation that shares no code
+// with package authz.
 func referenceDecision(rules []authz.Rule, resource, channel string) bool {
 	allowed := false
 	for _, r := range rules {

@@ -11,9 +11,9 @@ type Action uint8
 
 // The actions that a policy can allow or deny.
 const (
-	// Read covers SUBSCRIBE, browsing a queue, deleting a durable subscription and serving requests.
+	// Read is needed to subscribe, to browse a queue, to delete a durable subscription and to serve requests.
 	Read Action = iota + 1
-	// Write covers SEND.
+	// Write is needed to send messages.
 	Write
 )
 
@@ -39,8 +39,8 @@ func ParseAction(name string) (Action, bool) {
 	return 0, false
 }
 
-// Resources returns the resource names that a rule can use. They are the names of the router patterns that map to NATS
-// subjects.
+// Resources returns the resource names that a rule can use, such as "events" and "queues". Each name stands for one
+// kind of destination (a router.Pattern). Reply destinations have no resource name.
 func Resources() []string { return slices.Clone(resources) }
 
 var resources = []string{"events", "events_store", "queues", "commands", "queries", "user"}
@@ -113,8 +113,9 @@ type LineError struct {
 
 // PolicyError is the error returned for an invalid policy.
 type PolicyError struct {
-	Origin string      // Origin names the source of the policy, such as its file name.
-	Errors []LineError // Errors is sorted by line. After 100 entries, a final entry counts the remaining errors.
+	Origin string // Origin names the source of the policy, such as its file name.
+	// Errors lists the errors, sorted by line. If there are more than 100, a final entry gives the number omitted.
+	Errors []LineError
 }
 
 var _ error = (*PolicyError)(nil)

@@ -2,8 +2,8 @@ package authz
 
 import "sync"
 
-// maxCachedDecisions limits the number of entries in a session's decision cache. A channel has at most 512 bytes, so
-// the cache stays below 1 MiB. That includes the NATS subjects that the cached channel strings keep in memory.
+// maxCachedDecisions limits the number of entries in a session's decision cache, and keeps the cache below 1 MiB. Each
+// entry retains a channel of at most 512 bytes. It also retains the NATS subject that the channel is a substring of.
 const maxCachedDecisions = 512
 
 // Session holds the permissions of one login. It is safe for concurrent use and does not need to be closed.
@@ -24,8 +24,8 @@ type sessionPermissions struct {
 	cachedDecisions map[cacheKey]bool // Guarded by Session.mu.
 }
 
-// cacheKey identifies a request in the decision cache. The channel is a separate field and is not concatenated with the
-// resource and action, so different requests cannot have the same key.
+// cacheKey identifies a request in the decision cache. It is a struct rather than a concatenated string, so two
+// different requests can never have the same key.
 type cacheKey struct {
 	channel        string
 	resourceAction uint8 // The result of encodeResourceAction.
@@ -53,14 +53,15 @@ func encodeResourceAction(a Action, resource string) (uint8, bool) {
 	return resourceIndex<<1 | uint8(a-Read), a == Read || a == Write
 }
 
-// Allowed reports whether the session may perform the action on a channel. resource is the name of the route's pattern
-// (see [Resources]), and an unknown resource is denied. channel is the route's channel, which may contain wildcards for
-// Read. Allowed keeps channel in its cache. Reply addresses need no permission, so callers do not check them.
+// Allowed reports whether the session may perform the action on a channel. resource names the kind of destination, such
+// as "queues" (see [Resources]). An unknown resource is denied. For Read, channel may contain wildcards. Allowed
+// retains channel in its cache. Reply addresses need no permission, so callers do not check them.
 //
 // The decision is based on the policy that is active when Allowed returns. A cached decision does not allocate.
 //
 // A caller that registers a long-lived object, such as a subscription, must call Allowed again after registering it.
-// Otherwise it could miss a policy change that [Config.Changed] reported between the check and the registration.
+// The policy may change between the first call and the registration. A [Config.Changed] callback that rechecks the
+// registered objects would then miss the new one.
 func (s *Session) Allowed(a Action, resource, channel string) bool {
 	resourceAction, ok := encodeResourceAction(a, resource)
 	if !ok {

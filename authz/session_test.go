@@ -70,15 +70,16 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 	runtime.KeepAlive(s)
 }
 
-// TestNoStaleDecisionAfterLoad runs decisions on eight goroutines while the policy changes repeatedly. A call that
-// starts after a Load returns and finishes before the next Load starts must use that Load's policy.
+// TestNoStaleDecisionAfterLoad checks that Allowed never uses the previous policy once Load has returned. Eight
+// goroutines call Allowed while the policy changes repeatedly. Calls that overlap with a Load may use either policy and
+// are not checked.
 func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	policyChanges := tier.Pick(50, 20, 1000)
 	const allowPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
 	const denyPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
 	a := newAuthorizer(t, allowPolicy)
 	s := newSession(t, a, "alice") // The goroutines share one session and thus one cache.
-	var loadSeq atomic.Int64       // Twice the number of completed loads, plus 1 while a load is in progress.
+	var loadSeq atomic.Int64       // Incremented before and after each load, so it is odd during a load.
 	var done atomic.Bool
 	var wg sync.WaitGroup
 	var checkedDecisions atomic.Int64 // The number of decisions that did not overlap with a load.
@@ -108,8 +109,8 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 		mustLoad(t, a, []string{denyPolicy, allowPolicy}[i%2])
 		checkedBefore := checkedDecisions.Load()
 		loadSeq.Store(2*i + 2)
-		// Keep this policy active for at least 200 microseconds, and until the goroutines have checked a decision under
-		// it.
+		// Keep this policy active for at least 200 microseconds. Also wait until a goroutine has checked a decision, so
+		// that every policy change is tested.
 		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checkedDecisions.Load() == checkedBefore; {
 			runtime.Gosched()
 		}
@@ -128,9 +129,9 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	t.Logf("%d decisions, %d of them between changes", sum(decisions), checkedDecisions.Load())
 }
 
-// TestDecisionsDoNotWaitForLoad checks that cached and uncached decisions, for existing and new sessions, complete
-// while a Load is blocked. BenchmarkDecideDuringLoads measures their latency during real loads.
-// It covers report FR-114 (see test/field/reports_test.go).
+// TestDecisionsDoNotWaitForLoad checks that authorization continues while a Load is blocked. It tries cached and
+// uncached decisions, on existing and new sessions. BenchmarkDecideDuringLoads measures the latency during real loads.
+// The test covers report FR-114 (see test/field/reports_test.go).
 func TestDecisionsDoNotWaitForLoad(t *testing.T) {
 	a := newAuthorizer(t, manyRolesPolicy(100))
 	s := newSession(t, a, "user0")

@@ -15,7 +15,8 @@ const rolePrefix = "role:"
 // maxIdentityLength is the maximum length of an identity or role name in bytes.
 const maxIdentityLength = 256
 
-// ErrIdentity is wrapped by every error of [Authorizer.Session]. A client with such an identity must not be admitted.
+// ErrIdentity means that a client's identity is not acceptable, so the client must not be admitted. Every error of
+// [Authorizer.Session] wraps it.
 var ErrIdentity = errors.New("identity refused")
 
 // checkIdentity rejects an identity that is malformed or could be confused with a role or with "*". The empty identity
@@ -36,13 +37,15 @@ func checkIdentity(identity string) error {
 	return nil
 }
 
-// subjectSet holds the names under which the rules of one policy apply to a session. It is immutable.
+// subjectSet holds a session's identity and all of its roles under one policy. With the default model, a rule applies
+// to the session if its subject is one of these names or "*". A subjectSet is immutable.
 type subjectSet struct {
 	identity string
 	names    []string // The identity, then the roles from the login, then the inherited roles.
 	nameSet  map[string]struct{}
-	// denyAll is true if a deny rule with {sub} applies but the identity is not a valid channel token. The denied
-	// channel is then undefined, so all requests are denied.
+	// denyAll means that all of the session's requests are denied. It is set if one of the session's deny rules has the
+	// placeholder {sub}, and the identity is not a single channel token. Such an identity cannot replace the
+	// placeholder, so it is unknown which channels the rule denies.
 	denyAll bool
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/natstomp/natstomp/policies"
 )
 
-// TestShippedFilesLoad checks that the embedded model and policies are valid. The tests of the command line run the
-// YAML test files that accompany the policies.
+// TestShippedFilesLoad checks that the embedded model and policies are valid. Their decisions are checked by the YAML
+// test files in this directory, which the tests of the natstomp command run.
 func TestShippedFilesLoad(t *testing.T) {
 	if policies.Model != authz.DefaultModel {
 		t.Errorf("got model.conf\n%s\nwant authz.DefaultModel\n%s", policies.Model, authz.DefaultModel)

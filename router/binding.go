@@ -8,16 +8,17 @@ import (
 
 // Binding maps a destination to an existing NATS subject, stream or consumer.
 type Binding struct {
-	// Destination is the destination that clients use, such as /queue/orders. If it ends with a slash, it is a prefix,
-	// and the tokens that follow the prefix are appended to Subject.
+	// Destination is the destination that clients use, such as /queue/orders. If it ends with a slash, the binding
+	// applies to all destinations with that prefix. The tokens that follow the prefix are then appended to Subject.
 	Destination string
-	// Subject is the NATS subject, without wildcards. It may be empty if Stream is set and Destination is not a prefix.
+	// Subject is the NATS subject, without wildcards. It may be empty only if Stream is set and Destination does not
+	// end with a slash.
 	Subject string
-	// Stream is the JetStream stream that holds the messages. It is required for Store, optional for Queues, and not
-	// allowed for other patterns.
+	// Stream is the JetStream stream that holds the messages. It is required for /topic-store/ destinations, optional
+	// for /queue/ destinations, and not allowed for others.
 	Stream string
-	// Consumer is a durable consumer of Stream that all subscribers share. It is not allowed if Destination is a
-	// prefix.
+	// Consumer is a durable consumer of Stream that all subscribers share. It is not allowed if Destination ends with a
+	// slash.
 	Consumer string
 }
 
@@ -41,7 +42,8 @@ func (b *parsedBinding) matches(p Pattern, channel string) bool {
 	return ok && rest == ""
 }
 
-// applyBinding applies the most specific matching binding to route and reports whether there was one.
+// applyBinding finds the most specific binding that matches route, and sets the route's Binding and Subject from it. It
+// reports whether any binding matched.
 func (r *Router) applyBinding(route *Route) bool {
 	var bestMatch *parsedBinding
 	for i := range r.bindings {
@@ -112,7 +114,8 @@ func (r *Router) parseBinding(b Binding) (parsedBinding, error) {
 	return parsed, parsed.validate(r)
 }
 
-// validate returns an error if the binding's fields are incomplete or do not fit its pattern.
+// validate returns an error if the binding lacks a required field, or sets a field that its kind of destination does
+// not support.
 func (b *parsedBinding) validate(r *Router) error {
 	usesStream := b.pattern == Store || b.pattern == Queues
 	switch {

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// checkCharacters rejects characters that are not allowed in destinations or subjects. They include all delimiters of
-// the NATS protocol except the space.
+// checkCharacters rejects control characters, invalid UTF-8 and U+FFFD, which are not allowed in destinations or
+// subjects. This also rejects tab, CR and LF, which are delimiters in the NATS protocol. Spaces are accepted.
 func checkCharacters(s string) error {
 	for i := 0; i < len(s); i++ {
 		c := s[i]
@@ -31,8 +31,8 @@ func checkRunes(s string) error {
 		case c < ' ' || c >= 0x7f && c < 0xa0: // These are the Unicode control characters: C0, DEL and C1.
 			return controlCharError(c)
 		case c == utf8.RuneError:
-			// U+FFFD is rejected because JetStream, when it restarts, takes a stored subject with this character as a
-			// sign of a corrupt index.
+			// The replacement character U+FFFD must not be stored in a subject. JetStream would find it after a restart
+			// and conclude that its index is corrupt.
 			return errReplacementChar
 		}
 	}

@@ -6,29 +6,30 @@ import (
 	"strings"
 )
 
-// maxPrefixLength is the maximum length of a subject prefix in bytes. Together with maxDestinationLength, it keeps
-// subjects within the 1,024 bytes that are safe on a NATS control line.
+// maxPrefixLength is the maximum length of a subject prefix in bytes. A channel adds at most maxDestinationLength bytes
+// to the prefix. The sum is 1,024 bytes, which safely fits in a line of the NATS protocol.
 const maxPrefixLength = 512
 
 // Config configures a [Router]. Start from [DefaultConfig], because [New] rejects the zero value.
 type Config struct {
-	// BareNames selects the pattern for a destination without a slash: "queues" (the default), "events", "store", or
-	// "none" to reject such destinations.
+	// BareNames selects how to treat a destination without a slash, such as "orders". The values are "queues" (the
+	// default), "events" for a topic, "store" for a stored topic, and "none" to reject the destination.
 	BareNames string
-	// DefaultPattern selects the pattern for a destination with an unknown prefix: "events" (the default), "queues",
-	// "store", or "none" to reject such destinations.
+	// DefaultPattern selects how to treat a destination with an unknown prefix, such as "/foo/bar". The values are
+	// "events" for a topic (the default), "queues", "store" for a stored topic, and "none" to reject the destination.
 	DefaultPattern string
-	// Subjects holds the NATS subject prefix of each pattern.
+	// Subjects holds the NATS subject prefix for each kind of destination.
 	Subjects Subjects
 
 	Bindings []Binding // Bindings map destinations to existing NATS subjects and streams.
 }
 
-// Subjects holds the NATS subject prefix of each pattern. A subject consists of the prefix, which ends with a dot, and
-// the channel. A prefix must not start with another prefix, "stomp.user.", "$" or "_".
+// Subjects holds the NATS subject prefix for each kind of destination. A prefix ends with a dot, and the channel is
+// appended to it to form the subject. A prefix must not start with another prefix, "stomp.user.", "$" or "_".
 //
-// Only Topic may be empty. In that case a topic channel must not start with "$" or "_", and its first token must not be
-// "stomp" or the first token of another prefix.
+// Only Topic may be empty. Topics could then collide with other subjects, so some topic channels are rejected. These
+// are the channels that start with "$" or "_", and those whose first token is "stomp" or the first token of another
+// prefix.
 type Subjects struct {
 	Topic   string // Topic is the NATS subject prefix for /topic/ destinations; default empty.
 	Store   string // Store is the NATS subject prefix for /topic-store/ destinations; default "stomp.store.".
@@ -51,7 +52,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// prefixSetting is the subject prefix of one pattern, together with its configuration key.
+// prefixSetting is the NATS subject prefix for one kind of destination, together with its configuration key.
 type prefixSetting struct {
 	pattern Pattern
 	key     string
@@ -101,9 +102,9 @@ func (c Config) validate() error {
 // destination is rejected.
 var patternBySetting = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
 
-// prefixesOverlap reports whether a subject could start with both prefixes. The empty prefix, which only topics can
-// have, never counts as overlapping. With an empty topic prefix, the parser rejects topics that would collide with
-// another prefix.
+// prefixesOverlap reports whether one subject prefix starts with the other, so that a subject could belong to both. It
+// returns false if either is empty. Only the topic prefix can be empty, and Parse then rejects the individual topics
+// that would collide.
 func prefixesOverlap(a, b string) bool {
 	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }

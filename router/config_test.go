@@ -10,7 +10,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// quoteLikeError quotes s as an Error does, with colons, backslashes and unprintable characters replaced by "?".
+// quoteLikeError quotes s in the same way as the text of a router.Error. Colons, backslashes and unprintable characters
+// are replaced by "?".
 func quoteLikeError(s string) string {
 	q := goEscapePattern.ReplaceAllString(strconv.Quote(s), "?")
 	return strings.NewReplacer(":", "?", "\ufffd", "?").Replace(q)
@@ -100,8 +101,9 @@ func TestConfigReportsAllErrors(t *testing.T) {
 	}
 }
 
-// TestReservedFollowsSubjects checks that the reserved tokens follow the configured subject prefixes. "stomp" is always
-// reserved, because the subjects of users and exchanges start with it.
+// TestReservedFollowsSubjects configures custom subject prefixes and checks that a topic cannot start with the first
+// token of any of them. The token "stomp" must stay reserved too, because the subjects of users and exchanges always
+// start with it.
 func TestReservedFollowsSubjects(t *testing.T) {
 	customRouter := newRouter(t, func(c *router.Config) {
 		c.Subjects = router.Subjects{Store: "keep.", Queue: "jobs.q.", Command: "jobs.c.", Query: "ask."}
@@ -124,7 +126,8 @@ func TestReservedFollowsSubjects(t *testing.T) {
 		checkParseError(t, err, quoteLikeError(destination), wantReason)
 	}
 
-	// With a topic prefix, no topic channel is reserved, even if the prefix starts with "stomp".
+	// If topics have their own subject prefix, they cannot collide with other subjects, so no topic name is reserved.
+	// That holds even if the prefix starts with "stomp".
 	for _, prefix := range []string{"app.", "stomp.topic."} {
 		r := newRouter(t, func(c *router.Config) { c.Subjects.Topic = prefix })
 		for channel, hasWildcard := range map[string]bool{"stomp.queue.a": false, "$JS.API": false, "_INBOX.a": false, ">": true, "*.a": true} {

@@ -25,7 +25,7 @@ func (e *Error) Error() string { return e.Text }
 // Unwrap returns ErrDestination.
 func (e *Error) Unwrap() error { return ErrDestination }
 
-// maxQuotedLength is the number of bytes that an Error quotes from a destination that is too long.
+// maxQuotedLength is the length in bytes to which an overlong destination is truncated in an error message.
 const maxQuotedLength = 64
 
 func newError(destination string, reason error) *Error {
@@ -44,8 +44,9 @@ func quoteDestination(destination string) string {
 	return quote(destination[:end]) + "..."
 }
 
-// quote returns text in quotes, with unprintable characters replaced by "?". It also replaces colons and backslashes,
-// because many clients would display them in the escaped form that they have in the header of an ERROR frame.
+// quote returns text in quotes, with unprintable characters, colons and backslashes replaced by "?". Colons and
+// backslashes would be escaped in the header of an ERROR frame, and many clients display that header without unescaping
+// it.
 func quote(text string) string {
 	return `"` + strings.Map(func(r rune) rune {
 		if r == ':' || r == '\\' || r == utf8.RuneError || !strconv.IsPrint(r) {

@@ -2,9 +2,9 @@ package router
 
 import "strings"
 
-// RabbitMQ-style destinations have the form /exchange/<name>/<key>. Each exchange has its own namespace within the
-// Events pattern, which /topic/ destinations cannot reach. The subject of such a channel does not get the topic prefix.
-// The exception is amq.topic, which is an alias of /topic/.
+// RabbitMQ-style destinations have the form /exchange/<name>/<key>. They are routed like topics, but on separate NATS
+// subjects of the form stomp.exchange.<name>.<key>. The configured subject prefix for topics is not added. The exchange
+// amq.topic is an exception: /exchange/amq.topic/ is an alias of /topic/.
 const (
 	exchangePath          = "exchange/"
 	topicExchangePath     = "exchange/amq.topic/"
@@ -42,9 +42,10 @@ func (r *Router) exchangeRoute(channel, filter string, wildcard bool) Route {
 	return route
 }
 
-// splitKeyPattern handles an AMQP key pattern with a "#" before its end, which NATS cannot express. natsKey is the
-// pattern up to and including the first "#", and is used to subscribe. filter is the whole pattern with dots, and must
-// be applied to the received messages.
+// splitKeyPattern converts an AMQP key pattern such as "a.#.b" into a NATS subscription and a filter. NATS allows a
+// multi-token wildcard only at the end, so it cannot express such a pattern directly. natsKey is the part to subscribe
+// to, which ends at the first "#" ("a.#"). filter is the whole pattern with dots, and the caller must apply it to the
+// received messages.
 //
 // If NATS can express the pattern, splitKeyPattern returns key and an empty filter.
 func splitKeyPattern(key string) (natsKey, filter string) {
@@ -60,7 +61,8 @@ func splitKeyPattern(key string) (natsKey, filter string) {
 // more tokens. The running time is at most proportional to the product of the two lengths.
 func MatchesKey(pattern, key string) bool {
 	patternTokens, keyTokens := strings.Split(pattern, "."), strings.Split(key, ".")
-	// These positions are where matching resumes after a mismatch: just after the most recent "#" in the pattern.
+	// These variables record the positions just after the most recent "#" in the pattern. After a mismatch, matching
+	// backtracks to them. retryPatternPos is -1 until a "#" is seen.
 	retryPatternPos, retryKeyPos := -1, 0
 	patternPos, keyPos := 0, 0
 	for keyPos < len(keyTokens) {
@@ -95,8 +97,9 @@ func ExchangeOf(route Route) (name, key string, ok bool) {
 	return name, key, ok
 }
 
-// exchangeDestination implements DeliveryDestination for an exchange route. It returns false if the routing key does
-// not match the route's filter.
+// exchangeDestination returns the destination header for a message that a subscription to an exchange received on
+// subject. It returns false if the message's routing key does not match the route's filter, or cannot be written as a
+// destination.
 func exchangeDestination(route Route, subject string) (string, bool) {
 	name, key, ok := ExchangeOf(Route{Pattern: Events, Channel: unescapeSpaces(subject)})
 	if !ok || route.Filter != "" && !MatchesKey(route.Filter, key) {

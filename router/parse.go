@@ -5,13 +5,14 @@ import (
 	"strings"
 )
 
-// Limits on a destination. They are stricter than those of NATS, to keep policies, logs and control lines short.
+// Limits on a destination. They are stricter than those of NATS, to keep lines short in policies, logs and the NATS
+// protocol.
 const (
 	maxDestinationLength = 512 // In bytes.
 	maxTokens            = 32  // The maximum number of tokens in a channel.
 
-	stackBufferSize  = 128   // Names of up to this many bytes are assembled on the stack.
-	maxSubjectLength = 1_024 // In bytes. A subject can only exceed this limit if escaping lengthens it.
+	stackBufferSize  = 128   // The size in bytes of the stack buffers in which names are built.
+	maxSubjectLength = 1_024 // In bytes. A subject can reach this length because each space is escaped as "%20".
 )
 
 // Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrDestination].
@@ -22,8 +23,8 @@ func (r *Router) Parse(destination string, use Use) (route Route, err error) {
 	return route, nil
 }
 
-// parse implements Parse. It fills in route through a pointer, because returning a Route from each step would account
-// for a fifth of the running time.
+// parse implements Parse. It fills in route through a pointer for speed. Copying a Route out of each helper function
+// would take a fifth of the parsing time.
 func (r *Router) parse(route *Route, destination string, use Use) error {
 	if len(destination) > maxDestinationLength {
 		return fmt.Errorf("it has %d octets, the limit is %d", len(destination), maxDestinationLength)
@@ -63,8 +64,8 @@ func (r *Router) parse(route *Route, destination string, use Use) error {
 	return r.parseChannel(route, pattern, path, use)
 }
 
-// checkUnsupported rejects destination syntax that only other brokers support. Treating such a destination as a channel
-// of the default pattern would silently lose messages.
+// checkUnsupported rejects destination syntax that only other brokers support. Without this check, such a destination
+// would be accepted as an ordinary name, and its messages would silently miss the intended recipients.
 func checkUnsupported(path string) error {
 	if strings.IndexByte(path, ',') >= 0 {
 		return errComposite
@@ -130,8 +131,9 @@ func patternForPrefix(segment string) Pattern {
 	return 0
 }
 
-// UsesDefaultPattern reports whether destination gets its pattern from Config.DefaultPattern because its first segment
-// is not a known prefix, which may be a typo. Parse must have accepted the destination.
+// UsesDefaultPattern reports whether destination starts with an unknown prefix, such as the typo "/topik/".
+// Config.DefaultPattern decides how such a destination is treated. Call it only for a destination that Parse has
+// accepted.
 func (r *Router) UsesDefaultPattern(destination string) bool {
 	destination = strings.Trim(destination, " ")
 	first, _, hasSlash := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
@@ -151,8 +153,8 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 	return err
 }
 
-// normalizeChannel validates the tokens of path and returns prefix followed by the tokens joined with dots. Wildcards
-// are converted to NATS syntax, and wildcard reports whether there were any.
+// normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It converts wildcards to
+// NATS syntax, and the result wildcard reports whether there were any.
 func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, wildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
 	// The prefix and the channel are built as one string, so that Route.Subject and Route.Channel share one allocation.
@@ -186,7 +188,8 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 	return string(b), wildcard, nil
 }
 
-// fillRoute fills in route. subject is the pattern's subject prefix followed by the unescaped channel.
+// fillRoute sets all fields of route. subject must be the NATS subject prefix for pattern followed by the channel,
+// whose spaces are not yet escaped.
 func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildcard bool) error {
 	prefix := r.subjectPrefixes[pattern]
 	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: wildcard}
@@ -210,9 +213,10 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildca
 	return nil
 }
 
-// ParentRoute returns the route for "a" if route is for "a.>". In NATS, ">" needs at least one token, so matching "a"
-// as well takes a second subscription. ParentRoute returns false if route does not end in ">" or has no valid parent,
-// as for ">" alone.
+// ParentRoute returns the route for "a", given the route for "a.>". The NATS wildcard ">" needs at least one token, so
+// "a.>" does not match "a". A subscriber that wants both needs a second NATS subscription, on the parent route.
+//
+// ParentRoute returns false if route does not end in ">" or has no valid parent. For example, ">" alone has no parent.
 func (r *Router) ParentRoute(route Route) (Route, bool) {
 	channel, ok := strings.CutSuffix(route.Channel, ".>")
 	if !ok {
@@ -220,7 +224,8 @@ func (r *Router) ParentRoute(route Route) (Route, bool) {
 	}
 	wildcard := strings.Contains("."+channel+".", ".*.")
 	if rest, isExchange := strings.CutPrefix(channel, exchangeChannelPrefix); isExchange && route.Pattern == Events {
-		// The parent route is only valid if a routing key remains after the exchange name.
+		// For an exchange, the parent must still have a routing key after the exchange name. A route with a Filter has
+		// no parent, because its key pattern does not end at the wildcard.
 		return r.exchangeRoute(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".")
 	}
 	var parent Route

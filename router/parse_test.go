@@ -85,7 +85,8 @@ func TestPatterns(t *testing.T) {
 		{"topic/a", send, router.Route{Pattern: router.Events, Channel: "a", Subject: "a"}},
 		{"queue/a", send, router.Route{Pattern: router.Queues, Channel: "a", Subject: "stomp.queue.a"}},
 
-		// Characters without a meaning in the grammar are literal. There is no decoding, case folding or normalization.
+		// Characters that have no special meaning are kept as they are. The parser does not percent-decode them, change
+		// their case or normalize Unicode.
 		{"/topic/a%2Fb", send, router.Route{Pattern: router.Events, Channel: "a%2Fb", Subject: "a%2Fb"}},
 		{"/topic/%2e%2e/a", send, router.Route{Pattern: router.Events, Channel: "%2e%2e.a", Subject: "%2e%2e.a"}},
 		{"/topic/A", send, router.Route{Pattern: router.Events, Channel: "A", Subject: "A"}},
@@ -97,7 +98,7 @@ func TestPatterns(t *testing.T) {
 		{"/topic/\u2215a", send, router.Route{Pattern: router.Events, Channel: "\u2215a", Subject: "\u2215a"}},
 		{"/queue/errors-user8f1d-x_y:z;=@+~!&()[]{}|^'`\"\\", send, router.Route{Pattern: router.Queues, Channel: "errors-user8f1d-x_y:z;=@+~!&()[]{}|^'`\"\\", Subject: "stomp.queue.errors-user8f1d-x_y:z;=@+~!&()[]{}|^'`\"\\"}},
 
-		// An unknown first segment is part of the channel. Prefixes are case-sensitive and must match exactly.
+		// Prefixes are case-sensitive and must match exactly. An unknown prefix becomes the first token of the channel.
 		{"/foo/bar", send, router.Route{Pattern: router.Events, Channel: "foo.bar", Subject: "foo.bar"}},
 		{"/TOPIC/a", send, router.Route{Pattern: router.Events, Channel: "TOPIC.a", Subject: "TOPIC.a"}},
 		{"/Queue/a", send, router.Route{Pattern: router.Events, Channel: "Queue.a", Subject: "Queue.a"}},
@@ -125,7 +126,8 @@ func TestPatterns(t *testing.T) {
 		{"/queue/Consumer/a", send, router.Route{Pattern: router.Queues, Channel: "Consumer.a", Subject: "stomp.queue.Consumer.a"}},
 		{"/topic/VirtualTopic.a", send, router.Route{Pattern: router.Events, Channel: "VirtualTopic.a", Subject: "VirtualTopic.a"}},
 
-		// Reserved words are only reserved as the first token of a topic channel.
+		// Names such as "stomp", "$b" and "_c" are reserved only as the first token of a topic. They are valid
+		// elsewhere.
 		{"/topic/a/stomp/$b/_c", send, router.Route{Pattern: router.Events, Channel: "a.stomp.$b._c", Subject: "a.stomp.$b._c"}},
 		{"/topic/Stomp/a", send, router.Route{Pattern: router.Events, Channel: "Stomp.a", Subject: "Stomp.a"}},
 		{"/topic/stomper", send, router.Route{Pattern: router.Events, Channel: "stomper", Subject: "stomper"}},
@@ -133,7 +135,7 @@ func TestPatterns(t *testing.T) {
 		{"/queue/$JS/_a", send, router.Route{Pattern: router.Queues, Channel: "$JS._a", Subject: "stomp.queue.$JS._a"}},
 		{"/topic-store/_a", send, router.Route{Pattern: router.Store, Channel: "_a", Subject: "stomp.store._a"}},
 
-		// RabbitMQ exchanges, as used by Spring applications.
+		// These cases use RabbitMQ's exchange destinations, as Spring applications do.
 		{"/exchange/amq.topic/a.b", send, router.Route{Pattern: router.Events, Channel: "a.b", Subject: "a.b"}},
 		{"/exchange/amq.topic/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.>", Subject: "a.*.>", Wildcard: hasWildcard}},
 		{"/exchange/amq.direct/a.b", send, directExchangeRoute("a.b", "a.b")},
@@ -143,7 +145,7 @@ func TestPatterns(t *testing.T) {
 		{"/exchange/logs/a.#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.>", Subject: "stomp.exchange.logs.a.>", Filter: "a.#.b", Wildcard: hasWildcard}},
 		{"/exchange/logs/#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.>", Subject: "stomp.exchange.logs.>", Filter: "#.b", Wildcard: hasWildcard}},
 
-		// Spaces, and text that looks like an escaped space.
+		// These cases contain spaces, or text such as "%20" that looks like an escaped space.
 		{"/topic/a b", send, router.Route{Pattern: router.Events, Channel: "a b", Subject: "a%20b"}},
 		{"/queue/user bob  lee/x", send, router.Route{Pattern: router.Queues, Channel: "user bob  lee.x", Subject: "stomp.queue.user%20bob%20%20lee.x"}},
 		{"  /topic/a ", subscribe, router.Route{Pattern: router.Events, Channel: "a", Subject: "a"}},
@@ -373,11 +375,13 @@ func TestLengths(t *testing.T) {
 	_, err := r.Parse(atLimit+"a", send)
 	checkParseError(t, err, `"/topic/`+strings.Repeat("a", 57)+`"...`, "it has 513 octets, the limit is 512")
 
-	// The limit counts bytes, not characters, and the quoted part is truncated at a character boundary.
+	// The length limit counts bytes, not characters. The error quotes the start of the destination and must not cut a
+	// character in half.
 	_, err = r.Parse("/topic/"+strings.Repeat("\u20ac", 169), send)
 	checkParseError(t, err, `"/topic/`+strings.Repeat("\u20ac", 19)+`"...`, "it has 514 octets, the limit is 512")
 
-	// Truncating the destination for the error message must also work if it consists only of UTF-8 continuation bytes.
+	// The error message truncates a long destination at a character boundary. This destination has no such boundary,
+	// because it consists only of UTF-8 continuation bytes.
 	_, err = r.Parse(strings.Repeat("\xbf", 600), send)
 	checkParseError(t, err, `"`+strings.Repeat("?", 60)+`"...`, "it has 600 octets, the limit is 512")
 
@@ -404,8 +408,8 @@ func TestParentRoute(t *testing.T) {
 		{"/topic/*/#", "/topic/*"},
 		{"/topic/*/a/#", "/topic/*/a"},
 		{"/store/a/>", "/topic-store/a"},
-		{"/topic/x/>", "/topic/x"},               // Both the parent and its children have a binding.
-		{"/topic/my plant/#", "/topic/my plant"}, // Only the children have a binding.
+		{"/topic/x/>", "/topic/x"},               // The test router has bindings for /topic/x and below it.
+		{"/topic/my plant/#", "/topic/my plant"}, // The test router has a binding only below /topic/my plant.
 		{"/topic/n/>", "/topic/n"},
 		{"/topic/n/a/>", "/topic/n/a"},
 		{"/topic-store/z/>", "/topic-store/z"},

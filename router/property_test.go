@@ -23,7 +23,7 @@ func subjectPrefixes(c router.Config) map[router.Pattern]string {
 
 var escapedSpacePattern = regexp.MustCompile("%((?:25)*20)")
 
-// referenceEscape returns channel as it appears in a subject.
+// referenceEscape escapes the spaces in channel for use in a NATS subject, independently of the code under test.
 func referenceEscape(channel string) string {
 	return strings.ReplaceAll(escapedSpacePattern.ReplaceAllString(channel, "%25$1"), " ", "%20")
 }
@@ -48,7 +48,7 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 	path := strings.Trim(destination, " /")
 	isExchange := strings.HasPrefix(path, "exchange/") && !strings.HasPrefix(path, "exchange/amq.topic/")
 	if isExchange {
-		prefix = "" // Exchanges do not use the topic prefix.
+		prefix = "" // The subject of an exchange does not start with the subject prefix for topics.
 	}
 	switch {
 	case hasSubject && route.Subject != prefix+referenceEscape(route.Channel):
@@ -91,8 +91,8 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		if !strings.HasPrefix(route.Channel, "stomp.exchange.") || isDirect != strings.HasPrefix(route.Channel, "stomp.exchange.amq%2Edirect.") || isDirect && hasWildcard {
 			fail("a separate namespace for the exchange, without wildcards for amq.direct")
 		}
-		// Exchange routes need no round-trip check, because their MESSAGE frames repeat the destination as the
-		// subscriber wrote it.
+		// Skip checkRoundTrip for exchanges. Their MESSAGE frames repeat the destination as the subscriber wrote it,
+		// instead of deriving it from the NATS subject.
 		return route, true
 	}
 	if route.Pattern == router.Events && r.IsReserved(route.Subject) {
@@ -118,7 +118,8 @@ func checkRejection(t *testing.T, destination string, route router.Route, err er
 	}
 }
 
-// checkRoundTrip checks that the destination of a delivered message parses back to the route that it was sent to.
+// checkRoundTrip converts the route's NATS subject to a destination, as for a MESSAGE frame. It checks that parsing
+// this destination gives the same route again.
 func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 	t.Helper()
 	destination, ok := r.Destination(route.Pattern, route.Subject, false)
@@ -126,8 +127,8 @@ func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 		t.Fatalf("Destination(%v, %q): got none, want one for every parsed subject", route.Pattern, route.Subject)
 	}
 	if len(destination) > 512 {
-		// The sender used a short alias of the prefix. With the primary prefix the destination is too long to be parsed
-		// again.
+		// The destination can grow, because an alias such as /store/ is converted back to the longer /topic-store/. It
+		// may then exceed the length limit of Parse, so the round trip cannot be checked.
 		return
 	}
 	if reparsed, err := r.Parse(destination, router.Send); err != nil || reparsed != route {
@@ -135,15 +136,16 @@ func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 	}
 }
 
-// shortPrefixConfig returns a configuration whose subject prefixes can be spelled with a small alphabet.
+// shortPrefixConfig returns a configuration with very short NATS subject prefixes. Short generated destinations can
+// then spell those prefixes, which tests for collisions.
 func shortPrefixConfig(defaultPattern, topicPrefix string) router.Config {
 	return router.Config{BareNames: defaultPattern, DefaultPattern: defaultPattern, Subjects: router.Subjects{
 		Topic: topicPrefix, Store: "s.", Queue: "q.a.", Command: "q.c.", Query: "y.",
 	}}
 }
 
-// TestExhaustive parses every short path over a small alphabet with every prefix. It checks the invariants of
-// checkParse, and that routes that differ in pattern or channel never share a subject.
+// TestExhaustive uses checkParse on every short path that can be built from a few characters, with every destination
+// prefix. It also checks that two different routes never have the same NATS subject.
 func TestExhaustive(t *testing.T) {
 	const alphabet = "aqs./*>#$"
 	prefixes := []string{"", "/", "/topic/", "/events/", "/topic-store/", "/store/", "/queue/", "/queues/", "/command/", "/query/", "/reply/", "/temp-queue/", "/temp-topic/", "/exchange/amq.direct/", "/exchange/x/", "/user/"}
@@ -192,8 +194,9 @@ func TestExhaustive(t *testing.T) {
 	}
 }
 
-// TestSpaceEscaping enumerates short strings of the characters involved in escaping spaces. It checks that each subject
-// belongs to at most one channel, and that its destination parses back to the same subject.
+// TestSpaceEscaping parses every short channel built from spaces, the characters of "%2520", a letter and dots. It
+// checks that two channels never have the same NATS subject. It also checks that each subject survives a conversion to
+// a destination and back.
 func TestSpaceEscaping(t *testing.T) {
 	c := router.DefaultConfig()
 	r := newRouter(t, nil)
@@ -225,8 +228,8 @@ func TestSpaceEscaping(t *testing.T) {
 	}
 }
 
-// TestSeparators checks with random channels that the route depends neither on the choice of dots or slashes nor on the
-// prefix alias.
+// TestSeparators checks that equivalent spellings of a random destination give the same route. The spellings differ in
+// whether they use dots or slashes, and in the alias that they use for the prefix.
 func TestSeparators(t *testing.T) {
 	c := router.DefaultConfig()
 	r := newRouter(t, nil)
@@ -275,8 +278,8 @@ func TestSeparators(t *testing.T) {
 	}
 }
 
-// FuzzParse checks the invariants of checkParse for any input, and that the destination of a native subject never names
-// a different channel.
+// FuzzParse uses checkParse on arbitrary input. It also treats the input as a subject that a NATS client published to.
+// The destination derived from that subject must not parse to a different subject.
 func FuzzParse(f *testing.F) {
 	for _, destination := range []string{
 		"/topic/a/b", "/events/a.b", "/topic-store/>", "/store/*/#", "/queue/a", "/command/x", "/query/x", "/reply/r", "/temp-queue/x",

@@ -24,8 +24,8 @@ const (
 	patternEnd
 )
 
-// patternNames holds two names for each pattern: the resource name that policies use, and the destination prefix that
-// MESSAGE frames use. That prefix is called the primary prefix, as opposed to its aliases.
+// patternNames holds two names for each pattern. resource is its name in authorization policies. prefix is its primary
+// destination prefix, which MESSAGE frames use even if the client used an alias such as /events/.
 var patternNames = [patternEnd]struct{ resource, prefix string }{
 	Events:    {"events", "/topic/"},
 	Store:     {"events_store", "/topic-store/"},
@@ -46,7 +46,7 @@ func (p Pattern) String() string {
 	return patternNames[p].resource
 }
 
-// allowsWildcards reports whether a subscription to this pattern may contain wildcards.
+// allowsWildcards reports whether subscriptions to this kind of destination may contain wildcards.
 func (p Pattern) allowsWildcards() bool { return p == Events || p == Store || p == User }
 
 // Use identifies the command for which a destination is parsed.
@@ -67,23 +67,26 @@ type Route struct {
 	Channel  string
 	Subject  string // Subject is the NATS subject; empty for Reply, TempQueue, TempTopic and User.
 	Wildcard bool   // Wildcard reports whether the channel has a "*" or ">" token. It is false for Send.
-	// LeadingWildcard reports whether the subject starts with a wildcard and thus also matches reserved subjects.
+	// LeadingWildcard reports whether Subject starts with a wildcard. Such a subject also matches internal NATS
+	// subjects, which a subscriber must not see; see [Router.IsReserved].
 	LeadingWildcard bool
 
-	// Filter, if not empty, is a pattern that the routing keys of an exchange must also match. See [MatchesKey].
+	// Filter is set for a subscription to an exchange if NATS cannot express its key pattern, such as "a.#.b". Subject
+	// then matches too many messages, and only those whose routing key matches Filter are delivered. See [MatchesKey].
 	Filter string
 
-	// Binding is the binding that set Subject, or nil. A binding to a stream may leave Subject empty. The binding must
-	// not be modified.
+	// Binding is the configured mapping to an existing NATS subject or stream that applies to this route, or nil. If it
+	// names only a stream, Subject is empty. The binding must not be modified.
 	Binding *Binding
 }
 
-// Prefix returns the primary prefix of the route, such as "/topic/", even if the destination used an alias.
+// Prefix returns the standard destination prefix of the route. For example, it returns "/topic/" even if the
+// destination used the alias "/events/".
 func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
 
-// EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards: the
-// primary prefix, followed by the channel as the subscriber spelled it. original is the destination that r was parsed
-// from.
+// EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards. original
+// is the destination that r was parsed from. The result keeps the subscriber's spelling of the channel, but replaces a
+// prefix alias such as /events/ with the standard prefix.
 func (r Route) EchoDestination(original string) string {
 	original = strings.TrimPrefix(strings.Trim(original, " "), "/")
 	if key, ok := strings.CutPrefix(original, topicExchangePath); ok {
@@ -98,8 +101,8 @@ func (r Route) EchoDestination(original string) string {
 	return r.Prefix() + original
 }
 
-// UsesDots reports whether original, the destination that r was parsed from, separates the tokens of its channel with
-// dots and not with slashes.
+// UsesDots reports whether a destination separates its tokens with dots (/topic/a.b) rather than slashes (/topic/a/b).
+// original is the destination that r was parsed from.
 func (r Route) UsesDots(original string) bool {
 	channel := r.EchoDestination(original)[len(r.Prefix()):]
 	return strings.IndexByte(channel, '.') >= 0 && strings.IndexByte(channel, '/') < 0
@@ -107,10 +110,10 @@ func (r Route) UsesDots(original string) bool {
 
 // Router parses destinations. It is immutable and safe for concurrent use.
 type Router struct {
-	subjectPrefixes [patternEnd]string // The subject prefix of each pattern.
-	reservedTokens  []string           // First tokens that topics must not use if their subject prefix is empty.
-	barePattern     Pattern            // The pattern of destinations without a slash; 0 rejects them.
-	defaultPattern  Pattern            // The pattern of destinations with an unknown prefix; 0 rejects them.
+	subjectPrefixes [patternEnd]string // The NATS subject prefix for each kind of destination.
+	reservedTokens  []string           // Tokens that a topic must not start with, unless topics have a subject prefix.
+	barePattern     Pattern            // The pattern for destinations without a slash, or 0 to reject them.
+	defaultPattern  Pattern            // The pattern for destinations with an unknown prefix, or 0 to reject them.
 	bindings        []parsedBinding
 }
 

@@ -4,7 +4,7 @@ import "strings"
 
 // A NATS subject cannot contain a space, so a space in a channel is encoded as "%20". To keep the encoding reversible,
 // a literal "%20" is encoded as "%2520", a literal "%2520" as "%252520", and so on. Other percent signs are unchanged.
-// A native client therefore writes "%20" to address a space.
+// For example, a NATS client publishes to the subject "a%20b" to reach the destination "/topic/a b".
 
 // escapeSpaces returns channel as it appears in a NATS subject. It does not allocate unless channel contains a space or
 // a percent sign.

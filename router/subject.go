@@ -6,10 +6,13 @@ import (
 	"strings"
 )
 
-// IsReserved reports whether subject belongs to NATS, to natstomp or to a pattern other than Events. Subjects that
-// start with "$" or "_" are reserved. So are subjects that share their first token with another pattern's subject
-// prefix ("stomp" by default). A subscription with Route.LeadingWildcard must drop messages on reserved subjects before
-// any other processing. IsReserved does not allocate.
+// IsReserved reports whether subject is off limits to topics, because NATS, natstomp or another kind of destination
+// uses it. Two groups of subjects are reserved:
+//   - Subjects that start with "$" or "_".
+//   - Subjects with the same first token as the subject prefix of another kind of destination ("stomp" by default).
+//
+// A subscription with Route.LeadingWildcard also receives messages on reserved subjects, and must drop them before any
+// other processing. IsReserved does not allocate.
 func (r *Router) IsReserved(subject string) bool {
 	if topicPrefix := r.subjectPrefixes[Events]; topicPrefix != "" && strings.HasPrefix(subject, topicPrefix) {
 		return false
@@ -29,17 +32,18 @@ func (r *Router) checkReserved(subject string) error {
 	return fmt.Errorf("topic channels with the first token %s are reserved (setting destinations.subjects)", quote(first))
 }
 
-// Destination returns the destination header for a MESSAGE received on subject. It consists of the primary prefix of p,
-// such as "/topic/", and the tokens of the channel. The tokens are joined with dots if useDots is true and with slashes
-// otherwise.
+// Destination converts the NATS subject of a received message to the destination header of a MESSAGE frame. The result
+// is the destination prefix for p, such as "/topic/", followed by the tokens of the channel. The tokens are joined with
+// dots if useDots is true and with slashes otherwise.
 //
-// It returns false if p has no subject prefix, if subject does not start with that prefix, or if the channel cannot be
-// written as a destination. The last case arises when a native publisher uses forbidden characters, more than 512
-// bytes, or a slash inside a token, which would name a different channel.
+// Destination returns false in these cases:
+//   - p is Reply, TempQueue, TempTopic or User, or subject does not start with the subject prefix of p.
+//   - The channel has forbidden characters or more than 512 bytes. Only a NATS client can publish to such a subject.
+//   - A token contains a slash, so that the destination would name a different channel.
 //
-// Destination succeeds for every route that Parse accepts for a SEND. The result can have up to 525 bytes if the sender
-// used a shorter prefix. Destination also succeeds for some native subjects that Parse would reject, such as those with
-// a comma.
+// Destination succeeds for every route that Parse accepts for a SEND. The result can exceed the 512-byte limit of Parse
+// by up to 13 bytes, if the sender used a shorter prefix. Destination also succeeds for some subjects that only a NATS
+// client can publish to, such as those with a comma.
 func (r *Router) Destination(p Pattern, subject string, useDots bool) (string, bool) {
 	if p < Events || p > Queries {
 		return "", false
@@ -51,15 +55,16 @@ func (r *Router) Destination(p Pattern, subject string, useDots bool) (string, b
 	return formatDestination(p, channel, useDots)
 }
 
-// Channel returns the channel for subject, which may contain wildcards. It returns false if subject does not start with
-// the subject prefix of p or contains a space.
+// Channel converts a NATS subject, which may contain wildcards, to a channel by removing the subject prefix of p and
+// unescaping spaces. It returns false if subject does not start with that prefix or contains a literal space.
 func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 	tokens, ok := strings.CutPrefix(subject, r.subjectPrefixes[p])
 	return unescapeSpaces(tokens), ok && strings.IndexByte(tokens, ' ') < 0
 }
 
-// DeliveryDestination is like [Router.Destination], for a message received by a wildcard subscription to route. It also
-// handles user destinations, exchanges and prefix bindings.
+// DeliveryDestination returns the destination header for a message that a wildcard subscription to route received on
+// subject. Unlike [Router.Destination], it also handles /user/ destinations, exchanges, and routes whose subject comes
+// from a [Binding].
 func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) (string, bool) {
 	if route.Pattern == User {
 		_, channel, ok := ParseUserSubject(subject)

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// UserRoot is the subject prefix of /user/ destinations. It is followed by the user name, as one token, and the
-// channel.
+// UserRoot is the NATS subject prefix of /user/ destinations. A complete subject has the form stomp.user.<escaped user
+// name>.<channel>.
 const UserRoot = "stomp.user."
 
 // ForUser returns a copy of a /user/ route with Subject set for the named user. If the subject is too long, it returns
@@ -19,8 +19,9 @@ func (route Route) ForUser(name string) (Route, error) {
 	return route, nil
 }
 
-// ParseUserSubject returns the user name and channel of a /user/ subject, or false for any other subject. It accepts
-// names in which a native client has escaped more or fewer bytes than [EscapeToken] does.
+// ParseUserSubject returns the user name and channel in the NATS subject of a /user/ destination. It returns false for
+// any other subject. The user name may be percent-encoded in any valid way, because a NATS client may not encode
+// exactly the same bytes as [EscapeToken].
 func ParseUserSubject(subject string) (name, channel string, ok bool) {
 	rest, ok := strings.CutPrefix(subject, UserRoot)
 	token, channel, hasChannel := strings.Cut(rest, ".")
@@ -29,7 +30,8 @@ func ParseUserSubject(subject string) (name, channel string, ok bool) {
 }
 
 // EscapeToken encodes name as a single subject token. It percent-encodes every byte except ASCII letters, digits, "-"
-// and "_". Without this, the user "ann" could receive the messages for "ann.lee".
+// and "_". An unescaped dot would split the name into two tokens, and the user "ann" could then receive the messages
+// for "ann.lee".
 func EscapeToken(name string) string {
 	allSafe := true
 	for i := range len(name) {

@@ -14,8 +14,8 @@ func Covers(pattern, narrower string) bool {
 	for {
 		token, rest, isLast := cutPattern(pattern)
 		if token == ">" {
-			// ">" needs at least one token. narrower still has one, because the loop returns as soon as narrower runs
-			// out.
+			// ">" matches one or more tokens, so it covers the rest of narrower. That rest is not empty, because the
+			// previous iteration would have returned if narrower had no more tokens.
 			return true
 		}
 		narrowToken, narrowRest, narrowIsLast := cutPattern(narrower)
@@ -52,16 +52,17 @@ func Overlap(a, b string) bool {
 	}
 }
 
-// Merge returns non-overlapping patterns that together match everything that the given patterns match. If some patterns
-// overlap only partly, the result matches additional subjects.
+// Merge combines overlapping patterns, so that no subject matches more than one pattern of the result. The result
+// matches every subject that the given patterns match. It may match more: for example, "a.*" and "*.b" are combined
+// into "*.*".
 func Merge(patterns []string) []string {
 	mergedPatterns := make([]string, 0, len(patterns))
 	for _, next := range patterns {
 		for i := 0; i < len(mergedPatterns); {
 			if Overlap(mergedPatterns[i], next) {
 				next = narrowestCoveringPattern(mergedPatterns[i], next)
-				// next now matches more subjects and may overlap with patterns that were already checked, so restart
-				// the loop.
+				// The combined pattern in next is wider than before, so it may overlap with patterns that were already
+				// checked. Restart the loop from the first pattern.
 				mergedPatterns, i = slices.Delete(mergedPatterns, i, i+1), 0
 			} else {
 				i++

@@ -116,7 +116,8 @@ func TestVirtualTopic(t *testing.T) {
 		{"/queue/Consumer.A.VirtualTopic.orders", "VirtualTopic.orders"},
 		{"/queue/Consumer/A/VirtualTopic/orders/eu", "VirtualTopic.orders.eu"},
 		{"/queue/Consumer.VirtualTopic.VirtualTopic.b", "VirtualTopic.b"},
-		{"/queue/Consumer.A.B.VirtualTopic.orders", ""}, // In ActiveMQ, the consumer name is a single token.
+		// This is an ordinary queue, because the consumer name "A.B" has two tokens.
+		{"/queue/Consumer.A.B.VirtualTopic.orders", ""},
 		{"/queue/Consumer.A.VirtualTopic", ""},
 		{"/queue/Consumer.A.VirtualTopics.b", ""},
 		{"/queue/MyConsumer.A.VirtualTopic.b", ""},

@@ -95,7 +95,8 @@ func (c *chat) allow(_ context.Context, _ *connector.Session, a authz.Action, de
 	return connector.Refuse("this chat has no " + destination)
 }
 
-// send sets the from header, so that clients cannot forge it, and delivers private messages to sender and recipient.
+// send is called for each message that a client sends. It sets the "from" header, so that clients cannot forge it. A
+// private message is delivered only to its sender and its recipient.
 func (c *chat) send(ctx context.Context, s *connector.Session, m *connector.Message) error {
 	from, to := s.User().Name, m.Headers["to"]
 	m.Headers = map[string]string{"from": from}
@@ -114,7 +115,7 @@ func (c *chat) send(ctx context.Context, s *connector.Session, m *connector.Mess
 	return connector.ErrHandled
 }
 
-// broadcastPresence publishes the users of all nodes once per second.
+// broadcastPresence publishes the list of users who are online on any node, once per second.
 func (c *chat) broadcastPresence(ctx context.Context) {
 	for ctx.Err() == nil {
 		if nodes, err := c.Presence(ctx); err == nil {

@@ -48,7 +48,8 @@ func startExample(t *testing.T) (httpAddress, stompAddress string) {
 	return m[1], m[2]
 }
 
-// subscribe logs in on c and subscribes to destination. err is the error from dialing c.
+// subscribe logs in on c and subscribes to destination. err is the error from dialing c; the test fails if it is not
+// nil.
 func subscribe(t *testing.T, c *stompclient.Conn, err error, destination string) *stompclient.Conn {
 	t.Helper()
 	if err != nil {

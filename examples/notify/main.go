@@ -143,6 +143,6 @@ func (a *app) addNote(w http.ResponseWriter, r *http.Request) {
 	if !isValid {
 		http.Error(w, "not logged in, or nobody of that name", http.StatusForbidden)
 	} else if _, err := a.PublishToUser(r.Context(), to, "/queue/notes", nil, nil); err != nil {
-		log.Print(err) // The note is stored, so the recipient sees it on the next page load.
+		log.Print(err) // Only the notification failed. The recipient sees the stored note on the next page load.
 	}
 }

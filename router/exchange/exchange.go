@@ -11,15 +11,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// MaxTargets is the maximum number of destinations that a client, or an exchange function of the host application, may
-// specify for one message.
+// MaxTargets is the maximum number of destinations that may be specified for one message. The limit applies to clients,
+// and to the functions with which a host application implements its own exchanges.
 const MaxTargets = 16
 
-// maxForwardDepth is the maximum length of a chain of exchanges that forward a message. Compile rejects cycles in the
-// configuration, but exchanges whose destinations the host application chooses can still form a cycle at run time.
+// maxForwardDepth is the maximum length of a chain of exchanges that forward a message. It stops messages that loop.
+// Compile rejects cycles in the configuration, but an exchange that the host application implements can still create
+// one at run time.
 const maxForwardDepth = 16
 
-// ErrUnbound is returned when no binding of a distribution exchange matches the routing key of a message.
+// ErrUnbound is returned when an exchange of type "distribution" has no binding that matches a message's routing key.
+// Such an exchange must forward each message to exactly one destination.
 var ErrUnbound = errors.New("no destination is bound to the routing key")
 
 // Target is one of the destinations of a message, together with its parsed route.
@@ -31,8 +33,8 @@ type Target struct {
 // Spec describes an exchange. See docs/destinations.md.
 type Spec struct {
 	Name     string
-	Type     string // direct (also when empty), topic, fanout or distribution
-	Choose   string // how a distribution picks a destination: random (also when empty) or round-robin
+	Type     string // direct (the default), topic, fanout or distribution
+	Choose   string // how a distribution exchange picks one destination: random (the default) or round-robin
 	Bindings []Binding
 	// Dynamic means that Expansion.RouteDynamic chooses the destinations of each message. All other fields except Name
 	// are then ignored.
@@ -48,9 +50,11 @@ type Binding struct {
 // Exchange is a compiled Spec.
 type Exchange struct {
 	Spec
-	keys               []string        // normalized key of each binding
-	targets            [][]Target      // destinations of each binding
-	roundRobinCounters []atomic.Uint32 // round-robin positions, indexed by the first binding that matches the routing key
+	keys    []string   // the key of each binding, as returned by normalizeKey
+	targets [][]Target // destinations of each binding
+	// roundRobinCounters holds one counter for each binding. A message is distributed with the counter of the first
+	// binding that matches its routing key.
+	roundRobinCounters []atomic.Uint32
 }
 
 // Set holds the exchanges that forward messages, by name. An exchange that is not in the set behaves like a plain
@@ -96,8 +100,8 @@ func normalizeKey(key string) string {
 	return strings.Join(tokens, ".")
 }
 
-// AcceptsSubscribers reports whether messages sent to the exchange are also delivered to subscribers of the exchange
-// itself.
+// AcceptsSubscribers reports whether clients can receive messages by subscribing to the exchange itself. Dynamic
+// exchanges and exchanges of type "distribution" only forward messages to other destinations.
 func (e *Exchange) AcceptsSubscribers() bool { return !e.Dynamic && e.Type != "distribution" }
 
 // matchingTargets returns the destinations of all bindings that match a routing key. For a distribution exchange these
@@ -118,11 +122,12 @@ type Expansion struct {
 	// Authorize is called for each destination that an exchange forwards to. It returns an error if the client may not
 	// write to the destination. It may modify the Target.
 	Authorize func(*Target) error
-	// RouteDynamic returns the destinations that a dynamic exchange chooses for the message.
+	// RouteDynamic returns the message's next destinations for an exchange that has Spec.Dynamic set.
 	RouteDynamic func(*Exchange, Target) ([]Target, error)
 	// Targets are the final destinations found so far, without duplicates.
 	Targets []Target
-	// Intermediates are the exchange destinations that only forwarded the message, without duplicates.
+	// Intermediates are the exchanges that forwarded the message but do not deliver it to subscribers of their own. The
+	// list has no duplicates.
 	Intermediates []Target
 	// depth is the length of the chain of exchanges that Add is currently following.
 	depth int
@@ -160,8 +165,8 @@ func (x *Expansion) Add(t Target) error {
 	}
 	x.depth--
 	if !e.AcceptsSubscribers() {
-		// The exchange is marked as visited only after the message has been routed through it. A cycle is then reported
-		// as an error instead of being skipped as a duplicate.
+		// Record the exchange only now, after following its destinations. Add skips destinations that are already
+		// recorded, so recording it earlier would hide a forwarding loop instead of reporting it as an error.
 		x.Intermediates = append(x.Intermediates, t)
 	}
 	return nil
@@ -190,8 +195,8 @@ func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target,
 // checkCycles returns an error if the bindings could forward a message back to a destination that it has already passed
 // through.
 func (s Set) checkCycles() error {
-	// isFinished holds the state of a depth-first search. A route maps to false while the search is still following it,
-	// so reaching that route again means that there is a cycle.
+	// isFinished holds the state of a depth-first search. A route maps to false while the search is visiting the
+	// destinations that it forwards to, and to true afterwards. Reaching a route that maps to false reveals a cycle.
 	isFinished := make(map[router.Route]bool)
 	var visit func(t Target) error
 	visit = func(t Target) error {
@@ -225,8 +230,8 @@ func (s Set) checkCycles() error {
 	return errors.Join(errs...)
 }
 
-// CanFanOut reports whether a destination with pattern p can be one of several destinations of a message. Requests and
-// replies always have a single destination.
+// CanFanOut reports whether a message may be sent to a destination of kind p along with other destinations. It returns
+// false for requests and replies, which always have a single destination.
 func CanFanOut(p router.Pattern) bool {
 	return p == router.Events || p == router.Store || p == router.Queues || p == router.User
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-// FuzzParse checks that Parse never panics, that error positions lie within the text, and that logically equivalent
-// forms of a valid selector give the same result.
+// FuzzParse checks that Parse never panics and that the position of a syntax error lies within the text. It also
+// rewrites each valid selector into equivalent forms, such as NOT (NOT (x)), which must give the same result.
 func FuzzParse(f *testing.F) {
 	file, err := os.Open("testdata/cases.txt")
 	if err != nil {
@@ -34,8 +34,8 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		if s == nil || len(text) > selector.MaxLength/4 || strings.Contains(text, ":") {
-			// The rest of the test embeds the selector in larger expressions. That is not possible if the selector is
-			// empty or very long, or if it may start with an ActiveMQ prefix, which ends with a colon.
+			// The rest of the test embeds the selector in larger expressions. Skip selectors for which that would fail:
+			// empty ones, very long ones, and those that may start with a prefix such as "hyphenated_props:".
 			return
 		}
 		m := parseHeaders(headerList)

@@ -12,7 +12,7 @@ import (
 // whitespace lists the characters allowed between tokens (JMS 2.0, section 3.8.1.1).
 const whitespace = " \t\n\r\f"
 
-// Selector prefixes supported by the ActiveMQ family of brokers.
+// A selector may start with these prefixes, which are an extension of the ActiveMQ brokers.
 const (
 	convertPrefix = "convert_string_expressions:"
 	hyphenPrefix  = "hyphenated_props:"
@@ -42,10 +42,11 @@ var keywords = map[string]bool{
 	"IS": true, "ESCAPE": true,
 }
 
-// symbols lists the operators and punctuation. Longer symbols come first, so that they take precedence.
+// symbols lists the operators and punctuation. Longer symbols come first, so that "<=" is not read as "<".
 var symbols = []string{"<>", "<=", ">=", "=", "<", ">", "(", ")", ",", "+", "-", "*", "/", "%"}
 
-// syntaxHints maps syntax from other languages to an error message that names the correct syntax.
+// syntaxHints maps syntax from other languages, such as "!=", to an error message that names the selector syntax to use
+// instead.
 var syntaxHints = map[string]string{
 	"!=": "the operator is <>", "==": "the operator is =", "=>": "the operator is >=", "=<": "the operator is <=",
 	"&&": "the operator is AND", "||": "the operator is OR", "\"": "text stands in single quotes",
@@ -64,7 +65,8 @@ func (l *lexer) errorAt(offset int, format string, args ...any) error {
 	return &SyntaxError{Position: utf8.RuneCountInString(l.text[:offset]) + 1, Reason: fmt.Sprintf(format, args...)}
 }
 
-// consumePrefixes consumes and applies the ActiveMQ prefixes at the start of the selector.
+// consumePrefixes skips the ActiveMQ prefixes at the start of the selector. The prefix "hyphenated_props:" also allows
+// hyphens in identifiers.
 func (l *lexer) consumePrefixes() {
 	for {
 		rest := strings.TrimLeft(l.text[l.offset:], whitespace)
@@ -135,8 +137,8 @@ func (l *lexer) scanWord() token {
 		return isIdentifierStart(r) || unicode.IsDigit(r) || r == '-' && l.allowHyphens
 	})
 	t := token{kind: tokenIdentifier, offset: l.offset, text: l.text[l.offset : len(l.text)-len(rest)]}
-	// strings.ToUpper turns the Turkish dotless ı into the shorter ASCII letter I. Comparing the lengths keeps a word
-	// such as "ın" from being read as the keyword IN.
+	// strings.ToUpper turns the Turkish dotless "ı" into the ASCII letter "I", so the word "ın" would become the
+	// keyword IN. That conversion shortens the word by a byte, so comparing the lengths rules it out.
 	if upper := strings.ToUpper(t.text); len(upper) == len(t.text) && keywords[upper] {
 		t.kind, t.text = tokenKeyword, upper
 	}
@@ -144,7 +146,7 @@ func (l *lexer) scanWord() token {
 	return t
 }
 
-// isIdentifierStart reports whether an identifier may start with r. The rule is that of Java.
+// isIdentifierStart reports whether an identifier may start with r. As in Java, r must be a letter, "_" or "$".
 func isIdentifierStart(r rune) bool { return r == '_' || r == '$' || unicode.IsLetter(r) }
 
 // Numeric literals use the Java syntax that was current when JMS was specified (JMS 2.0, section 3.8.1.1).

@@ -13,18 +13,23 @@ func (s *stateSet) add(i int)      { s[i/64] |= 1 << (i % 64) }
 func (s *stateSet) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 
 // likePattern is a compiled LIKE pattern. It is a nondeterministic automaton, simulated with the Shift-And algorithm of
-// Baeza-Yates and Gonnet. Each literal byte and each _ is one step, and state i is active if the input so far matches
-// the first i steps. Matching reads each input byte once, regardless of the pattern.
+// Baeza-Yates and Gonnet.
+//
+// The pattern is a sequence of steps, one for each literal byte and each "_" wildcard. State i is active if the input
+// read so far matches the first i steps. Matching never backtracks, so it reads each input byte only once.
 type likePattern struct {
-	stepCount       int        // The number of literal bytes and _ wildcards in the pattern.
-	byteClass       [256]uint8 // Maps a byte to its index in stepsByClass.
-	stepsByClass    []stateSet // The steps that match each byte. Index 0 is for bytes not in the pattern.
-	anyCharSteps    stateSet   // The steps for _, which match any character.
-	anyStringStates stateSet   // The states followed by %, which stay active on any byte.
+	stepCount int        // The number of literal bytes and _ wildcards in the pattern.
+	byteClass [256]uint8 // Maps a byte to its index in stepsByClass.
+	// stepsByClass holds the pattern positions that each input byte matches, indexed through byteClass. Entry 0 is
+	// shared by all bytes that do not occur in the pattern.
+	stepsByClass    []stateSet
+	anyCharSteps    stateSet // The pattern positions of the "_" wildcards, which match any character.
+	anyStringStates stateSet // The states that a "%" wildcard follows. They stay active on any input.
 }
 
-// compileLikePattern compiles a LIKE pattern. The escape character makes a following %, _ or escape character literal,
-// and 0 disables escaping. It returns false if the pattern is too long.
+// compileLikePattern compiles a LIKE pattern. It returns false if the pattern is too long. escape is the character from
+// the ESCAPE clause, or 0 if there is none. It makes the next character literal if that character is "%", "_" or escape
+// itself.
 func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 	p := &likePattern{stepsByClass: make([]stateSet, 1)}
 	for text != "" {
@@ -83,7 +88,8 @@ func (p *likePattern) match(text string) bool {
 			if isRuneStart {
 				advanceMask |= p.anyCharSteps[w]
 			} else {
-				// The wildcard _ matches a whole character, so its state stays active on UTF-8 continuation bytes.
+				// This byte continues a multi-byte UTF-8 character. The wildcard "_" matches a whole character, so a
+				// state that has just matched the character's first byte stays active.
 				stayMask |= p.anyCharSteps[w]
 			}
 			old := states[w]

@@ -62,7 +62,8 @@ func (p *parser) isNext(text string) bool {
 	return (p.token.kind == tokenSymbol || p.token.kind == tokenKeyword) && p.token.text == text
 }
 
-// parseNested calls parse for a recursive construct and enforces MaxDepth.
+// parseNested calls parse for a nested expression, such as one in parentheses. It records an error if the nesting is
+// deeper than MaxDepth.
 func (p *parser) parseNested(parse func() expr) expr {
 	p.nestingDepth++
 	defer func() { p.nestingDepth-- }()

@@ -22,7 +22,8 @@ func (p *parser) parseProduct() expr {
 	return e
 }
 
-// parseArithmetic parses a binary operator and its right operand. left has already been parsed, starting at leftOffset.
+// parseArithmetic parses a binary operator and its right operand. The caller has already parsed the left operand, which
+// starts at byte leftOffset of the selector.
 func (p *parser) parseArithmetic(leftOffset int, left expr, parseRight func() expr) expr {
 	operator := p.token.text[0]
 	p.advance()

@@ -2,8 +2,8 @@ package selector
 
 import "strings"
 
-// staticType returns the type that e is known to have at parse time. For a header it returns typeNull, because a header
-// is converted to the type that its context requires.
+// staticType returns the type of e as far as it is known at parse time. For a header it returns typeNull, meaning
+// unknown, because a header's value is converted to whichever type the expression needs.
 func staticType(e expr) valueType {
 	switch e := e.(type) {
 	case *headerExpr:

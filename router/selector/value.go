@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// truth is a value of three-valued logic, ordered false < unknown < true. AND is thus the minimum of its terms, OR is
-// the maximum, and NOT flips the sign.
+// truth is a value of SQL's three-valued logic: false is -1, unknown is 0 and true is 1. With these numbers, AND is the
+// minimum of its terms, OR is the maximum, and NOT flips the sign.
 type truth int8
 
 const (
@@ -54,7 +54,8 @@ func truthValue(t truth) value {
 	return value{typ: typeBool, truth: t}
 }
 
-// asTruth converts the value to a truth. A string is true if it equals "true" in any case, and false otherwise.
+// asTruth converts the value to true, false or unknown. A string is true if it equals "true", ignoring case, and is
+// false otherwise. NULL and numbers are unknown.
 func (v *value) asTruth() truth {
 	switch v.typ {
 	case typeBool:
@@ -122,8 +123,8 @@ func parseNumber(s string) (value, bool) {
 	return floatValue(f), true
 }
 
-// classifyDecimal reports whether s is a decimal number (ok) and whether it is an integer. The strconv functions are
-// unsuitable for this check, because they accept other formats too and allocate an error for invalid input.
+// classifyDecimal reports whether s is a decimal number (ok) and whether it is an integer (isInteger). It does not use
+// strconv, which accepts other number formats too and allocates an error for invalid input.
 func classifyDecimal(s string) (isInteger, ok bool) {
 	digitCount, rest := skipDigits(trimSign(s))
 	isInteger = rest == ""

@@ -15,10 +15,10 @@ import (
 
 // Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
 //
-// A *StatusError sets the HTTP status of the response. Any other error is assumed to be a NATS failure and results in
-// 503.
+// If a method returns a *StatusError, the HTTP response has that error's status. Any other error is assumed to be a
+// NATS failure and results in status 503.
 type Server interface {
-	// Started returns nil once startup is complete, even if NATS has failed since.
+	// Started returns nil once the node has finished starting. A later NATS failure does not change the result.
 	Started() error
 	// Ready returns nil if the node can serve clients, and otherwise the reason why it cannot.
 	Ready() error
@@ -27,8 +27,8 @@ type Server interface {
 
 	// Overview describes this node. The result includes the metric samples that were taken after samplesSince.
 	Overview(samplesSince time.Time) Overview
-	// Settings returns the effective configuration without secrets, or nil if a host application supplied the
-	// configuration.
+	// Settings returns the effective configuration without secrets. It returns nil if a Go program that embeds natstomp
+	// supplied the configuration.
 	Settings() []Setting
 
 	// Sessions returns the open sessions of this node.
@@ -152,7 +152,8 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 	}
 }
 
-// indexText is served at /, because users of other brokers expect a web console on this port.
+// indexText is the plain-text list of endpoints served at /. It guides users who expect a web console there, as with
+// other brokers.
 const indexText = `natstomp
 
 /stomp                   the same and more, for a browser

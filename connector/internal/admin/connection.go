@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// Connection is the JSON form of a session. The fields ClientID, Version, RemoteAddr, ConnectedAt, Username and
-// Subscriptions use the same JSON names as KubeMQ's connectors.
+// Connection describes a client session in the admin API. For compatibility with KubeMQ's tools, these fields have the
+// same JSON names as in KubeMQ: ClientID, Version, RemoteAddr, ConnectedAt, Username and Subscriptions.
 type Connection struct {
 	ID              string         `json:"id"`
 	Node            string         `json:"node"`      // The node that the client is connected to.
-	ClientID        string         `json:"client_id"` // The session header of CONNECTED.
-	Username        string         `json:"username"`  // The login header of CONNECT.
+	ClientID        string         `json:"client_id"` // The value of the "session" header in the CONNECTED frame.
+	Username        string         `json:"username"`  // The value of the "login" header in the CONNECT frame.
 	RemoteAddr      string         `json:"remote_addr"`
 	Version         string         `json:"version"`
 	Transport       string         `json:"transport"`
@@ -37,7 +37,7 @@ type Connection struct {
 // Subscription is the JSON form of a subscription of a Connection.
 type Subscription struct {
 	ID      string `json:"id"`
-	Filter  string `json:"filter"` // The destination of SUBSCRIBE.
+	Filter  string `json:"filter"` // The destination header of the SUBSCRIBE frame.
 	Pattern string `json:"pattern"`
 	Channel string `json:"channel"`
 	Ack     string `json:"ack"`
@@ -50,17 +50,17 @@ type Subscription struct {
 type ConnectionPage struct {
 	Connections []Connection `json:"connections"`
 	Total       int          `json:"total"` // Number of matching sessions on all pages.
-	// UnresponsiveNodes lists the nodes that did not respond.
+	// UnresponsiveNodes lists the nodes that did not respond. Their sessions are missing from the list.
 	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 
 // ConnectionQuery filters, sorts and pages the session list. Empty filters match all sessions.
 type ConnectionQuery struct {
-	Cluster bool   // Include the sessions of all nodes.
-	ID      string // Only the session with this ID.
+	Cluster bool   // If true, list the sessions of all nodes instead of only this node.
+	ID      string // Selects the session with this ID.
 	Search  string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
-	Queue   string // Only consumers of the queue with this channel.
-	Topic   string // Only subscribers of the topic with this channel.
+	Queue   string // Selects the consumers of this queue, named without its prefix.
+	Topic   string // Selects the subscribers of this topic, named without its prefix.
 	// Sort is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
 	// "connected_at" and in descending order for all other keys.
 	Sort   string
@@ -109,16 +109,17 @@ func intParam(values url.Values, name string, defaultValue, maxValue int) (int, 
 	return n, nil
 }
 
-// NodeQuery returns the URL query parameters to send to each node. Each node is asked for its sessions from the first
-// match to the end of the requested page, because Merge applies the offset after combining the results.
+// NodeQuery returns the URL query parameters with which to ask each node for its sessions. The offset can only be
+// applied after Merge has combined the lists of all nodes. Each node is therefore asked for its first q.Offset+q.Limit
+// matches.
 func (q ConnectionQuery) NodeQuery() url.Values {
 	return url.Values{
 		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.Sort}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}
 }
 
-// Select filters and sorts list in place. It returns the first q.Offset+q.Limit matches; Merge applies the offset
-// later.
+// Select filters and sorts one node's sessions in place, and returns the first q.Offset+q.Limit matches. It does not
+// skip the first q.Offset matches; Merge does that once it has the results of all nodes.
 func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 	search := strings.ToLower(q.Search)
 	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.matches(&c, search) })
@@ -194,8 +195,8 @@ func handleDisconnect(s Server) http.Handler {
 	})
 }
 
-// writeKubeMQConnections writes the connections in KubeMQ's response envelope. KubeMQ's tools read the fields error,
-// data.connections and data.total.
+// writeKubeMQConnections writes the connections as JSON in the response format of the KubeMQ broker. KubeMQ's tools
+// read the fields error, data.connections and data.total.
 func writeKubeMQConnections(w http.ResponseWriter, connections []Connection) {
 	setResponseHeaders(w, "application/json")
 	// A write error means that the client has disconnected, so the error is ignored.

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// Guard is the access control of the admin listener. Local clients need no credentials. Remote clients can read the
+// Guard controls access to the admin listener. Local clients need no credentials. Remote clients can read the health
 // probes and the metrics, and need a token or a certificate for everything else. If tokens are configured, remote
-// clients can also load the web UI's static files, which prompt for a token.
+// clients can also load the web UI's static files, so that the UI can prompt for a token.
 type Guard struct {
-	// Host is the host part of the listen address. If it is a DNS name, that name is accepted in the Host header of
-	// requests.
+	// Host is the host part of the admin listener's address. If it is a DNS name, requests may use that name in their
+	// Host header, in addition to localhost and IP addresses.
 	Host string
 	// Authenticate returns the name of a token's owner and whether the token allows changes. It is nil if no tokens are
 	// configured.
@@ -37,7 +37,8 @@ const (
 
 // Caller identifies the sender of a request.
 type Caller struct {
-	Name     string `json:"name"`       // The name of the token or certificate, or else the client's address.
+	// Name is the name in the caller's token or certificate. For a caller with neither, it is the remote address.
+	Name     string `json:"name"`
 	ReadOnly bool   `json:"reads_only"` // The caller may not make changes.
 }
 
@@ -54,9 +55,10 @@ func callerOf(ctx context.Context) Caller {
 
 // Handler wraps next with access control. The health probes need no credentials.
 //
-// The handler also responds with 403 to requests that a malicious web page could make a browser send:
-//   - on a loopback address, any request with an untrusted Host header, which indicates DNS rebinding;
-//   - on any address, a state-changing request from a page of another site or of an untrusted host name.
+// The handler also protects against malicious web pages that make a browser send requests. It responds with 403 in
+// these cases:
+//   - The listener has a loopback address and the Host header is not trusted. That indicates DNS rebinding.
+//   - The request changes state, and comes from a page of another site or with an untrusted host name.
 func (g Guard) Handler(next http.Handler) http.Handler {
 	csrfProtection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -80,7 +82,8 @@ func (g Guard) Handler(next http.Handler) http.Handler {
 	})
 }
 
-// checkHostAndOrigin returns the reason to refuse a request regardless of its credentials, or "" if there is none.
+// checkHostAndOrigin checks the Host and Origin headers to detect a request sent by a malicious web page. It returns
+// the reason to refuse the request, or "" if the request may proceed.
 func (g Guard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r *http.Request) string {
 	listenerAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if (listenerAddr == nil || isLoopback(listenerAddr.String())) && !g.isTrustedHost(r.Host) {
@@ -109,7 +112,8 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError
 	if token == "" || g.Authenticate == nil {
 		switch {
 		case isLoopback(r.RemoteAddr) && (g.Authenticate == nil || !isForwarded(r)), r.URL.Path == "/metrics" && !g.ProtectMetrics,
-			g.Authenticate != nil && isWebUIPath(r.URL.Path): // The UI must load before it can ask for a token.
+			// The web UI must load without a token, so that it can prompt for one.
+			g.Authenticate != nil && isWebUIPath(r.URL.Path):
 			return Caller{Name: r.RemoteAddr}, nil
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgNoCredentials}
@@ -154,8 +158,8 @@ func isForwarded(r *http.Request) bool {
 	return false
 }
 
-// isTrustedHost reports whether host, with or without a port, is an IP address, localhost or the configured Host. An
-// attacker cannot point such a host at this listener through DNS.
+// isTrustedHost reports whether host is an IP address, localhost or g.Host. Any port is ignored. These hosts are safe
+// from DNS rebinding, because an attacker does not control how they resolve.
 func (g Guard) isTrustedHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

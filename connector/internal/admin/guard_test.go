@@ -33,8 +33,8 @@ func (stubServer) Checks() []admin.Check                    { return nil }
 func (stubServer) Sessions() []admin.Connection             { return nil }
 func (stubServer) Disconnect(context.Context, string) error { return nil }
 
-// TestGuard checks the access of local clients, remote clients, cross-site pages and DNS rebinding when no tokens are
-// configured.
+// TestGuard checks which requests the Guard admits when no tokens are configured. It covers local clients, remote
+// clients, requests from other web sites and DNS rebinding.
 func TestGuard(t *testing.T) {
 	const (
 		loopbackListener, localClient = "127.0.0.1:8161", "127.0.0.1:40000"
@@ -66,8 +66,8 @@ func TestGuard(t *testing.T) {
 		{"a sandboxed page", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:null", 403},
 		{"a form", "POST", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:https://evil.example Content-Type:text/plain", 403},
 		{"a malformed origin", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:: Sec-Fetch-Site:same-site", 403},
-		// The following cases use a listener on a public address, which accepts any host name. The request for /metrics
-		// is allowed, but returns 404 because this test has no metrics handler.
+		// Most of the following cases use a listener on a public address, which accepts any Host header. The Guard
+		// admits the request for /metrics. Its status is 404 only because this test has no metrics handler.
 		{"Prometheus", "GET", "/metrics", publicListener, remoteClient, "natstomp-1:8161", "", 404},
 		{"remote read", "GET", listPath, publicListener, remoteClient, "natstomp-1:8161", "", 401},
 		{"remote change", "DELETE", disconnectPath, publicListener, remoteClient, "natstomp-1:8161", "", 401},
@@ -78,7 +78,7 @@ func TestGuard(t *testing.T) {
 		{"the web UI under a foreign host name", "GET", "/stomp", loopbackListener, localClient, "evil.example:8161", "", 403},
 		{"local change on a public listener", "DELETE", disconnectPath, publicListener, localClient, "10.0.0.5:8161", "", 200},
 		{"rebinding to the network", "DELETE", disconnectPath, publicListener, localClient, "evil.example:8161", "Origin:http://evil.example:8161", 403},
-		// Probes are open to all clients.
+		// The health probes are open to all clients.
 		{"a probe by any name", "GET", probePath, loopbackListener, localClient, "node-7.cluster", "", 200},
 		{"a remote probe", "GET", "/livez", publicListener, remoteClient, "10.0.0.5:8161", "", 200},
 	} {
@@ -147,8 +147,9 @@ func TestGuardTokens(t *testing.T) {
 	}
 }
 
-// TestGuardEveryRoute checks for every route that an anonymous remote client gets only the probes and /metrics, and
-// that a read-only token allows no changes.
+// TestGuardEveryRoute sends requests to every route of the admin API. It checks that a remote client without a token
+// reaches only the public routes, such as the health probes and /metrics. It also checks that a read-only token allows
+// no changes.
 func TestGuardEveryRoute(t *testing.T) {
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	readOnlyGuard := admin.Guard{Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) { return "ann", false, nil }}
@@ -174,7 +175,8 @@ func (c requestCase) send(h http.Handler) (status int, text string) {
 	r.Host, r.RemoteAddr = c.host, c.clientAddr
 	for pair := range strings.FieldsSeq(c.headers) {
 		name, value, _ := strings.Cut(pair, ":")
-		// A dot in the Authorization value stands for a space, because spaces separate the pairs in c.headers.
+		// Test cases write "Bearer token" as "Bearer.token", because spaces separate the headers in c.headers. Restore
+		// the space in the Authorization header.
 		r.Header.Set(name, strings.Replace(value, ".", " ", strings.Count(name, "Authorization")))
 	}
 	localAddr, err := net.ResolveTCPAddr("tcp", c.listenerAddr)

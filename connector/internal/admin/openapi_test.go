@@ -128,7 +128,7 @@ func TestOpenAPI(t *testing.T) {
 	}
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := admin.Handler(populatedServer{}, okHandler, okHandler)
-	documentedRoutes := []string{"GET /{$}"} // The index is not part of the API.
+	documentedRoutes := []string{"GET /{$}"} // The index page at / is served, but openapi.yaml need not document it.
 	for path, item := range spec["paths"].(specObject) {
 		for method, operation := range item.(specObject) {
 			if method == "parameters" {

@@ -13,8 +13,8 @@ const webUIPath = "/stomp"
 //go:embed page
 var webUIFiles embed.FS
 
-// contentSecurityPolicy restricts the web UI to its own files, and prevents any text from being interpreted as a script
-// or a style.
+// contentSecurityPolicy lets the web UI load only its own files. It also forbids inline scripts and styles, so the
+// browser cannot execute text that the UI displays.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 

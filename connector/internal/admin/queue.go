@@ -10,22 +10,24 @@ import (
 type Queue struct {
 	Name        string `json:"name"`        // The queue's name without its prefix, as in "a.b".
 	Destination string `json:"destination"` // The destination that STOMP clients use.
-	Stream      string `json:"stream"`      // Stream and Consumer name the queue's JetStream objects.
+	Stream      string `json:"stream"`      // Stream and Consumer name the queue's JetStream stream and consumer.
 	Consumer    string `json:"consumer"`
 	// Bound is true if the setting destinations.bindings maps the queue to an existing JetStream stream.
 	Bound bool `json:"bound"`
 
 	Messages uint64 `json:"messages"` // The number of messages, including unacked messages.
 	Unacked  int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
-	// Bytes is the total size of the queue's messages. It is 0 if the queue is bound to an existing stream.
+	// Bytes is the total size of the queue's messages. It is 0 if the configuration maps the queue to an existing
+	// JetStream stream (see Bound).
 	Bytes     uint64 `json:"bytes"`
 	MaxBytes  uint64 `json:"max_bytes"`
-	Consumers int    `json:"consumers"` // STOMP subscriptions on all nodes.
-	// OldestAt is the time at which the oldest message was stored. It is null for an empty or bound queue.
+	Consumers int    `json:"consumers"` // The number of STOMP subscriptions to the queue on all nodes.
+	// OldestAt is the time at which the oldest message was stored. It is null if the queue is empty, or if the
+	// configuration maps the queue to an existing JetStream stream (see Bound).
 	OldestAt    *time.Time `json:"oldest_at"`
 	In          float64    `json:"in_per_second"`
 	Out         float64    `json:"out_per_second"`
-	DeadLetters uint64     `json:"dead_letters"` // Messages in the queue dlq.<name>.
+	DeadLetters uint64     `json:"dead_letters"` // The number of messages in the dead-letter queue, dlq.<name>.
 	// Warning is a short warning if the queue needs attention, and otherwise empty.
 	Warning string `json:"remark"`
 }
@@ -39,7 +41,7 @@ type QueueList struct {
 	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 
-// QueueDetail is a queue with its consumers, sorted by unacked messages in descending order.
+// QueueDetail is a queue with its consumers. The consumers with the most unacked messages come first.
 type QueueDetail struct {
 	Queue
 	Readers           []QueueSubscriber `json:"readers"`
@@ -124,7 +126,7 @@ type RedriveResult struct {
 	// Messages is the number of dead letters moved back to their queue.
 	Messages int `json:"messages"`
 	// Skipped is the number of dead letters that were left in the dead-letter queue because they came from a topic.
-	// Republishing them would deliver duplicates to the topic's other subscribers.
+	// Republishing such a message to its topic would deliver a duplicate to the subscribers that already processed it.
 	Skipped int `json:"stayed"`
 	// More is true if the request ran out of time before all dead letters were moved.
 	More bool `json:"more"`

@@ -22,24 +22,27 @@ type Refusal struct {
 	// Reason is the category of the error, as used for the "reason" label of the metric natstomp_errors_total.
 	Reason string `json:"reason"`
 	Text   string `json:"text"`
-	// Action and Destination are set if the policy denied the action.
+	// Action and Destination describe the request that the authorization policy denied. They are empty for other
+	// errors.
 	Action      string `json:"action,omitempty"`
 	Destination string `json:"destination,omitempty"`
 }
 
-// RefusalList holds the refusals of all nodes, newest first.
+// RefusalList lists the ERROR frames that any node recently sent to clients, newest first.
 type RefusalList struct {
 	Refusals          []Refusal `json:"refusals"`
 	UnresponsiveNodes []string  `json:"silent_nodes"`
 }
 
-// Refusals stores the most recent refusals of a node. The zero value is ready to use. It is safe for concurrent use.
+// Refusals remembers the ERROR frames that a node most recently sent to clients. The zero value is ready to use. It is
+// safe for concurrent use.
 type Refusals struct {
 	mu   sync.Mutex
 	list []Refusal // guarded by mu; newest first
 }
 
-// Add records a refusal at the current time. Refusals with the same user, host and text share one entry with a count.
+// Add records that an ERROR frame was sent just now. If an entry with the same user, host and text exists, Add
+// increments its count and makes it the newest entry.
 func (l *Refusals) Add(r Refusal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

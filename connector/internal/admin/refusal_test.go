@@ -7,7 +7,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// TestRefusalsAreBounded checks that the oldest refusals are evicted and that a repeated one stays.
+// TestRefusalsAreBounded checks that Refusals keeps only the 100 newest entries, and that an entry that keeps recurring
+// is not evicted.
 func TestRefusalsAreBounded(t *testing.T) {
 	var l admin.Refusals
 	for i := range 1_000 {

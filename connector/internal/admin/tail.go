@@ -25,7 +25,8 @@ type Tail interface {
 const (
 	// maxTails is the maximum number of concurrent requests to /api/v1/tail.
 	maxTails = 32
-	// tailBufferSize is the number of messages buffered for one HTTP client. Further messages are skipped and counted.
+	// tailBufferSize is the number of messages buffered for one client of /api/v1/tail. While the buffer is full, new
+	// messages are skipped and counted.
 	tailBufferSize = 256
 	// maxTailBodySize is the length in bytes at which /api/v1/tail truncates a message body.
 	maxTailBodySize = 16 << 10
@@ -80,7 +81,7 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 	c := http.NewResponseController(w)
 	keepAlive := time.NewTicker(tailKeepAliveInterval)
 	defer keepAlive.Stop()
-	line := []byte("\n") // An initial empty line signals that the subscription is active.
+	line := []byte("\n") // Start with an empty line, which tells the client that the subscription is active.
 	for {
 		// The error is ignored, because the host application's HTTP server may not support write deadlines.
 		_ = c.SetWriteDeadline(time.Now().Add(tailWriteTimeout))

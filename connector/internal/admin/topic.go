@@ -12,7 +12,7 @@ import (
 
 // Topic is the JSON form of a topic that has subscribers.
 type Topic struct {
-	Destination string `json:"destination"` // The destination as one of the subscribers wrote it.
+	Destination string `json:"destination"` // The destination, spelled as in one of the topic's SUBSCRIBE frames.
 	Channel     string `json:"channel"`     // The topic's name without its prefix, as in "a.b".
 	Stored      bool   `json:"stored"`      // True for a stored topic (/topic-store).
 	Subscribers int    `json:"subscribers"`
@@ -23,7 +23,7 @@ type Topic struct {
 type TopicPage struct {
 	Topics []Topic `json:"topics"`
 	Total  int     `json:"total"` // Number of matching topics on all pages.
-	// UnresponsiveNodes lists the nodes that did not respond.
+	// UnresponsiveNodes lists the nodes that did not respond. Their subscribers are not counted.
 	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 

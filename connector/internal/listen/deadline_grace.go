@@ -5,16 +5,18 @@ import "time"
 // minGrace is the shortest extension that DeadlineGrace gives a peer whose deadline has expired.
 const minGrace = 50 * time.Millisecond
 
-// DeadlineGrace extends a peer's deadline to make up for a pause of this process (SIGSTOP, VM migration). After a
-// pause, the peer's data may already be in the socket or about to be retransmitted, so an expired deadline does not
-// prove that the peer is slow. Use a new zero value for each wait.
+// DeadlineGrace extends an expired I/O deadline, in case this process was paused (by SIGSTOP or a VM migration, for
+// example). During a pause, a deadline can expire although the peer is not slow. The peer's data may already be in the
+// socket, or may be about to be retransmitted. Use a new zero DeadlineGrace for each wait.
 type DeadlineGrace struct{ wasExtended bool }
 
-// Extension returns how much longer to wait after deadline has expired. The extension is the time that has passed since
-// the deadline, and at least minGrace.
+// Extension returns how much longer to wait after deadline has expired, or 0 if the caller should give up.
 //
-// Extension returns 0 if the peer already had an extension and less than minGrace has passed. It also returns 0 for a
-// zero deadline, which means that the caller did not set the deadline that expired.
+// The time that has passed since the deadline is an estimate of how long the process was paused. If it is at least
+// minGrace, Extension returns that time. If it is shorter, Extension returns minGrace on the first call and 0 on later
+// calls.
+//
+// A zero deadline means that the expired deadline was not set by the caller. Extension returns 0 for it.
 func (g *DeadlineGrace) Extension(deadline time.Time) time.Duration {
 	if deadline.IsZero() {
 		return 0

@@ -13,7 +13,7 @@ const (
 	// handshakeTimeout is the maximum duration of a handshake.
 	handshakeTimeout = 5 * time.Second
 	// maxHandshakes limits the number of handshakes in progress. At the limit, a new connection aborts the oldest
-	// handshake, which is the least likely to belong to a real client.
+	// handshake. Real clients finish quickly, so the oldest handshake is the least likely to belong to one.
 	maxHandshakes = 512
 )
 
@@ -115,7 +115,7 @@ func (l *handshakeListener) trackHandshake(nc net.Conn) *list.Element {
 
 func (l *handshakeListener) untrackHandshake(e *list.Element) {
 	l.mu.Lock()
-	l.handshakingConns.Remove(e) // A no-op if trackHandshake has already evicted the connection.
+	l.handshakingConns.Remove(e) // This does nothing if the handshake was already removed to make room for a newer one.
 	l.mu.Unlock()
 }
 

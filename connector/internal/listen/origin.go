@@ -11,9 +11,11 @@ import (
 // OriginAllowed reports whether the browser page that sent r may open a WebSocket. A request without an Origin header
 // does not come from a browser and is allowed.
 //
-// origins lists the allowed origins as scheme://host:port, and "*" allows any. If the list is empty, the origin must
-// match the request's Host, except on a loopback listener. There the origin must be a loopback host, so that an
-// attacker's DNS name that resolves to loopback is refused.
+// origins lists the allowed origins as scheme://host:port, and "*" allows any. If the list is empty, the rule depends
+// on the listener:
+//   - On a loopback listener, the origin must be localhost or a loopback address. This refuses an attacker's DNS name
+//     that resolves to a loopback address.
+//   - On any other listener, the origin must match the request's Host header.
 func OriginAllowed(r *http.Request, origins []string) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" || slices.Contains(origins, "*") {
@@ -26,7 +28,7 @@ func OriginAllowed(r *http.Request, origins []string) bool {
 	}
 	u, err := url.Parse(origin)
 	if err != nil || u.Host == "" {
-		// The Origin header names no host. Browsers send "null", for example, for a sandboxed page.
+		// Refuse an Origin header that names no host, such as the value "null" that browsers send for a sandboxed page.
 		return false
 	}
 	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)

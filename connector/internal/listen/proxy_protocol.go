@@ -47,7 +47,8 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 			return nil, err
 		}
 	}
-	r := bufio.NewReaderSize(tcp, 256) // A version 1 header has at most 107 bytes and must arrive in one read.
+	// The buffer must hold a whole version 1 PROXY header, which has at most 107 bytes and must arrive in one read.
+	r := bufio.NewReaderSize(tcp, 256)
 	// Peek first to detect a closed connection, because proxyproto.Read would report EOF as a missing header.
 	if _, err := r.Peek(1); err != nil {
 		return nil, err
@@ -70,12 +71,13 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 	return c, tcp.SetReadDeadline(time.Time{})
 }
 
-// proxiedConn is the connection of a client behind a proxy. It embeds *net.TCPConn to keep vectored writes working.
+// proxiedConn is the connection of a client behind a proxy. It embeds *net.TCPConn instead of net.Conn, so that
+// net.Buffers can still write to it with a single writev call.
 type proxiedConn struct {
 	*net.TCPConn
 
 	clientAddr       net.Addr
-	bytesAfterHeader []byte // bytes that followed the header; only the reading goroutine uses them
+	bytesAfterHeader []byte // client data that was read along with the PROXY header; used only by the reading goroutine
 }
 
 // RemoteAddr implements net.Conn.

@@ -15,7 +15,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// listenProxied returns a listener that trusts proxies in the given network, and its log.
+// listenProxied returns a listener that trusts proxies in the given network. It also returns the log that the listener
+// writes to.
 func listenProxied(t *testing.T, network string) (l net.Listener, log *rig.Log) {
 	t.Helper()
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
@@ -148,7 +149,7 @@ func TestSlowProxies(t *testing.T) {
 		t.Fatalf("got %v, %v", nc, err)
 	}
 	defer nc.Close()
-	// The listener must not wait for the slow proxies, whose headers time out only after 5 s.
+	// This connection must be accepted well before the 5 s after which the slow proxies' handshakes time out.
 	if took := time.Since(start); tier.IsLong() && took > 4*time.Second {
 		t.Errorf("Accept took %v while slow proxies were connected", took)
 	}

@@ -22,12 +22,13 @@ const (
 
 // SockJSConfig configures a SockJS server.
 type SockJSConfig struct {
-	// Origins lists the allowed origins; see OriginAllowed. MaxFrame is the maximum size of an outgoing WebSocket frame
-	// in bytes, or 0 for no limit.
-	Origins  []string
+	// Origins lists the origins of the web pages that may connect; see OriginAllowed.
+	Origins []string
+	// MaxFrame is the maximum size of an outgoing WebSocket frame in bytes, or 0 for no limit.
 	MaxFrame int
-	// StallTimeout is how long a client on an HTTP transport may leave its frames unread before its session is aborted.
-	// The same limit applies while the client has no request open for receiving frames. It is required.
+	// StallTimeout is how long a session on an HTTP transport waits for its client before the session is aborted. It
+	// applies when the client stops reading a response, and when the client does not send its next polling or streaming
+	// request. It is required.
 	StallTimeout time.Duration
 	// IsAccepting reports whether new sessions may start. It is required.
 	IsAccepting func() bool
@@ -43,9 +44,10 @@ type SockJSConfig struct {
 type SockJS struct {
 	cfg SockJSConfig
 
-	mu             sync.Mutex
-	sessions       map[string]*httpSession // guarded by mu; by session ID
-	closedSessions []closedSession         // guarded by mu; closed but still in sessions, oldest first
+	mu       sync.Mutex
+	sessions map[string]*httpSession // guarded by mu; by session ID
+	// closedSessions lists the entries of the sessions map that have been closed, oldest first. It is guarded by mu.
+	closedSessions []closedSession
 }
 
 type closedSession struct {
@@ -62,8 +64,8 @@ func NewSockJS(cfg SockJSConfig) *SockJS {
 // an error only to report a refused origin or a failed WebSocket handshake.
 func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) error {
 	if r.ContentLength != 0 {
-		// Limit the time for sending the request body, because net/http waits for the body even if the handler does not
-		// read it. The error is ignored, because a host application's HTTP server may not support deadlines.
+		// net/http waits for the request body even if the handler does not read it, so limit how long the client may
+		// take to send it. The error is ignored, because a host application's HTTP server may not support deadlines.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.StallTimeout))
 	}
 	id, endpoint := parseSockJSPath(path)
@@ -105,8 +107,9 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 	return nil
 }
 
-// parseSockJSPath returns the session ID and the endpoint in a request path. The endpoint is empty if the path is
-// invalid. In /<server>/<session>/<transport>, the <server> element is meant for load balancers and is ignored.
+// parseSockJSPath returns the session ID and the endpoint, such as "info" or "xhr_send", that a request path names. The
+// endpoint is empty if the path is invalid. A session's path has the form /<server>/<session>/<transport>. The <server>
+// element is meant for load balancers and is ignored.
 func parseSockJSPath(path string) (id, endpoint string) {
 	switch path {
 	case "", "/":
@@ -146,8 +149,8 @@ func (s *SockJS) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// checkMethod reports whether the request has the endpoint's method. If not, it writes the response: a CORS preflight
-// response or 405.
+// checkMethod reports whether the request uses the HTTP method that the endpoint expects. If not, checkMethod writes
+// the response. An OPTIONS request gets a CORS preflight response, and any other request gets 405.
 func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 	method, h := http.MethodGet, w.Header()
 	if strings.HasPrefix(endpoint, "xhr") {
@@ -179,8 +182,8 @@ func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
 	return accepting
 }
 
-// serveReceive handles a request with which the client receives frames. The first request of this kind creates the
-// session.
+// serveReceive handles a polling or streaming request, whose response carries frames to the client. The client's first
+// such request creates the session.
 func (s *SockJS) serveReceive(w http.ResponseWriter, r *http.Request, id string, transport *httpTransport) {
 	c, created := s.findOrCreateSession(id, nil)
 	if c == nil {
@@ -231,12 +234,12 @@ func IsSockJS(nc net.Conn) bool {
 	return ok
 }
 
-// TakeRequest returns the first request in which the client of a SockJS session sent data over an HTTP transport. It
-// returns nil on later calls and for other kinds of connection.
+// TakeRequest returns the first HTTP request in which the client of a SockJS session sent data. It returns nil on later
+// calls, and if nc is not a SockJS session on an HTTP transport.
 //
-// Authenticate with the cookies of the returned request, not those of the request that created the session. Any web
-// page can make a browser send the creating request, without an Origin header and with a session ID that the page
-// chose.
+// Use the cookies of the returned request to authenticate the client. Do not use the earlier request that created the
+// session, because it can be forged. Any web page can make a browser send that request, without an Origin header and
+// with a session ID that the page chose.
 func TakeRequest(nc net.Conn) *http.Request {
 	c, ok := nc.(*httpSession)
 	if !ok {

@@ -31,8 +31,8 @@ func FuzzPayloadDecoder(f *testing.F) {
 		for _, message := range messages {
 			text, ok := message.(string)
 			if strings.HasSuffix(want, "\ufffd") && strings.HasPrefix(text, "\ufffd") {
-				// Skip inputs that may split a surrogate pair across two messages. payloadDecoder joins such a pair and
-				// encoding/json does not, so their results would differ.
+				// Skip inputs in which a UTF-16 surrogate pair may be split across two messages. payloadDecoder joins
+				// the two halves and encoding/json does not, so their results would differ.
 				return
 			}
 			wantValid, want = wantValid && ok, want+text

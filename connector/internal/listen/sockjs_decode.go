@@ -18,27 +18,29 @@ var (
 	errBrokenJSON = errors.New("broken JSON")
 )
 
-// payloadDecoder decodes the JSON strings in a SockJS payload as a stream. Unlike encoding/json it never holds a whole
-// string in memory, so the STOMP frame limits are the only size limits needed. It is not safe for concurrent use.
+// payloadDecoder decodes the JSON strings in a SockJS payload as a stream. Unlike encoding/json, it never holds a whole
+// string in memory. Payloads therefore need no size limit of their own; the limits on STOMP frames are enough. It is
+// not safe for concurrent use.
 type payloadDecoder struct {
 	out         io.Writer
-	wroteOutput bool // part of the current payload was written to out
+	wroteOutput bool // whether any of the current payload has been written to out
 	// highSurrogate is the first half of a UTF-16 surrogate pair whose second half has not arrived yet, or 0. It is
 	// kept between payloads, because clients may split a pair across messages.
 	highSurrogate rune
 }
 
-// Write implements io.Writer. It receives the decoded bytes when the payload's buffer is flushed.
+// Write implements io.Writer. It passes decoded bytes on to d.out and records that it did so. Only the output buffer of
+// the decode method calls it.
 func (d *payloadDecoder) Write(p []byte) (int, error) {
 	d.wroteOutput = true
 	return d.out.Write(p)
 }
 
-// payloadBuffers pools the buffers of decode, so that idle sessions hold none.
+// payloadBuffers is a pool of I/O buffers for payloadDecoder.decode. With the pool, an idle session holds no buffers.
 var payloadBuffers = sync.Pool{New: func() any { return bufio.NewReadWriter(bufio.NewReader(nil), bufio.NewWriter(nil)) }}
 
-// decode reads one payload to its end and writes the decoded bytes to d.out. It returns errNoPayload, errBrokenJSON
-// (also for a truncated payload) or the writer's error.
+// decode reads one payload to its end and writes the decoded bytes to d.out. It returns errNoPayload for an empty
+// payload, and errBrokenJSON for an invalid or truncated one. Any other error comes from d.out.
 func (d *payloadDecoder) decode(payload io.Reader) error {
 	buf := payloadBuffers.Get().(*bufio.ReadWriter)
 	buf.Reader.Reset(payload)
@@ -81,7 +83,7 @@ func nextNonSpace(buf *bufio.ReadWriter) (byte, error) {
 // decodeArray decodes an array of strings after its opening bracket.
 func (d *payloadDecoder) decodeArray(buf *bufio.ReadWriter) error {
 	for isFirstElement := true; ; isFirstElement = false {
-		// A read error returns the byte 0, which is rejected as broken JSON.
+		// The error needs no check. After a read error c is 0, which the code below rejects as broken JSON.
 		c, _ := nextNonSpace(buf)
 		if c == ']' {
 			return nil
@@ -123,7 +125,7 @@ func (d *payloadDecoder) decodeString(buf *bufio.ReadWriter) error {
 
 // decodeEscape decodes an escape sequence after its backslash (RFC 8259, 7).
 func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
-	// A read error returns the byte 0, which is rejected as an invalid escape.
+	// The error needs no check. After a read error c is 0, which the code below rejects as an invalid escape.
 	c, _ := buf.ReadByte()
 	if i := strings.IndexByte(`"\/bfnrt`, c); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), nil
@@ -137,8 +139,9 @@ func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
 	return rune(n), err
 }
 
-// writeRune writes r and joins surrogate pairs. An unpaired surrogate becomes U+FFFD. A browser makes the same
-// replacement when it computes content-length, so the lengths agree.
+// writeRune writes r to buf as UTF-8. It combines the two halves of a UTF-16 surrogate pair into one character, and
+// replaces an unpaired half with U+FFFD. A browser makes the same replacement when it computes content-length, so that
+// header stays correct.
 func (d *payloadDecoder) writeRune(buf *bufio.ReadWriter, r rune) error {
 	if highSurrogate := d.highSurrogate; highSurrogate != 0 {
 		d.highSurrogate = 0

@@ -9,16 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// The SockJS frames without a payload. SockJS also has message frames, a["message",...], and close frames,
-// c[code,"reason"].
+// These are the two SockJS frames that have no payload. The other two kinds are message frames, written as
+// a["message",...], and close frames, written as c[code,"reason"].
 const (
 	openFrame      = "o"
 	heartbeatFrame = "h"
 )
 
 const (
-	// heartbeatInterval is the interval of SockJS heartbeats. They keep proxies from closing a connection that has no
-	// STOMP heart-beats.
+	// heartbeatInterval is the time between SockJS heartbeats. They keep proxies from closing an idle connection when
+	// the client does not use STOMP heart-beats.
 	heartbeatInterval = 25 * time.Second
 	// chunkSize is the approximate size of the chunks in which a frame is encoded. Chunking bounds memory use, because
 	// JSON escaping can turn one byte into six.
@@ -31,8 +31,9 @@ func closeFrame(code int, reason string) string {
 	return fmt.Sprintf("c[%d,%s]", code, quotedReason)
 }
 
-// encodeMessages encodes complete STOMP frames as one SockJS frame with one message per STOMP frame. It passes the
-// result to emit in chunks, which emit may retain.
+// encodeMessages encodes a sequence of complete STOMP frames as a single SockJS message frame. That frame is a JSON
+// array with one string for each STOMP frame. encodeMessages passes the result to emit in chunks, which emit may
+// retain.
 func encodeMessages(frames []byte, emit func(chunk []byte, isLast bool) error) error {
 	b := append(make([]byte, 0, min(len(frames), chunkSize)+64), `a["`...)
 	for {
@@ -70,8 +71,8 @@ func appendQuoted(b []byte, r rune) []byte {
 }
 
 // toTextFrame makes a STOMP frame safe for SockJS, which carries only text. A body that is not valid UTF-8 is encoded
-// as base64 and marked with a content-transfer-encoding header. Closing the session instead would let one publisher
-// disconnect all subscribers.
+// as base64 and marked with a content-transfer-encoding header. Treating such a body as an error would let one
+// publisher disconnect all SockJS subscribers with a binary message.
 func toTextFrame(frame []byte) []byte {
 	const terminator, encoding = "\x00\n", "content-transfer-encoding:"
 	head, body, _ := bytes.Cut(frame, []byte("\n\n"))

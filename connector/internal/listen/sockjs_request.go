@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// maxStreamSize is the number of bytes after which a streaming response ends and the client sends a new request.
-// Browsers keep the whole response in memory.
+// maxStreamSize is the number of bytes after which a streaming response ends and the client sends a new request. The
+// limit is needed because browsers keep the whole response in memory.
 const maxStreamSize = 128 << 10
 
 // httpTransport describes how a SockJS transport writes frames into an HTTP response.
@@ -18,7 +18,8 @@ type httpTransport struct {
 	contentType              string
 	prelude                  string
 	framePrefix, frameSuffix string // written around each frame
-	// maxResponseSize is the number of bytes after which the response ends. The current frame is still completed.
+	// maxResponseSize is the number of bytes after which the response ends. A frame that crosses this limit is still
+	// written in full.
 	maxResponseSize int
 }
 
@@ -60,7 +61,7 @@ func (fw *frameWriter) write(p frameChunk) error {
 
 func wholeFrame(frame string) frameChunk { return frameChunk{[]byte(frame), true} }
 
-// serveReceive streams the session's output into the response.
+// serveReceive handles a polling or streaming request by writing the session's outgoing frames into the response.
 func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, transport *httpTransport) {
 	fw := &frameWriter{w: w, controller: http.NewResponseController(w), transport: transport, remainingBytes: transport.maxResponseSize}
 	w.Header().Set("Content-Type", transport.contentType)
@@ -78,9 +79,11 @@ func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, trans
 	}
 }
 
-// attachReceiver registers a request as the one whose response carries the session's frames, and reports whether it is
-// the session's first receiving request. If the session has ended or another request is attached, attachReceiver
-// returns a SockJS close frame to send instead.
+// attachReceiver registers a polling or streaming request, whose response will carry the session's frames to the
+// client. isFirst reports whether this is the session's first such request.
+//
+// The request is refused if the session has ended or already has such a request open. refusalFrame is then the SockJS
+// close frame to respond with.
 func (c *httpSession) attachReceiver(controller *http.ResponseController) (isFirst bool, refusalFrame string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,8 +105,11 @@ func (c *httpSession) attachReceiver(controller *http.ResponseController) (isFir
 	return isFirst, refusalFrame
 }
 
-// detachReceiver undoes attachReceiver, and aborts the session unless keepSession is set. It must run before the client
-// sees the end of the response, because the client then sends its next request.
+// detachReceiver unregisters the polling or streaming request that attachReceiver registered. It also aborts the
+// session unless keepSession is set.
+//
+// It must run before the response ends. The client sends its next request as soon as it sees that end, and the new
+// request would be refused if the old one were still registered.
 func (c *httpSession) detachReceiver(keepSession bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +147,8 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 			}
 		case <-closing:
 			if !fw.isMidFrame {
-				c.writeChunk(fw, wholeFrame(c.finalFrame)) // finalFrame does not change once c.closing is closed.
+				// Reading finalFrame needs no lock, because it never changes once it is set.
+				c.writeChunk(fw, wholeFrame(c.finalFrame))
 			}
 			return false
 		case <-ctx.Done():
@@ -151,16 +158,18 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 	return true
 }
 
-// writeChunk writes a chunk, allowing the client stallTimeout to read it. It returns false if the write failed or the
-// session has ended.
+// writeChunk writes part of a frame to the response. The session is aborted if the client does not read it within
+// stallTimeout. writeChunk returns false if the write failed or the session has ended.
 func (c *httpSession) writeChunk(fw *frameWriter, p frameChunk) bool {
 	c.setWaitingForClient(true)
 	return !c.hasEnded() && fw.write(p) == nil
 }
 
-// serveSend passes the messages in a request to the session and responds once the session has read them. If the session
-// has ended, serveSend drops the messages and still responds with success. An error response would keep the client from
-// reading the session's last frames.
+// serveSend handles an xhr_send request, whose body carries the client's messages. It responds once the session has
+// read them.
+//
+// If the session has ended, serveSend drops the messages but still responds with success. After an error response the
+// client would give up without reading the session's last frames.
 func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	controller := http.NewResponseController(w)
 	var err error
@@ -170,8 +179,8 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 		<-c.sendSlot
 	case <-c.ended:
 	case <-r.Context().Done():
-		// The request was canceled before its data was forwarded. Abort the session, because the client's byte stream
-		// would otherwise continue after a gap.
+		// The request was canceled, so the data in its body is lost. Abort the session, because later requests would
+		// continue the STOMP stream with bytes missing.
 		_ = c.Abort()
 	}
 	c.mu.Lock()
@@ -190,8 +199,9 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// forwardBody decodes the request body into the pipe that Read reads from. The caller holds c.sendSlot. The body has no
-// read deadline, because the STOMP session already limits how long a frame may take.
+// forwardBody decodes the request body and passes the data to the session's Read method through a pipe. The caller must
+// hold the c.sendSlot semaphore. The body has no read deadline, because the STOMP session already limits how long a
+// frame may take.
 func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseController) error {
 	c.mu.Lock()
 	if c.hasEnded() {
@@ -217,8 +227,8 @@ func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseCont
 		_ = controller.SetReadDeadline(time.Now().Add(closeTimeout))
 	}
 	if errors.Is(err, errBrokenJSON) && c.decoder.wroteOutput {
-		// Only the start of the broken payload was forwarded. Abort the session, because the client's byte stream would
-		// otherwise continue after a gap.
+		// The session has already received the start of the invalid payload, and the rest is lost. Abort the session,
+		// because later requests would continue the STOMP stream with bytes missing.
 		c.abortLocked()
 	}
 	return err

@@ -15,43 +15,43 @@ import (
 )
 
 // httpSession is a SockJS session on an HTTP transport, presented as a net.Conn. The client sends data in the bodies of
-// "sending" requests and gets data in the responses to "receiving" requests.
+// "sending" requests (xhr_send). It gets data in the responses to "receiving" requests (polling or streaming).
 //
 // The session has no goroutine and no queue. Read takes data directly from the sending request, and Write blocks until
 // the receiving request has written the data. Pending output therefore stays in the caller's write queue, which has its
 // own limits.
 type httpSession struct {
 	// These fields do not change after construction.
-	localAddr, remoteAddr net.Addr // addresses of the first request
+	localAddr, remoteAddr net.Addr // taken from the HTTP request that created the session
 	// pipeWriter and pipeReader are the ends of the pipe that carries the client's data from its HTTP requests to Read.
 	pipeWriter, pipeReader net.Conn
 	// sendSlot is a semaphore that lets only one HTTP request at a time forward the client's data.
 	sendSlot chan struct{}
 	// chunks passes encoded output from Write to the HTTP request whose response delivers it to the client.
 	chunks       chan frameChunk
-	frameFlushed chan struct{} // tells Write that a whole frame was flushed
-	closing      chan struct{} // closed when finalFrame is set
-	ended        chan struct{} // closed when the session transfers no more data
-	markEnded    func()        // closes ended, once
-	onClose      func()        // notifies the SockJS server, once
+	frameFlushed chan struct{} // signals to Write that its frame has been flushed to the client
+	closing      chan struct{} // closed once the SockJS close frame has been queued in finalFrame
+	ended        chan struct{} // closed when the session has ended and transfers no more data
+	markEnded    func()        // closes the ended channel; safe to call more than once
+	onClose      func()        // tells the SockJS server that the session is closed; runs only once
 
-	// decoder decodes the client's request bodies. Only the request that holds sendSlot may use it.
+	// decoder decodes the client's request bodies. A request must hold the sendSlot semaphore to use it.
 	decoder      payloadDecoder
 	partialFrame []byte // an incomplete STOMP frame; used only by Write
 
 	mu               sync.Mutex
-	receiver         *http.ResponseController // guarded by mu; the receiving request, or nil
-	sender           *http.ResponseController // guarded by mu; the sending request, or nil
+	receiver         *http.ResponseController // guarded by mu; the open polling or streaming request, or nil
+	sender           *http.ResponseController // guarded by mu; the xhr_send request being read, or nil
 	hadReceiver      bool                     // guarded by mu
 	hadSender        bool                     // guarded by mu
-	firstSendRequest *http.Request            // guarded by mu; nil after TakeRequest
-	tlsState         *tls.ConnectionState     // guarded by mu; TLS state of the first sending request
-	finalFrame       string                   // guarded by mu; the SockJS close frame
+	firstSendRequest *http.Request            // guarded by mu; the first xhr_send request, until TakeRequest
+	tlsState         *tls.ConnectionState     // guarded by mu; TLS state of the first xhr_send request
+	finalFrame       string                   // guarded by mu; the SockJS close frame to send, or ""
 	stallTimeout     time.Duration            // guarded by mu
-	stallDeadline    time.Time                // guarded by mu; zero unless waiting for the client
+	stallDeadline    time.Time                // guarded by mu; when to stop waiting for the client, or zero
 	stallTimer       *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
 	grace            DeadlineGrace            // guarded by mu
-	endedByStall     bool                     // guarded by mu; the session ended because the receiver stopped reading
+	endedByStall     bool                     // guarded by mu; true if aborted because the client stopped reading
 }
 
 // frameChunk is a part of an encoded SockJS frame.
@@ -104,7 +104,8 @@ func (c *httpSession) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// sendChunk passes a chunk to the receiving request. For the last chunk of a frame it also waits for the flush.
+// sendChunk passes a chunk to the HTTP request that writes the session's output to the client. For the last chunk of a
+// frame, sendChunk also waits until the frame has been flushed.
 func (c *httpSession) sendChunk(data []byte, isLast bool) error {
 	select {
 	case c.chunks <- frameChunk{data, isLast}:
@@ -119,7 +120,7 @@ func (c *httpSession) sendChunk(data []byte, isLast bool) error {
 	case <-c.ended:
 	}
 	select {
-	// The frame was flushed just before the session ended, so the write counts as successful.
+	// The session has ended. If the frame was flushed just before that, the write still counts as successful.
 	case <-c.frameFlushed:
 		return nil
 	default:
@@ -130,8 +131,8 @@ func (c *httpSession) sendChunk(data []byte, isLast bool) error {
 	return net.ErrClosed
 }
 
-// setWaitingForClient starts or stops stallTimer. The timer runs while the session waits for the client to open a
-// receiving request or to read its response.
+// setWaitingForClient starts or stops stallTimer, which aborts the session of an unresponsive client. The timer runs
+// while the session waits for the client to read a response, or to send its next polling or streaming request.
 func (c *httpSession) setWaitingForClient(isWaiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,11 +208,12 @@ func (c *httpSession) setFinalFrame(code int, reason string) {
 
 // Close implements net.Conn. It waits up to a second for the client to fetch the close frame.
 func (c *httpSession) Close() error {
-	// Nothing calls Read after Close, so unblock any HTTP request that is still writing client data to the pipe.
+	// A request may be blocked writing the client's data to the pipe. Read is not called after Close, so close the pipe
+	// to unblock that request.
 	_ = c.pipeWriter.Close()
 	c.mu.Lock()
-	// Wait for the client to fetch the close frame if it has a receiving request open. Also wait if it had one earlier,
-	// unless the close frame was already queued before this call.
+	// Wait for the client to fetch the close frame in two cases. Either the client has a polling or streaming request
+	// open now. Or it had one earlier, and this call is the first to queue a close frame.
 	shouldWait := c.hadReceiver && c.finalFrame == ""
 	shouldWait = shouldWait || c.receiver != nil
 	c.setFinalFrame(int(websocket.StatusNormalClosure), "")
@@ -223,7 +225,8 @@ func (c *httpSession) Close() error {
 		}
 	}
 	defer c.onClose()
-	// Drop the stored HTTP request to free its memory, because the server keeps closed sessions for a few seconds.
+	// Call TakeRequest only to release the HTTP request that the session stores. The server remembers a closed session
+	// for a few seconds, which would keep that request in memory.
 	_ = TakeRequest(c)
 	return c.Abort()
 }
@@ -236,9 +239,11 @@ func (c *httpSession) Abort() error {
 	return nil
 }
 
-// abortLocked is Abort for a caller that holds c.mu. It interrupts requests that are blocked on their sockets, if the
-// HTTP server supports deadlines. A sending request gets closeTimeout to finish, because a failed send would keep the
-// client from reading the session's last frames.
+// abortLocked is Abort for a caller that holds c.mu. It interrupts HTTP requests that are blocked on their sockets, if
+// the HTTP server supports deadlines.
+//
+// A request in which the client is sending data gets closeTimeout to finish. If that request failed, the client would
+// give up without reading the session's last frames.
 func (c *httpSession) abortLocked() {
 	if c.hasEnded() {
 		return
@@ -264,7 +269,8 @@ func (c *httpSession) RemoteAddr() net.Addr { return c.remoteAddr }
 // SetDeadline implements net.Conn. It affects only reads.
 func (c *httpSession) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetReadDeadline implements net.Conn. It does not fail on an ended session; the next Read reports that.
+// SetReadDeadline implements net.Conn. It returns nil even if the session has ended, and the next Read then returns
+// io.EOF.
 func (c *httpSession) SetReadDeadline(t time.Time) error {
 	if err := c.pipeReader.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
@@ -272,5 +278,6 @@ func (c *httpSession) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// SetWriteDeadline implements net.Conn. Write deadlines are not supported, because the stall timeout bounds writes.
+// SetWriteDeadline implements net.Conn, but always returns os.ErrNoDeadline. Writes need no deadline, because the
+// session is aborted if the client stops reading for stallTimeout.
 func (c *httpSession) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }

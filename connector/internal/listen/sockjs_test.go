@@ -59,8 +59,8 @@ func TestSockJSBrokenPayloads(t *testing.T) {
 			post("/0/a/xhr_send", "", "500 Payload expected.")
 			post("/0/a/xhr_send", `["lost`, "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["a","b"]`, "204")
-			// This unterminated payload is so long that its start is forwarded before the JSON error is found. The
-			// server must therefore end the session.
+			// This payload lacks its closing quote. It is so long that the server passes its start to the session
+			// before finding the error. The STOMP stream is then corrupt, so the server must end the session.
 			post("/0/a/xhr_send", `["`+strings.Repeat("x", 10_000), "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["c"]`, "204")
 		}()

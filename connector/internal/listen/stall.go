@@ -13,9 +13,9 @@ import (
 // WithStallTimeout returns a listener whose connections close themselves when a write makes no progress for timeout. It
 // takes ownership of l.
 //
-// Apply it to the TCP listener, below TLS and WebSocket. A write deadline in those layers is no substitute. An expired
-// deadline would break the connection even if the peer is only reading slowly. It would also miss the writes that TLS
-// makes on its own.
+// Apply it to the TCP listener, below TLS and WebSocket. An ordinary write deadline in those layers cannot replace it,
+// for two reasons. A deadline also breaks the connection of a peer that reads slowly but steadily. And it does not
+// cover the writes that TLS makes on its own.
 func WithStallTimeout(l net.Listener, timeout time.Duration) net.Listener {
 	return &stallListener{l, timeout}
 }
@@ -41,7 +41,7 @@ type stallConn struct {
 	mu            sync.Mutex
 	timeout       time.Duration // guarded by mu
 	writeDeadline time.Time     // guarded by mu; the caller's write deadline, or zero
-	closedByStall bool          // guarded by mu; closed because the peer stopped reading
+	closedByStall bool          // guarded by mu; true if the connection was closed because the peer stopped reading
 }
 
 // stallDetector is a connection that closes itself when its peer stops reading.
@@ -53,8 +53,9 @@ type stallDetector interface {
 // HasStallTimeout reports whether nc, or the connection it wraps, closes itself when its peer stops reading.
 func HasStallTimeout(nc net.Conn) bool { return findStallDetector(nc) != nil }
 
-// Stalled reports whether nc was closed because its peer stopped reading. The reading goroutine can use Stalled to
-// learn why Read failed, because Read may fail before Write returns its error.
+// Stalled reports whether nc was closed because its peer stopped reading. Write detects that condition, but closing the
+// connection also makes a concurrent Read fail. The reading goroutine can call Stalled to learn the reason without
+// waiting for Write to return.
 func Stalled(nc net.Conn) bool {
 	c := findStallDetector(nc)
 	return c != nil && c.hasStalled()
@@ -66,8 +67,8 @@ func (c *stallConn) hasStalled() bool {
 	return c.closedByStall
 }
 
-// ShortenStallTimeout lowers the time for which a write to nc may make no progress. The new timeout also applies to a
-// write in progress. The call does nothing if the timeout is already lower or HasStallTimeout is false.
+// ShortenStallTimeout lowers the time after which nc closes itself if its peer stops reading. The new timeout also
+// applies to a write in progress. The call does nothing if the timeout is already lower, or if nc has no such timeout.
 func ShortenStallTimeout(nc net.Conn, timeout time.Duration) {
 	if c := findStallDetector(nc); c != nil {
 		c.shortenStallTimeout(timeout)
@@ -127,8 +128,9 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 	}
 }
 
-// armDeadline sets the deadline of the next write to c.timeout from now, or to extension from now if extension is not
-// zero. An earlier deadline from SetWriteDeadline takes precedence.
+// armDeadline sets the socket's deadline for the next write, and returns it. The deadline is normally c.timeout from
+// now. If extension is not zero, it is used instead of c.timeout. If the caller has set an earlier deadline with
+// SetWriteDeadline, that deadline is used.
 func (c *stallConn) armDeadline(extension time.Duration) (deadline time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,7 +159,8 @@ func (c *stallConn) SetWriteDeadline(t time.Time) error {
 	defer c.mu.Unlock()
 	c.writeDeadline = t
 	if t.IsZero() {
-		// Leave the socket's deadline in place, because Write also uses that deadline to detect a stalled peer.
+		// The caller is clearing its own deadline. Do not clear the socket's deadline, because a Write in progress
+		// relies on it to detect a peer that has stopped reading.
 		return nil
 	}
 	return c.Conn.SetWriteDeadline(t)

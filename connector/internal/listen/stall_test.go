@@ -65,8 +65,8 @@ func TestStall(t *testing.T) {
 	})
 }
 
-// TestStallAndDeadlines checks that a caller's deadline, set before or during a write, fails that write but keeps the
-// connection open.
+// TestStallAndDeadlines checks that SetDeadline still works on a connection with a stall timeout. An expired deadline
+// must fail the write but keep the connection open. The deadline may be set before or during the write.
 func TestStallAndDeadlines(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// certPollInterval is how often the certificate files are checked for changes. A stat call costs microseconds, works on
-// every file system, and detects the symlink swap that Kubernetes and certbot use to update files.
+// certPollInterval is how often the certificate files are checked for changes. Polling with stat is cheap and works on
+// every file system. It also detects a replaced symbolic link, which is how Kubernetes and certbot update the files.
 const certPollInterval = time.Second
 
 // cipherSuites are the TLS 1.2 cipher suites offered. All have forward secrecy and none uses CBC. The TLS 1.3 suites
@@ -33,7 +33,7 @@ type TLSFiles struct {
 	// ClientCA is the path of a PEM file with the CAs that sign client certificates. If it is set, clients must present
 	// a certificate. If it is empty, none is requested.
 	ClientCA string
-	// ClientCertOptional also accepts clients that present no certificate.
+	// ClientCertOptional makes the listener accept clients without a certificate even if ClientCA is set.
 	ClientCertOptional bool
 }
 
@@ -48,14 +48,16 @@ type TLS struct {
 	currentConfig atomic.Pointer[tls.Config]
 
 	mu              sync.Mutex
-	loadedFileInfos [3]os.FileInfo    // guarded by mu; the file versions at the last load, even if it failed
-	polledFileInfos [3]os.FileInfo    // guarded by mu; the file versions at the previous poll
+	loadedFileInfos [3]os.FileInfo    // guarded by mu; metadata of the files at the last load attempt
+	polledFileInfos [3]os.FileInfo    // guarded by mu; metadata of the files at the previous poll
 	leafCert        *x509.Certificate // guarded by mu
 }
 
-// NewTLS loads the certificate files. Reloads are logged to log. Events that a client causes are logged to
-// connLogger(nc), which the caller should rate-limit. An expired certificate is logged but still used, because some
-// clients do not check the expiry and no other certificate is available.
+// NewTLS loads the certificate files and returns a TLS that uses them. Reloads are logged to log. Events that a client
+// causes are logged to connLogger(nc), which the caller should rate-limit.
+//
+// If the certificate has expired, NewTLS logs an error but still uses it. No other certificate is available, and some
+// clients do not check the expiry.
 func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Logger) (*TLS, error) {
 	t := &TLS{files: files, log: log, connLogger: connLogger, pollInterval: certPollInterval}
 	t.loadedFileInfos = t.statFiles()
@@ -156,8 +158,9 @@ func (t *TLS) watchFiles(done <-chan struct{}) {
 	}
 }
 
-// pollChanged reports whether the files differ from the loaded ones and were the same in two consecutive polls. The
-// second poll is needed because the certificate and the key are not replaced at the same instant.
+// pollChanged reports whether the certificate files should be reloaded. That is the case if they differ from the loaded
+// files and have not changed since the previous poll. The certificate and the key are not replaced at the same instant,
+// so waiting for one more poll avoids loading a mismatched pair.
 func (t *TLS) pollChanged() bool {
 	infos := t.statFiles()
 	t.mu.Lock()
@@ -220,8 +223,8 @@ func TLSState(nc net.Conn) *tls.ConnectionState {
 	return &state
 }
 
-// Abort closes a connection immediately. Closing a tls.Conn would first send an alert, which blocks for up to 5 s if
-// the peer is not reading.
+// Abort closes a connection immediately. For a tls.Conn it closes the underlying socket directly. tls.Conn.Close would
+// first send a TLS alert, which blocks for up to 5 s if the peer is not reading.
 func Abort(nc net.Conn) error {
 	if tlsConn, ok := nc.(*tls.Conn); ok {
 		nc = tlsConn.NetConn()

@@ -16,7 +16,7 @@ import (
 // TestPlaintextClientGetsError checks that a client that sends plaintext to a TLS port gets an explanation and is
 // disconnected.
 func TestPlaintextClientGetsError(t *testing.T) {
-	tier.Full(t) // The server must respond before a real 500 ms timer fires.
+	tier.Full(t) // A slow machine could miss the server's 500 ms deadline for writing the response.
 	t.Parallel()
 	_, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
@@ -58,8 +58,8 @@ func TestPlaintextClientGetsError(t *testing.T) {
 // TestHandshakeFlood checks that thousands of unfinished handshakes neither lock out other clients nor pile up
 // goroutines.
 func TestHandshakeFlood(t *testing.T) {
-	// This test depends on real time. If the flood outlasts the handshake timeout, the server logs the timeouts and the
-	// check of the log's length fails.
+	// This test is skipped with -short because it can fail on a slow machine. If opening the connections takes longer
+	// than the handshake timeout, the server logs more failed handshakes than the test allows.
 	tier.Full(t)
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)

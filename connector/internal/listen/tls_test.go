@@ -65,8 +65,8 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 	}
 }
 
-// TestCertificateReload checks that new connections get a replaced certificate, that existing connections continue, and
-// that an invalid certificate is ignored.
+// TestCertificateReload replaces the certificate files of a running listener. New connections must get the new
+// certificate, and existing connections must keep working. An invalid replacement must be ignored.
 func TestCertificateReload(t *testing.T) {
 	t.Parallel()
 	ca, f := validCertFiles(t)

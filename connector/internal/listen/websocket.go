@@ -51,13 +51,13 @@ func upgrade(w http.ResponseWriter, r *http.Request, maxFrameSize int, isSockJS 
 	hijackRecorder := &hijacker{ResponseWriter: w}
 	ws, err := websocket.Accept(hijackRecorder, r, &websocket.AcceptOptions{
 		Subprotocols:       subprotocols,
-		InsecureSkipVerify: true, // The caller has already checked the origin.
+		InsecureSkipVerify: true, // Turn off the library's origin check; the caller has already checked the origin.
 		CompressionMode:    websocket.CompressionDisabled,
 	})
 	if err != nil {
 		return nil, err
 	}
-	ws.SetReadLimit(-1) // Size limits apply to STOMP frames, not to WebSocket messages.
+	ws.SetReadLimit(-1) // Turn off the limit on WebSocket messages. The STOMP frames in them have their own limits.
 	return newWebSocket(ws, hijackRecorder.conn, maxFrameSize, isSockJS), nil
 }
 
@@ -74,8 +74,9 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// webSocket presents a WebSocket as a net.Conn. A separate goroutine reads the messages, so that a read deadline fails
-// only the Read call and does not close the connection.
+// webSocket presents a WebSocket as a net.Conn. A separate goroutine reads the messages and passes them to Read through
+// a pipe. An expired read deadline therefore fails only the Read call. The WebSocket library itself would close the
+// connection after a read timeout.
 type webSocket struct {
 	ws           *websocket.Conn
 	socket       net.Conn // the underlying connection
@@ -133,7 +134,8 @@ func (c *webSocket) forwardMessage(buf []byte) error {
 	return err
 }
 
-// onlyReader and onlyWriter hide WriteTo and ReadFrom, so that io.CopyBuffer uses the given buffer.
+// onlyReader and onlyWriter hide the WriteTo and ReadFrom methods of the values that they wrap. io.CopyBuffer would
+// otherwise call those methods and ignore the buffer that it is given.
 type (
 	onlyReader struct{ io.Reader }
 	onlyWriter struct{ io.Writer }
@@ -253,7 +255,7 @@ func (c *webSocket) Close() error {
 		c.wg.Wait()
 	}()
 	pipeDrained := make(chan struct{})
-	go func() { // Drain the pipe, so that readLoop does not block on a session that has stopped reading.
+	go func() { // Discard incoming data. The session no longer reads it, so readLoop would block on the pipe.
 		defer close(pipeDrained)
 		_ = c.pipeReader.SetReadDeadline(time.Time{})
 		_, _ = io.Copy(io.Discard, c.pipeReader) // Returns when the pipe is closed.
@@ -298,8 +300,8 @@ func (c *webSocket) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// SetReadDeadline implements net.Conn. The connection stays usable after a read times out. SetReadDeadline does not
-// fail on a closed connection; the next Read reports that.
+// SetReadDeadline implements net.Conn. The connection stays usable after a read times out. SetReadDeadline returns nil
+// even if the connection is closed, and the next Read then returns an error.
 func (c *webSocket) SetReadDeadline(t time.Time) error {
 	if err := c.pipeReader.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err

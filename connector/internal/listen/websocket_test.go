@@ -54,11 +54,11 @@ func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Co
 	return h.URL, upgradedConns
 }
 
-// TestFragments checks on the wire that no WebSocket frame exceeds maxFrame and that the fragments add up to the
-// message.
+// TestFragments reads the raw WebSocket frames of a large message. It checks that no frame exceeds the maximum frame
+// size, and that the frames together contain the whole message.
 func TestFragments(t *testing.T) {
 	t.Parallel()
-	const maxFrame = 1000 // Chosen so that fragment boundaries fall inside the 3-byte characters.
+	const maxFrame = 1000 // Not a multiple of 3, so that some fragments end inside a 3-byte UTF-8 character.
 	url, conns := serveWebSocket(t, maxFrame)
 	nc, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
@@ -137,7 +137,7 @@ func TestMessagesFormOneByteStream(t *testing.T) {
 			kind = websocket.MessageBinary
 		}
 		want += m
-		// The write error is ignored. If the write fails, the server's read fails the test.
+		// The error is ignored, because a failed write also makes the server's read fail, which the test reports.
 		go func() { _ = client.Write(context.Background(), kind, []byte(m)) }()
 		got := make([]byte, len(m))
 		if _, err := io.ReadFull(server, got); err != nil || string(got) != m {
@@ -242,7 +242,7 @@ func TestPeerCloseIsEOF(t *testing.T) {
 }
 
 func TestCloseSendsNormalClosure(t *testing.T) {
-	tier.Full(t) // The close frame must be sent before a real 1 s timer fires.
+	tier.Full(t) // On a slow machine, Close could reach its 1 s timeout before it sends the close frame.
 	t.Parallel()
 	server, client := newWebSocketPair(t)
 	readErr := make(chan error, 1)

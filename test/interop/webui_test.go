@@ -78,7 +78,7 @@ func TestWebUI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(jsDir, "operator.mjs"), modules)
+	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(jsDir, "webui.mjs"), modules)
 	cmd.Stdin = bytes.NewReader(scriptInput)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()

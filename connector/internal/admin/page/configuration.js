@@ -2,7 +2,7 @@
 import { fetchJSON } from "./api.js";
 import { h, setText, setChildren } from "./dom.js";
 import { pluralize } from "./format.js";
-import { searchInput } from "./parts.js";
+import { searchInput } from "./components.js";
 
 // configurationView lists the settings, with a search field and an option to include the defaults.
 export function configurationView() {

@@ -5,7 +5,7 @@ import { formatTime, formatCount, pluralize, formatBytes, formatAge } from "./fo
 import { Grid, staticTable } from "./grid.js";
 import { canWrite } from "./node.js";
 import { startPolling } from "./poll.js";
-import { searchInput, saveStateInURL, showWarnings } from "./parts.js";
+import { searchInput, saveStateInURL, showWarnings } from "./components.js";
 
 const pageSize = 100, maxRows = 10_000;
 

@@ -3,7 +3,7 @@ import { Charts } from "./chart.js";
 import { buttonGroup, definitionList, h, setChildren } from "./dom.js";
 import { formatCount, formatByteRate, formatBytes, formatRate, formatLatency, formatAge } from "./format.js";
 import { node, onNodeUpdate } from "./node.js";
-import { problemsPanel } from "./trouble.js";
+import { problemsPanel } from "./problems.js";
 
 const pointField = (name) => (point) => point[name];
 const sampleField = (name) => (point) => point.sample[name];

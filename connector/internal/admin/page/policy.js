@@ -2,7 +2,7 @@
 import { fetchJSON } from "./api.js";
 import { buttonGroup, h, setChildren } from "./dom.js";
 import { formatTime, pluralize } from "./format.js";
-import { saveStateInURL } from "./parts.js";
+import { saveStateInURL } from "./components.js";
 
 const formatRule = (rule) => ["p", rule.subject, rule.resource, rule.channel, rule.action, rule.effect].join(", ");
 

@@ -4,8 +4,8 @@ import { confirmDialog, definitionList, h, updateChildren, setText, setChildren 
 import { formatTime, formatCount, pluralize, formatBytes, formatRate, formatAge } from "./format.js";
 import { Grid, staticTable } from "./grid.js";
 import { canWrite } from "./node.js";
-import { advice, urgency } from "./remark.js";
-import { renderBody, searchInput, renderHeaders, saveStateInURL, showWarnings } from "./parts.js";
+import { advice, urgency } from "./queue_status.js";
+import { renderBody, searchInput, renderHeaders, saveStateInURL, showWarnings } from "./components.js";
 import { startPolling } from "./poll.js";
 
 const descendingBy = (name) => (a, b) => b[name] - a[name];

@@ -2,7 +2,7 @@
 import { streamJSONLines } from "./api.js";
 import { h, setText } from "./dom.js";
 import { formatTime, formatCount, pluralize, formatBytes } from "./format.js";
-import { renderBody, renderHeaders, saveStateInURL } from "./parts.js";
+import { renderBody, renderHeaders, saveStateInURL } from "./components.js";
 
 const maxMessages = 500;
 

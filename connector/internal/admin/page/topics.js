@@ -3,7 +3,7 @@ import { fetchJSON, encodeName } from "./api.js";
 import { h, setText } from "./dom.js";
 import { formatCount, pluralize, formatAge } from "./format.js";
 import { Grid, staticTable } from "./grid.js";
-import { searchInput, saveStateInURL, showWarnings } from "./parts.js";
+import { searchInput, saveStateInURL, showWarnings } from "./components.js";
 import { startPolling } from "./poll.js";
 
 const maxRows = 10_000;

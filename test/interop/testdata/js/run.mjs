@@ -9,8 +9,8 @@ const start = performance.now();
 const FILES = {
   stompit: "./stompit.mjs",
   "@stomp/stompjs": "./stompjs.mjs",
-  stompjs: "./ancestors.mjs",
-  "webstomp-client": "./ancestors.mjs",
+  stompjs: "./legacy_stompjs.mjs",
+  "webstomp-client": "./legacy_stompjs.mjs",
 };
 
 /**

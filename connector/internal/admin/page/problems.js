@@ -4,7 +4,7 @@ import { h, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
 import { staticTable } from "./grid.js";
 import { startPolling } from "./poll.js";
-import { urgency } from "./remark.js";
+import { urgency } from "./queue_status.js";
 
 const maxRows = 5;
 

@@ -2,7 +2,7 @@
  * Tests the web UI in Chromium. It exercises every view and action with the keyboard alone, and the topic list with the
  * mouse as well.
  *
- *     node operator.mjs MODULES
+ *     node webui.mjs MODULES
  *
  * MODULES is the directory that contains node_modules. The script reads a JSON object from standard input with the
  * address of the admin listener, the expected contents of the broker, and texts that must be displayed verbatim. It

@@ -28,7 +28,7 @@ function onConnected() {
 
 /** Returns to the login form and displays the message of the ERROR frame. */
 function onError({ message }) {
-  $("fault").textContent = message;
+  $("error").textContent = message;
   $("login").hidden = false;
   $("chat").hidden = true;
   $("name").focus();
@@ -43,19 +43,19 @@ function subscribeToRoom(room) {
 /** Returns the sidebar button and message list of a conversation, and creates them if needed. */
 function getConversation(name) {
   if (!conversations.has(name)) {
-    const t = { button: createElement("button", { textContent: name, onclick: () => selectConversation(name) }), list: createElement("ol", { hidden: true }) };
-    $(name[0] === "#" ? "rooms" : "people").append(t.button);
-    $("messages").append(t.list);
-    conversations.set(name, t);
+    const conversation = { button: createElement("button", { textContent: name, onclick: () => selectConversation(name) }), list: createElement("ol", { hidden: true }) };
+    $(name[0] === "#" ? "rooms" : "people").append(conversation.button);
+    $("messages").append(conversation.list);
+    conversations.set(name, conversation);
   }
   return conversations.get(name);
 }
 
 function selectConversation(name) {
   selected = name;
-  for (const [other, { button, list }] of conversations) {
-    button.ariaCurrent = String(other === name);
-    list.hidden = other !== name;
+  for (const [otherName, { button, list }] of conversations) {
+    button.ariaCurrent = String(otherName === name);
+    list.hidden = otherName !== name;
   }
   delete getConversation(name).button.dataset.unread;
   $("title").textContent = name;
@@ -69,7 +69,7 @@ function onMessage(headers, body) {
   const name = headers.subscription === "private" ? "@" + (from === userName ? to : from) : headers.subscription;
   const { button, list } = getConversation(name);
   const time = new Date(Number(timestamp ?? Date.now()));
-  const line = createElement("li", { className: from === userName ? "mine" : "" });
+  const line = createElement("li", { className: from === userName ? "own-message" : "" });
   line.append(createElement("b", { textContent: from }), createElement("time", { textContent: time.toLocaleTimeString([], { timeStyle: "short" }) }), createElement("div", { className: "text", textContent: body }));
   list.append(line);
   if (list.childElementCount > maxMessages) list.firstChild.remove();
@@ -84,7 +84,7 @@ function updatePresence(nodes) {
   for (const name of online) getConversation(name);
   for (const [name, { button, list }] of conversations) {
     if (name[0] === "#") continue;
-    button.classList.toggle("away", !online.has(name));
+    button.classList.toggle("offline-user", !online.has(name));
     if (online.has(name) || name === selected || list.childElementCount > 0) continue;
     button.remove();
     list.remove();
@@ -101,7 +101,7 @@ $("join").onsubmit = (event) => {
   $("room").value = "";
 };
 
-$("say").onsubmit = (event) => {
+$("send-message").onsubmit = (event) => {
   event.preventDefault();
   const body = $("text").value;
   const sent = selected[0] === "#" ? stomp.send("SEND", { destination: "/topic-store/rooms/" + selected.slice(1) }, body) : stomp.send("SEND", { destination: "/topic/private", to: selected.slice(1) }, body);

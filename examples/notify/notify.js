@@ -10,9 +10,9 @@ async function loadNotes() {
   $("login").hidden = Name !== "";
   $("notes").hidden = Name === "";
   if (Name === "") return false;
-  $("me").textContent = Name;
-  $("tell").to.replaceChildren(...Users.map((user) => new Option(user, user, false, user === $("tell").to.value)));
-  $("none").hidden = Notes.length > 0;
+  $("user-name").textContent = Name;
+  $("send-note").to.replaceChildren(...Users.map((user) => new Option(user, user, false, user === $("send-note").to.value)));
+  $("no-notes").hidden = Notes.length > 0;
   const isNew = ({ Time }) => Date.parse(Time) > lastSeenTime;
   $("list").replaceChildren(...Notes.map((note) => {
     const line = createElement("li", { className: isNew(note) ? "new" : "" });
@@ -26,10 +26,10 @@ async function loadNotes() {
   return true;
 }
 
-$("tell").onsubmit = async (event) => {
+$("send-note").onsubmit = async (event) => {
   event.preventDefault();
-  const response = await fetch("/notes", { method: "POST", body: new URLSearchParams(new FormData($("tell"))) });
-  if (response.ok) $("tell").text.value = "";
+  const response = await fetch("/notes", { method: "POST", body: new URLSearchParams(new FormData($("send-note"))) });
+  if (response.ok) $("send-note").text.value = "";
 };
 document.onvisibilitychange = () => document.hidden || loadNotes();
 

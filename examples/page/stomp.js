@@ -8,10 +8,11 @@ const unescapes = { "\\\\": "\\", "\\r": "\r", "\\n": "\n", "\\c": ":" };
 export class Stomp {
   /**
    * Connects to /stomp on the page's own server, and reconnects if the connection is lost, except after an ERROR.
-   * login holds additional CONNECT headers. handlers maps commands to callbacks, as in handlers.MESSAGE(headers, body).
+   * connectHeaders holds additional CONNECT headers. handlers maps commands to callbacks, as in
+   * handlers.MESSAGE(headers, body).
    */
-  constructor(login, handlers) {
-    this.login = login;
+  constructor(connectHeaders, handlers) {
+    this.connectHeaders = connectHeaders;
     this.handlers = handlers;
     this.open();
   }
@@ -19,11 +20,11 @@ export class Stomp {
   open() {
     this.socket = new WebSocket(location.origin.replace("http", "ws") + "/stomp", "v12.stomp");
     this.socket.binaryType = "arraybuffer"; // For binary bodies.
-    this.socket.onopen = () => this.send("CONNECT", { "accept-version": "1.2", host: location.hostname, ...this.login });
+    this.socket.onopen = () => this.send("CONNECT", { "accept-version": "1.2", host: location.hostname, ...this.connectHeaders });
     this.socket.onmessage = ({ data }) => this.receive(typeof data === "string" ? data : new TextDecoder().decode(data));
     this.socket.onclose = () => {
       this.handlers.closed?.();
-      if (!this.failed) setTimeout(() => this.open(), 500 + 1000 * Math.random());
+      if (!this.receivedError) setTimeout(() => this.open(), 500 + 1000 * Math.random());
     };
   }
 
@@ -38,12 +39,12 @@ export class Stomp {
   }
 
   receive(frame) {
-    const end = frame.indexOf("\n\n");
-    if (end < 0) return; // A heart-beat.
-    const [command, ...lines] = frame.slice(0, end).split("\n");
+    const headersEnd = frame.indexOf("\n\n");
+    if (headersEnd < 0) return; // A heart-beat.
+    const [command, ...lines] = frame.slice(0, headersEnd).split("\n");
     const unescape = (text) => text.replace(/\\[\\rnc]/g, (c) => unescapes[c]);
     const headers = Object.fromEntries(lines.map((line) => line.split(":").map(unescape)));
-    this.failed ||= command === "ERROR";
-    this.handlers[command]?.(headers, frame.slice(end + 2, frame.lastIndexOf("\0")));
+    this.receivedError ||= command === "ERROR";
+    this.handlers[command]?.(headers, frame.slice(headersEnd + 2, frame.lastIndexOf("\0")));
   }
 }

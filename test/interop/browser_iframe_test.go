@@ -81,7 +81,7 @@ func (b *browser) newHandler(modulesDir string) http.Handler {
 	})
 	mux.Handle("GET /js/", http.StripPrefix("/js/", http.FileServer(http.Dir(jsDir))))
 	mux.Handle("GET /modules/", http.StripPrefix("/modules/", http.FileServer(http.Dir(modulesDir+"/node_modules"))))
-	mux.HandleFunc("GET /orders", b.serveIframeCommands)
+	mux.HandleFunc("GET /commands", b.serveIframeCommands)
 	mux.HandleFunc("GET /sessions/{id}", b.serveTask)
 	mux.HandleFunc("POST /sessions/{id}/events", b.handleEvents)
 	mux.HandleFunc("POST /sessions/{id}/end", b.handleResult)
@@ -151,10 +151,10 @@ func (b *browser) handleResult(w http.ResponseWriter, r *http.Request) {
 	if b.findSession(w, r) == nil {
 		return
 	}
-	var result struct{ Fault string }
+	var result struct{ Error string }
 	err := json.NewDecoder(r.Body).Decode(&result)
-	if err == nil && result.Fault != "" {
-		err = errors.New(result.Fault)
+	if err == nil && result.Error != "" {
+		err = errors.New(result.Error)
 	}
 	b.finishSession(r.PathValue("id"), err)
 }

@@ -241,7 +241,7 @@ func TestSubscriptionActiveAfterReceipt(t *testing.T) {
 	srv := testserver.Start(t)
 	const messageCount = 50
 	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "live", options{Version: version, Channel: uniqueChannel(t), Count: messageCount}).waitUntilFinished(t)
+		reportedEvents := c.start(t, srv, "publish_after_subscribe", options{Version: version, Channel: uniqueChannel(t), Count: messageCount}).waitUntilFinished(t)
 		checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, messageCount))
 	})
 }

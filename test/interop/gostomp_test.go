@@ -26,7 +26,7 @@ func (goStomp) String() string { return "gostomp" }
 // goScenarios maps scenario names to their go-stomp implementations. They mirror testdata/stomp_client.py.
 var goScenarios = map[string]func(*goRunner) error{
 	"connect": goConnectScenario, "fan_out": goFanOutScenario, "ack_modes": goAckModesScenario, "competing": goCompetingConsumersScenario, "nack": goNackScenario,
-	"reconnect": goReconnectScenario, "receipts": goReceiptsScenario, "live": goPublishAfterSubscribeScenario, "transactions": goTransactionsScenario,
+	"reconnect": goReconnectScenario, "receipts": goReceiptsScenario, "publish_after_subscribe": goPublishAfterSubscribeScenario, "transactions": goTransactionsScenario,
 	"bodies": goBodiesScenario, "headers": goHeadersScenario, "heart_beat": goHeartBeatScenario, "errors": goErrorsScenario,
 	"publish": goPublishScenario, "consume": goConsumeScenario, "request": goRequestScenario, "respond": goRespondScenario,
 }

@@ -47,7 +47,7 @@ type options struct {
 	IdleMS         int               `json:"idle_ms,omitempty"`
 	HeartBeatMS    int               `json:"beat_ms,omitempty"`
 	Variants       []connectVariant  `json:"variants,omitempty"`
-	InvalidActions []invalidAction   `json:"faults,omitempty"`
+	InvalidActions []invalidAction   `json:"invalid_actions,omitempty"`
 	Bodies         [][]byte          `json:"bodies,omitempty"`
 	Headers        []headerPair      `json:"headers,omitempty"`
 	Messages       []outgoingMessage `json:"messages,omitempty"`
@@ -115,7 +115,7 @@ func forClients(t *testing.T, clients []client, versions []string, test func(t *
 // A scenarioEvent records an action or observation of a scenario, such as a received frame.
 type scenarioEvent struct {
 	Kind      string            `json:"event"`
-	ConnName  string            `json:"who"` // The name that the scenario gave to the connection.
+	ConnName  string            `json:"connection"` // The name that the scenario gave to the connection.
 	ElapsedMS float64           `json:"ms"`  // Milliseconds since the scenario started.
 	Headers   map[string]string `json:"headers"`
 	Body      []byte            `json:"body"`

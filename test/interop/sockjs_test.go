@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// startSockJSServer starts a server that identifies users by a cookie. Its send hook replaces the body "octets" with
+// startSockJSServer starts a server that identifies users by a cookie. Its send hook replaces the body "binary" with
 // bytes that are not valid UTF-8.
 func startSockJSServer(t *testing.T) *rig.Server {
 	t.Helper()
@@ -26,7 +26,7 @@ func startSockJSServer(t *testing.T) *rig.Server {
 			return &connector.User{Name: "nobody"}, nil
 		}
 		cfg.Hooks.Send = func(_ context.Context, _ *connector.Session, m *connector.Message) error {
-			if string(m.Body) == "octets" {
+			if string(m.Body) == "binary" {
 				m.Body = []byte{0xff, 0, 0xfe}
 			}
 			return nil

@@ -57,7 +57,7 @@ func TestStaleAcksAfterReconnect(t *testing.T) {
 		for n := range runs {
 			t.Run(fmt.Sprintf("%s/%d", version, n), func(t *testing.T) {
 				t.Parallel()
-				reportedEvents := stompPy{}.start(t, srv, "cut_off", options{Version: version, Channel: uniqueChannel(t), Count: count}).waitUntilFinished(t)
+				reportedEvents := stompPy{}.start(t, srv, "stale_acks", options{Version: version, Channel: uniqueChannel(t), Count: count}).waitUntilFinished(t)
 				checkBodies(t, reportedEvents.filter("message", "worker again"), numberStrings(count, 2*count))
 				checkBodies(t, reportedEvents.filter("message", "other"), append(numberStrings(0, 2*count), "end"))
 			})

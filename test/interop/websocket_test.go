@@ -88,7 +88,7 @@ func TestOrigin(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, tt.args...)
-			reportedEvents := tt.allowedPage.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).waitUntilFinished(t)
+			reportedEvents := tt.allowedPage.start(t, srv, "publish_after_subscribe", options{Channel: uniqueChannel(t), Count: 3}).waitUntilFinished(t)
 			checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 3))
 
 			reportedEvents = tt.rejectedPage.start(t, srv, "refused", options{}).waitUntilFinished(t)
@@ -128,8 +128,8 @@ func TestOldBrowserClients(t *testing.T) {
 	} {
 		tests := map[string]func(*testing.T, *testserver.Server, client, string){
 			"ack modes": testAckModes, "transactions": testTransactions, "errors": testErrors,
-			"live": func(t *testing.T, srv *testserver.Server, c client, version string) {
-				reportedEvents := c.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 20}).waitUntilFinished(t)
+			"publish_after_subscribe": func(t *testing.T, srv *testserver.Server, c client, version string) {
+				reportedEvents := c.start(t, srv, "publish_after_subscribe", options{Channel: uniqueChannel(t), Count: 20}).waitUntilFinished(t)
 				checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 20))
 				checkUpgrade(t, reportedEvents, "subscriber", tt.subprotocol)
 				if got := reportedEvents.expectOne(t, "connected", "subscriber").Headers["version"]; got != version {

@@ -11,24 +11,24 @@ import stomp
 
 
 class Listener(stomp.ConnectionListener):
-    """Sets the stored event when the receipt arrives."""
+    """Sets the receipt_received event when the receipt arrives."""
 
     def __init__(self):
-        self.stored = threading.Event()
+        self.receipt_received = threading.Event()
 
     def on_receipt(self, frame):
-        self.stored.set()
+        self.receipt_received.set()
 
 
-host, port, destination, authority = sys.argv[1:5]
-certificate, key = (sys.argv[5:7] + [None, None])[:2]
+host, port, destination, ca_file = sys.argv[1:5]
+cert_file, key_file = (sys.argv[5:7] + [None, None])[:2]
 server = (host, int(port))
 connection = stomp.Connection12([server], reconnect_attempts_max=1)
-connection.set_ssl([server], key_file=key, cert_file=certificate, ca_certs=authority)
+connection.set_ssl([server], key_file=key_file, cert_file=cert_file, ca_certs=ca_file)
 listener = Listener()
 connection.set_listener("", listener)
 connection.connect(wait=True)
 connection.send(destination, "from stomp.py", receipt="1")
-if not listener.stored.wait(20):
-    sys.exit("no receipt")
+if not listener.receipt_received.wait(20):
+    sys.exit("timed out waiting for the receipt")
 connection.disconnect()

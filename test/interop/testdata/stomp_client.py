@@ -14,10 +14,10 @@ import os
 import sys
 import threading
 
-from peer import PATIENCE, Client, Failure, emit, merge_pairs
+from peer import WAIT_TIMEOUT, Client, ScenarioError, emit, merge_pairs
 
 
-class Run:
+class ScenarioRun:
     """Holds the server address and the options for a scenario."""
 
     def __init__(self, host, port, options):
@@ -28,8 +28,8 @@ class Run:
         self.queue = "/queue/" + options.get("channel", "")
         self.topic = "/topic/" + options.get("channel", "")
 
-    def client(self, who, **options):
-        return Client(self, who, **options).open()
+    def connect_client(self, conn_name, **options):
+        return Client(self, conn_name, **options).open()
 
 
 def connect(run):
@@ -47,355 +47,357 @@ def connect(run):
 def fan_out(run):
     """Publishes a sequence of messages to one subscriber of each STOMP version."""
     count = run.options["count"]
-    subscribers = [run.client("sub-" + v, version=v) for v in ("1.0", "1.1", "1.2")]
+    subscribers = [run.connect_client("sub-" + v, version=v) for v in ("1.0", "1.1", "1.2")]
     for subscriber in subscribers:
         subscriber.subscribe(run.topic, None if subscriber.version == "1.0" else "sub-0")
-    publisher = run.client("publisher")
+    publisher = run.connect_client("publisher")
     for n in range(count - 1):
         publisher.send(run.topic, str(n))
-    publisher.store(run.topic, str(count - 1))
+    publisher.send_with_receipt(run.topic, str(count - 1))
     for subscriber in subscribers:
-        subscriber.take(count)
+        subscriber.take_messages(count)
         subscriber.close()
     publisher.close()
 
 
 def ack_modes(run):
     """For each ack mode, acks some of ten messages and lets a second consumer receive the remaining ones."""
-    producer = run.client("producer")
+    producer = run.connect_client("producer")
     for mode in run.options["modes"]:
         destination = run.queue + "/" + mode
         for n in range(9):
             producer.send(destination, str(n))
-        producer.store(destination, "9")
+        producer.send_with_receipt(destination, "9")
 
-        first = run.client("first:" + mode)
+        first = run.connect_client("first:" + mode)
         first.subscribe(destination, ack=mode)
-        got = first.take(10)
+        messages = first.take_messages(10)
         if mode == "client":
-            first.ack(got[4])
+            first.ack(messages[4])
         elif mode == "client-individual":
-            for frame in got[1::2]:
+            for frame in messages[1::2]:
                 first.ack(frame)
         first.close()
 
-        second = run.client("second:" + mode)
+        second = run.connect_client("second:" + mode)
         second.subscribe(destination, ack="client")
         for _ in range({"auto": 0, "client": 5, "client-individual": 5}[mode]):
-            second.ack(second.next())
-        producer.store(destination, "end")
-        second.ack(second.next())
+            second.ack(second.next_message())
+        producer.send_with_receipt(destination, "end")
+        second.ack(second.next_message())
         second.close()
     producer.close()
 
 
 def competing(run):
     """Lets several consumers share the messages of one queue."""
-    consumers = [run.client("consumer-%d" % n) for n in range(run.options["consumers"])]
+    consumers = [run.connect_client("consumer-%d" % n) for n in range(run.options["consumers"])]
     for consumer in consumers:
         consumer.subscribe(run.queue, ack="client-individual", headers={"prefetch-count": "5"})
-    seen = threading.Semaphore(0)
+    acked_messages = threading.Semaphore(0)
 
     def consume(consumer):
         while True:
             frame = consumer.messages.get()
             if frame is None:
                 return
-            consumer.settle(consumer.conn.ack, frame)
-            seen.release()
+            consumer.ack_or_nack(consumer.conn.ack, frame)
+            acked_messages.release()
 
     for consumer in consumers:
         threading.Thread(target=consume, args=(consumer,), daemon=True).start()
-    producer = run.client("producer")
+    producer = run.connect_client("producer")
     for n in range(run.options["count"]):
         producer.send(run.queue, str(n))
     for n in range(run.options["count"]):
-        if not seen.acquire(timeout=PATIENCE):
-            raise Failure("only %d messages came" % n)
+        if not acked_messages.acquire(timeout=WAIT_TIMEOUT):
+            raise ScenarioError("timed out after receiving %d messages" % n)
     for client in consumers + [producer]:
         client.close()
 
 
 def nack(run):
     """Nacks messages and receives them again, with the redelivery flag and count."""
-    producer = run.client("producer")
-    consumer = run.client("consumer")
+    producer = run.connect_client("producer")
+    consumer = run.connect_client("consumer")
     destination = run.queue + "/individual"
-    producer.store(destination, "a")
-    producer.store(destination, "b")
+    producer.send_with_receipt(destination, "a")
+    producer.send_with_receipt(destination, "b")
     consumer.subscribe(destination, ack="client-individual")
-    a, b = consumer.take(2)
+    a, b = consumer.take_messages(2)
     emit("nack", "consumer")
     consumer.nack(a)
     consumer.ack(b)
-    a = consumer.next()
+    a = consumer.next_message()
     emit("nack", "consumer")
     consumer.nack(a)
-    consumer.ack(consumer.next())
+    consumer.ack(consumer.next_message())
     consumer.close()
 
     destination = run.queue + "/cumulative"
     for body in ("c", "d", "e"):
-        producer.store(destination, body)
-    cumulative = run.client("cumulative")
+        producer.send_with_receipt(destination, body)
+    cumulative = run.connect_client("cumulative")
     cumulative.subscribe(destination, ack="client")
-    cumulative.nack(cumulative.take(3)[2])
-    cumulative.ack(cumulative.take(3)[2])
+    cumulative.nack(cumulative.take_messages(3)[2])
+    cumulative.ack(cumulative.take_messages(3)[2])
     cumulative.close()
 
     for name in ("individual", "cumulative"):
-        producer.store(run.queue + "/" + name, "end")
-        after = run.client("after:" + name)
-        after.subscribe(run.queue + "/" + name, ack="client")
-        after.ack(after.next())
-        after.close()
+        producer.send_with_receipt(run.queue + "/" + name, "end")
+        checker = run.connect_client("after:" + name)
+        checker.subscribe(run.queue + "/" + name, ack="client")
+        checker.ack(checker.next_message())
+        checker.close()
     producer.close()
 
 
 def reconnect(run):
     """Drops a consumer's connection without DISCONNECT. A second consumer then receives its unacked messages."""
-    producer = run.client("producer")
+    producer = run.connect_client("producer")
     for n in range(9):
         producer.send(run.queue, str(n))
-    producer.store(run.queue, "9")
-    first = run.client("first")
+    producer.send_with_receipt(run.queue, "9")
+    first = run.connect_client("first")
     first.subscribe(run.queue, ack="client-individual")
-    for frame in first.take(10)[:3]:
+    for frame in first.take_messages(10)[:3]:
         first.ack(frame)
-    second = run.client("second")
+    second = run.connect_client("second")
     second.subscribe(run.queue, ack="client-individual")
     emit("dropped", "first")
     first.drop()
     for _ in range(7):
-        second.ack(second.next())
-    producer.store(run.queue, "end")
-    second.ack(second.next())
+        second.ack(second.next_message())
+    producer.send_with_receipt(run.queue, "end")
+    second.ack(second.next_message())
     second.close()
     producer.close()
 
 
-def cut_off(run):
+def stale_acks(run):
     """Drops a worker's connection. The worker reconnects, acks its old messages and is dropped again."""
     count = run.options["count"]
-    hold = {"prefetch-count": str(count)}
-    producer = run.client("producer")
+    prefetch_headers = {"prefetch-count": str(count)}
+    producer = run.connect_client("producer")
 
-    def produce(first):
-        for n in range(first, first + count):
-            producer.store(run.queue, str(n))
+    def produce(first_number):
+        for n in range(first_number, first_number + count):
+            producer.send_with_receipt(run.queue, str(n))
 
-    def attach(who):
-        client = run.client(who)
-        client.subscribe(run.queue, ack="client-individual", headers=hold)
+    def connect_consumer(conn_name):
+        client = run.connect_client(conn_name)
+        client.subscribe(run.queue, ack="client-individual", headers=prefetch_headers)
         return client
 
     produce(0)
-    worker = attach("worker")
-    in_hand = worker.take(count)
-    other = attach("other")
+    worker = connect_consumer("worker")
+    unacked = worker.take_messages(count)
+    other = connect_consumer("other")
     worker.drop()
-    returned = other.take(count)
-    worker = attach("worker again")
+    redelivered = other.take_messages(count)
+    worker = connect_consumer("worker again")
     produce(count)
-    worker.take(count)
+    worker.take_messages(count)
 
-    def work():
-        for frame in in_hand:
+    def ack_old_messages():
+        for frame in unacked:
             worker.ack(frame)
 
-    thread = threading.Thread(target=work)
+    thread = threading.Thread(target=ack_old_messages)
     thread.start()
     thread.join()
     worker.drop()
-    for frame in returned:
+    for frame in redelivered:
         other.ack(frame)
     for _ in range(count):
-        other.ack(other.next())
-    producer.store(run.queue, "end")
-    other.ack(other.next())
+        other.ack(other.next_message())
+    producer.send_with_receipt(run.queue, "end")
+    other.ack(other.next_message())
     other.close()
     producer.close()
 
 
 def select(run):
     """Subscribes with a selector that contains a colon, then sends a non-matching and a matching message."""
-    client = run.client("client")
+    client = run.connect_client("client")
     client.subscribe(run.topic, headers={"selector": "amount > 100 AND at LIKE '12:%'"})
     for amount in ("99.5", "100.5"):
         client.send(run.topic, amount, headers={"amount": amount, "at": "12:30"})
-    client.next()
+    client.next_message()
     client.close()
 
 
 def receipts(run):
     """Requests a receipt for each frame type, without waiting between frames."""
-    client = run.client("client")
+    client = run.connect_client("client")
     conn = client.conn
 
-    def asked(label):
-        return {"receipt": client.receipt(label)}
+    def receipt_header(label):
+        return {"receipt": client.new_receipt_id(label)}
 
-    conn.subscribe(run.queue, "sub-q", "client", headers=asked("subscribe"))
-    conn.subscribe(run.topic, "sub-t", "auto", headers=asked("subscribe"))
-    conn.send(run.queue, "stored", headers=asked("send"))
-    conn.send(run.topic, "published", headers=asked("send"))
-    tx = conn.begin("tx-1", headers=asked("begin"))
-    conn.send(run.queue, "in a transaction", transaction=tx, headers=asked("send"))
-    conn.commit(tx, headers=asked("commit"))
-    conn.begin(tx, headers=asked("begin"))
-    conn.abort(tx, headers=asked("abort"))
-    client.ack([f for f in client.take(3) if "queue" in f.headers["destination"]][1])
+    conn.subscribe(run.queue, "sub-q", "client", headers=receipt_header("subscribe"))
+    conn.subscribe(run.topic, "sub-t", "auto", headers=receipt_header("subscribe"))
+    conn.send(run.queue, "stored", headers=receipt_header("send"))
+    conn.send(run.topic, "published", headers=receipt_header("send"))
+    tx = conn.begin("tx-1", headers=receipt_header("begin"))
+    conn.send(run.queue, "in a transaction", transaction=tx, headers=receipt_header("send"))
+    conn.commit(tx, headers=receipt_header("commit"))
+    conn.begin(tx, headers=receipt_header("begin"))
+    conn.abort(tx, headers=receipt_header("abort"))
+    client.ack([f for f in client.take_messages(3) if "queue" in f.headers["destination"]][1])
     if client.version == "1.0":
-        conn.unsubscribe(run.topic, "sub-t", headers=asked("unsubscribe"))
+        conn.unsubscribe(run.topic, "sub-t", headers=receipt_header("unsubscribe"))
     else:
-        conn.unsubscribe("sub-t", headers=asked("unsubscribe"))
+        conn.unsubscribe("sub-t", headers=receipt_header("unsubscribe"))
     client.close()
 
 
-def live(run):
+def publish_after_subscribe(run):
     """Publishes right after each SUBSCRIBE receipt, which guarantees that the subscription is active."""
-    publisher, subscriber = run.client("publisher"), run.client("subscriber")
+    publisher, subscriber = run.connect_client("publisher"), run.connect_client("subscriber")
     for n in range(run.options["count"]):
         destination = "%s/%d" % (run.topic, n)
         subscriber.subscribe(destination, "sub-%d" % n)
         publisher.send(destination, str(n))
-        subscriber.next()
+        subscriber.next_message()
     subscriber.close()
     publisher.close()
 
 
 def transactions(run):
     """Commits and aborts transactions. COMMIT applies all of their SENDs and ACKs, and ABORT applies none."""
-    producer, other, consumer = run.client("producer"), run.client("other"), run.client("consumer")
+    producer = run.connect_client("producer")
+    other = run.connect_client("other")
+    consumer = run.connect_client("consumer")
     for kind, base in (("queue", run.queue), ("topic", run.topic)):
         destination = base + "/" + kind
         consumer.subscribe(destination, "sub-" + kind)
         # Both connections use the same transaction id.
-        for client, verdict in ((producer, "commit"), (other, "abort")):
+        for client, outcome in ((producer, "commit"), (other, "abort")):
             client.conn.begin("tx-1")
             for n in range(3):
-                client.store(destination, "%s-%d" % (verdict, n), {"transaction": "tx-1"})
-        other.store(destination, "before")
-        consumer.next()
-        other.conn.abort("tx-1", receipt=other.receipt("abort"))
-        producer.conn.commit("tx-1", receipt=producer.receipt("commit"))
-        consumer.take(3)
-        producer.store(destination, "end")
-        consumer.next()
+                client.send_with_receipt(destination, "%s-%d" % (outcome, n), {"transaction": "tx-1"})
+        other.send_with_receipt(destination, "before")
+        consumer.next_message()
+        other.conn.abort("tx-1", receipt=other.new_receipt_id("abort"))
+        producer.conn.commit("tx-1", receipt=producer.new_receipt_id("commit"))
+        consumer.take_messages(3)
+        producer.send_with_receipt(destination, "end")
+        consumer.next_message()
 
-    acks = run.queue + "/acks"
-    producer.store(acks, "kept")
-    producer.store(acks, "taken")
-    first = run.client("first")
-    first.subscribe(acks, ack="client" if run.version == "1.0" else "client-individual")
-    kept, taken = first.take(2)
-    for frame, finish in ((kept, first.conn.abort), (taken, first.conn.commit)):
-        if run.version == "1.0" and frame is taken:
+    ack_queue = run.queue + "/acks"
+    producer.send_with_receipt(ack_queue, "kept")
+    producer.send_with_receipt(ack_queue, "taken")
+    first = run.connect_client("first")
+    first.subscribe(ack_queue, ack="client" if run.version == "1.0" else "client-individual")
+    aborted_message, committed_message = first.take_messages(2)
+    for frame, end_transaction in ((aborted_message, first.conn.abort), (committed_message, first.conn.commit)):
+        if run.version == "1.0" and frame is committed_message:
             break  # STOMP 1.0 has only cumulative ACKs, so this would ack both messages.
         first.conn.begin("tx-1")
         first.ack(frame, transaction="tx-1")
-        rid = first.receipt("finish")
-        finish("tx-1", receipt=rid)
-        first.await_receipt(rid)
+        receipt_id = first.new_receipt_id("finish")
+        end_transaction("tx-1", receipt=receipt_id)
+        first.wait_for_receipt(receipt_id)
     first.close()
-    second = run.client("second")
-    second.subscribe(acks, ack="client")
-    second.ack(second.take(run.options["unacked"])[-1])
-    producer.store(acks, "end")
-    second.ack(second.next())
+    second = run.connect_client("second")
+    second.subscribe(ack_queue, ack="client")
+    second.ack(second.take_messages(run.options["unacked"])[-1])
+    producer.send_with_receipt(ack_queue, "end")
+    second.ack(second.next_message())
     for client in (second, producer, other, consumer):
         client.close()
 
 
 def bodies(run):
     """Sends binary, empty and large bodies through a topic and a queue."""
-    client = run.client("client")
+    client = run.connect_client("client")
     client.subscribe(run.topic, "sub-topic")
     client.subscribe(run.queue, "sub-queue")
     for destination in (run.topic, run.queue):
         for body in run.options["bodies"]:
-            client.store(destination, base64.b64decode(body), content_type="application/octet-stream")
-            client.next()
+            client.send_with_receipt(destination, base64.b64decode(body), content_type="application/octet-stream")
+            client.next_message()
     client.close()
 
 
 def headers(run):
     """Sends unusual headers through a topic, to a subscriber of each STOMP version, and through a queue."""
-    subscribers = [run.client("sub-" + v, version=v) for v in ("1.0", "1.1", "1.2")]
+    subscribers = [run.connect_client("sub-" + v, version=v) for v in ("1.0", "1.1", "1.2")]
     for subscriber in subscribers:
         subscriber.subscribe(run.topic)
-    publisher = run.client("publisher")
-    odd = merge_pairs(run.options["headers"])
-    publisher.store(run.topic, "odd", odd)
+    publisher = run.connect_client("publisher")
+    unusual_headers = merge_pairs(run.options["headers"])
+    publisher.send_with_receipt(run.topic, "odd", unusual_headers)
     for subscriber in subscribers:
-        subscriber.next()
+        subscriber.next_message()
         subscriber.close()
     for body in ("odd", "again"):
-        publisher.store(run.queue, body, odd)
-    consumer = run.client("consumer", version="1.2")
+        publisher.send_with_receipt(run.queue, body, unusual_headers)
+    consumer = run.connect_client("consumer", version="1.2")
     consumer.subscribe(run.queue)
-    consumer.take(2)
+    consumer.take_messages(2)
     consumer.close()
     publisher.close()
 
 
 def heart_beat(run):
     """Stays idle, with heart-beats in both directions or disabled, then sends and receives a message."""
-    beat = run.options.get("beat_ms", 0)
-    client = Client(run, "client", heartbeats=(beat, beat)).open()
+    interval_ms = run.options.get("beat_ms", 0)
+    client = Client(run, "client", heartbeats=(interval_ms, interval_ms)).open()
     client.subscribe(run.topic)
-    client.beats_in = client.beats_out = 0
-    if client.gone.wait(run.options["idle_ms"] / 1000):
-        raise Failure("the connection ended while idle")
-    counts = {"in": client.beats_in, "out": client.beats_out}
+    client.heartbeats_received = client.heartbeats_sent = 0
+    if client.closed.wait(run.options["idle_ms"] / 1000):
+        raise ScenarioError("the connection closed while idle")
+    counts = {"in": client.heartbeats_received, "out": client.heartbeats_sent}
     emit("idled", "client", counts)
-    client.store(run.topic, "still here")
-    client.next()
+    client.send_with_receipt(run.topic, "still here")
+    client.next_message()
     client.close()
 
 
 def errors(run):
     """Triggers each error on a separate connection, and waits for the ERROR frame and the disconnect."""
-    for fault in run.options["faults"]:
-        client = Client(run, fault["name"])
-        if fault["verb"] == "connect":
-            client.conn.version = fault["destination"]
+    for action in run.options["invalid_actions"]:
+        client = Client(run, action["name"])
+        if action["verb"] == "connect":
+            client.conn.version = action["destination"]
             try:
                 client.open()
             except Exception as error:
-                emit("refused", client.who, text=type(error).__name__)
+                emit("refused", client.conn_name, text=type(error).__name__)
         else:
             client.open()
-            provoke(run, client, fault)
-        client.wait_for(client.failed, "ERROR")
-        client.wait_for(client.gone, "the end of the connection")
+            send_invalid_frames(run, client, action)
+        client.wait_for(client.error_received, "ERROR")
+        client.wait_for(client.closed, "the connection to close")
 
 
-def provoke(run, client, fault):
+def send_invalid_frames(run, client, action):
     """Sends frames that the server must reject on an open connection."""
-    conn, verb, destination = client.conn, fault["verb"], fault.get("destination")
+    conn, verb, destination = client.conn, action["verb"], action.get("destination")
     if verb == "send":
-        conn.send(destination, "x", receipt=client.receipt("bad"))
+        conn.send(destination, "x", receipt=client.new_receipt_id("bad"))
     elif verb == "subscribe":
-        conn.subscribe(destination, "sub-0", receipt=client.receipt("bad"))
+        conn.subscribe(destination, "sub-0", receipt=client.new_receipt_id("bad"))
     elif verb == "ack twice":
         client.subscribe(run.queue, ack="client")
-        client.store(run.queue, "x")
-        frame = client.next()
+        client.send_with_receipt(run.queue, "x")
+        frame = client.next_message()
         client.ack(frame)
-        client.settle(conn.ack, frame, receipt=client.receipt("bad"))
+        client.ack_or_nack(conn.ack, frame, receipt=client.new_receipt_id("bad"))
     elif verb == "begin twice":
         conn.begin("tx-1")
-        conn.begin("tx-1", receipt=client.receipt("bad"))
+        conn.begin("tx-1", receipt=client.new_receipt_id("bad"))
     else:
-        raise Failure("no such verb: " + verb)
+        raise ScenarioError("unknown verb: " + verb)
 
 
 def publish(run):
     """Sends the given messages, each with a receipt."""
-    client = run.client("publisher")
+    client = run.connect_client("publisher")
     for message in run.options["messages"]:
-        client.store(
+        client.send_with_receipt(
             run.options["destination"],
             base64.b64decode(message["body"] or ""),
             merge_pairs(message.get("headers") or []),
@@ -405,12 +407,12 @@ def publish(run):
 
 def consume(run):
     """Receives and acks the given number of messages, then disconnects."""
-    client = run.client("consumer")
+    client = run.connect_client("consumer")
     ack = run.options["ack"]
     client.subscribe(run.options["destination"], ack=ack, headers=run.options.get("headers"))
     emit("ready", "consumer")
     for _ in range(run.options["count"]):
-        frame = client.next()
+        frame = client.next_message()
         if ack != "auto":
             client.ack(frame)
     client.close()
@@ -418,24 +420,24 @@ def consume(run):
 
 def request(run):
     """Sends the given number of requests without waiting, then receives the replies."""
-    client = run.client("requester")
+    client = run.connect_client("requester")
     reply = run.options["reply"]
     client.subscribe(reply)
     for n in range(run.options["count"]):
         client.send(
             run.options["destination"], str(n), {"reply-to": reply, "correlation-id": str(n)}
         )
-    client.take(run.options["count"])
+    client.take_messages(run.options["count"])
     client.close()
 
 
 def respond(run):
     """Replies to the given number of requests. Each reply contains the request body twice."""
-    client = run.client("responder")
+    client = run.connect_client("responder")
     client.subscribe(run.options["destination"])
     emit("ready", "responder")
     for _ in range(run.options["count"]):
-        frame = client.next()
+        frame = client.next_message()
         client.send(frame.headers["reply-to"], frame.body + frame.body, {"by": "stomp.py"})
     client.close()
 
@@ -444,32 +446,32 @@ def hold(run):
     """Receives the given number of messages and leaves them unacked until the process is killed."""
     client = Client(run, "holder", heartbeats=(1000, 1000)).open()
     client.subscribe(run.queue, ack="client-individual")
-    client.take(run.options["count"])
+    client.take_messages(run.options["count"])
     emit("holding", "holder")
-    client.gone.wait()
+    client.closed.wait()
 
 
 SCENARIOS = (
-    connect, fan_out, ack_modes, competing, nack, reconnect, cut_off, select, receipts, live, transactions,
-    bodies, headers, heart_beat, errors, publish, consume, request, respond, hold,
+    connect, fan_out, ack_modes, competing, nack, reconnect, stale_acks, select, receipts, publish_after_subscribe,
+    transactions, bodies, headers, heart_beat, errors, publish, consume, request, respond, hold,
 )
 
 
 def main():
     name, host, port = sys.argv[1], sys.argv[2], int(sys.argv[3])
-    run = Run(host, port, json.load(sys.stdin))
+    run = ScenarioRun(host, port, json.load(sys.stdin))
     scenarios = {scenario.__name__: scenario for scenario in SCENARIOS}
     try:
         scenarios[name](run)
-    except Failure as failure:
-        sys.stderr.write("%s: %s\n" % (name, failure))
+    except ScenarioError as error:
+        sys.stderr.write("%s: %s\n" % (name, error))
         return 1
     return 0
 
 
 if __name__ == "__main__":
-    code = main()
+    exit_status = main()
     sys.stdout.flush()
     sys.stderr.flush()
     # stomp.py's own threads may still wait for a socket: do not join them.
-    os._exit(code)
+    os._exit(exit_status)

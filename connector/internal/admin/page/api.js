@@ -11,20 +11,20 @@ export class APIError extends Error {
   }
 }
 
-// token holds the bearer token for API requests. token.wanted is true from a 401 response until the user enters a new
-// token.
+// token holds the bearer token for API requests. token.isNeeded is true from a 401 response until the user enters a
+// new token.
 export const token = {
-  wanted: false,
+  isNeeded: false,
   get: () => sessionStorage.getItem(tokenKey) ?? "",
   set: (text) => {
-    token.wanted = false;
+    token.isNeeded = false;
     sessionStorage.setItem(tokenKey, text);
   },
 };
 
 // tokenNeededHandler is called when a request fails because the token is missing or invalid.
 let tokenNeededHandler = () => {};
-export const onTokenNeeded = (f) => { tokenNeededHandler = f; };
+export const onTokenNeeded = (handler) => { tokenNeededHandler = handler; };
 
 async function request(path, { method = "GET", query = {}, signal } = {}) {
   const url = new URL(path, apiRoot);
@@ -41,8 +41,8 @@ async function request(path, { method = "GET", query = {}, signal } = {}) {
   }
   if (response.ok) return response;
   const text = await response.json().then((body) => body.error, () => response.statusText);
-  if (response.status === 401 && sentToken === token.get() && !token.wanted) {
-    token.wanted = true;
+  if (response.status === 401 && sentToken === token.get() && !token.isNeeded) {
+    token.isNeeded = true;
     tokenNeededHandler();
   }
   throw new APIError(response.status, text);
@@ -60,9 +60,9 @@ export async function streamJSONLines(path, options, onOpen, onLine) {
   for (;;) {
     const { value, done } = await reader.read();
     if (done) return;
-    const parts = (partialLine + value).split("\n");
-    partialLine = parts.pop();
-    for (const part of parts) if (part) onLine(JSON.parse(part));
+    const lines = (partialLine + value).split("\n");
+    partialLine = lines.pop();
+    for (const line of lines) if (line) onLine(JSON.parse(line));
   }
 }
 

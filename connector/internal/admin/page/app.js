@@ -25,20 +25,20 @@ const routes = [
 
 const links = routes.map(([path, title]) => h("a", { href: `#/${path}` }, title));
 const nodeName = h("span", { class: "node" });
-const statusLine = h("p", { class: "state", role: "status" });
+const statusLine = h("p", { class: "node-status", role: "status" });
 const main = h("main", { id: "main", tabindex: "-1" });
 
 let disposeView = () => {};
 
 function navigate() {
-  if (token.wanted) return;
+  if (token.isNeeded) return;
   const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
-  const [first, ...rest] = path.split("/");
-  const routeIndex = Math.max(0, routes.findIndex(([routePath]) => routePath === first));
+  const [firstSegment, ...otherSegments] = path.split("/");
+  const routeIndex = Math.max(0, routes.findIndex(([routePath]) => routePath === firstSegment));
   const [, title, listView, detailView] = routes[routeIndex];
   links.forEach((link, i) => i === routeIndex ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current"));
   disposeView();
-  let itemName = rest.join("/");
+  let itemName = otherSegments.join("/");
   try {
     itemName = decodeURIComponent(itemName);
   } catch { /* Use a malformed escape as it was typed. */ }
@@ -50,11 +50,11 @@ function navigate() {
 }
 
 function renderStatus() {
-  const { now, failure, polledAt } = node;
-  if (now) setText(nodeName, now.node);
-  statusLine.classList.toggle("trouble", Boolean(failure || now?.not_ready));
-  if (failure) setText(statusLine, failure.status ? failure.message : `No answer since ${formatTime(node.points.at(-1)?.time ?? polledAt)}`);
-  else setText(statusLine, now.not_ready ? `Not ready: ${now.not_ready}` : now.caller.reads_only ? "Ready, for looking only" : "Ready");
+  const { overview, pollError, polledAt } = node;
+  if (overview) setText(nodeName, overview.node);
+  statusLine.classList.toggle("error", Boolean(pollError || overview?.not_ready));
+  if (pollError) setText(statusLine, pollError.status ? pollError.message : `No answer since ${formatTime(node.points.at(-1)?.time ?? polledAt)}`);
+  else setText(statusLine, overview.not_ready ? `Not ready: ${overview.not_ready}` : overview.caller.reads_only ? "Ready, for looking only" : "Ready");
 }
 
 // showTokenForm replaces the current view with a form that asks for a token.
@@ -73,15 +73,15 @@ function showTokenForm() {
     },
   }, h("h1", {}, "Token"),
   h("p", {}, "From another machine this node asks who you are. Its tokens are those of ", h("code", {}, "listeners.admin.tokens"), ". This tab keeps yours until it is closed."),
-  tokenRejected && h("p", { class: "trouble", role: "alert" }, "There is no such token."),
-  h("label", { for: "token" }, "Token"), h("div", { class: "line" }, input, h("button", {}, "Open"))));
+  tokenRejected && h("p", { class: "error", role: "alert" }, "There is no such token."),
+  h("label", { for: "token" }, "Token"), h("div", { class: "input-row" }, input, h("button", {}, "Open"))));
   input.focus();
 }
 
 onTokenNeeded(showTokenForm);
 document.body.append(
   h("a", { class: "skip", href: "#main", onclick: (event) => { event.preventDefault(); main.focus(); } }, "Skip to the content"),
-  h("header", {}, h("p", { class: "mark" }, h("strong", {}, "natstomp"), " ", nodeName), h("nav", { "aria-label": "Views" }, links), statusLine),
+  h("header", {}, h("p", { class: "brand" }, h("strong", {}, "natstomp"), " ", nodeName), h("nav", { "aria-label": "Views" }, links), statusLine),
   main);
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog")) return;

@@ -17,13 +17,13 @@ function gridStep(maxValue, isBytes) {
 }
 
 // Charts draws a group of charts. Each spec has a title, a format function for values, and series. A series has a name,
-// a CSS class (tone) and a function that returns its value at a point. Optional fields of a spec: axis (formats the
-// axis labels), isBytes, integerOnly, minRange (the smallest range of the axis), limit (returns the value of a limit
-// line), missing (the text for a missing value) and isGap (reports whether a point is marked as an outage).
+// a CSS class (colorClass) and a function that returns its value at a point. Optional fields of a spec: formatAxis
+// (formats the axis labels), isBytes, integerOnly, minRange (the smallest range of the axis), limit (returns the value
+// of a limit line), missingText (shown for a missing value) and isGap (reports whether a point is marked as an outage).
 export class Charts {
   constructor(specs) {
     this.charts = specs.map((chart) => this.#createChart(chart));
-    this.cursorLabel = h("p", { class: "when", "aria-live": "off" });
+    this.cursorLabel = h("p", { class: "cursor-time", "aria-live": "off" });
     this.element = h("div", {
       class: "charts", tabindex: "0", role: "group",
       "aria-label": "Charts. The left and right arrow keys point at a moment, Escape goes back to now.",
@@ -35,7 +35,7 @@ export class Charts {
   }
 
   #createChart(chart) {
-    const values = chart.series.map((series) => h("b", { class: series.tone }));
+    const values = chart.series.map((series) => h("b", { class: series.colorClass }));
     const plot = svg("svg", { height, role: "img" });
     const element = h("figure", { onpointermove: (event) => this.#onPointerMove(event, plot) },
       h("figcaption", {}, h("span", { class: "title" }, chart.title),
@@ -44,12 +44,12 @@ export class Charts {
     return { ...chart, element, plot, values };
   }
 
-  // update draws the points of the last length milliseconds. now is the current overview, which supplies the limits.
-  update(points, length, now) {
+  // update draws the points of the last maxTimeSpan milliseconds. overview supplies the values of the limit lines.
+  update(points, maxTimeSpan, overview) {
     const end = points.at(-1)?.time ?? Date.now();
-    this.timeSpan = Math.min(length, Math.max(end - (points[0]?.time ?? end), minTimeSpan));
-    this.now = now;
-    this.points = points.filter(({ time }) => time >= end - length);
+    this.timeSpan = Math.min(maxTimeSpan, Math.max(end - (points[0]?.time ?? end), minTimeSpan));
+    this.overview = overview;
+    this.points = points.filter(({ time }) => time >= end - maxTimeSpan);
     this.#draw();
   }
 
@@ -68,20 +68,20 @@ export class Charts {
     const width = chart.plot.parentNode.clientWidth;
     if (width === 0) return;
     const [start, end] = this.#timeRange();
-    const limit = chart.limit?.(this.now) || 0;
+    const limit = chart.limit?.(this.overview) || 0;
     let maxValue = chart.integerOnly ? 4 : chart.minRange ?? 1;
     for (const point of this.points) for (const series of chart.series) maxValue = Math.max(maxValue, series.value(point) ?? 0);
     if (limit && limit < maxValue * 4) maxValue = Math.max(maxValue, limit);
-    const distance = gridStep(maxValue * 1.02, chart.isBytes);
-    const axisMax = Math.ceil(maxValue * 1.02 / distance) * distance;
+    const step = gridStep(maxValue * 1.02, chart.isBytes);
+    const axisMax = Math.ceil(maxValue * 1.02 / step) * step;
     chart.x = (time) => (time - start) / (end - start) * (width - 1);
     chart.y = (value) => height - marginBottom - value / axisMax * (height - marginTop - marginBottom);
 
     const shapes = [];
-    for (let value = 0; value <= axisMax * 1.001; value += distance) {
+    for (let value = 0; value <= axisMax * 1.001; value += step) {
       const y = Math.round(chart.y(value)) + 0.5;
       shapes.push(svg("line", { class: value === 0 ? "base" : "grid", x1: 0, x2: width, y1: y, y2: y }));
-      if (value > 0) shapes.push(svg("text", { x: 0, y: y - 3 }, (chart.axis ?? chart.format)(value)));
+      if (value > 0) shapes.push(svg("text", { x: 0, y: y - 3 }, (chart.formatAxis ?? chart.format)(value)));
     }
     shapes.push(...this.#timeAxis(chart, start, end, width));
     if (limit && limit <= axisMax) {
@@ -89,8 +89,8 @@ export class Charts {
       shapes.push(svg("line", { class: "limit", x1: 0, x2: width, y1: y, y2: y }),
         svg("text", { class: "limit", x: width, y: y - 3, "text-anchor": "end" }, `limit ${chart.format(limit)}`));
     }
-    for (const series of chart.series) shapes.push(svg("path", { class: `trace ${series.tone}`, d: this.#seriesPath(chart, series) }));
-    if (chart.isGap) shapes.push(svg("path", { class: "broken", d: this.#gapPath(chart) }));
+    for (const series of chart.series) shapes.push(svg("path", { class: `trace ${series.colorClass}`, d: this.#seriesPath(chart, series) }));
+    if (chart.isGap) shapes.push(svg("path", { class: "outage", d: this.#gapPath(chart) }));
     chart.cursor = svg("line", { class: "cursor", y1: marginTop - 8, y2: height - marginBottom });
     setChildren(chart.plot, shapes, chart.cursor);
     chart.plot.setAttribute("width", width);
@@ -99,9 +99,9 @@ export class Charts {
 
   #timeAxis(chart, start, end, width) {
     const minute = 60e3, minSpacing = (end - start) / Math.max(2, Math.floor(width / 90));
-    const distance = [1, 2, 5, 10, 15, 20, 30].map((n) => n * minute).find((n) => n >= minSpacing) ?? 60 * minute;
+    const step = [1, 2, 5, 10, 15, 20, 30].map((n) => n * minute).find((n) => n >= minSpacing) ?? 60 * minute;
     const shapes = [];
-    for (let time = Math.ceil(start / distance) * distance; time <= end; time += distance) {
+    for (let time = Math.ceil(start / step) * step; time <= end; time += step) {
       const x = chart.x(time);
       shapes.push(svg("line", { class: "base", x1: x, x2: x, y1: height - marginBottom, y2: height - marginBottom + 3 }));
       if (x > 14 && x < width - 14) shapes.push(svg("text", { x, y: height - 3, "text-anchor": "middle" }, formatTime(time, "short")));
@@ -143,12 +143,12 @@ export class Charts {
   }
 
   #onKeyDown(event) {
-    const move = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+    const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (event.key === "Escape") return this.#setCursor(null);
-    if (!move || this.points.length === 0) return;
+    if (!direction || this.points.length === 0) return;
     event.preventDefault();
     const index = this.cursorTime === null ? this.points.length - 1 : this.points.findIndex(({ time }) => time >= this.cursorTime);
-    this.#setCursor(this.points[Math.min(Math.max(index + move, 0), this.points.length - 1)].time);
+    this.#setCursor(this.points[Math.min(Math.max(index + direction, 0), this.points.length - 1)].time);
   }
 
   #setCursor(time) {
@@ -164,7 +164,7 @@ export class Charts {
     for (const chart of this.charts) {
       const texts = chart.series.map((series) => {
         const value = series.value(point);
-        return value === null || value === undefined ? chart.missing ?? "–" : chart.format(value);
+        return value === null || value === undefined ? chart.missingText ?? "–" : chart.format(value);
       });
       texts.forEach((text, i) => setText(chart.values[i], text));
       chart.plot.setAttribute("aria-label", `${chart.title}: ${texts.map((text, i) => `${text} ${chart.series[i].name ?? ""}`).join(", ")}`);

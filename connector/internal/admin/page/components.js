@@ -17,9 +17,9 @@ export function searchInput(label, text, onSearch) {
 // showWarnings explains why a list is incomplete: nodes that did not respond, and an optional extra warning.
 export function showWarnings(element, silentNodes, extraWarning) {
   const texts = [silentNodes.length > 0 && `No answer of ${silentNodes.join(", ")}: what is there is missing.`, extraWarning].filter(Boolean);
-  if (texts.join() === element.dataset.said) return;
-  element.dataset.said = texts.join();
-  setChildren(element, texts.map((text) => h("p", { class: "trouble", role: "alert" }, text)));
+  if (texts.join() === element.dataset.shownWarnings) return;
+  element.dataset.shownWarnings = texts.join();
+  setChildren(element, texts.map((text) => h("p", { class: "error", role: "alert" }, text)));
 }
 
 const bodyPreviewLength = 2_000;
@@ -34,11 +34,11 @@ export function saveStateInURL(path, state) {
 export function renderBody(message) {
   if (message.body_base64) {
     const text = atob(message.body_base64);
-    const digits = Array.from(text.slice(0, 256), (c) => c.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
-    return h("pre", {}, digits, text.length > 256 ? " …" : "");
+    const hexBytes = Array.from(text.slice(0, 256), (c) => c.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
+    return h("pre", {}, hexBytes, text.length > 256 ? " …" : "");
   }
   const text = message.body ?? "";
-  if (text === "") return h("p", { class: "quiet" }, "no body");
+  if (text === "") return h("p", { class: "muted" }, "no body");
   if (text.length <= bodyPreviewLength) return h("pre", {}, text);
   const pre = h("pre", {}, text.slice(0, bodyPreviewLength), " …");
   return h("div", {}, pre, h("button", {

@@ -9,24 +9,24 @@ export function configurationView() {
   let settings = [], search = "", showDefaults = false;
   const body = h("div"), totalLabel = h("span", { class: "total", role: "status" });
   const draw = () => {
-    const list = settings.filter((s) => (showDefaults || s.source !== "default") && `${s.key} ${s.value} ${s.source}`.toLowerCase().includes(search.toLowerCase()));
-    setText(totalLabel, pluralize(list.length, "key"));
-    if (list.length === 0) {
+    const matchingSettings = settings.filter((s) => (showDefaults || s.source !== "default") && `${s.key} ${s.value} ${s.source}`.toLowerCase().includes(search.toLowerCase()));
+    setText(totalLabel, pluralize(matchingSettings.length, "key"));
+    if (matchingSettings.length === 0) {
       const text = settings.length === 0 ? "A program has natstomp in it, and has made its configuration."
         : search ? "No key, value or source has this text." : "Nothing is set: every key has its default.";
       return setChildren(body, h("p", { class: "empty" }, text));
     }
     let section = "";
-    setChildren(body, h("table", { class: "settings", "aria-label": "Configuration" }, h("tbody", {}, list.map((s) => {
-      const [first] = s.key.split("."), startsSection = first !== section;
-      section = first;
-      return h("tr", { class: startsSection && "begins" }, h("th", { scope: "row" }, s.key), h("td", {}, h("code", {}, s.value)), h("td", { class: "quiet" }, s.source));
+    setChildren(body, h("table", { class: "settings", "aria-label": "Configuration" }, h("tbody", {}, matchingSettings.map((s) => {
+      const [keySection] = s.key.split("."), startsSection = keySection !== section;
+      section = keySection;
+      return h("tr", { class: startsSection && "section-start" }, h("th", { scope: "row" }, s.key), h("td", {}, h("code", {}, s.value)), h("td", { class: "muted" }, s.source));
     }))));
   };
   fetchJSON("config").then((response) => {
     settings = response.settings;
     draw();
-  }, (err) => setChildren(body, h("p", { class: "trouble", role: "alert" }, err.message)));
+  }, (err) => setChildren(body, h("p", { class: "error", role: "alert" }, err.message)));
   const element = h("section", {},
     h("div", { class: "bar" }, h("h1", {}, "Configuration"), totalLabel, searchInput("Key, value or source", "", (text) => { search = text; draw(); }),
       h("label", { class: "check" }, h("input", { type: "checkbox", onchange: (event) => { showDefaults = event.target.checked; draw(); } }), "defaults too")),

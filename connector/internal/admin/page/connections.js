@@ -11,17 +11,17 @@ const pageSize = 100, maxRows = 10_000;
 
 const loginName = (c) => c.username || "no login";
 
-const columns = (cluster) => [
+const columns = (showNode) => [
   { title: "Login", cell: loginName },
-  { title: "Address", width: "10.5rem", wide: true, cell: (c) => c.remote_addr },
-  { title: "Transport", width: "6.5rem", wide: true, cell: (c) => `${c.transport} ${c.version}` },
-  cluster && { title: "Node", width: "9rem", wide: true, cell: (c) => c.node },
-  { title: "Age", key: "connected_at", ascending: true, width: "5.5rem", number: true, wide: true, tooltip: "The oldest first", cell: (c) => formatAge(c.connected_at) },
+  { title: "Address", width: "10.5rem", wideScreenOnly: true, cell: (c) => c.remote_addr },
+  { title: "Transport", width: "6.5rem", wideScreenOnly: true, cell: (c) => `${c.transport} ${c.version}` },
+  showNode && { title: "Node", width: "9rem", wideScreenOnly: true, cell: (c) => c.node },
+  { title: "Age", key: "connected_at", ascending: true, width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "The oldest first", cell: (c) => formatAge(c.connected_at) },
   { title: "Subs", width: "3.5rem", number: true, tooltip: "Subscriptions", cell: (c) => formatCount(c.subscriptions.length) },
   { title: "Holds", key: "unacked", width: "4.5rem", number: true, tooltip: "Messages that the client has not acknowledged", cell: (c) => formatCount(c.unacked) },
   { title: "To write", key: "pending_bytes", width: "5.5rem", number: true, tooltip: "Octets that wait until the client reads", cell: (c) => formatBytes(c.pending_bytes) },
-  { title: "In", key: "bytes_in", width: "5.5rem", number: true, wide: true, tooltip: "Octets from the client", cell: (c) => formatBytes(c.bytes_in) },
-  { title: "Out", key: "bytes_out", width: "5.5rem", number: true, wide: true, tooltip: "Octets to the client", cell: (c) => formatBytes(c.bytes_out) },
+  { title: "In", key: "bytes_in", width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Octets from the client", cell: (c) => formatBytes(c.bytes_in) },
+  { title: "Out", key: "bytes_out", width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Octets to the client", cell: (c) => formatBytes(c.bytes_out) },
 ].filter(Boolean);
 
 // connectionListView lists the connections, loading pages as they scroll into view. Its URL query has search, sort and
@@ -34,7 +34,7 @@ export function connectionListView(query) {
   const gridContainer = h("div", { class: "fill" });
   let grid;
 
-  const load = async (page, signal) => {
+  const loadPage = async (page, signal) => {
     const requestGeneration = generation;
     const response = await fetchJSON("connections", { query: { ...state, offset: page * pageSize, limit: pageSize }, signal });
     if (requestGeneration !== generation) return;
@@ -44,18 +44,18 @@ export function connectionListView(query) {
     showWarnings(warning, response.silent_nodes, total > maxRows && `Only the first ${formatCount(maxRows)} are listed: search for others.`);
     grid.update(Math.min(total, maxRows));
   };
-  const fetching = new Set();
+  const loadingPages = new Set();
   const loadRange = (first, last) => {
     visibleRange = [first, last];
     for (let page = Math.floor(first / pageSize); page * pageSize < last; page++) {
-      if (pages.has(page) || fetching.has(page)) continue;
-      fetching.add(page);
-      load(page).catch((err) => showWarnings(warning, [], err.message)).finally(() => fetching.delete(page));
+      if (pages.has(page) || loadingPages.has(page)) continue;
+      loadingPages.add(page);
+      loadPage(page).catch((err) => showWarnings(warning, [], err.message)).finally(() => loadingPages.delete(page));
     }
   };
   const createGrid = () => {
     grid = new Grid({
-      label: "Connections", columns: columns(state.scope), sorted: state.sort, empty: "Nobody is connected who matches this.",
+      label: "Connections", columns: columns(state.scope), sortKey: state.sort, emptyText: "Nobody is connected who matches this.",
       get: (i) => pages.get(Math.floor(i / pageSize))?.[i % pageSize], onRange: loadRange, href: (c) => `#/connections/${encodeName(c.id)}`,
       sort: (key) => { state.sort = key; resetList(); },
     });
@@ -66,7 +66,7 @@ export function connectionListView(query) {
     const first = Math.floor(visibleRange[0] / pageSize), last = Math.floor(Math.max(visibleRange[1] - 1, 0) / pageSize);
     for (const page of pages.keys()) if (page < first || page > last) pages.delete(page);
     try {
-      for (let page = first; page <= last; page++) await load(page, signal);
+      for (let page = first; page <= last; page++) await loadPage(page, signal);
     } catch (err) {
       if (err.name === "AbortError") throw err;
       showWarnings(warning, [], err.message);
@@ -78,7 +78,7 @@ export function connectionListView(query) {
     visibleRange = [0, 0];
     grid.scrollToTop();
     saveStateInURL("connections", state);
-    polling.now();
+    polling.pollNow();
   };
   createGrid();
   const polling = startPolling(3000, refresh);
@@ -95,8 +95,8 @@ export function connectionListView(query) {
 
 const subscriptionColumns = [
   { title: "Destination", class: "name", cell: (s) => s.filter },
-  { title: "Id", wide: true, cell: (s) => s.id },
-  { title: "Ack", wide: true, cell: (s) => s.browser ? "browser" : s.ack },
+  { title: "Id", wideScreenOnly: true, cell: (s) => s.id },
+  { title: "Ack", wideScreenOnly: true, cell: (s) => s.browser ? "browser" : s.ack },
   { title: "Holds", number: true, cell: (s) => formatCount(s.unacked) },
   { title: "Dropped", number: true, cell: (s) => formatCount(s.dropped) },
 ];
@@ -105,7 +105,7 @@ const subscriptionColumns = [
 export function connectionView(id) {
   const body = h("div"), notice = h("p", { class: "notice", role: "status" });
   const disconnectButton = h("button", {
-    type: "button", class: "final", hidden: true,
+    type: "button", class: "danger", hidden: true,
     onclick: async () => {
       const confirmed = await confirmDialog({
         title: "End this session?", text: "The client gets an ERROR and is disconnected. What it holds goes to other consumers at once.", action: "End the session",

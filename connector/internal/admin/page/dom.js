@@ -25,11 +25,11 @@ export const setChildren = (element, ...children) => element.replaceChildren(...
 // updateChildren is like setChildren, for content that is redrawn periodically. It keeps the focus on the focused link,
 // and leaves the DOM untouched if the content is unchanged.
 export function updateChildren(element, ...children) {
-  const next = populate(element.cloneNode(), {}, children);
-  if (next.isEqualNode(element)) return;
-  const focused = element.contains(document.activeElement) && document.activeElement.href;
-  setChildren(element, [...next.childNodes]);
-  [...element.querySelectorAll("a")].find((link) => link.href === focused)?.focus({ preventScroll: true });
+  const updated = populate(element.cloneNode(), {}, children);
+  if (updated.isEqualNode(element)) return;
+  const focusedHref = element.contains(document.activeElement) && document.activeElement.href;
+  setChildren(element, [...updated.childNodes]);
+  [...element.querySelectorAll("a")].find((link) => link.href === focusedHref)?.focus({ preventScroll: true });
 }
 
 // setText sets the text of an element if it differs from the current text.
@@ -39,7 +39,7 @@ export function setText(element, text) {
 
 // definitionList renders [name, value] pairs. Pairs with an undefined or empty value are omitted.
 export function definitionList(list) {
-  return h("dl", { class: "facts" }, list.filter(([, value]) => value !== undefined && value !== "")
+  return h("dl", { class: "definitions" }, list.filter(([, value]) => value !== undefined && value !== "")
     .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
 
@@ -52,7 +52,7 @@ export function buttonGroup(label, options, selected, onSelect) {
       onSelect(value);
     },
   }, text));
-  return h("div", { class: "choice", role: "group", "aria-label": label }, buttons);
+  return h("div", { class: "button-group", role: "group", "aria-label": label }, buttons);
 }
 
 // confirmDialog asks the user to confirm an irreversible action. The promise resolves to true if they confirm.
@@ -64,7 +64,7 @@ export function confirmDialog({ title, text, action }) {
       h("p", {}, text),
       h("div", { class: "actions" },
         h("button", { type: "button", autofocus: true, onclick: () => dialog.close() }, "Cancel"),
-        h("button", { type: "button", class: "final", onclick: () => { confirmed = true; dialog.close(); } }, action)));
+        h("button", { type: "button", class: "danger", onclick: () => { confirmed = true; dialog.close(); } }, action)));
     document.body.append(dialog);
     dialog.showModal();
   });

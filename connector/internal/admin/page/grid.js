@@ -6,37 +6,39 @@ const rowHeight = 28, overscanRows = 12;
 let gridCount = 0;
 
 // Grid is a scrollable, sortable table. A column has a title, a width, and a cell function that returns a string or an
-// element for a row. Optional fields of a column: number (numeric alignment), wide (hidden on narrow screens), key (its
-// sort key), ascending, tooltip, and isWarning (reports whether to highlight a row's cell). get returns the row at an
-// index, or undefined if it is not loaded yet. onRange is called with the range of rendered rows. href returns the link
-// of a row. sort is called with the chosen sort key. empty is the text for a table without rows.
+// element for a row. Optional fields of a column: number (numeric alignment), wideScreenOnly, key (its sort key),
+// ascending, tooltip, and isWarning (reports whether to highlight a row's cell).
+//
+// get returns the row at an index, or undefined if it is not loaded yet. onRange is called with the range of rendered
+// rows. href returns the link of a row. sort is called with the chosen sort key, and sortKey is the initial sort key.
+// emptyText is shown when the table has no rows.
 export class Grid {
-  constructor({ label, columns, get, onRange, href, sort, sorted, empty }) {
-    Object.assign(this, { columns, get, onRange, href, total: 0, active: -1, id: `grid${++gridCount}` });
+  constructor({ label, columns, get, onRange, href, sort, sortKey, emptyText }) {
+    Object.assign(this, { columns, get, onRange, href, total: 0, activeIndex: -1, id: `grid${++gridCount}` });
     this.headerCells = columns.map((column) => {
-      const head = h("th", { scope: "col", class: this.#classes(column) },
+      const headerCell = h("th", { scope: "col", class: this.#classes(column) },
         column.key ? h("button", { type: "button", title: column.tooltip, onclick: () => { this.markSorted(column.key); sort(column.key); } }, column.title)
           : h("span", { title: column.tooltip }, column.title));
-      if (column.width) head.style.width = column.width;
-      return head;
+      if (column.width) headerCell.style.width = column.width;
+      return headerCell;
     });
     this.topSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.bottomSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.body = h("tbody", {}, this.topSpacer, this.bottomSpacer);
     this.table = h("table", { role: "grid", "aria-label": label }, h("thead", {}, h("tr", {}, this.headerCells)), this.body);
-    this.emptyNotice = h("p", { class: "empty", hidden: true }, empty);
+    this.emptyNotice = h("p", { class: "empty", hidden: true }, emptyText);
     this.viewport = h("div", {
       class: "grid", tabindex: "0", role: "group", "aria-label": `${label}. Arrow keys choose a row, Enter opens it.`,
-      onscroll: () => this.#scheduleDraw(), onkeydown: (event) => this.#onKeyDown(event), onfocus: () => this.#selectRow(Math.max(this.active, 0), false),
+      onscroll: () => this.#scheduleDraw(), onkeydown: (event) => this.#onKeyDown(event), onfocus: () => this.#selectRow(Math.max(this.activeIndex, 0), false),
     }, this.table, this.emptyNotice);
     this.element = this.viewport;
     this.renderedRows = new Map();
-    this.markSorted(sorted);
+    this.markSorted(sortKey);
     new ResizeObserver(() => this.#scheduleDraw()).observe(this.viewport);
   }
 
   #classes(column) {
-    return [column.number && "number", column.wide && "wide"].filter(Boolean).join(" ") || undefined;
+    return [column.number && "number", column.wideScreenOnly && "wide-screen-only"].filter(Boolean).join(" ") || undefined;
   }
 
   // markSorted marks the header of the column with the given sort key.
@@ -47,18 +49,18 @@ export class Grid {
     }
   }
 
-  // update redraws the visible rows after the data has changed. known is false until the number of rows has been
-  // loaded.
-  update(total, known = true) {
+  // update redraws the visible rows after the data has changed. isTotalKnown is false until the number of rows has
+  // been loaded.
+  update(total, isTotalKnown = true) {
     this.total = total;
-    this.emptyNotice.hidden = total > 0 || !known;
+    this.emptyNotice.hidden = total > 0 || !isTotalKnown;
     this.table.setAttribute("aria-rowcount", total + 1);
     this.#draw();
   }
 
   scrollToTop() {
     this.viewport.scrollTop = 0;
-    this.active = -1;
+    this.activeIndex = -1;
   }
 
   #scheduleDraw() {
@@ -78,23 +80,23 @@ export class Grid {
       row.remove();
       this.renderedRows.delete(index);
     }
-    let next = this.topSpacer.nextSibling;
+    let nextRow = this.topSpacer.nextSibling;
     for (let index = first; index < last; index++) {
       let row = this.renderedRows.get(index);
       if (!row) {
         row = h("tr", { id: `${this.id}-${index}`, "aria-rowindex": index + 2, onclick: (event) => this.#onClick(event, index) },
           this.columns.map((column) => h("td", { class: this.#classes(column) })));
         this.renderedRows.set(index, row);
-        this.body.insertBefore(row, next);
+        this.body.insertBefore(row, nextRow);
       }
-      next = row.nextSibling;
+      nextRow = row.nextSibling;
       this.#fillRow(row, this.get(index), index);
     }
     this.onRange?.(first, last);
   }
 
   #fillRow(row, value, index) {
-    row.classList.toggle("active", index === this.active);
+    row.classList.toggle("active", index === this.activeIndex);
     for (const [i, column] of this.columns.entries()) {
       const cell = row.cells[i], text = value === undefined ? "" : column.cell(value);
       if (i === 0 && value !== undefined && this.href) {
@@ -106,7 +108,7 @@ export class Grid {
       } else if (text instanceof Node) setChildren(cell, text);
       else setText(cell, text);
       cell.classList.toggle("zero", Boolean(column.number) && /^0( |$)/.test(text));
-      if (column.isWarning) cell.classList.toggle("trouble", value !== undefined && column.isWarning(value));
+      if (column.isWarning) cell.classList.toggle("error", value !== undefined && column.isWarning(value));
     }
   }
 
@@ -122,31 +124,31 @@ export class Grid {
 
   #onKeyDown(event) {
     if (event.target !== this.viewport) return;
-    const page = Math.max(1, Math.floor(this.viewport.clientHeight / rowHeight) - 2);
+    const rowsPerPage = Math.max(1, Math.floor(this.viewport.clientHeight / rowHeight) - 2);
     const targetIndex = {
-      ArrowDown: this.active + 1, ArrowUp: this.active - 1, PageDown: this.active + page, PageUp: this.active - page, Home: 0, End: this.total - 1,
+      ArrowDown: this.activeIndex + 1, ArrowUp: this.activeIndex - 1, PageDown: this.activeIndex + rowsPerPage, PageUp: this.activeIndex - rowsPerPage, Home: 0, End: this.total - 1,
     }[event.key];
-    if (event.key === "Enter") return this.#openRow(this.active);
+    if (event.key === "Enter") return this.#openRow(this.activeIndex);
     if (targetIndex === undefined) return;
     event.preventDefault();
     this.#selectRow(targetIndex, true);
   }
 
   #selectRow(index, scroll) {
-    this.active = Math.min(Math.max(index, 0), this.total - 1);
-    if (this.active < 0) return;
-    const rowTop = this.active * rowHeight, viewportHeight = this.viewport.clientHeight - 2 * rowHeight;
+    this.activeIndex = Math.min(Math.max(index, 0), this.total - 1);
+    if (this.activeIndex < 0) return;
+    const rowTop = this.activeIndex * rowHeight, viewportHeight = this.viewport.clientHeight - 2 * rowHeight;
     if (scroll && rowTop < this.viewport.scrollTop) this.viewport.scrollTop = rowTop;
     if (scroll && rowTop > this.viewport.scrollTop + viewportHeight) this.viewport.scrollTop = rowTop - viewportHeight;
-    this.viewport.setAttribute("aria-activedescendant", `${this.id}-${this.active}`);
+    this.viewport.setAttribute("aria-activedescendant", `${this.id}-${this.activeIndex}`);
     this.#draw();
   }
 }
 
 // staticTable renders a short table with all of its rows.
-export function staticTable(label, columns, rows, empty) {
-  if (rows.length === 0) return h("p", { class: "empty" }, empty);
-  const classes = (column) => [column.number && "number", column.wide && "wide", column.class].filter(Boolean).join(" ") || undefined;
+export function staticTable(label, columns, rows, emptyText) {
+  if (rows.length === 0) return h("p", { class: "empty" }, emptyText);
+  const classes = (column) => [column.number && "number", column.wideScreenOnly && "wide-screen-only", column.class].filter(Boolean).join(" ") || undefined;
   return h("div", { class: "scroll" }, h("table", { "aria-label": label },
     h("thead", {}, h("tr", {}, columns.map((column) => h("th", { scope: "col", class: classes(column) }, column.title)))),
     h("tbody", {}, rows.map((row) => h("tr", {}, columns.map((column) => h("td", { class: classes(column) }, column.cell(row))))))));

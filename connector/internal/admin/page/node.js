@@ -6,16 +6,16 @@ import { startPolling } from "./poll.js";
 const fullResolutionAge = 10 * 60e3, maxAge = 60 * 60e3, coarseInterval = 9e3;
 const minSampleGap = 1e3; // Rates over a shorter interval would be meaningless spikes.
 
-export const node = { now: null, points: [], failure: null, polledAt: 0 };
+export const node = { overview: null, points: [], pollError: null, polledAt: 0 };
 
 const listeners = new Set();
 
-// onNodeUpdate calls f after every poll, and immediately if a result already exists. It returns an unsubscribe
-// function.
-export function onNodeUpdate(f) {
-  listeners.add(f);
-  if (node.now || node.failure) f();
-  return () => listeners.delete(f);
+// onNodeUpdate calls listener after every poll, and immediately if a result already exists. It returns an
+// unsubscribe function.
+export function onNodeUpdate(listener) {
+  listeners.add(listener);
+  if (node.overview || node.pollError) listener();
+  return () => listeners.delete(listener);
 }
 
 // toPoint returns a chart point: the sample and its per-second rates since the previous point.
@@ -29,7 +29,7 @@ function toPoint(sample, previous) {
 }
 
 function applyOverview(response) {
-  if (node.now?.started_at !== response.started_at) node.points = []; // The node restarted, so its counters start from 0.
+  if (node.overview?.started_at !== response.started_at) node.points = []; // The node restarted, so its counters start from 0.
   for (const sample of response.samples) {
     const previous = node.points.at(-1);
     if (!previous || Date.parse(sample.at) > previous.time + minSampleGap) node.points.push(toPoint(sample, previous));
@@ -41,24 +41,24 @@ function applyOverview(response) {
     if (keep) lastKeptTime = time;
     return keep;
   });
-  node.now = response;
+  node.overview = response;
 }
 
 async function fetchOverview(signal) {
-  if (token.wanted) return;
+  if (token.isNeeded) return;
   try {
     applyOverview(await fetchJSON("overview", { query: { since: node.points.at(-1)?.sample.at }, signal }));
-    node.failure = null;
+    node.pollError = null;
   } catch (err) {
     if (err.name === "AbortError") throw err;
-    node.failure = err;
+    node.pollError = err;
   }
   node.polledAt = Date.now();
-  for (const f of listeners) f();
+  for (const listener of listeners) listener();
 }
 
 // startNodePolling starts polling the overview. It returns a function that polls immediately.
-export const startNodePolling = () => startPolling(2000, fetchOverview).now;
+export const startNodePolling = () => startPolling(2000, fetchOverview).pollNow;
 
 // canWrite reports whether the user is allowed to make changes.
-export const canWrite = () => node.now !== null && !node.now.caller.reads_only;
+export const canWrite = () => node.overview !== null && !node.overview.caller.reads_only;

@@ -10,28 +10,28 @@ const sampleField = (name) => (point) => point.sample[name];
 
 const chartSpecs = [
   {
-    title: "Messages each second", format: formatRate, axis: formatCount, minRange: 4,
-    series: [{ name: "in", tone: "in", value: pointField("messagesIn") }, { name: "out", tone: "out", value: pointField("messagesOut") }],
+    title: "Messages each second", format: formatRate, formatAxis: formatCount, minRange: 4,
+    series: [{ name: "in", colorClass: "in", value: pointField("messagesIn") }, { name: "out", colorClass: "out", value: pointField("messagesOut") }],
   },
   {
     title: "Data", format: formatByteRate, isBytes: true, minRange: 1024,
-    series: [{ name: "in", tone: "in", value: pointField("bytesIn") }, { name: "out", tone: "out", value: pointField("bytesOut") }],
+    series: [{ name: "in", colorClass: "in", value: pointField("bytesIn") }, { name: "out", colorClass: "out", value: pointField("bytesOut") }],
   },
   {
     title: "Connections", format: formatCount, integerOnly: true, limit: (overview) => overview?.max_connections,
-    series: [{ tone: "plain", value: sampleField("connections") }],
+    series: [{ colorClass: "plain", value: sampleField("connections") }],
   },
   {
     title: "Messages that clients hold", format: formatCount, integerOnly: true,
-    series: [{ tone: "plain", value: sampleField("unacked") }],
+    series: [{ colorClass: "plain", value: sampleField("unacked") }],
   },
   {
     title: "Memory", format: formatBytes, isBytes: true, limit: (overview) => overview?.memory_limit,
-    series: [{ tone: "plain", value: sampleField("memory_bytes") }],
+    series: [{ colorClass: "plain", value: sampleField("memory_bytes") }],
   },
   {
-    title: "NATS answers after", format: formatLatency, minRange: 1e-4, missing: "no answer",
-    series: [{ tone: "plain", value: sampleField("nats_seconds") }],
+    title: "NATS answers after", format: formatLatency, minRange: 1e-4, missingText: "no answer",
+    series: [{ colorClass: "plain", value: sampleField("nats_seconds") }],
     isGap: (point) => point.sample.nats_seconds === null,
   },
 ];
@@ -39,7 +39,7 @@ const chartSpecs = [
 const timeSpans = [[10 * 60e3, "10 minutes"], [60 * 60e3, "1 hour"]];
 let timeSpan = timeSpans[0][0];
 
-function natsFacts(nats) {
+function renderNATSDetails(nats) {
   return definitionList([
     ["Runs", nats.mode === "embedded" ? "in this process" : "by itself"],
     ["Version", nats.version || "no connection"],
@@ -59,7 +59,7 @@ function renderDetails(overview) {
       ["Subscriptions", formatCount(node.points.at(-1).sample.subscriptions)],
       ...transports.map(([name, n]) => [`Connections by ${name}`, formatCount(n)]),
     ])),
-    h("div", {}, h("h2", {}, "NATS"), natsFacts(overview.nats)),
+    h("div", {}, h("h2", {}, "NATS"), renderNATSDetails(overview.nats)),
     h("div", {}, h("h2", {}, "Listeners"), definitionList(overview.listeners.map(({ name, address }) => [name, address]))),
   ];
 }
@@ -67,20 +67,20 @@ function renderDetails(overview) {
 // overviewView shows failed checks, current problems, the charts and the node's details.
 export function overviewView() {
   const charts = new Charts(chartSpecs);
-  const failedChecks = h("ul", { class: "faults" });
+  const failedChecks = h("ul", { class: "failed-checks" });
   const details = h("div", { class: "columns" }), problems = problemsPanel();
   let detailsText = "";
   const draw = () => {
-    const { now: overview, points } = node;
+    const { overview, points } = node;
     if (!overview) return;
     charts.update(points, timeSpan, overview);
     const failed = overview.checks.filter((check) => !check.ok);
     setChildren(failedChecks, failed.map((check) => h("li", { class: "alarm" }, h("b", {}, check.name), " ", check.reason)));
     failedChecks.hidden = failed.length === 0;
-    const next = renderDetails(overview);
-    const nextText = next.map((element) => element.textContent).join();
-    if (nextText !== detailsText) setChildren(details, next); // Redrawing would clear the text selection.
-    detailsText = nextText;
+    const newDetails = renderDetails(overview);
+    const newDetailsText = newDetails.map((element) => element.textContent).join();
+    if (newDetailsText !== detailsText) setChildren(details, newDetails); // Redrawing would clear the text selection.
+    detailsText = newDetailsText;
   };
   const element = h("section", {},
     h("div", { class: "bar" }, h("h1", {}, "Overview")), failedChecks, problems.element,

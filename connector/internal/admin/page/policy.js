@@ -9,23 +9,23 @@ const formatRule = (rule) => ["p", rule.subject, rule.resource, rule.channel, ru
 function renderExplanation(explanation) {
   const rule = explanation.rule ?? null;
   return [
-    h("p", { class: explanation.allowed ? "verdict" : "verdict trouble" }, h("b", {}, explanation.allowed ? "Allowed" : "Denied"), explanation.reason ? `: ${explanation.reason}` : ""),
-    rule && h("p", { class: "rule" }, h("span", { class: "quiet" }, `line ${rule.line}`), " ", h("code", {}, formatRule(rule))),
-    explanation.subjects?.length > 0 && h("p", { class: "quiet" }, `Asked for ${explanation.subjects.join(", ")}`),
+    h("p", { class: explanation.allowed ? "verdict" : "verdict error" }, h("b", {}, explanation.allowed ? "Allowed" : "Denied"), explanation.reason ? `: ${explanation.reason}` : ""),
+    rule && h("p", { class: "rule" }, h("span", { class: "muted" }, `line ${rule.line}`), " ", h("code", {}, formatRule(rule))),
+    explanation.subjects?.length > 0 && h("p", { class: "muted" }, `Asked for ${explanation.subjects.join(", ")}`),
     explanation.others?.length > 0 && [h("h2", {}, "Other rules"), h("ul", { class: "rules" }, explanation.others.map((other) => h("li", {},
-      h("span", { class: "quiet" }, `line ${other.line}`), h("code", {}, formatRule(other)), h("span", {}, other.reason))))],
+      h("span", { class: "muted" }, `line ${other.line}`), h("code", {}, formatRule(other)), h("span", {}, other.reason))))],
   ];
 }
 
 // policyView shows the form and the explanation. Its URL query has identity, role, action and destination.
 export function policyView(query) {
-  const field = (name, label, placeholder, required) => {
+  const createField = (name, label, placeholder, required) => {
     const input = h("input", { id: name, value: query.getAll(name).join(", "), placeholder, required, spellcheck: "false", autocomplete: "off" });
     return [input, h("p", {}, h("label", { for: name }, label), input)];
   };
-  const [identity, identityLine] = field("identity", "Login", "none");
-  const [roles, rolesLine] = field("role", "Roles", "shop, audit");
-  const [destination, destinationLine] = field("destination", "Destination", "/queue/orders/eu", true);
+  const [identity, identityLine] = createField("identity", "Login", "none");
+  const [roles, rolesLine] = createField("role", "Roles", "shop, audit");
+  const [destination, destinationLine] = createField("destination", "Destination", "/queue/orders/eu", true);
   let action = query.get("action") === "read" ? "read" : "write";
   const result = h("div", { role: "status" });
   const explain = async () => {
@@ -34,17 +34,17 @@ export function policyView(query) {
     try {
       setChildren(result, renderExplanation(await fetchJSON("policy/explain", { query: params })));
     } catch (err) {
-      setChildren(result, h("p", { class: "trouble" }, err.message));
+      setChildren(result, h("p", { class: "error" }, err.message));
     }
   };
-  const state = h("span", { class: "total" }), loadError = h("div");
+  const policyStatus = h("span", { class: "total" }), loadError = h("div");
   fetchJSON("policy").then((policy) => {
-    setChildren(state, policy.loaded_at ? `${pluralize(policy.rules, "rule")} of ${policy.origin}, in force since ${formatTime(policy.loaded_at, "date")}`
+    setChildren(policyStatus, policy.loaded_at ? `${pluralize(policy.rules, "rule")} of ${policy.origin}, in force since ${formatTime(policy.loaded_at, "date")}`
       : policy.enforced ? "No policy: nothing is allowed" : "No policy: everything is allowed");
     setChildren(loadError, policy.fault && h("p", { class: "alarm" }, `A newer policy is not in force: ${policy.fault}`));
   }, () => {}); // The status line already reports an unreachable node.
   const element = h("section", {},
-    h("div", { class: "bar" }, h("h1", {}, "Who may"), state), loadError,
+    h("div", { class: "bar" }, h("h1", {}, "Who may"), policyStatus), loadError,
     h("form", { class: "fields", onsubmit: (event) => { event.preventDefault(); explain(); } },
       identityLine, rolesLine,
       h("p", {}, h("span", { class: "label" }, "May"), buttonGroup("May", [["write", "send to"], ["read", "subscribe to"]], action, (value) => { action = value; })),

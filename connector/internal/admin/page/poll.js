@@ -1,6 +1,6 @@
-// startPolling calls f immediately, and again intervalMs after each call finishes, while the tab is visible. It returns
-// { stop, now }: stop ends the polling, and now triggers a call.
-export function startPolling(intervalMs, f) {
+// startPolling calls poll immediately, and again intervalMs after each call finishes, while the tab is visible. It
+// returns { stop, pollNow }: stop ends the polling, and pollNow triggers a call.
+export function startPolling(intervalMs, poll) {
   const controller = new AbortController();
   let timer = 0, running = false, rerun = false;
   const run = async () => {
@@ -9,7 +9,7 @@ export function startPolling(intervalMs, f) {
     if (running || controller.signal.aborted || document.hidden) return;
     running = true;
     try {
-      await f(controller.signal);
+      await poll(controller.signal);
     } catch (err) {
       if (err.name !== "AbortError") throw err;
     } finally {
@@ -23,5 +23,5 @@ export function startPolling(intervalMs, f) {
     clearTimeout(timer);
     controller.abort();
   };
-  return { stop, now: run };
+  return { stop, pollNow: run };
 }

@@ -10,34 +10,34 @@ const maxRows = 5;
 
 const queueColumns = [
   { title: "Queue", class: "wraps", cell: (q) => h("a", { href: `#/queues/${encodeName(q.name)}` }, q.name) },
-  { title: "Remark", cell: (q) => h("span", { class: "trouble" }, q.remark) },
+  { title: "Remark", cell: (q) => h("span", { class: "error" }, q.remark) },
   { title: "Messages", number: true, cell: (q) => formatCount(q.messages) },
-  { title: "Held", number: true, wide: true, cell: (q) => formatCount(q.unacked) },
+  { title: "Held", number: true, wideScreenOnly: true, cell: (q) => formatCount(q.unacked) },
 ];
 
 // explainURL returns the link to the policy view that explains a denied action.
 const explainURL = ({ username, roles = [], action, destination }) =>
   `#/policy?${new URLSearchParams({ identity: username, role: roles.join(" "), action, destination })}`;
 
-const refusalColumns = [
+const clientErrorColumns = [
   { title: "Client", class: "wraps", cell: (r) => h("span", { title: `From ${r.remote_host}, on ${r.node}` }, r.username || r.remote_host) },
   { title: "Error", class: "wraps", cell: (r) => r.action ? h("a", { href: explainURL(r) }, r.text) : r.text },
   { title: "Times", number: true, cell: (r) => formatCount(r.count) },
-  { title: "Last at", number: true, wide: true, cell: (r) => formatTime(r.at) },
+  { title: "Last at", number: true, wideScreenOnly: true, cell: (r) => formatTime(r.at) },
 ];
 
-function renderQueueProblems({ queues, absent_servers: absent }) {
-  const flagged = queues.filter((q) => q.remark).sort((a, b) => urgency(b) - urgency(a) || b.messages - a.messages);
+function renderQueueProblems({ queues, absent_servers: absentServers }) {
+  const problemQueues = queues.filter((q) => q.remark).sort((a, b) => urgency(b) - urgency(a) || b.messages - a.messages);
   return [
-    absent.length > 0 && h("p", { class: "alarm" }, `NATS server ${absent.join(", ")} is absent: queues have fewer copies than they should.`),
-    flagged.length > 0 && h("div", {}, h("h2", {}, "Queues to look at"), staticTable("Queues to look at", queueColumns, flagged.slice(0, maxRows)),
-      flagged.length > maxRows && h("p", { class: "empty" }, h("a", { href: "#/queues?sort=remark" }, `${formatCount(flagged.length - maxRows)} more`))),
+    absentServers.length > 0 && h("p", { class: "alarm" }, `NATS server ${absentServers.join(", ")} is absent: queues have fewer copies than they should.`),
+    problemQueues.length > 0 && h("div", {}, h("h2", {}, "Queues to look at"), staticTable("Queues to look at", queueColumns, problemQueues.slice(0, maxRows)),
+      problemQueues.length > maxRows && h("p", { class: "empty" }, h("a", { href: "#/queues?sort=remark" }, `${formatCount(problemQueues.length - maxRows)} more`))),
   ];
 }
 
-function renderRefusals({ refusals }) {
+function renderClientErrors({ refusals }) {
   const recent = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3);
-  return recent.length > 0 && h("div", {}, h("h2", {}, "Last errors of clients"), staticTable("Last errors", refusalColumns, recent.slice(0, maxRows)));
+  return recent.length > 0 && h("div", {}, h("h2", {}, "Last errors of clients"), staticTable("Last errors", clientErrorColumns, recent.slice(0, maxRows)));
 }
 
 // polledPanel returns an element that shows draw's rendering of the response from path, refreshed every 5 s.
@@ -56,9 +56,9 @@ function polledPanel(path, draw, renderError) {
 
 // problemsPanel returns the problems section of the overview. It is empty while there are no problems.
 export function problemsPanel() {
-  const parts = [
+  const panels = [
     polledPanel("queues", renderQueueProblems, (err) => h("p", { class: "alarm" }, `NATS does not tell what queues hold. Are enough of its servers up? (${err.message})`)),
-    polledPanel("refusals", renderRefusals),
+    polledPanel("refusals", renderClientErrors),
   ];
-  return { element: h("div", { class: "look" }, parts.map((part) => part.element)), dispose: () => parts.forEach((part) => part.stop()) };
+  return { element: h("div", { class: "problems" }, panels.map((panel) => panel.element)), dispose: () => panels.forEach((panel) => panel.stop()) };
 }

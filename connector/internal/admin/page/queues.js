@@ -4,7 +4,7 @@ import { confirmDialog, definitionList, h, updateChildren, setText, setChildren 
 import { formatTime, formatCount, pluralize, formatBytes, formatRate, formatAge } from "./format.js";
 import { Grid, staticTable } from "./grid.js";
 import { canWrite } from "./node.js";
-import { advice, urgency } from "./queue_status.js";
+import { adviceByStatus, urgency } from "./queue_status.js";
 import { renderBody, searchInput, renderHeaders, saveStateInURL, showWarnings } from "./components.js";
 import { startPolling } from "./poll.js";
 
@@ -19,15 +19,15 @@ const comparators = {
 
 const columns = [
   { title: "Queue", key: "name", ascending: true, cell: (q) => q.name },
-  { title: "Remark", key: "remark", width: "11rem", wide: true, isWarning: (q) => q.remark !== "", cell: (q) => q.remark },
+  { title: "Remark", key: "remark", width: "11rem", wideScreenOnly: true, isWarning: (q) => q.remark !== "", cell: (q) => q.remark },
   { title: "Messages", key: "messages", width: "5.75rem", number: true, tooltip: "With those that clients hold", isWarning: (q) => urgency(q) > 1, cell: (q) => formatCount(q.messages) },
   { title: "Held", key: "unacked", width: "4rem", number: true, tooltip: "Messages that clients have not acknowledged", cell: (q) => formatCount(q.unacked) },
   { title: "Consumers", key: "consumers", width: "6.5rem", number: true, tooltip: "Subscriptions on all nodes", cell: (q) => formatCount(q.consumers) },
-  { title: "Oldest", key: "oldest", ascending: true, width: "5.5rem", number: true, wide: true, tooltip: "Age of the first message", cell: (q) => q.oldest_at ? formatAge(q.oldest_at) : "" },
-  { title: "In/s", key: "in", width: "4.5rem", number: true, wide: true, tooltip: "Messages stored each second", cell: (q) => formatRate(q.in_per_second) },
-  { title: "Out/s", key: "out", width: "4.5rem", number: true, wide: true, tooltip: "Messages gone each second", cell: (q) => formatRate(q.out_per_second) },
-  { title: "Size", key: "bytes", width: "5.5rem", number: true, wide: true, cell: (q) => q.bound ? "" : formatBytes(q.bytes) },
-  { title: "Dead", key: "dead", width: "4rem", number: true, wide: true, tooltip: "Messages that nobody could handle, in dlq. and its name", isWarning: (q) => q.dead_letters > 0, cell: (q) => formatCount(q.dead_letters) },
+  { title: "Oldest", key: "oldest", ascending: true, width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Age of the first message", cell: (q) => q.oldest_at ? formatAge(q.oldest_at) : "" },
+  { title: "In/s", key: "in", width: "4.5rem", number: true, wideScreenOnly: true, tooltip: "Messages stored each second", cell: (q) => formatRate(q.in_per_second) },
+  { title: "Out/s", key: "out", width: "4.5rem", number: true, wideScreenOnly: true, tooltip: "Messages gone each second", cell: (q) => formatRate(q.out_per_second) },
+  { title: "Size", key: "bytes", width: "5.5rem", number: true, wideScreenOnly: true, cell: (q) => q.bound ? "" : formatBytes(q.bytes) },
+  { title: "Dead", key: "dead", width: "4rem", number: true, wideScreenOnly: true, tooltip: "Messages that nobody could handle, in dlq. and its name", isWarning: (q) => q.dead_letters > 0, cell: (q) => formatCount(q.dead_letters) },
 ];
 
 // queueListView lists the queues. Its URL query has search and sort.
@@ -44,7 +44,7 @@ export function queueListView(query) {
     grid.update(matchingQueues.length, loaded);
   };
   const grid = new Grid({
-    label: "Queues", columns, sorted: state.sort, empty: "There is no such queue. The first SEND or SUBSCRIBE makes one.",
+    label: "Queues", columns, sortKey: state.sort, emptyText: "There is no such queue. The first SEND or SUBSCRIBE makes one.",
     get: (i) => matchingQueues[i], href: (q) => `#/queues/${encodeName(q.name)}`,
     sort: (key) => { state.sort = key; onQueryChange(); },
   });
@@ -70,11 +70,11 @@ export function queueListView(query) {
   return { element, dispose: polling.stop };
 }
 
-const readerColumns = [
+const consumerColumns = [
   { title: "Login", class: "name", cell: (r) => h("a", { href: `#/connections/${encodeName(r.connection)}` }, r.username || "no login") },
-  { title: "Address", wide: true, cell: (r) => r.remote_addr },
-  { title: "Node", wide: true, cell: (r) => r.node },
-  { title: "Ack", wide: true, cell: (r) => r.ack },
+  { title: "Address", wideScreenOnly: true, cell: (r) => r.remote_addr },
+  { title: "Node", wideScreenOnly: true, cell: (r) => r.node },
+  { title: "Ack", wideScreenOnly: true, cell: (r) => r.ack },
   { title: "Holds", number: true, cell: (r) => formatCount(r.unacked) },
 ];
 
@@ -100,12 +100,12 @@ export function queueView(name) {
         response.messages.length ? h("ol", { class: "messages" }, response.messages.map(renderMessage)) : h("p", { class: "empty" }, "There is none."),
         response.more && limit < 1000 && h("button", { type: "button", onclick: () => { limit = Math.min(limit * 3, 1000); loadMessages(); } }, "Show more"));
     } catch (err) {
-      setChildren(messages, h("p", { class: "trouble", role: "alert" }, err.message));
+      setChildren(messages, h("p", { class: "error", role: "alert" }, err.message));
     }
   };
   // runAction asks for confirmation, sends the request and shows the result.
-  const runAction = async (question, request, describeResult, deletesQueue) => {
-    if (!await confirmDialog(question)) return;
+  const runAction = async (dialogOptions, request, describeResult, deletesQueue) => {
+    if (!await confirmDialog(dialogOptions)) return;
     setText(notice, "");
     try {
       setText(notice, await describeResult(await fetchJSON(...request)));
@@ -113,7 +113,7 @@ export function queueView(name) {
     } catch (err) {
       setText(notice, err.message);
     }
-    polling.now();
+    polling.pollNow();
     loadMessages();
   };
   // showDeleted stops polling and clears the view after the queue was deleted.
@@ -124,19 +124,19 @@ export function queueView(name) {
     setChildren(body);
   };
   const unackedWarning = () => detail?.unacked ? ` ${pluralize(detail.unacked, "of them is", "of them are")} held by clients, whose ACKs will change nothing.` : "";
-  const purge = h("button", {
-    type: "button", class: "final", onclick: () => runAction({
+  const purgeButton = h("button", {
+    type: "button", class: "danger", onclick: () => runAction({
       title: `Purge ${name}?`, text: `${pluralize(detail?.messages ?? 0, "message")} will be gone for good.${unackedWarning()}`, action: "Purge",
     }, [`${path}/purge`, { method: "POST" }], (response) => `${pluralize(response.messages, "message")} went.`),
   }, "Purge");
-  const remove = h("button", {
-    type: "button", class: "final", onclick: () => runAction({
+  const deleteButton = h("button", {
+    type: "button", class: "danger", onclick: () => runAction({
       title: `Delete ${name}?`, text: `The queue and ${pluralize(detail?.messages ?? 0, "message")} will be gone for good.`, action: "Delete",
     }, [path, { method: "DELETE" }], (response) => `The queue was deleted, and ${pluralize(response.messages, "message")} with it.`, true),
   }, "Delete");
   const deadLetterCount = () => detail.name.startsWith("dlq.") ? detail.messages : detail.dead_letters;
   const redriveRequest = [`${path}/redrive`, { method: "POST" }];
-  const redrive = h("button", {
+  const redriveButton = h("button", {
     type: "button", onclick: () => runAction({
       title: `Redrive ${name}?`, text: `${pluralize(deadLetterCount(), "dead letter")} will go back to be delivered again.`, action: "Redrive",
     }, redriveRequest, async (response) => {
@@ -149,21 +149,21 @@ export function queueView(name) {
       return `${pluralize(moved, "message")} went back.${response.stayed ? ` ${formatCount(response.stayed)} stayed, since other subscribers of their topics would get them again.` : ""}`;
     }),
   }, "Redrive");
-  const actions = h("div", { class: "actions", hidden: true }, redrive, purge, remove);
+  const actions = h("div", { class: "actions", hidden: true }, redriveButton, purgeButton, deleteButton);
 
   const draw = async (signal) => {
     try {
       detail = await fetchJSON(path, { signal });
       actions.hidden = !canWrite() || detail.bound;
-      redrive.hidden = deadLetterCount() === 0;
-      updateChildren(body, detail.remark && h("p", { class: "alarm" }, advice[detail.remark]),
+      redriveButton.hidden = deadLetterCount() === 0;
+      updateChildren(body, detail.remark && h("p", { class: "alarm" }, adviceByStatus[detail.remark]),
         h("div", { class: "columns" },
           definitionList([["Messages", formatCount(detail.messages)], ["Held by clients", formatCount(detail.unacked)], ["Oldest", detail.oldest_at ? formatAge(detail.oldest_at) : "–"]]),
           definitionList([["In", `${formatRate(detail.in_per_second)} /s`], ["Out", `${formatRate(detail.out_per_second)} /s`],
             ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")]]),
           definitionList([["Destination", detail.destination], ["NATS stream", detail.stream], ["NATS consumer", detail.consumer],
             ["Dead letters", detail.dead_letters ? h("a", { href: `#/queues/${encodeName(`dlq.${detail.name}`)}` }, formatCount(detail.dead_letters)) : detail.name.startsWith("dlq.") ? "" : "none"]])),
-        h("h2", {}, "Consumers"), staticTable("Consumers", readerColumns, detail.readers, "Nobody reads this queue."));
+        h("h2", {}, "Consumers"), staticTable("Consumers", consumerColumns, detail.readers, "Nobody reads this queue."));
     } catch (err) {
       if (err.name === "AbortError") throw err;
       if (err.status === 404) actions.hidden = true;

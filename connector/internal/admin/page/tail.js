@@ -6,8 +6,8 @@ import { renderBody, renderHeaders, saveStateInURL } from "./components.js";
 
 const maxMessages = 500;
 
-// firstLine returns the preview of a collapsed message.
-function firstLine(m) {
+// previewText returns the preview of a collapsed message.
+function previewText(m) {
   if (m.body_base64) return "no text";
   return (m.body ?? "").slice(0, 300).replace(/\s+/g, " ");
 }
@@ -15,24 +15,24 @@ function firstLine(m) {
 function renderMessage(m) {
   const expanded = h("div", { class: "more" });
   return h("details", { ontoggle: () => { if (!expanded.firstChild) expanded.append(renderHeaders(m), renderBody(m)); } },
-    h("summary", {}, h("time", {}, formatTime(m.at)), h("span", { class: "from" }, m.destination), h("span", { class: "size" }, formatBytes(m.size)), h("span", { class: "text" }, firstLine(m))), expanded);
+    h("summary", {}, h("time", {}, formatTime(m.at)), h("span", { class: "from" }, m.destination), h("span", { class: "size" }, formatBytes(m.size)), h("span", { class: "text" }, previewText(m))), expanded);
 }
 
 // tailView shows the form and the latest messages. Its URL query has destination and selector.
 export function tailView(query) {
   const destination = h("input", { id: "destination", required: true, value: query.get("destination") ?? "", placeholder: "/topic/orders/*", spellcheck: "false", autocomplete: "off" });
   const selector = h("input", { id: "selector", value: query.get("selector") ?? "", placeholder: "amount > 100", spellcheck: "false", autocomplete: "off" });
-  const button = h("button", {}, "Follow"), state = h("p", { class: "notice", role: "status" });
+  const button = h("button", {}, "Follow"), statusLine = h("p", { class: "notice", role: "status" });
   const list = h("div", { class: "tail", "aria-label": "Messages, the newest first" });
-  let controller = null, receivedCount = 0, pending = [];
+  let controller = null, receivedCount = 0, pendingMessages = [];
 
   const draw = () => {
-    if (pending.length === 0) return;
-    const next = pending.slice(-maxMessages).reverse();
-    pending = [];
-    list.prepend(...next.map(renderMessage));
+    if (pendingMessages.length === 0) return;
+    const newestFirst = pendingMessages.slice(-maxMessages).reverse();
+    pendingMessages = [];
+    list.prepend(...newestFirst.map(renderMessage));
     while (list.childElementCount > maxMessages) list.lastChild.remove();
-    setText(state, `${pluralize(receivedCount, "message")}${receivedCount > maxMessages ? `, the last ${formatCount(maxMessages)} are here` : ""}`);
+    setText(statusLine, `${pluralize(receivedCount, "message")}${receivedCount > maxMessages ? `, the last ${formatCount(maxMessages)} are here` : ""}`);
   };
   const stop = () => {
     controller?.abort();
@@ -46,14 +46,14 @@ export function tailView(query) {
     receivedCount = 0;
     list.replaceChildren();
     setText(button, "Stop");
-    setText(state, "");
+    setText(statusLine, "");
     let endReason = "The node has ended it.";
     try {
-      await streamJSONLines("tail", { query: params, signal: currentController.signal }, () => setText(state, "Waiting for messages."), (m) => {
+      await streamJSONLines("tail", { query: params, signal: currentController.signal }, () => setText(statusLine, "Waiting for messages."), (m) => {
         if (m.error) return void (endReason = m.error);
         receivedCount += 1 + m.skipped;
-        if (pending.push(m) === 1) requestAnimationFrame(draw);
-        if (pending.length > 2 * maxMessages) pending = pending.slice(-maxMessages);
+        if (pendingMessages.push(m) === 1) requestAnimationFrame(draw);
+        if (pendingMessages.length > 2 * maxMessages) pendingMessages = pendingMessages.slice(-maxMessages);
       });
     } catch (err) {
       endReason = err.name === "TypeError" ? "The node does not answer any more." : err.message;
@@ -61,13 +61,13 @@ export function tailView(query) {
     if (controller !== currentController) return;
     draw();
     stop();
-    setText(state, endReason);
+    setText(statusLine, endReason);
   };
   const element = h("section", {},
     h("div", { class: "bar" }, h("h1", {}, "Live tail")),
     h("form", { class: "fields", onsubmit: (event) => { event.preventDefault(); if (controller) stop(); else follow(); } },
       h("p", {}, h("label", { for: "destination" }, "Topic"), destination), h("p", {}, h("label", { for: "selector" }, "Selector, if any"), selector), button),
-    state, list);
+    statusLine, list);
   if (destination.value) follow();
   return { element, dispose: stop };
 }

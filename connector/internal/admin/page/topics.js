@@ -20,7 +20,7 @@ export function topicListView(query) {
   let rows = [];
   const totalLabel = h("span", { class: "total", role: "status" }), warning = h("div");
   const grid = new Grid({
-    label: "Topics", columns, sorted: state.sort, empty: "Nobody is subscribed to such a topic.",
+    label: "Topics", columns, sortKey: state.sort, emptyText: "Nobody is subscribed to such a topic.",
     get: (i) => rows[i], href: (t) => `#/topics/${encodeName(t.channel)}`,
     sort: (key) => { state.sort = key; onQueryChange(); },
   });
@@ -41,7 +41,7 @@ export function topicListView(query) {
   const onQueryChange = () => {
     saveStateInURL("topics", state);
     grid.scrollToTop();
-    polling.now();
+    polling.pollNow();
   };
   const element = h("section", { class: "full" },
     h("div", { class: "bar" }, h("h1", {}, "Topics"), totalLabel, searchInput("Destination", state.search, (text) => { state.search = text; onQueryChange(); })),
@@ -53,9 +53,9 @@ const subscriberColumns = (channel) => {
   const topicSubscriptions = (c) => c.subscriptions.filter((s) => s.channel === channel && s.pattern.startsWith("events"));
   return [
     { title: "Login", class: "name", cell: (c) => h("a", { href: `#/connections/${encodeName(c.id)}` }, c.username || "no login") },
-    { title: "Address", wide: true, cell: (c) => c.remote_addr },
-    { title: "Node", wide: true, cell: (c) => c.node },
-    { title: "For", number: true, wide: true, cell: (c) => formatAge(c.connected_at) },
+    { title: "Address", wideScreenOnly: true, cell: (c) => c.remote_addr },
+    { title: "Node", wideScreenOnly: true, cell: (c) => c.node },
+    { title: "For", number: true, wideScreenOnly: true, cell: (c) => formatAge(c.connected_at) },
     { title: "Dropped", number: true, cell: (c) => formatCount(topicSubscriptions(c).reduce((sum, s) => sum + s.dropped, 0)) },
   ];
 };

@@ -14,7 +14,7 @@ $stomp->subscribe({
     destination => '/queue/perl', ack => 'client', 'activemq.prefetchSize' => 1,
 });
 for (1 .. 2) {
-    my $frame = $stomp->receive_frame({ timeout => 10 }) or die "nothing came\n";
+    my $frame = $stomp->receive_frame({ timeout => 10 }) or die "timed out waiting for a message\n";
     print $frame->command, ' ', $frame->body, "\n";
     $stomp->ack({ frame => $frame });
 }

@@ -26,6 +26,6 @@ stompit.connect(options, (error, client) => {
     fail(error);
   }
   client.on("error", fail);
-  const onReceipt = () => client.disconnect((problem) => (problem ? fail(problem) : process.exit()));
+  const onReceipt = () => client.disconnect((disconnectError) => (disconnectError ? fail(disconnectError) : process.exit()));
   client.send({ destination }, { onReceipt }).end("from stompit");
 });

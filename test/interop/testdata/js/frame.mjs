@@ -3,10 +3,10 @@
  * back, both under /sessions/ID. ID is the "session" parameter in the query string of this page.
  */
 
-import { Failure } from "./peer.mjs";
+import { ScenarioError } from "./peer.mjs";
 import { run } from "./run.mjs";
 
-const base = `/sessions/${new URLSearchParams(location.search).get("session")}`;
+const sessionPath = `/sessions/${new URLSearchParams(location.search).get("session")}`;
 
 const LIBRARIES = {
   "@stomp/stompjs": () => globalThis.StompJs,
@@ -17,40 +17,40 @@ const LIBRARIES = {
 /** Posts events to the test in order, in batches. */
 class Reporter {
   constructor() {
-    this.waiting = [];
-    this.posted = Promise.resolve();
+    this.pendingEvents = [];
+    this.lastPost = Promise.resolve();
   }
 
   report(event) {
-    this.waiting.push(event);
-    if (this.waiting.length === 1) {
-      this.posted = this.posted.then(() => {
-        const events = this.waiting;
-        this.waiting = [];
+    this.pendingEvents.push(event);
+    if (this.pendingEvents.length === 1) {
+      this.lastPost = this.lastPost.then(() => {
+        const events = this.pendingEvents;
+        this.pendingEvents = [];
         return post("events", events);
       });
     }
   }
 }
 
-async function post(kind, data) {
-  const response = await fetch(`${base}/${kind}`, { method: "POST", body: JSON.stringify(data) });
+async function post(endpoint, data) {
+  const response = await fetch(`${sessionPath}/${endpoint}`, { method: "POST", body: JSON.stringify(data) });
   if (!response.ok) {
-    throw new Error(`${kind}: ${response.status}`);
+    throw new Error(`${endpoint}: ${response.status}`);
   }
 }
 
 const reporter = new Reporter();
-let fault = "";
+let errorMessage = "";
 try {
   const platform = {
     library: (name) => LIBRARIES[name](),
     webSocket: (url, protocols) => new WebSocket(url, protocols),
     report: (event) => reporter.report(event),
   };
-  await run(platform, await (await fetch(base)).json());
+  await run(platform, await (await fetch(sessionPath)).json());
 } catch (error) {
-  fault = error instanceof Failure ? error.message : String(error.stack);
+  errorMessage = error instanceof ScenarioError ? error.message : String(error.stack);
 }
-await reporter.posted;
-await post("end", { fault });
+await reporter.lastPost;
+await post("end", { error: errorMessage });

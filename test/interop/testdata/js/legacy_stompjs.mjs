@@ -3,89 +3,89 @@
  * WebSocket with string bodies.
  */
 
-import { Peer, octetsOf } from "./peer.mjs";
-import { watched } from "./websocket.mjs";
+import { Peer, toBytes } from "./peer.mjs";
+import { openWebSocket } from "./websocket.mjs";
 
-export function load(platform, name) {
+export function createPeerClass(platform, name) {
   const library = platform.library(name);
   const isWebstomp = name === "webstomp-client";
   const subprotocols = isWebstomp ? library.VERSIONS.supportedProtocols() : ["v10.stomp", "v11.stomp"];
 
-  return class Ancestor extends Peer {
+  return class LegacyStompJSPeer extends Peer {
     // These libraries close the socket before a DISCONNECT receipt can arrive. Their begin, commit and abort methods
     // take no headers.
-    static receipts = new Set(["subscribe", "send", "ack"]);
+    static receiptFrameTypes = new Set(["subscribe", "send", "ack"]);
 
     constructor(...args) {
       super(...args);
       this.transactions = new Map();
     }
 
-    dial() {
-      const socket = watched(this, platform, subprotocols);
-      socket.addEventListener("close", (event) => this.ended(`close ${event.code}`));
+    startConnecting() {
+      const socket = openWebSocket(this, platform, subprotocols);
+      socket.addEventListener("close", (event) => this.onClosed(`close ${event.code}`));
       this.client = library.over(socket, { debug: false });
       this.client.debug = () => {};
-      this.client.onreceipt = (frame) => this.receipted(frame.headers["receipt-id"]);
+      this.client.onreceipt = (frame) => this.onReceipt(frame.headers["receipt-id"]);
       this.client.connect(
         {},
-        (frame) => this.connected(frame.headers),
-        (fault) => {
-          if (fault.command === "ERROR") {
-            this.failed(fault.headers, octetsOf(fault.body));
+        (frame) => this.onConnected(frame.headers),
+        (error) => {
+          if (error.command === "ERROR") {
+            this.onError(error.headers, toBytes(error.body));
           }
         },
       );
     }
 
-    transmit(destination, octets, headers, receipt) {
-      const body = new TextDecoder().decode(octets);
-      const all = asking(receipt, headers);
+    writeSend(destination, bytes, headers, receipt) {
+      const body = new TextDecoder().decode(bytes);
+      const allHeaders = withReceipt(receipt, headers);
       if (isWebstomp) {
-        this.client.send(destination, body, all);
+        this.client.send(destination, body, allHeaders);
       } else {
-        this.client.send(destination, all, body);
+        this.client.send(destination, allHeaders, body);
       }
     }
 
-    join(destination, ack, headers, receipt) {
-      return this.client.subscribe(destination, this.listener, asking(receipt, { ack, ...headers }));
+    writeSubscribe(destination, ack, headers, receipt) {
+      return this.client.subscribe(destination, this.handleMessage, withReceipt(receipt, { ack, ...headers }));
     }
 
-    expect() {
-      this.client.onreceive = this.listener;
+    acceptImplicitSubscription() {
+      this.client.onreceive = this.handleMessage;
     }
 
-    listener = (frame) =>
-      this.received({ headers: frame.headers, body: octetsOf(frame.body), native: frame }, this.kind);
+    handleMessage = (frame) =>
+      this.onMessage({ headers: frame.headers, body: toBytes(frame.body), libraryMessage: frame }, this.webSocketMessageType);
 
-    part(subscription) {
+    writeUnsubscribe(subscription) {
       subscription.unsubscribe();
     }
 
-    settle(verb, message, headers, receipt) {
-      message.native[verb](asking(receipt, headers));
+    writeAckOrNack(verb, message, headers, receipt) {
+      message.libraryMessage[verb](withReceipt(receipt, headers));
     }
 
     begin(name) {
       this.transactions.set(name, this.client.begin(name));
     }
 
-    finish(verb, name) {
+    endTransaction(verb, name) {
       this.transactions.get(name)[verb]();
     }
 
-    leave() {
+    writeDisconnect() {
       this.client.disconnect();
     }
 
-    cut() {
+    closeSocket() {
       this.client.ws.close();
     }
   };
 }
 
 /** Returns a copy of headers, with a receipt header added if receipt is set. */
-function asking(receipt, headers) {
+function withReceipt(receipt, headers) {
   return receipt ? { ...headers, receipt } : { ...headers };
 }

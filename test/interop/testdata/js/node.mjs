@@ -11,7 +11,7 @@
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
-import { Failure } from "./peer.mjs";
+import { ScenarioError } from "./peer.mjs";
 import { run } from "./run.mjs";
 
 const [modules, library, scenario, address] = process.argv.slice(2);
@@ -26,7 +26,7 @@ const platform = {
 try {
   await run(platform, { library, scenario, address, options: JSON.parse(readFileSync(0, "utf8")) });
 } catch (error) {
-  console.error(`${scenario}: ${error instanceof Failure ? error.message : error.stack}`);
+  console.error(`${scenario}: ${error instanceof ScenarioError ? error.message : error.stack}`);
   process.exitCode = 1;
 }
 process.stdout.write("", () => process.exit()); // Exit after all earlier output has been flushed.

@@ -2,21 +2,21 @@
  * Wraps a STOMP connection for the test scenarios, independently of the client library.
  *
  * The wrapper reports each event on the connection and lets a scenario wait for events. An event has the fields
- * "event", "who" (the connection's name), "ms", "headers", "body" (base64) and "text". Library-specific code is in the
- * subclasses of Peer.
+ * "event", "connection" (the connection's name), "ms", "headers", "body" (base64) and "text". Library-specific code is
+ * in the subclasses of Peer.
  */
 
 /** The timeout for each wait, in milliseconds. */
-export const PATIENCE = 15000;
+export const WAIT_TIMEOUT_MS = 15000;
 
 /** Thrown when a scenario cannot continue. */
-export class Failure extends Error {}
+export class ScenarioError extends Error {}
 
 /** Encodes bytes as base64. Works in Node and in browsers. */
-export function toBase64(octets) {
+export function toBase64(bytes) {
   let text = "";
-  for (let at = 0; at < octets.length; at += 8192) {
-    text += String.fromCharCode(...octets.subarray(at, at + 8192));
+  for (let offset = 0; offset < bytes.length; offset += 8192) {
+    text += String.fromCharCode(...bytes.subarray(offset, offset + 8192));
   }
   return btoa(text);
 }
@@ -27,66 +27,66 @@ export function fromBase64(text) {
 }
 
 /** Decodes bytes as UTF-8. Returns undefined if they are not valid UTF-8. */
-export function asText(octets) {
+export function decodeUTF8(bytes) {
   try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(octets);
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch {
     return undefined;
   }
 }
 
 /** Converts [[name, value], ...] to a header object. For a repeated name, it keeps the first value. */
-export function headersOf(pairs) {
+export function pairsToHeaders(pairs) {
   return Object.fromEntries((pairs ?? []).slice().reverse());
 }
 
 /** Returns the result of promise, or rejects with a Failure if the wait times out. */
-export function within(promise, what) {
+export function withTimeout(promise, description) {
   let timer;
-  const late = new Promise((_, reject) => {
-    timer = setTimeout(() => reject(new Failure(`waited in vain for ${what}`)), PATIENCE);
+  const timeout = new Promise((_, reject) => {
+    timer = setTimeout(() => reject(new ScenarioError(`timed out waiting for ${description}`)), WAIT_TIMEOUT_MS);
   });
-  return Promise.race([promise, late]).finally(() => clearTimeout(timer));
+  return Promise.race([promise, timeout]).finally(() => clearTimeout(timer));
 }
 
 /** A one-time event that callers can wait for. */
-export class Moment {
+export class Latch {
   constructor() {
-    this.past = false;
+    this.isSet = false;
     this.promise = new Promise((resolve) => (this.resolve = resolve));
   }
 
-  come() {
-    this.past = true;
+  set() {
+    this.isSet = true;
     this.resolve();
   }
 }
 
 /** A FIFO queue with a single reader. Once the queue has ended, reads no longer block. */
-class Mailbox {
-  constructor(what) {
-    this.what = what;
+class BlockingQueue {
+  constructor(itemName) {
+    this.itemName = itemName;
     this.items = [];
-    this.ended = false;
-    this.wake = () => {};
+    this.isEnded = false;
+    this.wakeReader = () => {};
   }
 
   put(item) {
     this.items.push(item);
-    this.wake();
+    this.wakeReader();
   }
 
   end() {
-    this.ended = true;
-    this.wake();
+    this.isEnded = true;
+    this.wakeReader();
   }
 
-  async next() {
+  async get() {
     while (this.items.length === 0) {
-      if (this.ended) {
-        throw new Failure(`ended before a further ${this.what}`);
+      if (this.isEnded) {
+        throw new ScenarioError(`connection closed while waiting for a ${this.itemName}`);
       }
-      await within(new Promise((resolve) => (this.wake = resolve)), `a further ${this.what}`);
+      await withTimeout(new Promise((resolve) => (this.wakeReader = resolve)), `a ${this.itemName}`);
     }
     return this.items.shift();
   }
@@ -95,182 +95,182 @@ class Mailbox {
 /**
  * The base class of a connection. The subclass for each library implements these methods:
  *
- *   dial(variant)                                    starts connecting
- *   transmit(destination, octets, headers, receipt)  sends SEND
- *   join(destination, ack, headers, receipt)         sends SUBSCRIBE and returns the subscription to pass to part
- *   expect(id)                                       receives the messages of a subscription created by the server
- *   part(subscription, receipt)                      sends UNSUBSCRIBE
- *   settle(verb, message, headers, receipt)          sends "ack" or "nack" for a message.native passed to received
- *   begin(transaction)                               sends BEGIN
- *   finish(verb, transaction, receipt)               sends "commit" or "abort"
- *   leave(receipt)                                   sends DISCONNECT and calls ended once the connection has closed
- *   cut()                                            closes the connection without a DISCONNECT
+ *   startConnecting(variant)                            opens the socket and sends CONNECT
+ *   writeSend(destination, bytes, headers, receipt)     sends SEND
+ *   writeSubscribe(destination, ack, headers, receipt)  sends SUBSCRIBE and returns the subscription
+ *   acceptImplicitSubscription(id)                      receives the messages of a subscription created by the server
+ *   writeUnsubscribe(subscription, receipt)             sends UNSUBSCRIBE
+ *   writeAckOrNack(verb, message, headers, receipt)     sends "ack" or "nack" for a message passed to onMessage
+ *   begin(transaction)                                  sends BEGIN
+ *   endTransaction(verb, transaction, receipt)          sends "commit" or "abort"
+ *   writeDisconnect(receipt)                            sends DISCONNECT and calls onClosed once the socket has closed
+ *   closeSocket()                                       closes the connection without a DISCONNECT
  *
- * The subclass reports events by calling connected, received, receipted, failed, refusedBy and ended. The receipt
- * argument is the label to pass to receipted, or undefined if no receipt is requested.
+ * The subclass reports events by calling onConnected, onMessage, onReceipt, onError and onClosed. The receipt
+ * argument is the label to pass to onReceipt, or undefined if no receipt is requested.
  */
 export class Peer {
   /** The frame types for which this library can request a receipt. */
-  static receipts = new Set(["subscribe", "send", "commit", "abort", "ack", "unsubscribe", "disconnect"]);
+  static receiptFrameTypes = new Set(["subscribe", "send", "commit", "abort", "ack", "unsubscribe", "disconnect"]);
 
-  constructor(run, who, options = {}) {
+  constructor(run, connName, options = {}) {
     this.run = run;
-    this.who = who;
+    this.connName = connName;
     this.version = options.version ?? run.version;
     this.heartBeat = options.heartBeat; // If undefined, the adapter uses the library's default or recommended value.
-    this.open = new Moment();
-    this.gone = new Moment();
-    this.error = new Moment();
-    this.messages = new Mailbox("message");
-    this.replies = new Mailbox("receipt");
-    this.asked = 0;
-    this.beatsIn = 0;
-    this.beatsOut = 0;
+    this.connectFinished = new Latch();
+    this.closed = new Latch();
+    this.errorReceived = new Latch();
+    this.messages = new BlockingQueue("message");
+    this.receiptIds = new BlockingQueue("receipt");
+    this.receiptCount = 0;
+    this.heartBeatsReceived = 0;
+    this.heartBeatsSent = 0;
   }
 
-  emit(event, more) {
-    this.run.emit(event, this.who, more);
+  emit(event, fields) {
+    this.run.emit(event, this.connName, fields);
   }
 
   // Methods that the subclasses call.
 
-  connected(headers) {
+  onConnected(headers) {
     this.emit("connected", { headers });
-    this.open.come();
+    this.connectFinished.set();
   }
 
-  /** Records a received MESSAGE. kind is the type of the WebSocket message: "text" or "binary". */
-  received(message, kind) {
-    this.emit("message", { headers: message.headers, body: message.body, text: kind });
+  /** Records a received MESSAGE. messageType is the type of the WebSocket message: "text" or "binary". */
+  onMessage(message, messageType) {
+    this.emit("message", { headers: message.headers, body: message.body, text: messageType });
     this.messages.put(message);
   }
 
-  receipted(id) {
+  onReceipt(id) {
     this.emit("receipt", { headers: { "receipt-id": id } });
-    this.replies.put(id);
+    this.receiptIds.put(id);
   }
 
-  failed(headers, body) {
+  onError(headers, body) {
     this.emit("error", { headers, body });
-    this.error.come();
+    this.errorReceived.set();
   }
 
   /** Marks the connection as closed. text describes how it was closed. */
-  ended(text) {
-    if (this.gone.past) {
+  onClosed(text) {
+    if (this.closed.isSet) {
       return;
     }
     this.emit("disconnected", { text });
-    this.gone.come();
-    this.open.come();
+    this.closed.set();
+    this.connectFinished.set();
     this.messages.end();
-    this.replies.end();
+    this.receiptIds.end();
   }
 
   // Methods that the scenarios call.
 
   async connect(variant = {}) {
-    this.dial(variant);
-    await this.wait(this.open, "CONNECTED");
-    if (this.gone.past) {
-      throw new Failure(`${this.who}: not connected`);
+    this.startConnecting(variant);
+    await this.wait(this.connectFinished, "CONNECTED");
+    if (this.closed.isSet) {
+      throw new ScenarioError(`${this.connName}: not connected`);
     }
     return this;
   }
 
   /** Sends DISCONNECT and waits for its receipt. */
   async close() {
-    this.leave(this.receipt("disconnect"));
-    await this.wait(this.gone, "the end of the connection");
+    this.writeDisconnect(this.newReceiptIfSupported("disconnect"));
+    await this.wait(this.closed, "the socket to close");
   }
 
   async drop() {
-    this.cut();
-    await this.wait(this.gone, "the end of the connection");
+    this.closeSocket();
+    await this.wait(this.closed, "the socket to close");
   }
 
-  async wait(moment, what) {
-    await within(moment.promise, `${what} of ${this.who}`);
+  async wait(latch, description) {
+    await withTimeout(latch.promise, `${description} (connection ${this.connName})`);
   }
 
   /**
    * Returns a receipt label that is unique on this connection, and reports it in an "asked" event. Returns undefined if
    * the library cannot request a receipt for this frame type.
    */
-  receipt(kind) {
-    if (!this.constructor.receipts.has(kind)) {
+  newReceiptIfSupported(frameType) {
+    if (!this.constructor.receiptFrameTypes.has(frameType)) {
       return undefined;
     }
-    return this.label(kind);
+    return this.newReceipt(frameType);
   }
 
-  label(kind) {
-    this.asked++;
-    const label = `${kind}-${this.asked}`;
+  newReceipt(frameType) {
+    this.receiptCount++;
+    const label = `${frameType}-${this.receiptCount}`;
     this.emit("asked", { text: label });
     return label;
   }
 
   /** Waits for the receipt with this label. Returns immediately if label is undefined. */
-  async confirmed(label) {
-    while (label !== undefined && (await this.replies.next()) !== label) {
+  async waitForReceipt(label) {
+    while (label !== undefined && (await this.receiptIds.get()) !== label) {
       // Skip earlier receipts that the scenario did not wait for.
     }
   }
 
   /** Subscribes and waits for the receipt. */
   async subscribe(destination, ack = "auto", headers = {}) {
-    const receipt = this.receipt("subscribe");
-    const subscription = this.join(destination, ack, headers, receipt);
-    await this.confirmed(receipt);
+    const receipt = this.newReceiptIfSupported("subscribe");
+    const subscription = this.writeSubscribe(destination, ack, headers, receipt);
+    await this.waitForReceipt(receipt);
     return subscription;
   }
 
   /** Sends a string or bytes without requesting a receipt. */
   send(destination, body, headers = {}) {
-    this.transmit(destination, octetsOf(body), headers, undefined);
+    this.writeSend(destination, toBytes(body), headers, undefined);
   }
 
   /** Sends a message and waits for the receipt. */
-  async store(destination, body, headers = {}) {
-    const receipt = this.receipt("send");
-    this.transmit(destination, octetsOf(body), headers, receipt);
-    await this.confirmed(receipt);
+  async sendWithReceipt(destination, body, headers = {}) {
+    const receipt = this.newReceiptIfSupported("send");
+    this.writeSend(destination, toBytes(body), headers, receipt);
+    await this.waitForReceipt(receipt);
   }
 
-  next() {
-    return this.messages.next();
+  nextMessage() {
+    return this.messages.get();
   }
 
-  async take(count) {
-    const out = [];
-    while (out.length < count) {
-      out.push(await this.next());
+  async takeMessages(count) {
+    const messages = [];
+    while (messages.length < count) {
+      messages.push(await this.nextMessage());
     }
-    return out;
+    return messages;
   }
 
   /** Acks a message and waits for the receipt. */
   async ack(message, headers = {}) {
-    const receipt = this.receipt("ack");
-    this.settle("ack", message, headers, receipt);
-    await this.confirmed(receipt);
+    const receipt = this.newReceiptIfSupported("ack");
+    this.writeAckOrNack("ack", message, headers, receipt);
+    await this.waitForReceipt(receipt);
   }
 
   /** Nacks a message and waits for the receipt. */
   async nack(message) {
-    const receipt = this.receipt("ack");
-    this.settle("nack", message, {}, receipt);
-    await this.confirmed(receipt);
+    const receipt = this.newReceiptIfSupported("ack");
+    this.writeAckOrNack("nack", message, {}, receipt);
+    await this.waitForReceipt(receipt);
   }
 
-  async takeAcked(count) {
+  async takeAndAck(count) {
     for (let n = 0; n < count; n++) {
-      await this.ack(await this.next());
+      await this.ack(await this.nextMessage());
     }
   }
 }
 
-export function octetsOf(body) {
+export function toBytes(body) {
   return typeof body === "string" ? new TextEncoder().encode(body) : body;
 }

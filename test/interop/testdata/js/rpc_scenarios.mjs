@@ -2,9 +2,9 @@
 
 /** Sends the given number of requests without waiting, then receives the replies. */
 export async function request(run) {
-  const requester = await run.peer("requester");
+  const requester = await run.connectPeer("requester");
   await requester.subscribe(run.options.reply);
-  await ask(run, requester);
+  await exchangeRequests(run, requester);
 }
 
 /**
@@ -12,27 +12,27 @@ export async function request(run) {
  * destination as its id.
  */
 export async function request_implicitly(run) {
-  const requester = await run.peer("requester");
-  requester.expect(run.options.reply);
-  await ask(run, requester);
+  const requester = await run.connectPeer("requester");
+  requester.acceptImplicitSubscription(run.options.reply);
+  await exchangeRequests(run, requester);
 }
 
-async function ask(run, requester) {
+async function exchangeRequests(run, requester) {
   const { destination, reply, count } = run.options;
   for (let n = 0; n < count; n++) {
     requester.send(destination, String(n), { "reply-to": reply, "correlation-id": String(n) });
   }
-  await requester.take(count);
+  await requester.takeMessages(count);
   await requester.close();
 }
 
 /** Replies to the given number of requests. Each reply contains the request body twice. */
 export async function respond(run) {
-  const responder = await run.peer("responder");
+  const responder = await run.connectPeer("responder");
   await responder.subscribe(run.options.destination);
   responder.emit("ready");
   for (let n = 0; n < run.options.count; n++) {
-    const { headers, body } = await responder.next();
+    const { headers, body } = await responder.nextMessage();
     responder.send(headers["reply-to"], new TextDecoder().decode(body).repeat(2), { by: "JavaScript" });
   }
   await responder.close();

@@ -3,10 +3,10 @@
 import { toBase64 } from "./peer.mjs";
 import * as scenarios from "./scenarios.mjs";
 
-const start = performance.now();
+const startTime = performance.now();
 
 /** Maps each npm package to its adapter module. */
-const FILES = {
+const ADAPTER_MODULES = {
   stompit: "./stompit.mjs",
   "@stomp/stompjs": "./stompjs.mjs",
   stompjs: "./legacy_stompjs.mjs",
@@ -18,11 +18,11 @@ const FILES = {
  * report(event).
  */
 export async function run(platform, { library, scenario, address, options }) {
-  const { load } = await import(FILES[library]);
-  await scenarios[scenario](new Run(platform, load(platform, library), address, options));
+  const { createPeerClass } = await import(ADAPTER_MODULES[library]);
+  await scenarios[scenario](new ScenarioRun(platform, createPeerClass(platform, library), address, options));
 }
 
-class Run {
+class ScenarioRun {
   constructor(platform, peerClass, address, options) {
     this.platform = platform;
     this.peerClass = peerClass;
@@ -34,20 +34,20 @@ class Run {
   }
 
   /** Returns a new Peer without connecting it. */
-  unconnected(who, options) {
-    return new this.peerClass(this, who, options);
+  newPeer(connName, options) {
+    return new this.peerClass(this, connName, options);
   }
 
   /** Creates a Peer and connects it. */
-  peer(who, options, variant) {
-    return this.unconnected(who, options).connect(variant);
+  connectPeer(connName, options, variant) {
+    return this.newPeer(connName, options).connect(variant);
   }
 
-  emit(event, who, { headers, body, text } = {}) {
+  emit(event, connName, { headers, body, text } = {}) {
     this.platform.report({
       event,
-      who,
-      ms: performance.now() - start,
+      connection: connName,
+      ms: performance.now() - startTime,
       headers: headers && Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, String(value)])),
       body: body && toBase64(body),
       text,

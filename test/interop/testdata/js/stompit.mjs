@@ -2,24 +2,24 @@
 
 import net from "node:net";
 
-import { Failure, Peer } from "./peer.mjs";
+import { ScenarioError, Peer } from "./peer.mjs";
 
-export function load(platform) {
+export function createPeerClass(platform) {
   const stompit = platform.library("stompit");
 
   /** Reports each ERROR frame in full before stompit handles it. stompit itself exposes only the message header. */
   class Client extends stompit.Client {
-    labels = new Map(); // Keyed by the receipt ids that stompit generates.
+    receiptLabels = new Map(); // Keyed by the receipt ids that stompit generates.
 
     setCommandHandlers(handlers) {
-      const { labels } = this;
-      const own = handlers.ERROR;
+      const { receiptLabels } = this;
+      const originalHandler = handlers.ERROR;
       super.setCommandHandlers({
         ...handlers,
-        ERROR: function (frame, ...rest) {
+        ERROR: function (frame, ...args) {
           const id = frame.headers["receipt-id"];
-          this.emit("refused", id ? { ...frame.headers, "receipt-id": labels.get(id) ?? id } : frame.headers);
-          own.call(this, frame, ...rest);
+          this.emit("refused", id ? { ...frame.headers, "receipt-id": receiptLabels.get(id) ?? id } : frame.headers);
+          originalHandler.call(this, frame, ...args);
         },
       });
     }
@@ -27,23 +27,23 @@ export function load(platform) {
     sendFrame(command, headers, options) {
       const frame = super.sendFrame(command, headers, options);
       if (options?.label) {
-        this.labels.set(String(frame.headers.receipt), options.label);
+        this.receiptLabels.set(String(frame.headers.receipt), options.label);
       }
       return frame;
     }
   }
 
-  return class Stompit extends Peer {
+  return class StompitPeer extends Peer {
     // stompit's unsubscribe requests its own receipt and does not report it to the caller.
-    static receipts = new Set(["subscribe", "send", "commit", "abort", "ack", "disconnect"]);
+    static receiptFrameTypes = new Set(["subscribe", "send", "commit", "abort", "ack", "disconnect"]);
 
     constructor(...args) {
       super(...args);
       this.transactions = new Map();
-      this.nextID = 0;
+      this.nextSubscriptionID = 0;
     }
 
-    dial(variant) {
+    startConnecting(variant) {
       const [host, port] = this.run.address.split(":");
       const socket = net.connect({ host, port: Number(port) }, () => {
         const headers = {
@@ -54,32 +54,32 @@ export function load(platform) {
         };
         this.client.connect(headers, (error, client) => {
           if (!error) {
-            this.connected(client.headers);
+            this.onConnected(client.headers);
           }
         });
       });
       // Without heart-beats, as in STOMP 1.0, stompit leaves Nagle's algorithm enabled, which delays the end of each
       // frame by 40 ms. stompit's default limit for a header line is one eighth of natstomp's.
       this.client = new Client(socket, { heartbeat: this.heartBeat ?? [10000, 10000], maxLineLength: 16384 });
-      this.client.on("refused", (headers) => this.failed(headers));
-      this.client.on("error", (error) => (this.fault = error));
-      socket.on("close", () => this.ended(this.fault?.message));
+      this.client.on("refused", (headers) => this.onError(headers));
+      this.client.on("error", (error) => (this.connectionError = error));
+      socket.on("close", () => this.onClosed(this.connectionError?.message));
     }
 
     /** Returns the frame options that request a receipt. */
-    asking(receipt) {
-      return receipt && { onReceipt: () => this.receipted(receipt), label: receipt };
+    receiptOptions(receipt) {
+      return receipt && { onReceipt: () => this.onReceipt(receipt), label: receipt };
     }
 
-    transmit(destination, octets, headers, receipt) {
+    writeSend(destination, bytes, headers, receipt) {
       const transaction = this.transactions.get(headers.transaction);
-      const all = { destination, ...headers };
-      if (octets.includes(0)) {
-        all["content-length"] = octets.length; // stompit does not add this header.
+      const allHeaders = { destination, ...headers };
+      if (bytes.includes(0)) {
+        allHeaders["content-length"] = bytes.length; // stompit does not add this header.
       }
-      const frame = (transaction ?? this.client).send(all, this.asking(receipt));
-      if (octets.length > 0) {
-        frame.write(Buffer.from(octets));
+      const frame = (transaction ?? this.client).send(allHeaders, this.receiptOptions(receipt));
+      if (bytes.length > 0) {
+        frame.write(Buffer.from(bytes));
       }
       frame.end();
     }
@@ -87,69 +87,69 @@ export function load(platform) {
     /** stompit's subscribe cannot request a receipt. Queues do not need one, because they store their messages. */
     async subscribe(destination, ack, headers) {
       if (destination.startsWith("/queue/")) {
-        return this.join(destination, ack, headers, undefined);
+        return this.writeSubscribe(destination, ack, headers, undefined);
       }
       return super.subscribe(destination, ack, headers);
     }
 
-    join(destination, ack, headers, receipt) {
+    writeSubscribe(destination, ack, headers, receipt) {
       if (!receipt) {
-        return this.client.subscribe({ destination, ack, ...headers }, this.listener);
+        return this.client.subscribe({ destination, ack, ...headers }, this.handleMessage);
       }
-      const id = `own-${this.nextID++}`;
-      const subscription = this.client.setImplicitSubscription(id, ack, this.listener);
-      this.client.sendFrame("SUBSCRIBE", { id, destination, ack, ...headers }, this.asking(receipt)).end();
+      const id = `own-${this.nextSubscriptionID++}`;
+      const subscription = this.client.setImplicitSubscription(id, ack, this.handleMessage);
+      this.client.sendFrame("SUBSCRIBE", { id, destination, ack, ...headers }, this.receiptOptions(receipt)).end();
       return subscription;
     }
 
-    expect(id) {
-      this.client.setImplicitSubscription(id, "auto", this.listener);
+    acceptImplicitSubscription(id) {
+      this.client.setImplicitSubscription(id, "auto", this.handleMessage);
     }
 
     /** Reads a MESSAGE to its end, which lets stompit continue with the next frame. */
-    listener = (error, frame) => {
+    handleMessage = (error, frame) => {
       if (error) {
         return; // This is a connection error, which the connection also reports.
       }
       const chunks = [];
       frame.on("data", (chunk) => chunks.push(chunk));
       frame.on("end", () => {
-        this.received({ headers: frame.headers, body: Buffer.concat(chunks), native: frame });
+        this.onMessage({ headers: frame.headers, body: Buffer.concat(chunks), libraryMessage: frame });
       });
     };
 
-    part(subscription) {
+    writeUnsubscribe(subscription) {
       subscription.unsubscribe();
     }
 
-    settle(verb, message, headers, receipt) {
-      this.client[verb](message.native, headers, this.asking(receipt));
+    writeAckOrNack(verb, message, headers, receipt) {
+      this.client[verb](message.libraryMessage, headers, this.receiptOptions(receipt));
     }
 
     begin(name) {
       this.transactions.set(name, this.client.begin({ transaction: name }));
     }
 
-    finish(verb, name, receipt) {
-      this.transactions.get(name)[verb](this.asking(receipt));
+    endTransaction(verb, name, receipt) {
+      this.transactions.get(name)[verb](this.receiptOptions(receipt));
       this.transactions.delete(name);
     }
 
-    leave(receipt) {
+    writeDisconnect(receipt) {
       this.client.disconnect((error) => {
         if (error) {
-          throw new Failure(error.message);
+          throw new ScenarioError(error.message);
         }
-        this.receipted(receipt);
+        this.onReceipt(receipt);
       });
     }
 
-    cut() {
+    closeSocket() {
       this.client.getTransportSocket().resetAndDestroy();
     }
 
     /** Counts heart-beats by counting the bytes transferred while the connection is otherwise idle. */
-    countBeats() {
+    countHeartBeats() {
       const socket = this.client.getTransportSocket();
       return { in: socket.bytesRead, out: socket.bytesWritten };
     }

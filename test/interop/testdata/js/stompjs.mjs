@@ -1,36 +1,36 @@
 /** The adapter for @stomp/stompjs, a client for STOMP over WebSocket in Node and in browsers. */
 
-import { Peer, asText } from "./peer.mjs";
-import { watched } from "./websocket.mjs";
+import { Peer, decodeUTF8 } from "./peer.mjs";
+import { openWebSocket } from "./websocket.mjs";
 
-export function load(platform) {
+export function createPeerClass(platform) {
   const { Client, Versions } = platform.library("@stomp/stompjs");
 
-  return class StompJS extends Peer {
+  return class StompJSPeer extends Peer {
     // The library's begin, commit and abort methods take no headers.
-    static receipts = new Set(["subscribe", "send", "ack", "unsubscribe", "disconnect"]);
+    static receiptFrameTypes = new Set(["subscribe", "send", "ack", "unsubscribe", "disconnect"]);
 
     constructor(...args) {
       super(...args);
       this.transactions = new Map();
     }
 
-    dial(variant) {
+    startConnecting(variant) {
       const versions = this.version ? new Versions([this.version]) : Versions.default;
       const { chunk, binary } = this.run.options;
       this.client = new Client({
-        webSocketFactory: () => watched(this, platform, variant.subprotocols ?? versions.protocolVersions()),
+        webSocketFactory: () => openWebSocket(this, platform, variant.subprotocols ?? versions.protocolVersions()),
         stompVersions: versions,
-        connectHeaders: headersOf(variant),
+        connectHeaders: connectHeadersFor(variant),
         reconnectDelay: 0,
         splitLargeFrames: chunk > 0,
         maxWebSocketChunkSize: chunk,
         forceBinaryWSFrames: Boolean(binary),
-        onConnect: (frame) => this.connected(frame.headers),
-        onStompError: (frame) => this.failed(frame.headers, frame.binaryBody),
-        onWebSocketClose: (event) => this.ended(`close ${event.code}`),
-        onHeartbeatReceived: () => this.beatsIn++,
-        debug: (line) => (this.beatsOut += line === ">>> PING" ? 1 : 0),
+        onConnect: (frame) => this.onConnected(frame.headers),
+        onStompError: (frame) => this.onError(frame.headers, frame.binaryBody),
+        onWebSocketClose: (event) => this.onClosed(`close ${event.code}`),
+        onHeartbeatReceived: () => this.heartBeatsReceived++,
+        debug: (line) => (this.heartBeatsSent += line === ">>> PING" ? 1 : 0),
       });
       if (this.heartBeat) {
         [this.client.heartbeatOutgoing, this.client.heartbeatIncoming] = this.heartBeat;
@@ -39,67 +39,67 @@ export function load(platform) {
     }
 
     /** Returns the frame headers, with a receipt header added if receipt is set. */
-    asking(receipt, headers = {}) {
+    withReceipt(receipt, headers = {}) {
       if (!receipt) {
         return headers;
       }
-      this.client.watchForReceipt(receipt, () => this.receipted(receipt));
+      this.client.watchForReceipt(receipt, () => this.onReceipt(receipt));
       return { ...headers, receipt };
     }
 
-    transmit(destination, octets, headers, receipt) {
-      const text = asText(octets);
+    writeSend(destination, bytes, headers, receipt) {
+      const text = decodeUTF8(bytes);
       this.client.publish({
         destination,
-        headers: this.asking(receipt, headers),
-        ...(text === undefined ? { binaryBody: octets } : { body: text }),
+        headers: this.withReceipt(receipt, headers),
+        ...(text === undefined ? { binaryBody: bytes } : { body: text }),
       });
     }
 
-    join(destination, ack, headers, receipt) {
-      return this.client.subscribe(destination, this.listener, this.asking(receipt, { ack, ...headers }));
+    writeSubscribe(destination, ack, headers, receipt) {
+      return this.client.subscribe(destination, this.handleMessage, this.withReceipt(receipt, { ack, ...headers }));
     }
 
-    expect() {
-      this.client.onUnhandledMessage = this.listener;
+    acceptImplicitSubscription() {
+      this.client.onUnhandledMessage = this.handleMessage;
     }
 
-    listener = (frame) =>
-      this.received({ headers: frame.headers, body: frame.binaryBody, native: frame }, this.kind);
+    handleMessage = (frame) =>
+      this.onMessage({ headers: frame.headers, body: frame.binaryBody, libraryMessage: frame }, this.webSocketMessageType);
 
-    part(subscription, receipt) {
-      subscription.unsubscribe(this.asking(receipt));
+    writeUnsubscribe(subscription, receipt) {
+      subscription.unsubscribe(this.withReceipt(receipt));
     }
 
-    settle(verb, message, headers, receipt) {
-      message.native[verb](this.asking(receipt, headers));
+    writeAckOrNack(verb, message, headers, receipt) {
+      message.libraryMessage[verb](this.withReceipt(receipt, headers));
     }
 
     begin(name) {
       this.transactions.set(name, this.client.begin(name));
     }
 
-    finish(verb, name) {
+    endTransaction(verb, name) {
       this.transactions.get(name)[verb]();
     }
 
-    leave(receipt) {
+    writeDisconnect(receipt) {
       this.client.disconnectHeaders = { receipt };
-      this.client.onDisconnect = () => this.receipted(receipt);
+      this.client.onDisconnect = () => this.onReceipt(receipt);
       this.client.deactivate();
     }
 
-    cut() {
+    closeSocket() {
       this.client.deactivate({ force: true });
     }
 
-    countBeats() {
-      return { in: this.beatsIn, out: this.beatsOut };
+    countHeartBeats() {
+      return { in: this.heartBeatsReceived, out: this.heartBeatsSent };
     }
   };
 }
 
-function headersOf(variant) {
+function connectHeadersFor(variant) {
   const headers = {};
   for (const name of ["host", "login", "passcode"]) {
     if (variant[name] !== undefined) {

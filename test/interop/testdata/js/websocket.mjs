@@ -2,16 +2,16 @@
 
 /**
  * Opens a WebSocket to the server and has the peer report the negotiated parameters. While a message is being handled,
- * peer.kind holds its type: "text" or "binary".
+ * peer.webSocketMessageType holds its type: "text" or "binary".
  */
-export function watched(peer, platform, protocols) {
+export function openWebSocket(peer, platform, protocols) {
   const socket = platform.webSocket(peer.run.address, protocols);
   socket.addEventListener("open", () => {
     peer.emit("upgraded", { headers: { protocol: socket.protocol, extensions: socket.extensions } });
   });
   // This listener is added before the library's listener, so it runs first.
   socket.addEventListener("message", (event) => {
-    peer.kind = typeof event.data === "string" ? "text" : "binary";
+    peer.webSocketMessageType = typeof event.data === "string" ? "text" : "binary";
   });
   return socket;
 }

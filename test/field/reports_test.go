@@ -41,7 +41,7 @@ var reports = []report{
 	// Chromium closes the WebSocket unless the server selects exactly one of the offered subprotocols.
 	{id: "Q8", tests: "test/field.TestReportSubprotocols"},
 	// Some clients write a frame in many small pieces.
-	{id: "Q9", tests: "frame/octet-by-octet client/ruby-stomp client/stompit"},
+	{id: "Q9", tests: "frame/byte-by-byte client/ruby-stomp client/stompit"},
 	// Many clients write several frames at once.
 	{id: "Q10", tests: "frame/many-in-one-write"},
 	// The stompit client writes a line ending after every frame.
@@ -57,9 +57,9 @@ var reports = []report{
 	// Many clients send DISCONNECT without a receipt header and close the socket immediately.
 	{id: "Q16", tests: "ack/then-disconnect frame/end-between-frames client/perl-net-stomp"},
 	// Some clients reconnect immediately after an ERROR and repeat the rejected frame.
-	{id: "Q17", tests: "reports/q17-comes-back test/field.TestReportReconnectLoop"},
+	{id: "Q17", tests: "reports/q17-reconnect-loop test/field.TestReportReconnectLoop"},
 	// Some clients keep sending frames after their CONNECT was rejected.
-	{id: "Q18", tests: "client/refused-goes-on"},
+	{id: "Q18", tests: "client/sends-after-rejection"},
 	// Clients disconnect if the server's heart-beats are later than the negotiated interval.
 	{id: "Q19", tests: "reports/fr-039-server-beats"},
 	// The go-stomp client cannot ack a MESSAGE that has no ack header.
@@ -76,7 +76,7 @@ var reports = []report{
 	// A body was cut at its first NUL although content-length was larger (pcan/node-stomp-protocol#5).
 	{id: "FR-003", tests: "frame/body-with-nul reports/fr-003-nul-in-body"},
 	// Gzip bodies arrived truncated at a NUL (stomp-php/stomp-php#53).
-	{id: "FR-005", tests: "frame/body-all-octets reports/fr-005-gzip-body"},
+	{id: "FR-005", tests: "frame/body-all-bytes reports/fr-005-gzip-body"},
 	// Line feeds between frames broke the connection (mozes/stompest#2).
 	{id: "FR-006", tests: "frame/eols-between reports/fr-006-line-feeds-behind"},
 	// A broker chose the type of a message depending on whether the frame had a content-length header
@@ -166,13 +166,13 @@ var reports = []report{
 	// NACK behaved like ACK (jasonrbriggs/stomp.py#315).
 	{id: "FR-067", tests: "nack/redelivers nack/individual"},
 	// Redelivery settings in SUBSCRIBE headers were silently ignored (stomp-js/stompjs#635).
-	{id: "FR-068", tests: "later/maximum-redeliveries"},
+	{id: "FR-068", tests: "unsupported/maximum-redeliveries"},
 	// Users asked for a header that marks redelivered messages (rabbitmq/rabbitmq-stomp#21).
 	{id: "FR-069", tests: "nack/redelivers"},
 	// Users asked for a header with the number of deliveries (rabbitmq/rabbitmq-server#2569).
 	{id: "FR-070", tests: "nack/redelivers"},
 	// Messages were lost when a client closed without UNSUBSCRIBE (hornetq/hornetq#1148).
-	{id: "FR-071", tests: "return/drop reports/fr-071-closed-without-unsubscribe"},
+	{id: "FR-071", tests: "requeue/drop reports/fr-071-closed-without-unsubscribe"},
 	// Redeliveries came late under heavy load (nats-io/nats-server#2898).
 	{id: "FR-074", tests: "ack/late"},
 	// A message was dropped because it reused the id of an already acked message (nats-io/nats-server#2921).
@@ -187,9 +187,9 @@ var reports = []report{
 	// A SUBSCRIBE with an empty destination got no ERROR (apache/activemq#334).
 	{id: "FR-081", tests: "subscribe/empty-destination"},
 	// Publishing failed because no stream existed for the subject (nats-io/nats.java#708).
-	{id: "FR-082", tests: "queue/stored-first reports/fr-082-queue-made-by-send"},
+	{id: "FR-082", tests: "queue/stored-first reports/fr-082-queue-created-by-send"},
 	// Names with spaces were rejected without an explanation (nats-io/nats-server#4836).
-	{id: "FR-083", tests: "destination/blanks"},
+	{id: "FR-083", tests: "destination/spaces"},
 	// Dots in names collided with the NATS token separator (nats-io/nats-server#4243).
 	{id: "FR-084", tests: "topic/spelling-dots reports/fr-084-dot-and-slash"},
 	// Programs that forward messages between brokers published to destination names that contain wildcard characters
@@ -209,7 +209,7 @@ var reports = []report{
 	// A selector matched either no message or all messages (gdaws/stompit#94).
 	{id: "FR-097", tests: "selector/refused reports/fr-097-selector"},
 	// The priority header had no effect (gdaws/stompit#118).
-	{id: "FR-099", tests: "queue/passing-headers"},
+	{id: "FR-099", tests: "queue/persistent-and-priority"},
 	// Users of a public data feed identify their durable subscriptions with the headers client-id and
 	// activemq.subscriptionName (wiki.openraildata.com).
 	{id: "FR-101", tests: "durable/by-client-id durable/activemq-name reports/fr-101-feed-user"},

@@ -14,7 +14,7 @@ import (
 // listed, because the test searches the guides for the header's name instead.
 var requiredPageText = map[string]string{
 	"ack/in-auto-mode":           "such as one in the mode `auto`",
-	"blanks/ack-mode":            "**Blanks** around the value of a header",
+	"whitespace/ack-mode":        "**Blanks** around the value of a header",
 	"destination/amq-queue":      "`SUBSCRIBE /amq/queue/",
 	"destination/leading-dot":    "`SEND /queue/a..b`",
 	"destination/queue-colon":    "`SEND queue://a`",

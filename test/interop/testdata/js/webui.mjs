@@ -20,7 +20,7 @@ const waitTimeoutMs = 20_000;
 
 const browser = await chromium.launch({ executablePath: task.chromium, args: ["--no-sandbox", "--disable-dev-shm-usage"] });
 
-/** openPage returns a page that records problems: requests to other origins, errors, and the effects of injected text. */
+/** openPage returns a page that records problems: cross-origin requests, errors, and the effects of injected text. */
 async function openPage(options = {}, expectedConsoleMessages = /^$/) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   const page = await context.newPage();

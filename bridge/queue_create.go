@@ -118,8 +118,9 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 			watermark = info.State.LastSeq
 		}
 		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
-		if errors.Is(err, jetstream.ErrConsumerExists) || stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted) {
-			// Another node has either locked the queue for deletion or created the consumer first. In both cases,
+		if errors.Is(err, jetstream.ErrConsumerExists) ||
+			stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted, stream.CodeStreamClosed) {
+			// Another node is deleting the queue, or has created the consumer first. In both cases,
 			// ErrDeleting makes the caller try again.
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}

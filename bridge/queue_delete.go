@@ -289,7 +289,7 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 	_, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: deletionLockTTL, MemoryStorage: true,
 	})
-	if stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique) {
+	if stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeStreamClosed) {
 		return nil, ErrInUse // Another node has started to use or delete the queue.
 	}
 	unlock = func() {

@@ -72,23 +72,22 @@ func (node *testNode) sendAsync(destination, body string) <-chan error {
 // ackAllAndStop acks all the consumer's unacked messages and stops the subscription.
 func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
 	node.t.Helper()
-	done := make(chan error, 1)
-	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
-	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
-		node.t.Fatal(err)
-	}
-	c.close()
-	s.Stop(c.takeUnacked)
+	// Stop the subscription even if ackAll fails the test. Otherwise the node's cleanup would wait for it forever.
+	defer s.Stop(c.takeUnacked)
+	defer c.close()
+	node.ackAll(c)
 }
 
 // TestEagerDeletion checks that a queue is never deleted while it has a subscription, and that the subscription
-// receives every confirmed message. Two nodes try to delete the queues continuously. Meanwhile both nodes open and
-// close subscriptions.
+// receives every confirmed message. The node tries to delete the queues continuously while it opens and closes
+// subscriptions.
+//
+// The test uses one node, because an embedded server never has more. A second node could delete a JetStream consumer
+// while an ack to that consumer is in flight, and lost acks are sent again only to an external server.
 func TestEagerDeletion(t *testing.T) {
 	tier.Long(t)
 	// This test is not parallel, because its busy loops would starve other tests of CPU time.
-	srv := startNATS(t)
-	checkEagerDeletion(t, newNodeOn(t, srv, nil), newNodeOn(t, srv, nil))
+	checkEagerDeletion(t, newTestNode(t, nil))
 }
 
 func checkEagerDeletion(t *testing.T, nodes ...*testNode) {

@@ -34,6 +34,7 @@ const (
 	codeWrongStream        = 10060 // the subject belongs to a stream other than the expected one
 	CodeSubjectOverlap     = 10065 // another stream already has the subject
 	CodeWrongLastSequence  = 10071 // the expected last sequence did not match; PublishOnce found a duplicate
+	CodeStreamClosed       = 10096 // the stream was closed during the request, usually because it is being deleted
 	CodeUnfilteredExists   = 10099 // the work queue already has an unfiltered consumer
 	CodeFilterNotUnique    = 10100 // the work queue already has a consumer for these subjects
 	codeRollupFailed       = 10111 // the message has an invalid Nats-Rollup header

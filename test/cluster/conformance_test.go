@@ -1,17 +1,16 @@
 package cluster_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -43,86 +42,46 @@ func TestConformance(t *testing.T) {
 	}
 	authorization := strings.ReplaceAll(documentedAuthorization(t), `"app.>"`, strings.Join(topics, ", ")+",")
 	n := startSingleNATS(t, "max_payload: 8MB\n"+authorization)
-	servers := newServerPool(t, n)
-	t.Run("scripts", func(t *testing.T) {
-		for _, s := range scripts {
-			t.Run(s.Name, func(t *testing.T) {
-				t.Parallel()
-				srv, err := servers.get(s)
-				if err == nil {
-					err = conformance.Run(conformance.Env{Server: srv}, s, s.Versions[len(s.Versions)-1])
-				}
-				if err != nil {
-					t.Error(err)
-				}
-			})
-		}
-	})
-	servers.stop(t)
-}
-
-// serverPool holds one natstomp process for each configuration that the scripts need.
-type serverPool struct {
-	dir  string
-	nats *natsServer
-
-	mu              sync.Mutex
-	serversByConfig map[string]*pooledServer // guarded by mu
-}
-
-type pooledServer struct {
-	once sync.Once
-	srv  *testserver.Server
-	err  error
-}
-
-func newServerPool(t *testing.T, n *natsServer) *serverPool {
-	t.Helper()
-	return &serverPool{dir: natstest.StoreDir(t), nats: n, serversByConfig: map[string]*pooledServer{}}
-}
-
-func (pool *serverPool) get(s *conformance.Script) (*testserver.Server, error) {
-	key := strings.Join(append(s.Flags, s.ConfigFileText), " ")
-	pool.mu.Lock()
-	entry := pool.serversByConfig[key]
-	if entry == nil {
-		entry = &pooledServer{}
-		pool.serversByConfig[key] = entry
+	servers := testserver.NewPool[permissionCheckedServer](t)
+	for _, s := range scripts {
+		t.Run(s.Name, func(t *testing.T) {
+			t.Parallel()
+			key := strings.Join(s.Flags, " ") + " " + s.ConfigFileText
+			srv, err := servers.Get(key, func(dir string) (permissionCheckedServer, error) { return launchForScript(dir, n, s) })
+			if err == nil {
+				err = conformance.Run(conformance.Env{Server: srv.Server}, s, s.Versions[len(s.Versions)-1])
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
 	}
-	dir := filepath.Join(pool.dir, strconv.Itoa(len(pool.serversByConfig)))
-	pool.mu.Unlock()
-	entry.once.Do(func() {
-		if entry.err = os.Mkdir(dir, 0o700); entry.err == nil {
-			entry.err = os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600)
-		}
-		if entry.err != nil {
-			return
-		}
-		urlForUser := func(name string) string {
-			return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(pool.nats.port)
-		}
-		flags := append([]string{"--nats-url", urlForUser("stomp"), "--queues-max-bytes", "16MiB", "--destinations-durable-topics", "/topic/>"}, s.Flags...)
-		if entry.srv, entry.err = testserver.Launch(dir, flags...); entry.err == nil {
-			entry.srv.NATSURL = urlForUser("admin")
-		}
-	})
-	return entry.srv, entry.err
 }
 
-// stop stops all processes, and fails the test if one of them logged a NATS permissions violation.
-func (pool *serverPool) stop(t *testing.T) {
-	t.Helper()
-	for key, entry := range pool.serversByConfig {
-		if entry.srv == nil {
-			continue
-		}
-		if err := entry.srv.Stop(); err != nil {
-			t.Errorf("natstomp with %q: %v", key, err)
-		}
-		if log := entry.srv.Log(); strings.Contains(strings.ToLower(log), "permissions violation") {
-			t.Errorf("natstomp with %q needs more permissions than the documentation gives it:\n%s", key, log)
-		}
+// launchForScript starts natstomp in dir with the script's configuration, and connects it to the NATS server n.
+func launchForScript(dir string, n *natsServer, s *conformance.Script) (permissionCheckedServer, error) {
+	if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600); err != nil {
+		return permissionCheckedServer{}, err
 	}
+	urlForUser := func(name string) string { return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(n.port) }
+	flags := append([]string{"--nats-url", urlForUser("stomp"), "--queues-max-bytes", "16MiB", "--destinations-durable-topics", "/topic/>"}, s.Flags...)
+	srv, err := testserver.Launch(dir, flags...)
+	if err == nil {
+		srv.NATSURL = urlForUser("admin")
+	}
+	return permissionCheckedServer{srv}, err
+}
+
+// permissionCheckedServer is a natstomp process whose log is searched for NATS permission errors when it stops.
+type permissionCheckedServer struct{ *testserver.Server }
+
+// Stop stops the process. It returns an error if the process has logged a NATS permissions violation.
+func (srv permissionCheckedServer) Stop() error {
+	err := srv.Server.Stop()
+	if strings.Contains(strings.ToLower(srv.Log()), "permissions violation") {
+		return errors.Join(err, errors.New("natstomp needs more permissions than the documentation gives it"))
+	}
+	return err
 }
 
 // loadCoreScripts returns the conformance scripts in scriptGroups that can run against one shared NATS server. The map

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -209,20 +208,12 @@ func TestSockJSLimits(t *testing.T) {
 	site.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
 	firstStream.readUntil("limits.body").readUntil("c[1008,")
 
-	_, site = startSockJS(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	// The test sets limits.connect_timeout to 1 s, and the server also uses that timeout for reading HTTP request
-	// headers. On a slow machine a request can time out before it opens a SockJS session, so the request is retried.
-	poll.Until(t, func() error {
-		resp, err := site.client.Get(site.url + "/0/a/eventsource")
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), "limits.connect_timeout") {
-			return fmt.Errorf("without CONNECT: got %q", body)
-		}
-		return nil
-	})
+	// The server's own listener applies limits.connect_timeout to the HTTP request headers too, which a slow machine
+	// could exceed. The handler is therefore mounted on an HTTP server without timeouts.
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
+	host := httptest.NewServer(srv.SockJS(""))
+	t.Cleanup(host.Close)
+	sockJSEndpoint{t, host.Client(), host.URL}.do("GET /0/a/eventsource", nil).readUntil("limits.connect_timeout").drain()
 }
 
 // TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages. It also checks that an

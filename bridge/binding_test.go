@@ -101,7 +101,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 	})
 	consumer := &ackWaitExtendingConsumer{newFakeConsumer(100)}
 	ackTimeout := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, ackTimeout, bridge.QueueOptions{}, consumer)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, ackTimeout, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,7 +173,7 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 		"/queue/gone": stream.ErrBindingNotFound,
 		"/queue/away": stream.ErrBindingNotFound,
 	} {
-		_, err := node.SubscribeQueue(node.route(destination, router.Subscribe), message.View{}, 1, stream.AckTimeoutPolicy{}, bridge.QueueOptions{}, newFakeConsumer(1))
+		_, err := node.SubscribeQueue(node.route(destination, router.Subscribe), message.DeliveryOptions{}, 1, stream.AckTimeoutPolicy{}, bridge.QueueOptions{}, newFakeConsumer(1))
 		if !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", destination, err, want)
 		}
@@ -193,7 +193,7 @@ func TestBoundStreamDeleted(t *testing.T) {
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
 	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, bridge.QueueOptions{}, consumer)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -126,7 +126,7 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
 	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriorityConsumer)
 	pullsBefore := node.Stats().Pulls
-	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultAckTimeout, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
+	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, 64, defaultAckTimeout, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
 	if err != nil {
 		t.Fatal(err)
 	}

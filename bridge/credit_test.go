@@ -113,7 +113,7 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 		}
 	}
 	consumer := newFakeConsumer(100)
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, defaultAckTimeout, bridge.QueueOptions{}, consumer)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, defaultAckTimeout, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -66,19 +66,19 @@ func (id DurableID) consumerName() string {
 }
 
 // SubscribeDurable attaches r to a durable subscription on the route's channels, and creates the subscription if it
-// does not exist. Messages that view.Selector rejects are acked without being delivered.
+// does not exist. Messages that deliveryOpts.Selector rejects are acked without being delivered.
 //
 // If parentSubject is not empty, the subscription also receives the messages on that subject, such as "a" in addition
 // to "a.>". A later call with an empty parentSubject removes the extra subject.
 //
 // If start is nil, an existing subscription may have any start position, and a new subscription gets the default
 // position. See SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
-	durable, err := b.ensureDurable(route, parentSubject, id, start, view.Selector.String())
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
+	durable, err := b.ensureDurable(route, parentSubject, id, start, deliveryOpts.Selector.String())
 	if err != nil {
 		return nil, err
 	}
-	return durable.Subscribe(stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
+	return durable.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
 }
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise

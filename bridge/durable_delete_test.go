@@ -17,7 +17,7 @@ import (
 func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
 	node.t.Helper()
 	consumer := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
-	sub, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.AckTimeoutPolicy{CheckInterval: poll.Timeout}, consumer)
+	sub, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.DeliveryOptions{}, 1, stream.AckTimeoutPolicy{CheckInterval: poll.Timeout}, consumer)
 	if err != nil {
 		node.t.Fatal(err)
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
-	view := message.View{Version: frame.V12, Destination: destination}
-	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, view, c.prefetch, defaultAckTimeout, c)
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
+	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, deliveryOpts, c.prefetch, defaultAckTimeout, c)
 }
 
 func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) *stream.Subscription {
@@ -151,7 +151,7 @@ func TestDurableDelete(t *testing.T) {
 		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
 	}
 	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	sub, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, consumer)
+	sub, err := node.SubscribeDurable(route, "", id, nil, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}

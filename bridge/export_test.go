@@ -15,10 +15,10 @@ import (
 
 // SubscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
 func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
-	view := message.View{Version: frame.V12, Destination: "/queue/x"}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/queue/x"}
 	ackTimeout := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 	consumer := stream.NewStream(b.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
-	return consumer.Subscribe(stream.SubscribeOptions{View: view, MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
+	return consumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts, MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
 }
 
 // StoreOnce stores messages in a queue unless an earlier call used the same id. The done callback reports whether the

@@ -26,16 +26,16 @@ func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 	node := newExternalNode(t, startNATSWith(t, server.Options{
 		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: permissions}},
 	}), nil)
-	view := message.View{Version: frame.V12}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12}
 	topicSubscriber := func(destination, group string) func(onConfirmed func(error)) (unsubscribe func()) {
 		return func(onConfirmed func(error)) func() {
 			c := &bodyCounter{countByBody: map[string]int{}}
-			return node.SubscribeTopic(node.route(destination, router.Subscribe), group, view, c, onConfirmed).Close
+			return node.SubscribeTopic(node.route(destination, router.Subscribe), group, deliveryOpts, c, onConfirmed).Close
 		}
 	}
 	commandSubscriber := func(destination string) func(onConfirmed func(error)) (unsubscribe func()) {
 		return func(onConfirmed func(error)) func() {
-			return node.RPC.Serve(node.route(destination, router.Subscribe), view, busyResponder{}, onConfirmed).Close
+			return node.RPC.Serve(node.route(destination, router.Subscribe), deliveryOpts, busyResponder{}, onConfirmed).Close
 		}
 	}
 	for name, tt := range map[string]struct {

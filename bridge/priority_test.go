@@ -23,9 +23,9 @@ func withPolicy(p stream.Policy) func(*bridge.Config) {
 // subscribeWithOptions subscribes to a queue and waits until the server has received the first pull.
 func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	view := message.View{Version: frame.V12, Destination: destination}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
 	pullsBefore := node.Stats().Pulls
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, opts, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeout, opts, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}

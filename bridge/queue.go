@@ -288,8 +288,8 @@ type QueueOptions struct {
 
 // SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
 // necessary. At most maxUnacked messages are outstanding at any time. The caller must call Stop on the subscription.
-func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
-	options := stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout, Priority: opts.Priority}
+func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
+	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout, Priority: opts.Priority}
 	if route.Binding != nil {
 		consumer, _, err := b.bindings.findConsumer(route.Binding)
 		if err != nil {
@@ -312,10 +312,10 @@ func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacke
 // BrowseQueue delivers copies of the messages now in the route's queue without consuming them. It starts at
 // firstSequence and delivers at most limit messages; 0 means all. A queue that does not exist appears empty and is not
 // created. The caller must call Stop on the reader.
-func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int, view message.View, r browse.Receiver) (*browse.Reader, error) {
+func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (*browse.Reader, error) {
 	cfg := browse.Config{
 		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, FirstSequence: firstSequence, Limit: limit,
-		View: view.ForRoute(route), Receiver: r,
+		DeliveryOptions: deliveryOpts.ForRoute(route), Receiver: r,
 	}
 	if route.Binding == nil {
 		return browse.Start(cfg)

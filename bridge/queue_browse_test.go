@@ -64,7 +64,7 @@ func (b *fakeBrowser) nextFrame(t *testing.T) string {
 
 func (node *testNode) browse(destination string, browser *fakeBrowser) *browse.Reader {
 	node.t.Helper()
-	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), 0, 0, message.View{Version: frame.V12, Destination: destination}, browser)
+	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), 0, 0, message.DeliveryOptions{Version: frame.V12, Destination: destination}, browser)
 	if err != nil {
 		node.t.Fatal(err)
 	}

@@ -258,8 +258,8 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 // subscribeWithExpiry subscribes to a queue and requests an idle expiry for it.
 func (node *testNode) subscribeWithExpiry(destination string, idleExpiry time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	view := message.View{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, bridge.QueueOptions{Expires: idleExpiry}, c)
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeout, bridge.QueueOptions{Expires: idleExpiry}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}

@@ -96,8 +96,8 @@ func (c *fakeConsumer) nextMessage(t testing.TB) (head, body string) {
 
 func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	view := message.View{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, bridge.QueueOptions{}, c)
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeout, bridge.QueueOptions{}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}

@@ -96,11 +96,11 @@ func (node *testNode) replay(destination string, start stream.Start, r stream.Or
 func (node *testNode) replayUntil(destination string, start stream.Start, end stream.End, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	route := node.route(destination, router.Subscribe)
-	view := message.View{Version: frame.V12}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12}
 	if !route.Wildcard {
-		view.Destination = destination
+		deliveryOpts.Destination = destination
 	}
-	sub, err := node.SubscribeOrdered(route, nil, start, end, view, r)
+	sub, err := node.SubscribeOrdered(route, nil, start, end, deliveryOpts, r)
 	if err != nil {
 		node.t.Fatal(err)
 	}

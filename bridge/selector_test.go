@@ -49,13 +49,13 @@ func (node *testNode) subscribeMany(destination string, count int, selectors ...
 	subscribeResults := make(chan error, count)
 	var receivers []*countingReceiver
 	for i := range count {
-		view := message.View{Version: frame.Version(i % 3), Destination: destination}
+		deliveryOpts := message.DeliveryOptions{Version: frame.Version(i % 3), Destination: destination}
 		if len(selectors) > 0 {
-			view.Selector = parseSelector(node.t, selectors[i%len(selectors)])
+			deliveryOpts.Selector = parseSelector(node.t, selectors[i%len(selectors)])
 		}
 		receiver := new(countingReceiver)
 		receivers = append(receivers, receiver)
-		sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", view, receiver, func(err error) { subscribeResults <- err })
+		sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", deliveryOpts, receiver, func(err error) { subscribeResults <- err })
 		node.t.Cleanup(sub.Close)
 	}
 	for range count {
@@ -110,9 +110,9 @@ func BenchmarkSelectors(b *testing.B) {
 // subscribeWithSelector attaches to a durable subscription that has a selector and starts at the first message.
 func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*stream.Subscription, error) {
 	node.t.Helper()
-	view := message.View{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, defaultAckTimeout, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeout, c)
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.

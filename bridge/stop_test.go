@@ -27,7 +27,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	result := make(chan error, 1)
 	route := node.route("/topic-store/a", router.Subscribe)
 	go func() {
-		_, err := node.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.View{}, newFakeReader(1))
+		_, err := node.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.DeliveryOptions{}, newFakeReader(1))
 		result <- err
 	}()
 	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {

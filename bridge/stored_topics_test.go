@@ -39,7 +39,7 @@ func (c *bodyCounter) DeliverTopic(tail []byte, _ bool, _ string) bool {
 func (node *testNode) subscribeCounter(destination string) *bodyCounter {
 	node.t.Helper()
 	c, subscribeResult := &bodyCounter{countByBody: map[string]int{}}, make(chan error, 1)
-	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { subscribeResult <- err })
+	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.DeliveryOptions{Version: frame.V12}, c, func(err error) { subscribeResult <- err })
 	node.t.Cleanup(sub.Close)
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)

@@ -42,7 +42,7 @@ type TopicReceiver interface {
 type TopicSubscription struct {
 	fanout               *fanout
 	topic                *topic // nil for a subscription with an x-group, which has its own NATS subscription
-	view                 message.View
+	deliveryOpts         message.DeliveryOptions
 	selector             *cachedSelector
 	receiver             TopicReceiver
 	groupMembership      *groupMember // nil unless the subscription has an x-group
@@ -85,9 +85,9 @@ type topic struct {
 // must not be modified once it is in topic.receiverGroups. In that list, groups that differ only in their selector are
 // adjacent, so that dispatch encodes each message only once for all of them.
 type receiverGroup struct {
-	view      message.View
-	selector  *cachedSelector
-	receivers []TopicReceiver
+	deliveryOpts message.DeliveryOptions
+	selector     *cachedSelector
+	receivers    []TopicReceiver
 }
 
 func newFanout(b *Bridge) *fanout {
@@ -100,10 +100,10 @@ func newFanout(b *Bridge) *fanout {
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
 // block. Messages may arrive before the callback. SubscribeTopic normally does not block, but may wait briefly if the
 // route starts with a wildcard (see stream.Client.ListenOn).
-func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
-	s := &TopicSubscription{fanout: b.topics, view: view.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
+func (b *Bridge) SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
+	s := &TopicSubscription{fanout: b.topics, deliveryOpts: deliveryOpts.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
 	if group != "" {
-		s.groupMembership = b.joinGroup(route, group, s.view, r, onSubscribed)
+		s.groupMembership = b.joinGroup(route, group, s.deliveryOpts, r, onSubscribed)
 		return s
 	}
 	s.fanout.mu.Lock()
@@ -201,11 +201,11 @@ func (t *topic) handleSubscribeResult(err error) {
 // dispatch needs no lock.
 func (t *topic) addReceiver(s *TopicSubscription) {
 	groups := slices.Clone(*t.receiverGroups.Load())
-	s.selector = findOrCreateSelector(groups, s.view.Selector)
-	s.view.Selector = nil
+	s.selector = findOrCreateSelector(groups, s.deliveryOpts.Selector)
+	s.deliveryOpts.Selector = nil
 	insertIndex, hasMatchingGroup := len(groups), false
 	for i, g := range groups {
-		if g.view != s.view {
+		if g.deliveryOpts != s.deliveryOpts {
 			continue
 		}
 		insertIndex = i + 1
@@ -215,7 +215,7 @@ func (t *topic) addReceiver(s *TopicSubscription) {
 		}
 	}
 	if !hasMatchingGroup {
-		groups = slices.Insert(groups, insertIndex, receiverGroup{view: s.view, selector: s.selector, receivers: []TopicReceiver{s.receiver}})
+		groups = slices.Insert(groups, insertIndex, receiverGroup{deliveryOpts: s.deliveryOpts, selector: s.selector, receivers: []TopicReceiver{s.receiver}})
 	}
 	t.receiverGroups.Store(&groups)
 }
@@ -226,7 +226,7 @@ func (t *topic) removeReceiver(s *TopicSubscription) (wasLastReceiver bool) {
 	oldGroups := *t.receiverGroups.Load()
 	groups := make([]receiverGroup, 0, len(oldGroups))
 	for _, g := range oldGroups {
-		if g.view == s.view && g.selector == s.selector {
+		if g.deliveryOpts == s.deliveryOpts && g.selector == s.selector {
 			g.receivers = slices.DeleteFunc(slices.Clone(g.receivers), func(r TopicReceiver) bool { return r == s.receiver })
 		}
 		if len(g.receivers) > 0 {
@@ -256,16 +256,16 @@ func (t *topic) dispatch(m *nats.Msg) {
 	t.messageNumber++
 	isBufferShared := len(m.Data) >= message.MinSharedBodySize
 	var frameTail []byte // the MESSAGE frame from the destination header onwards
-	// encodedView is the protocol version and destination name for which frameTail was encoded.
-	var encodedView *message.View
+	// encodedWithOpts is the protocol version and destination name for which frameTail was encoded.
+	var encodedWithOpts *message.DeliveryOptions
 	groups, receiverCount := *t.receiverGroups.Load(), 0
 	for i := range groups {
 		g := &groups[i]
 		if !g.selector.matches(m, t.messageNumber) {
 			continue
 		}
-		if encodedView == nil || *encodedView != g.view {
-			encodedView, frameTail = &g.view, t.encode(&g.view, m, isBufferShared)
+		if encodedWithOpts == nil || *encodedWithOpts != g.deliveryOpts {
+			encodedWithOpts, frameTail = &g.deliveryOpts, t.encode(&g.deliveryOpts, m, isBufferShared)
 		}
 		if frameTail == nil {
 			continue
@@ -297,15 +297,15 @@ func (t *topic) maybeYield(size, receiverCount int) {
 // encode returns the MESSAGE frame from the destination header onwards, for the protocol version and destination name
 // in v. It returns nil if the message's subject has no STOMP destination. Unless shared is set, the result is valid
 // only until the next call.
-func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
-	destination, ok := v.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
+func (t *topic) encode(opts *message.DeliveryOptions, m *nats.Msg, shared bool) []byte {
+	destination, ok := opts.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
 	if !ok {
 		return nil
 	}
 	if shared {
-		return message.AppendTail(make([]byte, 0, len(m.Data)+1024), v.Version, destination, m, nil)
+		return message.AppendTail(make([]byte, 0, len(m.Data)+1024), opts.Version, destination, m, nil)
 	}
-	t.encodeBuffer = message.AppendTail(t.encodeBuffer[:0], v.Version, destination, m, nil)
+	t.encodeBuffer = message.AppendTail(t.encodeBuffer[:0], opts.Version, destination, m, nil)
 	return t.encodeBuffer
 }
 

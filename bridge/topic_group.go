@@ -22,10 +22,10 @@ type groupMember struct {
 }
 
 // joinGroup adds r to the queue group on the route's subject. See SubscribeTopic for the callback.
-func (b *Bridge) joinGroup(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *groupMember {
+func (b *Bridge) joinGroup(route router.Route, group string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *groupMember {
 	m := &groupMember{b: b, receiver: r}
 	t := &topic{fanout: b.topics, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
-	t.receiverGroups.Store(&[]receiverGroup{{view: view, receivers: []TopicReceiver{m}}})
+	t.receiverGroups.Store(&[]receiverGroup{{deliveryOpts: deliveryOpts, receivers: []TopicReceiver{m}}})
 	sub := b.Streams.ListenOn(b.topics.conn(route.LeadingWildcard), route.Subject, group, t.dispatch, onSubscribed)
 	m.mu.Lock()
 	m.sub = sub

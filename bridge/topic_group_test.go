@@ -74,8 +74,8 @@ func (w *worker) stop() {
 func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
-	view := message.View{Version: frame.V12, Destination: "/topic/work"}
-	sub := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { subscribeResult <- err })
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/work"}
+	sub := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", deliveryOpts, w, func(err error) { subscribeResult <- err })
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}

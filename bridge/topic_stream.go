@@ -69,7 +69,7 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 // SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, those subjects of
 // the route's stream are replayed instead. The call blocks until JetStream has created the consumer, so r receives
 // every message stored after the call returns. The caller must call Stop on the result.
-func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
+func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start st
 	if len(filters) == 0 {
 		filters = []string{subjectFilter(route)}
 	}
-	return st.Read(filters, start, end, view.ForRoute(route), r)
+	return st.Read(filters, start, end, deliveryOpts.ForRoute(route), r)
 }
 
 // subjectFilter returns the filter that selects the route's messages in their stream.

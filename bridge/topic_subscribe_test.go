@@ -95,8 +95,8 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	for range 2 {
 		wg.Go(func() {
 			s := subscriber{listener: newListener(), subscribeResult: make(chan error, 1)}
-			view := message.View{Version: frame.V12, Destination: "/topic/making"}
-			s.TopicSubscription = node.SubscribeTopic(route, "", view, s.listener, func(err error) { s.subscribeResult <- err })
+			deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/making"}
+			s.TopicSubscription = node.SubscribeTopic(route, "", deliveryOpts, s.listener, func(err error) { s.subscribeResult <- err })
 			joinedSubscribers <- s
 		})
 	}

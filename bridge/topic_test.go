@@ -48,12 +48,12 @@ func (l *listener) nextFrame(t *testing.T, v frame.Version) frame.Frame {
 func (node *testNode) listen(destination, group string, v frame.Version, l *listener) *bridge.TopicSubscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
-	view := message.View{Version: v, Destination: destination}
+	deliveryOpts := message.DeliveryOptions{Version: v, Destination: destination}
 	route := node.route(destination, router.Subscribe)
 	if route.Wildcard {
-		view.Destination = ""
+		deliveryOpts.Destination = ""
 	}
-	sub := node.SubscribeTopic(route, group, view, l, func(err error) { subscribeResult <- err })
+	sub := node.SubscribeTopic(route, group, deliveryOpts, l, func(err error) { subscribeResult <- err })
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 	}
 	l := newListener()
 	subscribeResult := make(chan error, 1)
-	sub := node.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { subscribeResult <- err })
+	sub := node.SubscribeTopic(route, "", message.DeliveryOptions{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { subscribeResult <- err })
 	defer sub.Close()
 	if err := <-subscribeResult; err != nil {
 		return err

@@ -98,14 +98,14 @@ func newNATSMessage(subject string, headers []frame.Header, body []byte) *nats.M
 
 // memoryTopicSubscription is a subscription to a topic of a MemoryBackend.
 type memoryTopicSubscription struct {
-	backend     *MemoryBackend
-	subject     string
-	messageView message.View
-	receiver    bridge.TopicReceiver
+	backend      *MemoryBackend
+	subject      string
+	deliveryOpts message.DeliveryOptions
+	receiver     bridge.TopicReceiver
 }
 
-func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, onSubscribed func(error)) backend.TopicSubscription {
-	t := &memoryTopicSubscription{b, route.Subject, view.ForRoute(route), r}
+func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver, onSubscribed func(error)) backend.TopicSubscription {
+	t := &memoryTopicSubscription{b, route.Subject, deliveryOpts.ForRoute(route), r}
 	if group != "" {
 		onSubscribed(errUnsupportedInMemory)
 		return t
@@ -159,11 +159,11 @@ func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body
 	topics := slices.Clone(s.backend.topics)
 	s.backend.mu.Unlock()
 	for _, t := range topics {
-		if !matchesSubject(t.subject, m.Subject) || !t.messageView.Matches(m, nil) {
+		if !matchesSubject(t.subject, m.Subject) || !t.deliveryOpts.Matches(m, nil) {
 			continue
 		}
-		if destination, ok := t.messageView.DestinationFor(s.backend.router, m.Subject); ok {
-			t.receiver.DeliverTopic(message.AppendTail(nil, t.messageView.Version, destination, m, nil), true, origin)
+		if destination, ok := t.deliveryOpts.DestinationFor(s.backend.router, m.Subject); ok {
+			t.receiver.DeliverTopic(message.AppendTail(nil, t.deliveryOpts.Version, destination, m, nil), true, origin)
 		}
 	}
 	if done != nil {
@@ -290,7 +290,7 @@ func (b *MemoryBackend) Requeue(deliveries []stream.Delivery) error {
 type memoryPull struct {
 	queue            *memoryQueue
 	channel          string
-	view             message.View
+	deliveryOpts     message.DeliveryOptions
 	ackTimeoutPolicy stream.AckTimeoutPolicy
 	receiver         stream.Receiver
 	wakeup           chan struct{}
@@ -298,13 +298,13 @@ type memoryPull struct {
 	done             chan struct{}
 }
 
-func (b *MemoryBackend) SubscribeQueue(route router.Route, view message.View, _ int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
+func (b *MemoryBackend) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, _ int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
 	if opts != (bridge.QueueOptions{}) {
 		return nil, errUnsupportedInMemory
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &memoryPull{
-		queue: b.queue(route.Channel), channel: route.Channel, view: view.ForRoute(route), ackTimeoutPolicy: ackTimeoutPolicy, receiver: r,
+		queue: b.queue(route.Channel), channel: route.Channel, deliveryOpts: deliveryOpts.ForRoute(route), ackTimeoutPolicy: ackTimeoutPolicy, receiver: r,
 		wakeup: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
 	}
 	p.queue.mu.Lock()
@@ -344,8 +344,8 @@ func (p *memoryPull) deliverNext() bool {
 	if !ok {
 		return false
 	}
-	destination, _ := p.view.DestinationFor(p.queue.backend.router, m.Subject) // This cannot fail, as queues have no wildcards.
-	encodedMessage := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
+	destination, _ := p.deliveryOpts.DestinationFor(p.queue.backend.router, m.Subject) // This cannot fail, as queues have no wildcards.
+	encodedMessage := message.AppendTail(nil, p.deliveryOpts.Version, destination, m.Msg, &m.Metadata)
 	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
 	if !p.receiver.DeliverQueue(encodedMessage, d) {
 		// The subscription refused the message, so requeue it. The next delivery is marked as redelivered, although no

@@ -64,9 +64,9 @@ type Config struct {
 	FirstSequence uint64
 	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
-	// View determines how the MESSAGE frames are encoded.
-	View     message.View
-	Receiver Receiver
+	// DeliveryOptions determines how the MESSAGE frames are encoded.
+	DeliveryOptions message.DeliveryOptions
+	Receiver        Receiver
 }
 
 // Start starts a Reader that delivers the messages that are in the stream now, including those that other clients have
@@ -154,7 +154,7 @@ func (r *Reader) deliverEnd() error {
 	if err := r.waitForRoom(); err != nil {
 		return err
 	}
-	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, r.View.Version, r.View.Destination))
+	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination))
 	return nil
 }
 
@@ -232,5 +232,5 @@ func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 		meta.Due = due
 	}
 	r.numDelivered++
-	return r.Receiver.DeliverBrowsed(message.AppendTail(nil, r.View.Version, r.View.Destination, m, &meta))
+	return r.Receiver.DeliverBrowsed(message.AppendTail(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination, m, &meta))
 }

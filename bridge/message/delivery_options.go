@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-// View describes which messages a subscription receives and how their MESSAGE frames are encoded.
-type View struct {
+// DeliveryOptions describes which messages a subscription receives and how their MESSAGE frames are encoded.
+type DeliveryOptions struct {
 	// Version is the STOMP version, which determines how headers are escaped.
 	Version frame.Version
 	// Destination is the value of the destination header. If it is empty, the value is derived from each message's
@@ -29,28 +29,28 @@ type View struct {
 	route router.Route
 }
 
-// ForRoute returns a copy of v for a subscription to route. DestinationFor needs the route to derive a message's
+// ForRoute returns a copy of o for a subscription to route. DestinationFor needs the route to derive a message's
 // destination from its subject, and to apply the route's filter.
-func (v View) ForRoute(route router.Route) View {
-	if v.Destination == "" || route.Filter != "" {
-		v.route = route
+func (o DeliveryOptions) ForRoute(route router.Route) DeliveryOptions {
+	if o.Destination == "" || route.Filter != "" {
+		o.route = route
 	}
-	return v
+	return o
 }
 
 // DestinationFor returns the destination header for a message on subject. It returns false if the message must be
 // skipped, because the subject has no valid STOMP destination or does not match the route's filter.
-func (v *View) DestinationFor(r *router.Router, subject string) (string, bool) {
-	if v.Destination != "" && v.route.Filter == "" {
-		return v.Destination, true
+func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (string, bool) {
+	if o.Destination != "" && o.route.Filter == "" {
+		return o.Destination, true
 	}
-	destination, ok := r.DeliveryDestination(v.route, subject, v.UseDots)
-	return cmp.Or(v.Destination, destination), ok
+	destination, ok := r.DeliveryDestination(o.route, subject, o.UseDots)
+	return cmp.Or(o.Destination, destination), ok
 }
 
-// Matches reports whether m passes the view's selector. meta is nil for a message that does not come from a stream.
-func (v *View) Matches(m *nats.Msg, meta *Metadata) bool {
-	return v.Selector == nil || MatchesSelector(v.Selector, m, meta)
+// Matches reports whether m passes the selector. meta is nil for a message that does not come from a stream.
+func (o *DeliveryOptions) Matches(m *nats.Msg, meta *Metadata) bool {
+	return o.Selector == nil || MatchesSelector(o.Selector, m, meta)
 }
 
 // MatchesSelector reports whether s matches m. The selector sees the headers as they would appear in the MESSAGE frame.

@@ -5,8 +5,8 @@
 //
 // For a delivery, [AppendTail] encodes the tail of a MESSAGE frame: everything from the destination header to the end
 // of the frame. The tail does not depend on the subscription, so one encoding can serve many clients. The session
-// writes the command and the message-id, subscription and ack headers in front of it. A [View] holds a subscription's
-// selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
+// writes the command and the message-id, subscription and ack headers in front of it. A [DeliveryOptions] holds a
+// subscription's selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
 //
 // This package is not a supported API and may change in any release.
 package message

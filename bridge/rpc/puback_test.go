@@ -22,7 +22,7 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	requester := newRecordingReceiver()
-	address := node.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/x"}, requester)
+	address := node.OpenAddress(message.DeliveryOptions{Version: frame.V12, Destination: "/temp-queue/x"}, requester)
 	defer address.Close()
 	route, headers := node.route("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
 	const maxGoroutines = 2_000

@@ -64,14 +64,14 @@ type Address struct {
 }
 
 // OpenAddress creates a reply address, which can receive messages immediately.
-func (n *Node) OpenAddress(frameFormat message.View, r Receiver) *Address {
+func (n *Node) OpenAddress(frameFormat message.DeliveryOptions, r Receiver) *Address {
 	a := &Address{table: n.addresses, name: string(tempDestinationKind) + randomToken()}
 	a.Redirect(frameFormat, r)
 	return a
 }
 
 // Redirect sends further messages for the address to another receiver.
-func (a *Address) Redirect(frameFormat message.View, r Receiver) {
+func (a *Address) Redirect(frameFormat message.DeliveryOptions, r Receiver) {
 	a.table.mu.Lock()
 	a.table.targets[a.name] = addressTarget{frameFormat, r}
 	a.table.mu.Unlock()
@@ -184,7 +184,7 @@ type addressTable struct {
 }
 
 type addressTarget struct {
-	frameFormat message.View
+	frameFormat message.DeliveryOptions
 	receiver    Receiver
 }
 

@@ -23,7 +23,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 	node := newTestNode(t)
 	otherNode := node.addNode()
 	receiver := newRecordingReceiver()
-	address := node.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/a"}, receiver)
+	address := node.OpenAddress(message.DeliveryOptions{Version: frame.V12, Destination: "/temp-queue/a"}, receiver)
 	for i, send := range []func(body string){
 		func(body string) { otherNode.sendToAddress(address.String(), body) },
 		func(body string) { node.sendToAddress(address.String(), body) },

@@ -37,8 +37,8 @@ type Request struct {
 	Body    []byte
 	// Timeout is how long to wait for the reply.
 	Timeout time.Duration
-	// View determines the STOMP version and the destination header of the response.
-	View message.View
+	// DeliveryOptions determines the STOMP version and the destination header of the response.
+	DeliveryOptions message.DeliveryOptions
 	// Correlation is the correlation-id header of the response. If it is nil, the responder's header is used.
 	Correlation *string
 	// Done receives the response. It is called once, unless the request is canceled first, and must not block. It may
@@ -98,7 +98,7 @@ func (req Request) RejectOverloaded() {
 }
 
 func (req *Request) format() responseFormat {
-	return responseFormat{frameFormat: req.View, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
+	return responseFormat{frameFormat: req.DeliveryOptions, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
 }
 
 // requestTable matches the replies in one shared inbox to pending requests. Each request has an unguessable token that
@@ -290,7 +290,7 @@ const (
 
 // responseFormat holds the properties of a request that are needed to encode its response.
 type responseFormat struct {
-	frameFormat   message.View
+	frameFormat   message.DeliveryOptions
 	correlationID *string
 	isCommand     bool
 }

@@ -40,7 +40,7 @@ func (a *responseRecorder) request(node *testNode, number int, destination strin
 	id := fmt.Sprint(number)
 	p, err := node.Request(rpc.Request{
 		Route: node.route(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
-		View: message.View{Version: frame.V12, Destination: "/reply/a"},
+		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/a"},
 		Done: func(response rpc.Response) {
 			response.Tail = append([]byte(nil), response.Tail...)
 			a.mu.Lock()
@@ -187,8 +187,8 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 		id := fmt.Sprint(i)
 		p, err := node.Request(rpc.Request{
 			Route: node.route("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
-			View: message.View{Version: frame.V12, Destination: "/reply/a"},
-			Done: func(rpc.Response) { completed.Add(1) },
+			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/a"},
+			Done:            func(rpc.Response) { completed.Add(1) },
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -42,7 +42,7 @@ type Incoming struct {
 	// default if the requester's timeout is unknown. Deadline is zero if Reply is empty.
 	Deadline time.Time
 
-	frameFormat message.View
+	frameFormat message.DeliveryOptions
 	msg         *nats.Msg
 }
 
@@ -84,7 +84,7 @@ func (req *Incoming) AppendHeaders(dst []byte) []byte {
 // Service is one responder's subscription in the queue group of its subject.
 type Service struct {
 	n           *Node
-	frameFormat message.View
+	frameFormat message.DeliveryOptions
 	responder   Responder
 	sub         *nats.Subscription
 }
@@ -92,7 +92,7 @@ type Service struct {
 // Serve adds r to the responders of the route's subject. It does not block. onReady is called once, with nil when the
 // server has registered the subscription or with an error if that failed. onReady must not block. Requests may reach r
 // before onReady is called.
-func (n *Node) Serve(route router.Route, frameFormat message.View, r Responder, onReady func(error)) *Service {
+func (n *Node) Serve(route router.Route, frameFormat message.DeliveryOptions, r Responder, onReady func(error)) *Service {
 	s := &Service{n: n, frameFormat: frameFormat, responder: r}
 	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderGroup, s.dispatch, onReady)
 	return s

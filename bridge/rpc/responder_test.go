@@ -65,7 +65,7 @@ func (node *testNode) serve(destination string) (*responder, *rpc.Service) {
 	node.t.Helper()
 	r := &responder{node: node}
 	ready := make(chan error, 1)
-	s := node.Serve(node.route(destination, router.Subscribe), message.View{Version: frame.V12, Destination: destination}, r,
+	s := node.Serve(node.route(destination, router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: destination}, r,
 		func(err error) { ready <- err })
 	if err := <-ready; err != nil {
 		node.t.Fatal(err)

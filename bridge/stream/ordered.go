@@ -45,14 +45,14 @@ type OrderedReceiver interface {
 // message delivered. The methods are safe for concurrent use.
 type OrderedReader struct {
 	puller
-	view     message.View
-	receiver OrderedReceiver
-	start    Start
-	end      End
-	filters  []string
-	ctx      context.Context // canceled by Halt, which aborts a pending API call
-	cancel   context.CancelFunc
-	lostOnce sync.Once
+	deliveryOpts message.DeliveryOptions
+	receiver     OrderedReceiver
+	start        Start
+	end          End
+	filters      []string
+	ctx          context.Context // canceled by Halt, which aborts a pending API call
+	cancel       context.CancelFunc
+	lostOnce     sync.Once
 
 	// Only the goroutine that executes OrderedReader.run uses the following fields.
 	hasStartPosition bool   // the first consumer has been created
@@ -75,9 +75,9 @@ type OrderedReader struct {
 
 // Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
 // the consumer, so the reader sees every message that is stored after Read returns. The caller must call Stop.
-func (st *Stream) Read(filters []string, start Start, end End, view message.View, r OrderedReceiver) (*OrderedReader, error) {
+func (st *Stream) Read(filters []string, start Start, end End, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
 	o := &OrderedReader{
-		view: view, receiver: r, start: start, end: end, filters: filters,
+		deliveryOpts: deliveryOpts, receiver: r, start: start, end: end, filters: filters,
 	}
 	o.puller = newPuller(&Consumer{Source: st}, orderedMaxOutstanding, o.pullCredit)
 	o.ctx, o.cancel = context.WithCancel(context.Background())
@@ -155,12 +155,12 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 // deliver passes m to the receiver, or skips m if the subscription's selector or filter excludes it. It returns false
 // if the receiver did not accept the message. The read position must then not advance.
 func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
-	destination, ok := o.view.DestinationFor(o.client.cfg.Router, m.Subject)
+	destination, ok := o.deliveryOpts.DestinationFor(o.client.cfg.Router, m.Subject)
 	if !ok {
 		return true
 	}
 	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
-	if !o.matchesView(&o.view, m, &meta) {
+	if !o.matchesSelector(&o.deliveryOpts, m, &meta) {
 		return true
 	}
 	if o.isReceiverFull(o.receiver) {
@@ -169,7 +169,7 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		o.recreateConsumer()
 		return false
 	}
-	o.encodeBuf = message.AppendTail(o.encodeBuf[:0], o.view.Version, destination, m, &meta)
+	o.encodeBuf = message.AppendTail(o.encodeBuf[:0], o.deliveryOpts.Version, destination, m, &meta)
 	ok = o.receiver.DeliverStored(o.encodeBuf)
 	o.numDelivered++
 	if cap(o.encodeBuf) > message.MinSharedBodySize {
@@ -195,7 +195,7 @@ func (o *OrderedReader) pullCredit() (messages, bytes int) {
 		return 0, 0
 	}
 	messages, bytes = o.creditWithSkips(o.receiver)
-	if o.end.Limit > 0 && o.view.Selector == nil {
+	if o.end.Limit > 0 && o.deliveryOpts.Selector == nil {
 		messages = min(messages, o.end.Limit-o.numDelivered-o.outstanding)
 	}
 	if !o.readingHistory {
@@ -332,7 +332,7 @@ func (o *OrderedReader) deliverEndAndHalt() {
 		return
 	}
 	o.endFrameDelivered = true
-	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.view.Version, o.end.Destination))
+	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.deliveryOpts.Version, o.end.Destination))
 	o.Halt()
 }
 

@@ -45,10 +45,10 @@ func (p *puller) pullBudget() (messages, bytes int) {
 	return max(messages, 0), bytes
 }
 
-// matchesView reports whether m passes the subscription's selector. It also counts the consecutive messages that do
+// matchesSelector reports whether m passes the subscription's selector. It also counts the consecutive messages that do
 // not.
-func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadata) bool {
-	if v.Matches(m, meta) {
+func (p *puller) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) bool {
+	if opts.Matches(m, meta) {
 		p.consecutiveSkips = 0
 		return true
 	}

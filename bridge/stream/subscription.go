@@ -160,8 +160,8 @@ type Subscription struct {
 
 // SubscribeOptions configures a Subscription.
 type SubscribeOptions struct {
-	// View selects the messages and determines how they are encoded.
-	View message.View
+	// DeliveryOptions selects the messages and determines how they are encoded.
+	DeliveryOptions message.DeliveryOptions
 	// MaxOutstanding limits the messages that have been requested from JetStream and have not arrived yet. Values below
 	// 256 are raised to 256.
 	MaxOutstanding int
@@ -331,15 +331,15 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence()
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
-	destination, ok := s.View.DestinationFor(s.client.cfg.Router, m.Subject)
-	if !ok || s.consumer.isBeforeStart(info.Sequence, info.StoredAt) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
+	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
+	if !ok || s.consumer.isBeforeStart(info.Sequence, info.StoredAt) || s.checkExpired(m, &meta) || !s.matchesSelector(&s.DeliveryOptions, m, &meta) {
 		// The message is skipped and never reaches the client. Ack it here, or JetStream would redeliver it.
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("ack not sent, the message comes again", "err", err)
 		}
 		return
 	}
-	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.View.Version, destination, m, &meta)
+	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.DeliveryOptions.Version, destination, m, &meta)
 	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
 		s.toRequeue = append(s.toRequeue, d)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it

@@ -91,7 +91,7 @@ type Message struct {
 	subject string // the message's subject under router.UserRoot; for a session, the ID replaces the user name
 	router  *router.Router
 
-	cachedView      message.View // the encoding options with which cachedFrameTail was built
+	cachedOpts      message.DeliveryOptions // the encoding options with which cachedFrameTail was built
 	cachedFrameTail []byte
 }
 
@@ -165,21 +165,21 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 //
 // shareBuffer is true if the body is large. The caller should then keep a reference to the result instead of copying
 // it.
-func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shareBuffer bool) {
-	if !v.Matches(&m.msg, nil) {
+func (m *Message) Tail(opts message.DeliveryOptions, viaTopic bool) (tail []byte, shareBuffer bool) {
+	if !opts.Matches(&m.msg, nil) {
 		return nil, false
 	}
-	v.Selector = nil
-	if m.cachedFrameTail == nil || m.cachedView != v {
+	opts.Selector = nil
+	if m.cachedFrameTail == nil || m.cachedOpts != opts {
 		subject := m.Topic
 		if !viaTopic {
 			subject = m.subject
 		}
-		destination, ok := v.DestinationFor(m.router, subject)
+		destination, ok := opts.DestinationFor(m.router, subject)
 		if !ok {
 			return nil, false
 		}
-		m.cachedView, m.cachedFrameTail = v, message.AppendTail(nil, v.Version, destination, &m.msg, nil)
+		m.cachedOpts, m.cachedFrameTail = opts, message.AppendTail(nil, opts.Version, destination, &m.msg, nil)
 	}
 	return m.cachedFrameTail, len(m.msg.Data) >= message.MinSharedBodySize
 }

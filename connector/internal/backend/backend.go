@@ -38,20 +38,20 @@ type Backend interface {
 
 	// SubscribeTopic subscribes to live messages, and calls onReady when NATS has confirmed or refused the
 	// subscription.
-	SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
+	SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver,
 		onReady func(error)) TopicSubscription
 	// SubscribeQueue starts consuming from a queue.
-	SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
+	SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
 	// SubscribeDurable starts consuming from a durable subscription. If parentSubject is not empty, the subscription
 	// reads that subject too. This lets a subscription to the wildcard "a.>" include the parent topic "a".
-	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start, view message.View,
+	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start, deliveryOpts message.DeliveryOptions,
 		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
-	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View,
+	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, deliveryOpts message.DeliveryOptions,
 		r stream.OrderedReceiver) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
-	BrowseQueue(route router.Route, startSequence uint64, limit int, view message.View, r browse.Receiver) (Pull, error)
+	BrowseQueue(route router.Route, startSequence uint64, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
 
 	// CheckDurable returns nil if the durable subscription exists and its destination is route.
 	CheckDurable(route router.Route, id bridge.DurableID) error
@@ -81,11 +81,11 @@ type Backend interface {
 	// Request sends a request to /command or /query.
 	Request(req rpc.Request) (PendingRequest, error)
 	// Serve registers a responder, and calls onReady when NATS has confirmed or refused its subscription.
-	Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service
+	Serve(route router.Route, deliveryOpts message.DeliveryOptions, r rpc.Responder, onReady func(error)) Service
 	// Reject sends an error response to a request's reply subject.
 	Reject(replySubject, errorText string) error
 	// OpenAddress creates a unique address for reply-to headers. Messages sent to it from any node go to r.
-	OpenAddress(view message.View, r rpc.Receiver) ReplyAddress
+	OpenAddress(deliveryOpts message.DeliveryOptions, r rpc.Receiver) ReplyAddress
 }
 
 // Sender publishes, in order, the messages of one connection that bypass JetStream. The done callback of each method
@@ -131,7 +131,7 @@ type ReplyAddress interface {
 	// String returns the address as the value of a reply-to header.
 	String() string
 	// Redirect sends further messages to another receiver.
-	Redirect(view message.View, r rpc.Receiver)
+	Redirect(deliveryOpts message.DeliveryOptions, r rpc.Receiver)
 	Close()
 }
 
@@ -153,34 +153,34 @@ func (b natsBackend) Durability() string { return b.broker.Durability() }
 
 func (b natsBackend) NewSender() Sender { return b.Bridge.NewSender() }
 
-func (b natsBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
+func (b natsBackend) SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver,
 	onReady func(error),
 ) TopicSubscription {
-	return b.Bridge.SubscribeTopic(route, group, view, r, onReady)
+	return b.Bridge.SubscribeTopic(route, group, deliveryOpts, r, onReady)
 }
 
-func (b natsBackend) SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
+func (b natsBackend) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 	options bridge.QueueOptions, r stream.Receiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.SubscribeQueue(route, view, prefetch, policy, options, r))
+	return asPull(b.Bridge.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r))
 }
 
 func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start,
-	view message.View, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
+	deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.SubscribeDurable(route, parentSubject, id, start, view, prefetch, policy, r))
+	return asPull(b.Bridge.SubscribeDurable(route, parentSubject, id, start, deliveryOpts, prefetch, policy, r))
 }
 
 func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End,
-	view message.View, r stream.OrderedReceiver,
+	deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, view, r))
+	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, deliveryOpts, r))
 }
 
-func (b natsBackend) BrowseQueue(route router.Route, startSequence uint64, limit int, view message.View,
+func (b natsBackend) BrowseQueue(route router.Route, startSequence uint64, limit int, deliveryOpts message.DeliveryOptions,
 	r browse.Receiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.BrowseQueue(route, startSequence, limit, view, r))
+	return asPull(b.Bridge.BrowseQueue(route, startSequence, limit, deliveryOpts, r))
 }
 
 func (b natsBackend) Ack(d stream.Delivery) error { return b.Streams.Ack(d) }
@@ -213,12 +213,12 @@ func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
 	return p, nil
 }
 
-func (b natsBackend) Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service {
-	return b.RPC.Serve(route, view, r, onReady)
+func (b natsBackend) Serve(route router.Route, deliveryOpts message.DeliveryOptions, r rpc.Responder, onReady func(error)) Service {
+	return b.RPC.Serve(route, deliveryOpts, r, onReady)
 }
 
-func (b natsBackend) OpenAddress(view message.View, r rpc.Receiver) ReplyAddress {
-	return b.RPC.OpenAddress(view, r)
+func (b natsBackend) OpenAddress(deliveryOpts message.DeliveryOptions, r rpc.Receiver) ReplyAddress {
+	return b.RPC.OpenAddress(deliveryOpts, r)
 }
 
 // asPull converts p to a Pull. On error it returns a nil interface rather than one that holds a nil pointer.

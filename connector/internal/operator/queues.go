@@ -296,8 +296,8 @@ func (o *Operator) Messages(ctx context.Context, name string, limit int) (admin.
 		done:        make(chan error, 1),
 		list:        admin.MessageList{Messages: []admin.Message{}},
 	}
-	view := message.View{Version: frame.V12, Destination: queueDestination(route.Channel)}
-	browser, err := o.bridge.BrowseQueue(route, 0, 0, view, collector)
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel)}
+	browser, err := o.bridge.BrowseQueue(route, 0, 0, deliveryOpts, collector)
 	if err != nil {
 		return admin.MessageList{}, err
 	}

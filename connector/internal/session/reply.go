@@ -42,7 +42,7 @@ func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 		existingSub.replacedBy = s
 		c.mu.Unlock()
 		if s.openedAddress = existingSub.openedAddress; s.openedAddress != nil {
-			s.openedAddress.Redirect(s.view(), s)
+			s.openedAddress.Redirect(s.deliveryOptions(), s)
 		}
 	}
 	c.addPrivateSub(s)
@@ -125,7 +125,7 @@ func (c *Conn) addPrivateSub(s *subscription) {
 // /temp-topic. It creates the address on first use.
 func (s *subscription) replyAddress() backend.ReplyAddress {
 	if s.openedAddress == nil {
-		s.openedAddress = s.conn.env.Backend.OpenAddress(s.view(), s)
+		s.openedAddress = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
 	}
 	return s.openedAddress
 }

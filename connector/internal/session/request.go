@@ -73,7 +73,7 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 	r := &outgoingRequest{sub: opts.sub}
 	req := rpc.Request{
 		Route: route, Headers: f.Headers, Body: f.Body,
-		Timeout: opts.timeout, Correlation: opts.correlationID, View: opts.sub.view(),
+		Timeout: opts.timeout, Correlation: opts.correlationID, DeliveryOptions: opts.sub.deliveryOptions(),
 		Done: r.deliverResponse,
 	}
 	c.mu.Lock()

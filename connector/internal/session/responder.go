@@ -41,7 +41,7 @@ func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
 	s.awaitsReceipt = receipt != ""
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
 	c.registerSubscription(s)
-	s.responderService = c.env.Backend.Serve(s.route, s.view(), s, func(err error) { c.completeReceipt(slot, err) })
+	s.responderService = c.env.Backend.Serve(s.route, s.deliveryOptions(), s, func(err error) { c.completeReceipt(slot, err) })
 	return nil
 }
 

@@ -196,7 +196,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 		c.completeReceipt(slot, err)
 		close(confirmed)
 	})
-	s.topicSub = c.env.Backend.SubscribeTopic(s.route, group, s.view(), s, operationDone)
+	s.topicSub = c.env.Backend.SubscribeTopic(s.route, group, s.deliveryOptions(), s, operationDone)
 	c.subscribeParent(s, group, func() { operationDone(nil) })
 	c.registerSubscription(s)
 	operationDone(nil)
@@ -245,14 +245,14 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 
 // pullOpener starts fetching messages from a queue, a durable subscription or an existing JetStream consumer. The int
 // parameter is the prefetch count.
-type pullOpener func(router.Route, message.View, int, stream.AckTimeoutPolicy, stream.Receiver) (backend.Pull, error)
+type pullOpener func(router.Route, message.DeliveryOptions, int, stream.AckTimeoutPolicy, stream.Receiver) (backend.Pull, error)
 
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
 func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
-	return func(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
+	return func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
-		return c.env.Backend.SubscribeQueue(route, view, prefetch, policy, options, r)
+		return c.env.Backend.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r)
 	}
 }
 
@@ -277,7 +277,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	s.awaitsReceipt = true
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
-	pull, err := openPull(s.route, s.view(), s.prefetch, policy, s)
+	pull, err := openPull(s.route, s.deliveryOptions(), s.prefetch, policy, s)
 	if err != nil {
 		c.completeReceipt(slot, err)
 		return errAlreadyFailed

@@ -49,13 +49,13 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
-	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
+	return c.subscribePull(f, s, func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(route, c.includeStoredParent(s), *id, start, view, prefetch, policy, r)
+		return c.env.Backend.SubscribeDurable(route, c.includeStoredParent(s), *id, start, deliveryOpts, prefetch, policy, r)
 	})
 }
 
@@ -94,7 +94,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.SubscribeOrdered(s.route, filters, *start, end, s.view(), s)
+	pull, err := c.env.Backend.SubscribeOrdered(s.route, filters, *start, end, s.deliveryOptions(), s)
 	if err != nil {
 		c.completeReceipt(slot, err)
 		return errAlreadyFailed
@@ -114,13 +114,13 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic rout
 		}
 	}
 	id := bridge.DurableID{Name: s.route.Channel, Queue: true}
-	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
+	return c.subscribePull(f, s, func(_ router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(topic, "", id, nil, view, prefetch, policy, r)
+		return c.env.Backend.SubscribeDurable(topic, "", id, nil, deliveryOpts, prefetch, policy, r)
 	})
 }
 

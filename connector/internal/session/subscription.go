@@ -128,11 +128,11 @@ func (s *subscription) initFramePrefix() {
 	}
 }
 
-// view returns the selector and the encoding options for the subscription's messages. If the client wrote its wildcard
-// with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
-func (s *subscription) view() message.View {
+// deliveryOptions returns the selector and the encoding options for the subscription's messages. If the client wrote
+// its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
+func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	useDots := s.destination == "" && s.route.UsesDots(s.rawDestination)
-	return message.View{Version: s.conn.version, Destination: s.destination, UseDots: useDots, Selector: s.selector}
+	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDots: useDots, Selector: s.selector}
 }
 
 // parseSelector parses the selector header of a topic subscription.

@@ -42,9 +42,9 @@ func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
 
 // recipient is a subscription that matches a message for a user.
 type recipient struct {
-	sub      *subscription
-	view     message.View
-	viaTopic bool // the subscription matches the topic that the message was sent to, rather than /user
+	sub          *subscription
+	deliveryOpts message.DeliveryOptions
+	viaTopic     bool // the subscription matches the topic that the message was sent to, rather than /user
 }
 
 // recipientsOf returns the connection's subscriptions that match m.
@@ -54,12 +54,12 @@ func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
 	for _, s := range c.subs {
 		switch {
 		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
-			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), false})
+			recipients = append(recipients, recipient{s, s.deliveryOptions().ForRoute(s.route), false})
 		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
-			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), true})
+			recipients = append(recipients, recipient{s, s.deliveryOptions().ForRoute(s.route), true})
 		case s.wildcardParent != nil && s.wildcardParent.route.Subject == m.Topic:
-			recipients = append(recipients, recipient{s, s.wildcardParent.view.ForRoute(s.wildcardParent.route), true})
+			recipients = append(recipients, recipient{s, s.wildcardParent.deliveryOpts.ForRoute(s.wildcardParent.route), true})
 		}
 	}
 	return recipients
@@ -79,7 +79,7 @@ func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
 func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
 	for _, r := range c.recipientsOf(m) {
-		if headersAndBody, shared := m.Tail(r.view, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
+		if headersAndBody, shared := m.Tail(r.deliveryOpts, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
 			acceptedCount++
 		}
 	}

@@ -14,9 +14,9 @@ import (
 // In NATS, "a.>" does not match "a", so the parent needs a second NATS subscription. That subscription is created only
 // if the client may read "a" at the time of SUBSCRIBE. A parentSub is immutable once its subscription is registered.
 type parentSub struct {
-	route    router.Route
-	view     message.View
-	topicSub backend.TopicSubscription
+	route        router.Route
+	deliveryOpts message.DeliveryOptions
+	topicSub     backend.TopicSubscription
 }
 
 // subscribeParent adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may read
@@ -28,15 +28,15 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 		done()
 		return
 	}
-	p := &parentSub{route: route, view: s.view()}
+	p := &parentSub{route: route, deliveryOpts: s.deliveryOptions()}
 	if _, _, isExchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !isExchange {
-		p.view.Destination = route.Prefix() + route.Channel
-		if !p.view.UseDots {
-			p.view.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
+		p.deliveryOpts.Destination = route.Prefix() + route.Channel
+		if !p.deliveryOpts.UseDots {
+			p.deliveryOpts.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
 		}
 	}
 	s.wildcardParent, s.parentRoute = p, &p.route
-	p.topicSub = c.env.Backend.SubscribeTopic(route, group, p.view, s, func(err error) {
+	p.topicSub = c.env.Backend.SubscribeTopic(route, group, p.deliveryOpts, s, func(err error) {
 		if err != nil {
 			c.log.Debug("the channel above a wildcard tail is not heard", "channel", route.Channel, "err", err)
 		}

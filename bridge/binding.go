@@ -27,18 +27,18 @@ var (
 // bindingResolver resolves the destinations that the configuration binds to existing JetStream streams and consumers.
 type bindingResolver struct {
 	b                     *Bridge
-	streams               lazyCache[*stream.Stream]
+	streamsByName         lazyCache[*stream.Stream]
 	subjectsByDestination lazyCache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
 }
 
-// stream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the returned
-// Stream has no name.
-func (bs *bindingResolver) stream(binding *router.Binding) (*stream.Stream, error) {
-	name := binding.Stream
-	if name == "" {
-		name = " " + binding.Subject // The leading space keeps this cache key distinct from all stream names.
+// resolveStream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the
+// returned Stream has no name.
+func (bs *bindingResolver) resolveStream(binding *router.Binding) (*stream.Stream, error) {
+	streamName := binding.Stream
+	if streamName == "" {
+		streamName = " " + binding.Subject // The leading space keeps this cache key distinct from all stream names.
 	}
-	return bs.streams.get(name, func() (*stream.Stream, error) { return bs.findStream(binding) })
+	return bs.streamsByName.get(streamName, func() (*stream.Stream, error) { return bs.findStream(binding) })
 }
 
 func (bs *bindingResolver) findStream(binding *router.Binding) (*stream.Stream, error) {
@@ -67,9 +67,9 @@ func bindingError(binding *router.Binding, err error) error {
 	return fmt.Errorf("binding of %s: %w", binding.Destination, err)
 }
 
-// streamAndSubject returns the stream and subject in which a SEND to a bound destination is stored.
-func (bs *bindingResolver) streamAndSubject(route router.Route) (*stream.Stream, string, error) {
-	st, err := bs.stream(route.Binding)
+// resolveStreamAndSubject returns the stream and subject in which a SEND to a bound destination is stored.
+func (bs *bindingResolver) resolveStreamAndSubject(route router.Route) (*stream.Stream, string, error) {
+	st, err := bs.resolveStream(route.Binding)
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
@@ -114,7 +114,7 @@ func (bs *bindingResolver) findConsumer(binding *router.Binding) (*stream.Consum
 	if binding.Consumer == "" {
 		return nil, nil, fmt.Errorf("binding of %s: %w", binding.Destination, ErrNoConsumer)
 	}
-	st, err := bs.stream(binding)
+	st, err := bs.resolveStream(binding)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -100,8 +100,8 @@ func TestBoundConsumerLimits(t *testing.T) {
 		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
 	})
 	consumer := &ackWaitExtendingConsumer{newFakeConsumer(100)}
-	ackTimeout := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, ackTimeout, bridge.QueueOptions{}, consumer)
+	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, ackTimeoutPolicy, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,33 +121,33 @@ func TestBoundConsumerLimits(t *testing.T) {
 	consumer.expectBodies(t, numberedBodies(0, 20)...)
 	// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
 	// bridge sends an in-progress ack (+WPI) for each message three times per AckWait.
-	for progressReports := map[string]int{}; ; {
+	for progressAckCounts := map[string]int{}; ; {
 		m, err := ackSub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if string(m.Data) == "+WPI" {
-			progressReports[m.Subject]++
+			progressAckCounts[m.Subject]++
 		}
-		if progressReports[m.Subject] == 5 {
+		if progressAckCounts[m.Subject] == 5 {
 			break
 		}
 	}
 	if err := node.send("/queue/q", "last"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.nextMessage(t); body != "last" || strings.Contains(head, "redelivered") {
-		t.Errorf("got %q with %q, want the last message, not a redelivery", body, head)
+	if headerText, body := consumer.nextMessage(t); body != "last" || strings.Contains(headerText, "redelivered") {
+		t.Errorf("got %q with %q, want the last message, not a redelivery", body, headerText)
 	}
 }
 
 // ackWaitExtendingConsumer is a fakeConsumer that asks to extend the ack wait of all its unacked messages.
 type ackWaitExtendingConsumer struct{ *fakeConsumer }
 
-func (h *ackWaitExtendingConsumer) CheckAckTimeouts(time.Time) (keep, expired []stream.Delivery) {
+func (h *ackWaitExtendingConsumer) CheckAckTimeouts(time.Time) (stillHeld, expiredDeliveries []stream.Delivery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return append(keep, h.unacked...), nil
+	return append(stillHeld, h.unacked...), nil
 }
 
 func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
@@ -192,8 +192,8 @@ func TestBoundStreamDeleted(t *testing.T) {
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
-	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, bridge.QueueOptions{}, consumer)
+	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lossErrors: make(chan error, 1)}
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeoutPolicy, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func TestBoundStreamDeleted(t *testing.T) {
 	if err := node.js.DeleteStream(t.Context(), "S"); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", consumer.lost); !errors.Is(err, stream.ErrBindingNotFound) {
+	if err := awaitResult(t, "Lost", consumer.lossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
 		t.Errorf("the reader got %v, want %v", err, stream.ErrBindingNotFound)
 	}
 	if err := node.send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {

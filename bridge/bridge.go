@@ -65,13 +65,13 @@ type Bridge struct {
 	log *slog.Logger
 
 	// The following fields hold the state of each kind of destination, such as topics and queues.
-	topics      *fanout
+	topicFanout *topicFanout
 	queues      *queueManager
 	storeStream *topicStream // the stream behind /topic-store
 	bindings    *bindingResolver
 
-	storedTopics  *storedTopics
-	lockSemaphore chan struct{} // capacity 1; serializes this node's calls of withClusterLock
+	storedTopics         *storedTopics
+	clusterLockSemaphore chan struct{} // capacity 1; serializes this node's calls of withClusterLock
 
 	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
 	Streams *stream.Client
@@ -79,11 +79,11 @@ type Bridge struct {
 	RPC *rpc.Node
 
 	// Counters reported by Stats.
-	expiredOnSendCount atomic.Uint64 // messages that had already expired when they were sent
-	missingStreamCount atomic.Uint64 // streams that were missing from the store at startup
-	deletedQueueCount  atomic.Uint64
-	groupDropCount     atomic.Uint64
-	durableDropCount   atomic.Uint64
+	expiredOnSendCount         atomic.Uint64 // messages that had already expired when they were sent
+	missingStreamCount         atomic.Uint64 // streams that were missing from the store at startup
+	deletedQueueCount          atomic.Uint64
+	droppedGroupMessageCount   atomic.Uint64
+	droppedDurableMessageCount atomic.Uint64
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -96,13 +96,13 @@ func New(cfg Config) *Bridge {
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.Audit, PublishTimeout: cfg.PublishTimeout,
-		AfterOutage: func() { b.storedTopics.refreshIndex() },
+		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() },
 	})
-	b.topics = newFanout(b)
+	b.topicFanout = newTopicFanout(b)
 	b.queues = newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
-	b.storeStream = &topicStream{b: b, name: storeStream, description: "natstomp /topic-store", baseSubject: cfg.Store.Subjects}
-	b.storedTopics, b.lockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
+	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.Subjects}
+	b.storedTopics, b.clusterLockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
 	b.bindings = &bindingResolver{b: b}
 	return b
 }
@@ -128,7 +128,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 	if err := b.storedTopics.start(ctx); err != nil {
 		return err
 	}
-	return b.queues.startTrackingAndExpiry(ctx, streams)
+	return b.queues.startUsageTrackingAndExpiry(ctx, streams)
 }
 
 // Stop shuts the Bridge down. All subscriptions must be closed first. With an embedded NATS server, Stop returns the
@@ -168,7 +168,7 @@ type Stats struct {
 func (b *Bridge) Stats() Stats {
 	s := Stats{
 		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
-		GroupDrops: b.groupDropCount.Load(), DurableDrops: b.durableDropCount.Load(),
+		GroupDrops: b.droppedGroupMessageCount.Load(), DurableDrops: b.droppedDurableMessageCount.Load(),
 	}
 	s.Expired += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreamCount.Load()

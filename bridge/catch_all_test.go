@@ -16,9 +16,10 @@ import (
 // maxQuickOperationDuration is the time limit for an operation that must not wait for a pull request to expire.
 const maxQuickOperationDuration = 5 * time.Second
 
-// subscribeCatchAll subscribes a native client to ">", which matches every subject. This keeps the pull requests of
-// stopped subscriptions open, because JetStream discards a pull request only when its reply subject has no subscriber.
-func (node *testNode) subscribeCatchAll() {
+// subscribeToAllSubjects subscribes a native client to ">", which matches every subject. This keeps the pull requests
+// of stopped subscriptions open, because JetStream discards a pull request only when its reply subject has no
+// subscriber.
+func (node *testNode) subscribeToAllSubjects() {
 	node.t.Helper()
 	sub, err := node.nc.SubscribeSync(">")
 	if err == nil {
@@ -47,17 +48,17 @@ func expectFinishesQuickly(t *testing.T, description string, f func()) {
 func TestReconnectWithCatchAll(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	node.subscribeCatchAll()
+	node.subscribeToAllSubjects()
 	consumer := newFakeConsumer(10)
 	sub := node.subscribe("/queue/idle", consumer)
 	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 	node.waitForPullsSent(1)
 	for i := range 3 {
-		pullsBefore := node.Stats().Pulls
+		pullCountBefore := node.Stats().Pulls
 		node.proxy.Disconnect()
 		node.waitDisconnected()
 		node.proxy.Restore()
-		node.waitForPullsSent(pullsBefore + 1)
+		node.waitForPullsSent(pullCountBefore + 1)
 		if err := node.send("/queue/idle", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
@@ -72,12 +73,12 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
 		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), func(t *testing.T) {
-			node := newTestNode(t, withPolicy(stream.Exclusive))
-			node.subscribeCatchAll()
+			node := newTestNode(t, withQueuePolicy(stream.Exclusive))
+			node.subscribeToAllSubjects()
 			firstConsumer, secondConsumer := newFakeConsumer(20), newFakeConsumer(20)
 			sub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, firstConsumer)
 			node.mustSend("/queue/one", numberedBodies(0, sentBeforeFailover)...)
-			firstConsumer.expectNumbers(t, 0, sentBeforeFailover-1)
+			firstConsumer.expectNumberedBodies(t, 0, sentBeforeFailover-1)
 			secondSub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, secondConsumer)
 			defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
 			firstConsumer.close()
@@ -105,15 +106,15 @@ func (c *limitedConsumer) isFull() bool {
 	return len(c.unacked) >= c.maxUnacked
 }
 
-func (c *limitedConsumer) Credit(outstanding int) (messages, maxBytes int) {
+func (c *limitedConsumer) Credit(requestedMessageCount int) (maxMessages, maxBytes int) {
 	if c.isFull() {
 		return 0, 0
 	}
-	return c.fakeConsumer.Credit(outstanding)
+	return c.fakeConsumer.Credit(requestedMessageCount)
 }
 
-func (c *limitedConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
-	return !c.isFull() && c.fakeConsumer.DeliverQueue(tail, d)
+func (c *limitedConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
+	return !c.isFull() && c.fakeConsumer.DeliverQueue(frameTail, d)
 }
 
 // TestFullPrioritizedSubscriptionWithCatchAll checks a high-priority subscription that pulls more messages than it
@@ -121,12 +122,12 @@ func (c *limitedConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const highPriorityMaxUnacked, messageCount = 10, 150
-	node := newTestNode(t, withPolicy(stream.Prioritized))
-	node.subscribeCatchAll()
+	node := newTestNode(t, withQueuePolicy(stream.Prioritized))
+	node.subscribeToAllSubjects()
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
 	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriorityConsumer)
-	pullsBefore := node.Stats().Pulls
-	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, 64, defaultAckTimeout, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
+	pullCountBefore := node.Stats().Pulls
+	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, 64, defaultAckTimeoutPolicy, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +136,7 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 			cleanup()
 		}
 	}()
-	node.waitForPullsSent(pullsBefore + 1)
+	node.waitForPullsSent(pullCountBefore + 1)
 	node.mustSend("/queue/full", numberedBodies(0, messageCount)...)
 	expectFinishesQuickly(t, "the remaining messages", func() {
 		for range messageCount - highPriorityMaxUnacked {

@@ -40,8 +40,8 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 	}
 	select {
 	// Only one goroutine of this node at a time polls the bucket for the lock. The others wait here.
-	case b.lockSemaphore <- struct{}{}:
-		defer func() { <-b.lockSemaphore }()
+	case b.clusterLockSemaphore <- struct{}{}:
+		defer func() { <-b.clusterLockSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

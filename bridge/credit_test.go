@@ -16,32 +16,32 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// byteLimitedReader is a fakeReader that calls byteCredit to decide how many bytes it accepts. It accepts no messages
-// until start is called. After that, each call of Credit also wakes the subscription.
+// byteLimitedReader is a fakeReader that calls computeByteCredit to decide how many bytes it accepts. It accepts no
+// messages until start is called. After that, each call of Credit also wakes the subscription.
 type byteLimitedReader struct {
 	*fakeReader
-	byteCredit func(delivered, outstanding int) (maxBytes int)
+	computeByteCredit func(deliveredCount, requestedMessageCount int) (maxBytes int)
 
 	mu             sync.Mutex
 	sub            *stream.OrderedReader // guarded by mu; nil until start is called
 	deliveredCount int                   // guarded by mu
 }
 
-func (r *byteLimitedReader) Credit(outstanding int) (messages, maxBytes int) {
+func (r *byteLimitedReader) Credit(requestedMessageCount int) (maxMessages, maxBytes int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.sub == nil {
 		return 0, 0
 	}
 	r.sub.Wake()
-	return 1_000 - outstanding, r.byteCredit(r.deliveredCount, outstanding)
+	return 1_000 - requestedMessageCount, r.computeByteCredit(r.deliveredCount, requestedMessageCount)
 }
 
-func (r *byteLimitedReader) DeliverStored(tail []byte) bool {
+func (r *byteLimitedReader) DeliverStored(frameTail []byte) bool {
 	r.mu.Lock()
 	r.deliveredCount++
 	r.mu.Unlock()
-	return r.fakeReader.DeliverStored(tail)
+	return r.fakeReader.DeliverStored(frameTail)
 }
 
 func (r *byteLimitedReader) start(s *stream.OrderedReader) {
@@ -83,8 +83,8 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	bodies := numberedBodies(1, 10)
 	node.mustSend("/topic-store/ration", bodies...)
 	size := node.storedSize("stomp.store.ration")
-	reader := &byteLimitedReader{fakeReader: newFakeReader(1_000), byteCredit: func(delivered, outstanding int) int {
-		if delivered+outstanding == 0 {
+	reader := &byteLimitedReader{fakeReader: newFakeReader(1_000), computeByteCredit: func(delivered, requestedMessageCount int) int {
+		if delivered+requestedMessageCount == 0 {
 			return size - 1
 		}
 		return 2 * size
@@ -113,7 +113,7 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 		}
 	}
 	consumer := newFakeConsumer(100)
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, defaultAckTimeout, bridge.QueueOptions{}, consumer)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, defaultAckTimeoutPolicy, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}

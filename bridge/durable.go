@@ -39,9 +39,10 @@ const (
 	durableNameMetadataKey   = "natstomp_name"
 	startPositionMetadataKey = "natstomp_start"
 	selectorMetadataKey      = "natstomp_selector"
-	// patternMetadataKey is the consumer metadata key for the routing key pattern of a subscription to an exchange
-	// (router.Route.Filter). The key is set only if the consumer's subject filter matches more than the pattern does.
-	patternMetadataKey = "natstomp_pattern"
+	// routingPatternMetadataKey is the consumer metadata key for the routing key pattern of a subscription to an
+	// exchange (router.Route.Filter). The key is set only if the consumer's subject filter matches more than the
+	// pattern does.
+	routingPatternMetadataKey = "natstomp_pattern"
 )
 
 // DurableID identifies a durable subscription by its owner and name.
@@ -71,20 +72,20 @@ func (id DurableID) consumerName() string {
 // If parentSubject is not empty, the subscription also receives the messages on that subject, such as "a" in addition
 // to "a.>". A later call with an empty parentSubject removes the extra subject.
 //
-// If start is nil, an existing subscription may have any start position, and a new subscription gets the default
-// position. See SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
-	durable, err := b.ensureDurable(route, parentSubject, id, start, deliveryOpts.Selector.String())
+// If startPosition is nil, an existing subscription may have any start position, and a new subscription gets the
+// default position. See SubscribeQueue for the other parameters.
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.Start, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
+	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, deliveryOpts.Selector.String())
 	if err != nil {
 		return nil, err
 	}
-	return durable.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
+	return durableConsumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}, r)
 }
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
 // checks that the existing consumer matches the request.
-func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, selector string) (*stream.Consumer, error) {
-	st, err := b.streamForDurable(route, id, start)
+func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.Start, selector string) (*stream.Consumer, error) {
+	st, err := b.streamForDurable(route, id, startPosition)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +99,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		c, err = b.cfg.Broker.JS.Consumer(ctx, st.Name, id.consumerName())
 		if errors.Is(err, jetstream.ErrConsumerNotFound) {
 			filtersChanged, isNew = true, true
-			c, err = b.createDurable(ctx, st.Name, filters, id, start, map[string]string{selectorMetadataKey: selector, patternMetadataKey: route.Filter})
+			c, err = b.createDurable(ctx, st.Name, filters, id, startPosition, map[string]string{selectorMetadataKey: selector, routingPatternMetadataKey: route.Filter})
 		}
 		return err
 	})
@@ -106,7 +107,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		return nil, fmt.Errorf("attaching to %s of %s: %w", id.consumerName(), st.Name, err)
 	}
 	cfg := c.CachedInfo().Config
-	if err := id.checkConsumerMatches(cfg, route, start); err != nil {
+	if err := id.checkConsumerMatches(cfg, route, startPosition); err != nil {
 		return nil, err
 	}
 	if cfg.Metadata[selectorMetadataKey] != selector {
@@ -123,27 +124,27 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		}
 		filtersChanged = true
 	}
-	durable := st.NewConsumer(id.consumerName(), cfg, ErrNoDurable)
-	durable.Created, durable.Filters, durable.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
+	durableConsumer := st.NewConsumer(id.consumerName(), cfg, ErrNoDurable)
+	durableConsumer.Created, durableConsumer.Filters, durableConsumer.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
 	if cfg.OptStartTime != nil {
-		durable.MinTime = *cfg.OptStartTime
+		durableConsumer.MinTime = *cfg.OptStartTime
 	}
-	if st.Name != durablesStream {
-		return durable, nil
+	if st.Name != durableTopicsStreamName {
+		return durableConsumer, nil
 	}
 	err = b.storedTopics.ensureSubjects(filters, filtersChanged)
 	if errors.Is(err, ErrStreamOverlap) && isNew {
 		// Another stream prevents natstomp from storing the topic, so delete the subscription that was just created.
 		err = errors.Join(err, b.DeleteDurable(route, id))
 	}
-	return durable, err
+	return durableConsumer, err
 }
 
 // streamForDurable returns the stream that holds a durable subscription. For a new subscription, it returns the stream
 // in which to create the subscription.
-func (b *Bridge) streamForDurable(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
+func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPosition *stream.Start) (*stream.Stream, error) {
 	if route.Pattern == router.Events {
-		return b.storedTopics.streamForDurable(route, id, start)
+		return b.storedTopics.streamForDurable(route, id, startPosition)
 	}
 	return b.streamForReplay(route)
 }
@@ -158,23 +159,23 @@ func consumerFilters(cfg jetstream.ConsumerConfig) []string {
 
 // createDurable creates the consumer of a durable subscription and records the non-empty entries of filterMetadata in
 // its metadata. If another node created the consumer first, createDurable returns that consumer.
-func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, start *stream.Start, filterMetadata map[string]string) (jetstream.Consumer, error) {
+func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, startPosition *stream.Start, filterMetadata map[string]string) (jetstream.Consumer, error) {
 	if err := b.checkDurableLimit(ctx, streamName); err != nil {
 		return nil, err
 	}
-	if start == nil {
-		start = &stream.Start{}
+	if startPosition == nil {
+		startPosition = &stream.Start{}
 	}
 	cfg := baseConsumerConfig(id.consumerName())
 	cfg.Description = "natstomp durable subscription"
-	cfg.Metadata = map[string]string{identityMetadataKey: id.Identity, durableNameMetadataKey: id.Name, startPositionMetadataKey: start.String()}
+	cfg.Metadata = map[string]string{identityMetadataKey: id.Identity, durableNameMetadataKey: id.Name, startPositionMetadataKey: startPosition.String()}
 	for key, value := range filterMetadata {
 		if value != "" {
 			cfg.Metadata[key] = value
 		}
 	}
 	stream.SetFilters(&cfg, filters)
-	start.Apply(&cfg)
+	startPosition.Apply(&cfg)
 	c, err := b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
 		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, cfg.Durable)
@@ -218,13 +219,13 @@ func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
 // destination or start position differs.
-func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, start *stream.Start) error {
+func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.Start) error {
 	switch {
 	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
 		return fmt.Errorf("consumer %s is another's", existingConfig.Durable)
-	case consumerFilters(existingConfig)[0] != subjectFilter(route) || existingConfig.Metadata[patternMetadataKey] != route.Filter:
+	case consumerFilters(existingConfig)[0] != subjectFilter(route) || existingConfig.Metadata[routingPatternMetadataKey] != route.Filter:
 		return ErrDurableFilter
-	case start != nil && existingConfig.Metadata[startPositionMetadataKey] != start.String():
+	case startPosition != nil && existingConfig.Metadata[startPositionMetadataKey] != startPosition.String():
 		return ErrDurableStart
 	}
 	return nil
@@ -237,8 +238,8 @@ func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
 	if err != nil {
 		return router.Route{}, err
 	}
-	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[patternMetadataKey]}
-	if streamName == storeStream {
+	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[routingPatternMetadataKey]}
+	if streamName == storeStreamName {
 		route.Pattern = router.Store
 	}
 	ok := false
@@ -260,7 +261,7 @@ func (b *Bridge) CheckDurable(route router.Route, id DurableID) error {
 // findDurable returns the stream name and consumer configuration of a durable subscription. It searches only the
 // streams that can store the route's kind of destination. If route is the zero value, it searches all streams.
 func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName string, cfg jetstream.ConsumerConfig, err error) {
-	candidateStreams := []string{durablesStream, topicsStream, storeStream}
+	candidateStreams := []string{durableTopicsStreamName, topicsStreamName, storeStreamName}
 	switch {
 	case route.Pattern == router.Events:
 		candidateStreams = candidateStreams[:2]
@@ -271,7 +272,7 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName strin
 	}
 	err = b.Streams.Retry(func(ctx context.Context) (err error) {
 		for _, streamName = range candidateStreams {
-			if cfg, err = b.durableConfig(ctx, streamName, id); !errors.Is(err, ErrNoDurable) {
+			if cfg, err = b.fetchDurableConfig(ctx, streamName, id); !errors.Is(err, ErrNoDurable) {
 				return err
 			}
 		}
@@ -279,16 +280,16 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName strin
 			return err
 		}
 		// A durable subscription on a topic may also be in a stream that natstomp did not create.
-		names, foundStream := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
+		names, foundStreamName := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
 		for name := range names.Name() {
-			if foundStream != "" || name == storeStream || slices.Contains(candidateStreams, name) || isInternalStream(name) {
+			if foundStreamName != "" || name == storeStreamName || slices.Contains(candidateStreams, name) || isInternalStream(name) {
 				continue // Read the remaining names. Otherwise the goroutine that lists the streams would block.
 			}
-			if cfg, err = b.durableConfig(ctx, name, id); err == nil {
-				foundStream = name
+			if cfg, err = b.fetchDurableConfig(ctx, name, id); err == nil {
+				foundStreamName = name
 			}
 		}
-		if streamName = foundStream; foundStream == "" {
+		if streamName = foundStreamName; foundStreamName == "" {
 			return errors.Join(names.Err(), ErrNoDurable)
 		}
 		return nil
@@ -302,8 +303,8 @@ func isInternalStream(name string) bool {
 	return slices.ContainsFunc([]string{queueStreamPrefix, "KV_", "OBJ_", "natstomp_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// durableConfig returns the consumer configuration of a durable subscription in a stream, or ErrNoDurable.
-func (b *Bridge) durableConfig(ctx context.Context, streamName string, id DurableID) (cfg jetstream.ConsumerConfig, err error) {
+// fetchDurableConfig returns the consumer configuration of a durable subscription in a stream, or ErrNoDurable.
+func (b *Bridge) fetchDurableConfig(ctx context.Context, streamName string, id DurableID) (cfg jetstream.ConsumerConfig, err error) {
 	c, err := b.cfg.Broker.JS.Consumer(ctx, streamName, id.consumerName())
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
 		return cfg, ErrNoDurable
@@ -337,8 +338,8 @@ func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 	if err != nil {
 		return err
 	}
-	if streamName == durablesStream {
-		b.storedTopics.schedulePrune()
+	if streamName == durableTopicsStreamName {
+		b.storedTopics.schedulePruneSubjects()
 	}
 	return nil
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// attachWithoutCredit attaches a consumer to a durable subscription and uses up the consumer's prefetch. The
+// subscribeDurableWithoutCredit attaches a consumer to a durable subscription and uses up the consumer's prefetch. The
 // subscription then has no open pull request through which JetStream could report its deletion.
-func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
+func (node *testNode) subscribeDurableWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
 	node.t.Helper()
 	consumer := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
 	sub, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.DeliveryOptions{}, 1, stream.AckTimeoutPolicy{CheckInterval: poll.Timeout}, consumer)
@@ -37,12 +37,12 @@ func (node *testNode) deleteDurable(destination string, id bridge.DurableID) {
 	}
 }
 
-// expectDurableLost gives the consumer credit again and checks that Lost is called with bridge.ErrNoDurable.
-func (c *lossReportingConsumer) expectDurableLost(t *testing.T, s *stream.Subscription) {
+// expectDurableDeletedError gives the consumer credit again and checks that Lost is called with bridge.ErrNoDurable.
+func (c *lossReportingConsumer) expectDurableDeletedError(t *testing.T, s *stream.Subscription) {
 	t.Helper()
 	c.takeUnacked()
 	s.Wake()
-	if err := awaitResult(t, "Lost", c.lost); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "Lost", c.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }
@@ -53,20 +53,20 @@ func TestDurableDeletionReachesAllNodes(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startNATS(t)
-	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	localSub, localConsumer := nodeA.attachWithoutCredit("/topic-store/a", id)
-	remoteSub, remoteConsumer := nodeB.attachWithoutCredit("/topic-store/a", id)
+	localSub, localConsumer := nodeA.subscribeDurableWithoutCredit("/topic-store/a", id)
+	remoteSub, remoteConsumer := nodeB.subscribeDurableWithoutCredit("/topic-store/a", id)
 	otherID := bridge.DurableID{Identity: "me", Name: "stays"}
-	otherSub, otherConsumer := nodeA.attachWithoutCredit("/topic-store/a", otherID)
+	otherSub, otherConsumer := nodeA.subscribeDurableWithoutCredit("/topic-store/a", otherID)
 	nodeA.deleteDurable("/topic-store/a", id)
-	localConsumer.expectDurableLost(t, localSub)
-	remoteConsumer.expectDurableLost(t, remoteSub)
-	if len(otherConsumer.lost) > 0 {
-		t.Errorf("the subscriber of another durable subscription got: %v", <-otherConsumer.lost)
+	localConsumer.expectDurableDeletedError(t, localSub)
+	remoteConsumer.expectDurableDeletedError(t, remoteSub)
+	if len(otherConsumer.lossErrors) > 0 {
+		t.Errorf("the subscriber of another durable subscription got: %v", <-otherConsumer.lossErrors)
 	}
 	nodeA.deleteDurable("/topic-store/a", otherID)
-	otherConsumer.expectDurableLost(t, otherSub)
+	otherConsumer.expectDurableDeletedError(t, otherSub)
 }
 
 // TestDurableDeletedDuringOutage checks that a node notices after an outage that its durable subscription was deleted.
@@ -79,7 +79,7 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 		withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 		offlineNode, onlineNode := newExternalNode(t, srv, withStoreSubjects), newExternalNode(t, srv, withStoreSubjects)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
-		sub, c := offlineNode.attachWithoutCredit("/topic-store/a", id)
+		sub, c := offlineNode.subscribeDurableWithoutCredit("/topic-store/a", id)
 		offlineNode.proxy.Disconnect()
 		offlineNode.waitDisconnected()
 		onlineNode.deleteDurable("/topic-store/a", id)
@@ -89,7 +89,7 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 			onlineNode.mustSend("/topic-store/b", "secret")
 		}
 		offlineNode.proxy.Restore()
-		c.expectDurableLost(t, sub)
+		c.expectDurableDeletedError(t, sub)
 		if len(c.receivedFrames) > 0 {
 			t.Errorf("got %q of another destination", <-c.receivedFrames)
 		}
@@ -102,9 +102,9 @@ func TestDurableReplacedOnNATS(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startNATS(t)
-	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	sub, c := nodeA.attachWithoutCredit("/topic-store/a", id)
+	sub, c := nodeA.subscribeDurableWithoutCredit("/topic-store/a", id)
 	for _, name := range nodeA.storeConsumerNames() {
 		if err := nodeA.js.DeleteConsumer(t.Context(), "STORE", name); err != nil {
 			t.Fatal(err)
@@ -118,7 +118,7 @@ func TestDurableReplacedOnNATS(t *testing.T) {
 	}()
 	nodeA.mustSend("/topic-store/b", "held", "secret")
 	replacementConsumer.nextMessage(t)
-	c.expectDurableLost(t, sub)
+	c.expectDurableDeletedError(t, sub)
 	c.close()
 	sub.Stop(c.takeUnacked)
 	if len(c.receivedFrames) > 0 {

@@ -15,14 +15,14 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
+func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, startPosition *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, deliveryOpts, c.prefetch, defaultAckTimeout, c)
+	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, startPosition, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
 }
 
-func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) *stream.Subscription {
+func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, startPosition *stream.Start, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	sub, err := node.trySubscribeDurable(destination, id, start, c)
+	sub, err := node.trySubscribeDurable(destination, id, startPosition, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func (c *fakeConsumer) expectBodies(t *testing.T, bodies ...string) {
 func TestDurableResumesOnAnotherNode(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
 	startAtFirstMessage := &stream.Start{Kind: stream.StartFirst}
 	nodeA.mustSend("/topic-store/a", numberedBodies(0, 20)...)
@@ -72,9 +72,9 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	consumer = newFakeConsumer(20)
 	sub = nodeA.subscribeDurable("/topic-store/a", id, nil, consumer)
 	for i := 10; i < 20; i++ {
-		head, body := consumer.nextMessage(t)
-		if body != fmt.Sprint(i) || !strings.Contains(head, "redelivered:true\n") {
-			t.Errorf("got %q with %q, want %d, redelivered", body, head, i)
+		headerText, body := consumer.nextMessage(t)
+		if body != fmt.Sprint(i) || !strings.Contains(headerText, "redelivered:true\n") {
+			t.Errorf("got %q with %q, want %d, redelivered", body, headerText, i)
 		}
 	}
 	consumer.close()
@@ -150,17 +150,17 @@ func TestDurableDelete(t *testing.T) {
 	if err := node.DeleteDurable(route, id); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
 	}
-	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	sub, err := node.SubscribeDurable(route, "", id, nil, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, consumer)
+	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lossErrors: make(chan error, 1)}
+	sub, err := node.SubscribeDurable(route, "", id, nil, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeoutPolicy, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.takeUnacked) }()
-	node.waitForStorePull()
+	node.waitForPullOnStoreStream()
 	if err := node.DeleteDurable(route, id); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", consumer.lost); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "Lost", consumer.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }
@@ -168,10 +168,10 @@ func TestDurableDelete(t *testing.T) {
 // lossReportingConsumer is a fakeConsumer that passes every call of Lost to its channel.
 type lossReportingConsumer struct {
 	*fakeConsumer
-	lost chan error
+	lossErrors chan error
 }
 
-func (l *lossReportingConsumer) Lost(err error) { l.lost <- err }
+func (l *lossReportingConsumer) Lost(err error) { l.lossErrors <- err }
 
 // TestRedeliveredAfterUncleanShutdown checks that messages stored before a start are flagged as redelivered only if the
 // previous shutdown was unclean.
@@ -179,20 +179,20 @@ func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 	t.Parallel()
 	for _, wasCleanShutdown := range []bool{true, false} {
 		srv := startNATS(t)
-		node := newNodeOn(t, srv, nil)
+		node := newNodeOnServer(t, srv, nil)
 		id := bridge.DurableID{Name: "n"}
 		consumer := newFakeConsumer(1)
 		node.subscribeDurable("/topic-store/a", id, nil, consumer).Stop(consumer.takeUnacked)
 		node.mustSend("/topic-store/a", "before")
-		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanShutdown = wasCleanShutdown })
+		node = newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanShutdown = wasCleanShutdown })
 		node.mustSend("/topic-store/a", "after")
 		consumer = newFakeConsumer(2)
 		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
-		head, _ := consumer.nextMessage(t)
-		if got := strings.Contains(head, "redelivered:true"); got == wasCleanShutdown {
+		headerText, _ := consumer.nextMessage(t)
+		if got := strings.Contains(headerText, "redelivered:true"); got == wasCleanShutdown {
 			t.Errorf("clean stop %t: redelivered is %t", wasCleanShutdown, got)
 		}
-		if head, _ = consumer.nextMessage(t); strings.Contains(head, "redelivered:true") {
+		if headerText, _ = consumer.nextMessage(t); strings.Contains(headerText, "redelivered:true") {
 			t.Errorf("clean stop %t: a message stored after the start is flagged as redelivered", wasCleanShutdown)
 		}
 		sub.Stop(consumer.takeUnacked)
@@ -208,13 +208,13 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	streamsByDestination := map[string]string{"/topic-store/a": "STORE", "/topic/a": "DURABLE_TOPICS", "/topic/kept": "TOPICS"}
 	runNode := func(wasCleanShutdown bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
 		t.Helper()
-		node := newNodeOn(t, srv, func(cfg *bridge.Config) {
+		node := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 			cfg.Queues.CleanShutdown, cfg.Queues.Watermarks, cfg.Store.Topics = wasCleanShutdown, watermarks, []string{"kept"}
 		})
 		for destination := range streamsByDestination {
 			action(node, destination, newFakeConsumer(1))
 		}
-		return node.stop()
+		return node.stopBridge()
 	}
 	runNode(true, nil, func(node *testNode, destination string, c *fakeConsumer) {
 		node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c).Stop(c.takeUnacked)
@@ -229,8 +229,8 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	}
 	watermarksAfterReading := runNode(true, watermarksAfterRestart, func(node *testNode, destination string, c *fakeConsumer) {
 		sub := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
-		if head, _ := c.nextMessage(t); !strings.Contains(head, "redelivered:true") {
-			t.Errorf("%s: %q lacks redelivered:true", destination, head)
+		if headerText, _ := c.nextMessage(t); !strings.Contains(headerText, "redelivered:true") {
+			t.Errorf("%s: %q lacks redelivered:true", destination, headerText)
 		}
 		node.ackAll(c)
 		sub.Stop(c.takeUnacked)
@@ -245,7 +245,7 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	node := newNodeOn(t, srv, nil)
+	node := newNodeOnServer(t, srv, nil)
 	id := bridge.DurableID{Name: "n"}
 	consumer := newFakeConsumer(6)
 	sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
@@ -263,7 +263,7 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	restartedNode := newNodeOn(t, srv, nil)
+	restartedNode := newNodeOnServer(t, srv, nil)
 	secondConsumer := newFakeConsumer(10)
 	secondSub := restartedNode.subscribeDurable("/topic-store/a", id, nil, secondConsumer)
 	defer func() { secondSub.Stop(secondConsumer.takeUnacked) }()

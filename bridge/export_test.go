@@ -16,15 +16,15 @@ import (
 // SubscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
 func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/queue/x"}
-	ackTimeout := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 	consumer := stream.NewStream(b.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
-	return consumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts, MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
+	return consumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts, MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}, r)
 }
 
 // StoreOnce stores messages in a queue unless an earlier call used the same id. The done callback reports whether the
 // id had been used before.
 func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, err error)) {
-	q, err := b.queues.getOrCreate(sends[0].Route, true)
+	q, err := b.queues.getOrCreateQueue(sends[0].Route, true)
 	if err != nil {
 		done(false, err)
 		return
@@ -38,15 +38,15 @@ func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, 
 }
 
 // PublishTopic publishes to a topic with a new Sender.
-func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body []byte, origin string) error {
-	return b.NewSender().SendTopic(route, headers, body, origin, nil)
+func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string) error {
+	return b.NewSender().SendTopic(route, headers, body, senderConnID, nil)
 }
 
 // Dispatch delivers a message to the receivers of its subject, bypassing NATS.
 func (b *Bridge) Dispatch(m *nats.Msg) {
-	b.topics.mu.Lock()
-	t := b.topics.topics[m.Subject]
-	b.topics.mu.Unlock()
+	b.topicFanout.mu.Lock()
+	t := b.topicFanout.topicsBySubject[m.Subject]
+	b.topicFanout.mu.Unlock()
 	t.dispatch(m)
 }
 
@@ -56,5 +56,5 @@ func (b *Bridge) ExpireQueue(channel string) error {
 	if q == nil {
 		return nil
 	}
-	return b.queues.deleteUnused(q, false, q.idleExpiry())
+	return b.queues.deleteUnusedQueue(q, false, q.idleExpiry())
 }

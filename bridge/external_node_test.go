@@ -60,7 +60,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 		Logger:         slog.New(slog.DiscardHandler),
 		PublishTimeout: poll.Timeout,
 		RequestTimeout: 5 * time.Second,
-		Queues:         bridge.QueueConfig{DedupWindow: time.Minute, Settings: queuesOfSize(1 << 20)},
+		Queues:         bridge.QueueConfig{DedupWindow: time.Minute, Settings: queueSettingsWithMaxBytes(1 << 20)},
 	}
 	if configure != nil {
 		configure(&cfg)
@@ -93,8 +93,9 @@ func (node *externalNode) waitDisconnected() {
 	})
 }
 
-// sendRange sends the numbers from nextNumber up to, but not including, end. It does not wait for the results.
-func (node *externalNode) sendRange(destination string, nextNumber, end int, results chan<- error) {
+// sendNumberedMessages sends the numbers from nextNumber up to, but not including, end. It does not wait for the
+// results.
+func (node *externalNode) sendNumberedMessages(destination string, nextNumber, end int, results chan<- error) {
 	node.t.Helper()
 	for ; nextNumber < end; nextNumber++ {
 		node.SendQueue(node.newSend(destination, strconv.Itoa(nextNumber), bridge.SendOptions{}), func(err error) { results <- err })
@@ -143,8 +144,8 @@ func (node *externalNode) expectStoredInOrder(stream string, count int) {
 	}
 }
 
-// waitForStored waits until the stream holds count messages.
-func (node *externalNode) waitForStored(stream string, count uint64) {
+// waitForStoredCount waits until the stream holds count messages.
+func (node *externalNode) waitForStoredCount(stream string, count uint64) {
 	node.t.Helper()
 	poll.Equal(node.t, "messages stored", func() (got, want any) {
 		st, err := node.js.Stream(node.t.Context(), stream)

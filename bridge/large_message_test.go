@@ -66,7 +66,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 		}
 		// Subscribe only after JetStream counts all messages as pending. Otherwise it would deliver them one by one
 		// instead of in a batch.
-		node.waitForPending(queue, uint64(smallCount)+2)
+		node.waitForPendingCount(queue, uint64(smallCount)+2)
 		pullCount := node.countPulls()
 		consumer := newFakeConsumer(200)
 		sub := node.subscribe(queue, consumer)
@@ -88,9 +88,9 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	}
 }
 
-// waitForPending waits until the queue's consumer reports the given number of pending messages. JetStream updates that
-// count some time after the PubAck.
-func (node *testNode) waitForPending(queue string, messages uint64) {
+// waitForPendingCount waits until the queue's consumer reports the given number of pending messages. JetStream updates
+// that count some time after the PubAck.
+func (node *testNode) waitForPendingCount(queue string, wantCount uint64) {
 	node.t.Helper()
 	stream := bridge.QueueStream(node.route(queue, router.Send).Channel)
 	poll.Equal(node.t, "pending messages", func() (got, want any) {
@@ -98,7 +98,7 @@ func (node *testNode) waitForPending(queue string, messages uint64) {
 		if err != nil {
 			node.t.Fatal(err)
 		}
-		return c.CachedInfo().NumPending, messages
+		return c.CachedInfo().NumPending, wantCount
 	})
 }
 
@@ -108,9 +108,9 @@ type trackingConsumer struct {
 	hasReceivedMessage atomic.Bool
 }
 
-func (c *trackingConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
+func (c *trackingConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
 	c.hasReceivedMessage.Store(true)
-	return c.fakeConsumer.DeliverQueue(tail, d)
+	return c.fakeConsumer.DeliverQueue(frameTail, d)
 }
 
 // TestLargeMessageWithLaggingPendingCount checks that a subscription does not send pull requests in a busy loop when
@@ -124,11 +124,11 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	if err := node.send("/queue/lag", largeBody); err != nil {
 		t.Fatal(err)
 	}
-	pulls, c := make(chan string, 1000), &trackingConsumer{fakeConsumer: newFakeConsumer(10)}
+	pullRequests, c := make(chan string, 1000), &trackingConsumer{fakeConsumer: newFakeConsumer(10)}
 	_, err := node.nc.Subscribe("$JS.API.CONSUMER.MSG.NEXT."+stream+".c", func(m *nats.Msg) {
 		request := string(m.Data)
 		select {
-		case pulls <- request:
+		case pullRequests <- request:
 		default:
 			return // The pulls channel is full, so the subscription is in a busy loop. Stop responding.
 		}
@@ -169,7 +169,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	if _, got := c.nextMessage(t); got != largeBody {
 		t.Errorf("got %.20q of %d bytes, want %d bytes", got, len(got), len(largeBody))
 	}
-	if got := len(pulls); got > maxPulls {
+	if got := len(pullRequests); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
 	}
 }
@@ -236,10 +236,10 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 			route := node.route(queue, router.Send)
 			// JetStream counts a message's subject and reply subject towards the byte limit, so subtract them from the
 			// body size.
-			replyLength := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
-			size := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - replyLength
+			ackSubjectLength := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
+			bodySize := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - ackSubjectLength
 			for range tt.messageCount {
-				if err := node.send(queue, strings.Repeat("x", size)); err != nil {
+				if err := node.send(queue, strings.Repeat("x", bodySize)); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -5,11 +5,11 @@ import "sync"
 // lazyCache creates values on first use and caches them by name. Errors are not cached, so the next use tries again.
 type lazyCache[T any] struct {
 	mu      sync.Mutex
-	entries map[string]*lazyEntry[T] // guarded by mu
+	entries map[string]*lazyCacheEntry[T] // guarded by mu
 }
 
-// lazyEntry holds the result of creating one value of a lazyCache.
-type lazyEntry[T any] struct {
+// lazyCacheEntry holds the result of creating one value of a lazyCache.
+type lazyCacheEntry[T any] struct {
 	ready chan struct{} // closed when value and err are set
 	value T
 	err   error
@@ -25,9 +25,9 @@ func (l *lazyCache[T]) get(name string, create func() (T, error)) (T, error) {
 		<-entry.ready
 		return entry.value, entry.err
 	}
-	entry = &lazyEntry[T]{ready: make(chan struct{})}
+	entry = &lazyCacheEntry[T]{ready: make(chan struct{})}
 	if l.entries == nil {
-		l.entries = map[string]*lazyEntry[T]{}
+		l.entries = map[string]*lazyCacheEntry[T]{}
 	}
 	l.entries[name] = entry
 	l.mu.Unlock()

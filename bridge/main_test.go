@@ -26,29 +26,29 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // shortPollInterval replaces the bridge's polling intervals in tests that wait for them.
 const shortPollInterval = 20 * time.Millisecond
 
-// defaultAckTimeout is a policy that checks a subscription's unacked messages once a second and requeues them without a
-// delay.
-var defaultAckTimeout = stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+// defaultAckTimeoutPolicy is a policy that checks a subscription's unacked messages once a second and requeues them
+// without a delay.
+var defaultAckTimeoutPolicy = stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 
 // testNode is a started Bridge on a real NATS server, with a native client of the same server.
 type testNode struct {
 	*bridge.Bridge
-	t      testing.TB
-	nc     *nats.Conn // a native client
-	js     jetstream.JetStream
-	broker *broker.Broker // the bridge's connections
-	router *router.Router
-	stop   func() map[string]uint64 // stops the bridge and returns the result of Bridge.Stop; also runs when the test ends
+	t          testing.TB
+	nc         *nats.Conn // a native client
+	js         jetstream.JetStream
+	broker     *broker.Broker // the bridge's connections
+	router     *router.Router
+	stopBridge func() map[string]uint64 // stops the bridge and returns the result of Bridge.Stop; also runs when the test ends
 }
 
 // newTestNode starts a bridge on a new in-process server. If configure is not nil, it may modify the configuration.
 func newTestNode(t testing.TB, configure func(*bridge.Config)) *testNode {
 	t.Helper()
-	return newNodeOn(t, startNATS(t), configure)
+	return newNodeOnServer(t, startNATS(t), configure)
 }
 
-// newNodeOn starts a bridge on an existing in-process server, which several bridges may share.
-func newNodeOn(t testing.TB, srv *server.Server, configure func(*bridge.Config)) *testNode {
+// newNodeOnServer starts a bridge on an existing in-process server, which several bridges may share.
+func newNodeOnServer(t testing.TB, srv *server.Server, configure func(*bridge.Config)) *testNode {
 	t.Helper()
 	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
 	return startBridge(t, nc, inProcessBroker(t, srv), configure)
@@ -82,12 +82,12 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 	if err := node.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	node.stop = sync.OnceValue(func() map[string]uint64 {
+	node.stopBridge = sync.OnceValue(func() map[string]uint64 {
 		ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 		defer cancel()
 		return node.Stop(ctx)
 	})
-	t.Cleanup(func() { node.stop() })
+	t.Cleanup(func() { node.stopBridge() })
 	return node
 }
 
@@ -168,18 +168,18 @@ func header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// newPeer starts another bridge on the same NATS server.
-func (node *testNode) newPeer() *testNode {
+// newPeerNode starts another bridge on the same NATS server.
+func (node *testNode) newPeerNode() *testNode {
 	node.t.Helper()
-	peer := &testNode{t: node.t, nc: node.nc, js: node.js, broker: inProcessBroker(node.t, node.nc.Opts.InProcessServer), router: node.router}
-	peer.Bridge = bridge.New(bridge.Config{
-		Broker: peer.broker, Router: node.router,
+	peerNode := &testNode{t: node.t, nc: node.nc, js: node.js, broker: inProcessBroker(node.t, node.nc.Opts.InProcessServer), router: node.router}
+	peerNode.Bridge = bridge.New(bridge.Config{
+		Broker: peerNode.broker, Router: node.router,
 		Logger: slog.New(slog.DiscardHandler), PublishTimeout: poll.Timeout, RequestTimeout: 30 * time.Second,
 		Queues: bridge.QueueConfig{DedupWindow: time.Minute},
 	})
-	if err := peer.Start(node.t.Context()); err != nil {
+	if err := peerNode.Start(node.t.Context()); err != nil {
 		node.t.Fatal(err)
 	}
-	node.t.Cleanup(func() { peer.Stop(node.t.Context()) })
-	return peer
+	node.t.Cleanup(func() { peerNode.Stop(node.t.Context()) })
+	return peerNode
 }

@@ -26,15 +26,15 @@ func TestPubAcksLost(t *testing.T) {
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("acks")
 	results := make(chan error, 1_000)
-	node.sendRange("/queue/acks", 0, 1, results)
+	node.sendNumberedMessages("/queue/acks", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	node.proxy.DropResponses()
-	node.sendRange("/queue/acks", 1, 500, results)
-	node.waitForStored(stream, 500)
+	node.sendNumberedMessages("/queue/acks", 1, 500, results)
+	node.waitForStoredCount(stream, 500)
 	node.proxy.Disconnect()
-	node.sendRange("/queue/acks", 500, 600, results)
+	node.sendNumberedMessages("/queue/acks", 500, 600, results)
 	node.proxy.Restore()
-	node.sendRange("/queue/acks", 600, 700, results)
+	node.sendNumberedMessages("/queue/acks", 600, 700, results)
 	expectSuccesses(t, results, 699)
 	node.expectStoredInOrder(stream, 700)
 	if got := node.Stats().Retries; got < 499 {
@@ -48,7 +48,7 @@ func TestBatchAckLost(t *testing.T) {
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("batch")
 	results := make(chan error, 1)
-	node.sendRange("/queue/batch", 0, 1, results)
+	node.sendNumberedMessages("/queue/batch", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	route := node.route("/queue/batch", router.Send)
 	var sends []bridge.Send
@@ -57,7 +57,7 @@ func TestBatchAckLost(t *testing.T) {
 	}
 	node.proxy.DropResponses()
 	node.SendBatch(sends, func(err error) { results <- err })
-	node.waitForStored(stream, 6)
+	node.waitForStoredCount(stream, 6)
 	node.proxy.Disconnect()
 	node.proxy.Restore()
 	expectSuccesses(t, results, 1)
@@ -71,10 +71,10 @@ func TestSendDuringOutage(t *testing.T) {
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("down")
 	results := make(chan error, 1_000)
-	node.sendRange("/queue/down", 0, 1, results)
+	node.sendNumberedMessages("/queue/down", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	node.proxy.Disconnect()
-	node.sendRange("/queue/down", 1, 200, results)
+	node.sendNumberedMessages("/queue/down", 1, 200, results)
 	select {
 	case err := <-results:
 		t.Fatalf("a result during the outage: %v", err)
@@ -95,7 +95,7 @@ func TestRepeatedDisconnects(t *testing.T) {
 	results := make(chan error, producerCount*messagesPerProducer)
 	var wg sync.WaitGroup
 	for p := range producerCount {
-		wg.Go(func() { node.sendRange(fmt.Sprintf("/queue/flap/%d", p), 0, messagesPerProducer, results) })
+		wg.Go(func() { node.sendNumberedMessages(fmt.Sprintf("/queue/flap/%d", p), 0, messagesPerProducer, results) })
 	}
 	for range 8 {
 		expectSuccesses(t, results, 50)
@@ -202,10 +202,10 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = 3 * time.Second })
 	results := make(chan error, 2)
-	node.sendRange("/queue/late", 0, 1, results)
+	node.sendNumberedMessages("/queue/late", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	node.proxy.Disconnect()
-	node.sendRange("/queue/late", 1, 2, results)
+	node.sendNumberedMessages("/queue/late", 1, 2, results)
 	if err := awaitResult(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
 		t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
 	}
@@ -218,7 +218,7 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 	}
 	node.proxy.Restore()
 	poll.Equal(t, "a message after the outage", func() (got, want any) {
-		node.sendRange("/queue/late", 2, 3, results)
+		node.sendNumberedMessages("/queue/late", 2, 3, results)
 		return awaitResult(t, "the queue", results), nil
 	})
 }
@@ -228,10 +228,10 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	results := make(chan error, 10)
-	node.sendRange("/queue/stop", 0, 1, results)
+	node.sendNumberedMessages("/queue/stop", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	node.proxy.Disconnect()
-	node.sendRange("/queue/stop", 1, 4, results)
+	node.sendNumberedMessages("/queue/stop", 1, 4, results)
 	if err := node.NewSender().SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
@@ -266,7 +266,7 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 		case 20:
 			node.proxy.DropResponses()
 		}
-		browser.addSpace(2 * bodySize)
+		browser.addFreeBytes(2 * bodySize)
 		browseReader.Wake()
 		switch i {
 		case 10:
@@ -275,13 +275,13 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 			node.proxy.Disconnect()
 			node.proxy.Restore()
 		}
-		tail := browser.nextFrame(t)
-		if _, body, _ := strings.Cut(tail, "\n\n"); !strings.HasPrefix(body, strconv.Itoa(i)+" ") {
-			t.Fatalf("message %d: got %.300q", i, tail)
+		frameTail := browser.nextFrame(t)
+		if _, body, _ := strings.Cut(frameTail, "\n\n"); !strings.HasPrefix(body, strconv.Itoa(i)+" ") {
+			t.Fatalf("message %d: got %.300q", i, frameTail)
 		}
 	}
-	if tail := browser.nextFrame(t); !strings.Contains(tail, "browser:end\n") {
-		t.Errorf("the end: got %q", tail)
+	if frameTail := browser.nextFrame(t); !strings.Contains(frameTail, "browser:end\n") {
+		t.Errorf("the end: got %q", frameTail)
 	}
 }
 
@@ -298,7 +298,7 @@ func TestAcksDuringOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	must := func(err error) {
+	requireNoError := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
@@ -317,16 +317,16 @@ func TestAcksDuringOutage(t *testing.T) {
 		}
 	}
 	node.proxy.DropResponses()
-	must(node.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
-	must(node.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
+	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
+	requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
 	expectSubjects("held.acked", "held.given-back")
 	node.proxy.Disconnect()
 	node.waitDisconnected()
-	must(node.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
-	must(node.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
+	requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
+	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
 	node.proxy.Restore()
 	expectSubjects("held.nack-while-down", "held.ack-while-down")
-	must(node.Streams.Ack(stream.Delivery{Reply: "held.later"}))
+	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.later"}))
 	expectSubjects("held.later")
 }
 

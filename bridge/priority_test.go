@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// withPolicy configures all queues with the given sharing policy.
-func withPolicy(p stream.Policy) func(*bridge.Config) {
+// withQueuePolicy configures all queues with the given sharing policy.
+func withQueuePolicy(p stream.Policy) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: p} }
 	}
@@ -24,17 +24,17 @@ func withPolicy(p stream.Policy) func(*bridge.Config) {
 func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	pullsBefore := node.Stats().Pulls
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeout, opts, c)
+	pullCountBefore := node.Stats().Pulls
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, opts, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	node.waitForPullsSent(pullsBefore + 1)
+	node.waitForPullsSent(pullCountBefore + 1)
 	return sub
 }
 
-// expectNumbers checks that the next bodies are the numbers from first to last, inclusive.
-func (c *fakeConsumer) expectNumbers(t *testing.T, first, last int) {
+// expectNumberedBodies checks that the next bodies are the numbers from first to last, inclusive.
+func (c *fakeConsumer) expectNumberedBodies(t *testing.T, first, last int) {
 	t.Helper()
 	for i := first; i <= last; i++ {
 		if _, got := c.nextMessage(t); got != fmt.Sprint(i) {
@@ -48,7 +48,7 @@ func (c *fakeConsumer) expectNumbers(t *testing.T, first, last int) {
 func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	t.Parallel()
 	const queue, unackedCount, messageCount = "/queue/exclusive", 20, 100
-	node := newTestNode(t, withPolicy(stream.Exclusive))
+	node := newTestNode(t, withQueuePolicy(stream.Exclusive))
 	firstConsumer, secondConsumer := newFakeConsumer(unackedCount), newFakeConsumer(messageCount)
 	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, firstConsumer)
 	for i := range unackedCount {
@@ -56,7 +56,7 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	firstConsumer.expectNumbers(t, 0, unackedCount-1)
+	firstConsumer.expectNumberedBodies(t, 0, unackedCount-1)
 	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, secondConsumer)
 	for i := unackedCount; i < messageCount; i++ {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
@@ -65,7 +65,7 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	}
 	firstConsumer.close()
 	sub.Stop(firstConsumer.takeUnacked)
-	secondConsumer.expectNumbers(t, 0, messageCount-1)
+	secondConsumer.expectNumberedBodies(t, 0, messageCount-1)
 	secondConsumer.close()
 	secondSub.Stop(secondConsumer.takeUnacked)
 }
@@ -75,7 +75,7 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 func TestPrioritizedQueueBurst(t *testing.T) {
 	t.Parallel()
 	const queue, highPrefetch, messageCount = "/queue/prioritized", 600, 1_000
-	node := newTestNode(t, withPolicy(stream.Prioritized))
+	node := newTestNode(t, withQueuePolicy(stream.Prioritized))
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), newFakeConsumer(highPrefetch)
 	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriorityConsumer)
 	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
@@ -89,8 +89,8 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	highPriorityConsumer.expectNumbers(t, 0, highPrefetch-1)
-	lowPriorityConsumer.expectNumbers(t, highPrefetch, messageCount-1)
+	highPriorityConsumer.expectNumberedBodies(t, 0, highPrefetch-1)
+	lowPriorityConsumer.expectNumberedBodies(t, highPrefetch, messageCount-1)
 	highPriorityConsumer.close()
 	secondSub.Stop(highPriorityConsumer.takeUnacked)
 	lowPriorityConsumer.close()
@@ -103,7 +103,7 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const queue, messages = "/queue/wide", 50
-	node := newTestNode(t, withPolicy(stream.Prioritized))
+	node := newTestNode(t, withQueuePolicy(stream.Prioritized))
 	if _, err := node.nc.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}

@@ -37,13 +37,13 @@ var ErrQueueName = errors.New("stream name is taken")
 
 // queueManager tracks the queues known to this node, creates them on first use and deletes them when they expire.
 type queueManager struct {
-	b                   *Bridge
-	usageTracker        *usageTracker
-	creationGroup       singleflight.Group // merges concurrent attempts to create the same queue
-	expiryLoop          sync.WaitGroup
-	ctx                 context.Context // cancelled when this node should stop deleting queues
-	stopDeletions       context.CancelFunc
-	activeDeletionCount atomic.Int64 // number of queues that this node is deleting
+	b                    *Bridge
+	usageTracker         *queueUsageTracker
+	creationSingleflight singleflight.Group // merges concurrent attempts to create the same queue
+	expiryLoopWG         sync.WaitGroup
+	ctx                  context.Context // cancelled when this node should stop deleting queues
+	stopDeletions        context.CancelFunc
+	activeDeletionCount  atomic.Int64 // number of queues that this node is deleting
 	// evictionFailedAt is when this node last failed to make room under MaxQueues by deleting an empty ordinary queue,
 	// in Unix nanoseconds. dlqEvictionFailedAt is the same for dead-letter queues.
 	evictionFailedAt, dlqEvictionFailedAt atomic.Int64
@@ -64,15 +64,15 @@ type queue struct {
 	// from a SUBSCRIBE or from the stream's metadata. 0 means that no expiry was requested.
 	requestedExpiryMillis atomic.Int64
 
-	mu            sync.Mutex
-	unusedSince   time.Time // guarded by mu; when the queue became idle; the expiry period starts at this time
-	lastUsedAt    time.Time // guarded by mu; at the queue limit, the least recently used empty queue is deleted
-	hadOtherUsers bool      // guarded by mu; true if other nodes or native clients used the queue when last checked
+	mu               sync.Mutex
+	unusedSince      time.Time // guarded by mu; when the queue became idle; the expiry period starts at this time
+	lastUsedAt       time.Time // guarded by mu; at the queue limit, the least recently used empty queue is deleted
+	wasUsedElsewhere bool      // guarded by mu; true if other nodes or native clients used the queue when last checked
 }
 
 func newQueueManager(b *Bridge) *queueManager {
 	ctx, cancel := context.WithCancel(b.Streams.Lifetime())
-	return &queueManager{b: b, usageTracker: newUsageTracker(b), ctx: ctx, stopDeletions: cancel, queuesByChannel: make(map[string]*queue)}
+	return &queueManager{b: b, usageTracker: newQueueUsageTracker(b), ctx: ctx, stopDeletions: cancel, queuesByChannel: make(map[string]*queue)}
 }
 
 func (qm *queueManager) newQueue(channel, subject string) *queue {
@@ -102,15 +102,15 @@ func (q *queue) markUsed() {
 }
 
 // EnsureQueue creates the route's queue and its consumer if they do not exist, and blocks until they do. If
-// enforceLimit is set, QueueConfig.MaxQueues applies.
-func (b *Bridge) EnsureQueue(route router.Route, enforceLimit bool) error {
-	_, err := b.queues.getOrCreate(route, enforceLimit)
+// enforceQueueLimit is set, QueueConfig.MaxQueues applies.
+func (b *Bridge) EnsureQueue(route router.Route, enforceQueueLimit bool) error {
+	_, err := b.queues.getOrCreateQueue(route, enforceQueueLimit)
 	return err
 }
 
-// getOrCreate returns the route's queue. It blocks while the queue is created on NATS.
-func (qm *queueManager) getOrCreate(route router.Route, enforceLimit bool) (*queue, error) {
-	q, err := qm.lookupOrRegister(route, enforceLimit)
+// getOrCreateQueue returns the route's queue. It blocks while the queue is created on NATS.
+func (qm *queueManager) getOrCreateQueue(route router.Route, enforceQueueLimit bool) (*queue, error) {
+	q, err := qm.lookupOrRegister(route, enforceQueueLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -120,11 +120,11 @@ func (qm *queueManager) getOrCreate(route router.Route, enforceLimit bool) (*que
 // lookupOrRegister returns the queue object that this node keeps in memory for the route, and registers a new object if
 // there is none. It does not create the queue on NATS. If the queue limit is reached, it tries to make room by deleting
 // an empty, unused queue.
-func (qm *queueManager) lookupOrRegister(route router.Route, enforceLimit bool) (*queue, error) {
+func (qm *queueManager) lookupOrRegister(route router.Route, enforceQueueLimit bool) (*queue, error) {
 	for {
 		qm.mu.Lock()
 		q := qm.queuesByChannel[route.Channel]
-		isAtLimit := enforceLimit && q == nil && qm.isAtQueueLimit(route.Channel)
+		isAtLimit := enforceQueueLimit && q == nil && qm.isAtQueueLimit(route.Channel)
 		if q == nil && !isAtLimit {
 			q = qm.newQueue(route.Channel, route.Subject)
 			qm.queuesByChannel[route.Channel] = q
@@ -170,7 +170,7 @@ func (qm *queueManager) ensureExists(q *queue) error {
 	if q.isReady.Load() {
 		return nil
 	}
-	_, err, _ := qm.creationGroup.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
+	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
 	if err != nil && !q.stream.IsKnown() && q.stream.Window.MarkDeletedIfUnused() {
 		qm.unregister(q) // The queue was never created, so it must not count towards QueueConfig.MaxQueues.
 	}
@@ -214,7 +214,7 @@ func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Dura
 		if !q.stream.Window.AddSubscription() {
 			continue // The queue was deleted after the lookup, so look it up again.
 		}
-		if err = qm.announceUse(q); err == nil {
+		if err = qm.announceQueueUse(q); err == nil {
 			err = qm.applyAutoDelete(q)
 		}
 		if err != nil {
@@ -225,10 +225,10 @@ func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Dura
 	}
 }
 
-// announceUse shows the other nodes that this node uses the queue, by subscribing to a NATS subject that they check
-// before they delete the queue. Another node may have begun the deletion just before. After subscribing, announceUse
-// therefore checks that the queue exists, and recreates it if necessary.
-func (qm *queueManager) announceUse(q *queue) error {
+// announceQueueUse shows the other nodes that this node uses the queue, by subscribing to a NATS subject that they
+// check before they delete the queue. Another node may have begun the deletion just before. After subscribing,
+// announceQueueUse therefore checks that the queue exists, and recreates it if necessary.
+func (qm *queueManager) announceQueueUse(q *queue) error {
 	isFirstUse, err := qm.usageTracker.updateUsageSubscription(q)
 	if err != nil || !isFirstUse {
 		return err
@@ -270,7 +270,7 @@ func (qm *queueManager) removeSubscription(q *queue) {
 	}
 	_, err := qm.usageTracker.updateUsageSubscription(q)
 	if err == nil && q.idleExpiry() > 0 {
-		err = qm.usageTracker.publishNotice(noticeUsed, q.channel)
+		err = qm.usageTracker.publishNotice(noticeQueueUsed, q.channel)
 	}
 	if err != nil {
 		qm.b.log.Debug("the end of a queue's use was not told", "stream", q.stream.Name, "err", err)
@@ -288,8 +288,8 @@ type QueueOptions struct {
 
 // SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
 // necessary. At most maxUnacked messages are outstanding at any time. The caller must call Stop on the subscription.
-func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
-	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout, Priority: opts.Priority}
+func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
+	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy, Priority: opts.Priority}
 	if route.Binding != nil {
 		consumer, _, err := b.bindings.findConsumer(route.Binding)
 		if err != nil {

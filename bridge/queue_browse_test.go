@@ -33,17 +33,17 @@ func (b *fakeBrowser) Room() int {
 	return b.freeBytes
 }
 
-func (b *fakeBrowser) DeliverBrowsed(tail []byte) bool {
+func (b *fakeBrowser) DeliverBrowsed(frameTail []byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.freeBytes -= len(tail)
-	b.receivedFrames <- string(tail)
+	b.freeBytes -= len(frameTail)
+	b.receivedFrames <- string(frameTail)
 	return true
 }
 
 func (b *fakeBrowser) Lost(err error) { b.lossErrors <- err }
 
-func (b *fakeBrowser) addSpace(size int) {
+func (b *fakeBrowser) addFreeBytes(size int) {
 	b.mu.Lock()
 	b.freeBytes += size
 	b.mu.Unlock()
@@ -52,8 +52,8 @@ func (b *fakeBrowser) addSpace(size int) {
 func (b *fakeBrowser) nextFrame(t *testing.T) string {
 	t.Helper()
 	select {
-	case tail := <-b.receivedFrames:
-		return tail
+	case frameTail := <-b.receivedFrames:
+		return frameTail
 	case err := <-b.lossErrors:
 		t.Fatal(err)
 	case <-time.After(poll.Timeout):
@@ -112,18 +112,18 @@ func TestBrowse(t *testing.T) {
 			reader := node.browse("/queue/seen", browser)
 			defer reader.Stop(nil)
 			for i := 10; i < messageCount; i++ {
-				tail := browser.nextFrame(t)
-				if want := fmt.Sprintf("\nn:%d\n", i); !strings.Contains(tail, want) || !strings.HasSuffix(tail, fmt.Sprintf("\n\n%d\x00\n", i)) {
-					t.Fatalf("message %d: got %q", i, tail)
+				frameTail := browser.nextFrame(t)
+				if want := fmt.Sprintf("\nn:%d\n", i); !strings.Contains(frameTail, want) || !strings.HasSuffix(frameTail, fmt.Sprintf("\n\n%d\x00\n", i)) {
+					t.Fatalf("message %d: got %q", i, frameTail)
 				}
 				for _, absent := range []string{"redelivered", "x-delivery-count", "Nats-"} {
-					if strings.Contains(tail, absent) {
-						t.Fatalf("message %d shows %s: %q", i, absent, tail)
+					if strings.Contains(frameTail, absent) {
+						t.Fatalf("message %d shows %s: %q", i, absent, frameTail)
 					}
 				}
 			}
-			if tail := browser.nextFrame(t); !strings.Contains(tail, "browser:end\n") {
-				t.Errorf("the end: got %q", tail)
+			if frameTail := browser.nextFrame(t); !strings.Contains(frameTail, "browser:end\n") {
+				t.Errorf("the end: got %q", frameTail)
 			}
 			if got := node.streamMessageCount(bridge.QueueStream("seen")); got != messageCount-10 {
 				t.Errorf("%d messages left, want %d", got, messageCount-10)
@@ -150,16 +150,16 @@ func TestBrowseWaitsForBufferSpace(t *testing.T) {
 	reader := node.browse("/queue/room", browser)
 	defer reader.Stop(nil)
 	for receivedCount := 0; receivedCount < messages; {
-		tail := browser.nextFrame(t)
+		frameTail := browser.nextFrame(t)
 		receivedCount++
 		if n := len(browser.receivedFrames); n > 3 {
 			t.Fatalf("%d messages were delivered into a buffer of 25,000 bytes", n)
 		}
-		browser.addSpace(len(tail))
+		browser.addFreeBytes(len(frameTail))
 		reader.Wake()
 	}
-	if tail := browser.nextFrame(t); !strings.Contains(tail, "browser:end\n") {
-		t.Errorf("the end: got %q", tail)
+	if frameTail := browser.nextFrame(t); !strings.Contains(frameTail, "browser:end\n") {
+		t.Errorf("the end: got %q", frameTail)
 	}
 }
 

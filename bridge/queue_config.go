@@ -110,11 +110,11 @@ func (q *queue) loadExpiry(metadata map[string]string) {
 }
 
 // streamNeedsUpdate reports whether two stream configurations differ in a setting that natstomp manages.
-func streamNeedsUpdate(have, want jetstream.StreamConfig) bool {
-	return !slices.Equal(have.Subjects, want.Subjects) || have.MaxBytes != want.MaxBytes || have.MaxAge != want.MaxAge ||
-		have.Duplicates != want.Duplicates || have.AllowMsgTTL != want.AllowMsgTTL ||
-		have.AllowAtomicPublish != want.AllowAtomicPublish || have.AllowDirect != want.AllowDirect ||
-		have.Metadata[channelMetadataKey] != want.Metadata[channelMetadataKey] || have.Metadata[expiryMetadataKey] != want.Metadata[expiryMetadataKey]
+func streamNeedsUpdate(current, desired jetstream.StreamConfig) bool {
+	return !slices.Equal(current.Subjects, desired.Subjects) || current.MaxBytes != desired.MaxBytes || current.MaxAge != desired.MaxAge ||
+		current.Duplicates != desired.Duplicates || current.AllowMsgTTL != desired.AllowMsgTTL ||
+		current.AllowAtomicPublish != desired.AllowAtomicPublish || current.AllowDirect != desired.AllowDirect ||
+		current.Metadata[channelMetadataKey] != desired.Metadata[channelMetadataKey] || current.Metadata[expiryMetadataKey] != desired.Metadata[expiryMetadataKey]
 }
 
 // baseConsumerConfig returns the settings common to the consumers of queues and durable subscriptions.
@@ -129,17 +129,17 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 	}
 }
 
-// consumerConfig returns the configuration of a queue's durable consumer. watermark is the highest sequence that an
-// earlier consumer may have delivered.
+// consumerConfig returns the configuration of a queue's durable consumer. maxDeliveredSeq is the highest sequence that
+// an earlier consumer may have delivered.
 //
 // On the embedded server the consumer's state is in memory. Disk storage would not help, because JetStream writes
 // delivery counts with a delay and a crash could lose them. On an external server the consumer uses the stream's
 // storage.
-func (qm *queueManager) consumerConfig(q *queue, watermark uint64) jetstream.ConsumerConfig {
+func (qm *queueManager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
 	c := baseConsumerConfig(stream.DurableName)
 	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.External()
-	if watermark > 0 {
-		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(watermark, 10)}
+	if maxDeliveredSeq > 0 {
+		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(maxDeliveredSeq, 10)}
 	}
 	q.settings.Policy.Apply(&c)
 	return c

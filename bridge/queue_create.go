@@ -23,7 +23,7 @@ func (qm *queueManager) createQueue(ctx context.Context, q *queue) error {
 	for {
 		info, err := qm.createStream(ctx, q)
 		if err == nil {
-			err = qm.adoptStream(ctx, q, info)
+			err = qm.adoptExistingStream(ctx, q, info)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			err = stream.ErrDeleting
@@ -49,7 +49,7 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	if err := qm.usageTracker.waitForNotices(); err != nil {
 		return nil, err
 	}
-	if qm.usageTracker.isDeleting(q.channel) {
+	if qm.usageTracker.isOtherNodeDeleting(q.channel) {
 		// Another node is deleting the queue, so the caller must try again later. If a stream is created while
 		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
 		return nil, stream.ErrDeleting
@@ -64,12 +64,12 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	return s.CachedInfo(), nil
 }
 
-// adoptStream prepares a stream for use as the queue. It checks that the stream is suitable, ensures that the consumer
-// exists, and enables the features that natstomp needs.
+// adoptExistingStream prepares a stream for use as the queue. It checks that the stream is suitable, ensures that the
+// consumer exists, and enables the features that natstomp needs.
 //
-// The order matters. Creating the consumer fails while another node is deleting the queue, so adoptStream then stops
-// before it modifies the stream.
-func (qm *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+// The order matters. Creating the consumer fails while another node is deleting the queue, so adoptExistingStream then
+// stops before it modifies the stream.
+func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	existingConfig := info.Config
 	channel := existingConfig.Metadata[channelMetadataKey]
 	if channel != q.channel && (channel != "" || !slices.Contains(existingConfig.Subjects, q.subject)) {
@@ -113,11 +113,11 @@ func (b *Bridge) enableStreamFeatures(ctx context.Context, cfg jetstream.StreamC
 func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		watermark := uint64(0)
+		maxDeliveredSeq := uint64(0)
 		if info.State.Msgs > 0 {
-			watermark = info.State.LastSeq
+			maxDeliveredSeq = info.State.LastSeq
 		}
-		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
+		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, maxDeliveredSeq))
 		if errors.Is(err, jetstream.ErrConsumerExists) ||
 			stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted, stream.CodeStreamClosed) {
 			// Another node is deleting the queue, or has created the consumer first. In both cases,
@@ -128,18 +128,18 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 	if err != nil {
 		return fmt.Errorf("the durable of %s: %w", q.stream.Name, err)
 	}
-	have, want := c.CachedInfo().Config, qm.consumerConfig(q, 0)
-	if watermark, err := strconv.ParseUint(have.Metadata[watermarkMetadataKey], 10, 64); err == nil {
-		q.stream.Watermark.Raise(watermark)
+	currentConfig, desiredConfig := c.CachedInfo().Config, qm.consumerConfig(q, 0)
+	if maxDeliveredSeq, err := strconv.ParseUint(currentConfig.Metadata[watermarkMetadataKey], 10, 64); err == nil {
+		q.stream.Watermark.Raise(maxDeliveredSeq)
 	}
-	if have.AckPolicy != jetstream.AckExplicitPolicy || have.FilterSubject != "" && have.FilterSubject != q.subject {
+	if currentConfig.AckPolicy != jetstream.AckExplicitPolicy || currentConfig.FilterSubject != "" && currentConfig.FilterSubject != q.subject {
 		return fmt.Errorf("consumer %s exists and is none of natstomp: it wants explicit acks and the filter %s", stream.DurableName, q.subject)
 	}
-	if have.PriorityPolicy == want.PriorityPolicy {
+	if currentConfig.PriorityPolicy == desiredConfig.PriorityPolicy {
 		return nil
 	}
-	have.PriorityPolicy, have.PriorityGroups, have.PinnedTTL = want.PriorityPolicy, want.PriorityGroups, want.PinnedTTL
-	if _, err := qm.b.cfg.Broker.JS.UpdateConsumer(ctx, q.stream.Name, have); err != nil {
+	currentConfig.PriorityPolicy, currentConfig.PriorityGroups, currentConfig.PinnedTTL = desiredConfig.PriorityPolicy, desiredConfig.PriorityGroups, desiredConfig.PinnedTTL
+	if _, err := qm.b.cfg.Broker.JS.UpdateConsumer(ctx, q.stream.Name, currentConfig); err != nil {
 		return fmt.Errorf("giving consumer %s the policy of queues.settings: %w", stream.DurableName, err)
 	}
 	return nil

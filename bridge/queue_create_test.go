@@ -24,7 +24,7 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 	srv := startExternalNATS(t)
 	var nodes []*externalNode
 	for i := range 4 {
-		nodes = append(nodes, newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(int64(i+1) << 20) }))
+		nodes = append(nodes, newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(int64(i+1) << 20) }))
 	}
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		var wg sync.WaitGroup
@@ -132,7 +132,7 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 // TestQueueTooLargeForServer checks the error when the server cannot reserve a queue's storage.
 func TestQueueTooLargeForServer(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 60) })
+	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(1 << 60) })
 	if err := node.send("/queue/huge", "x"); !errors.Is(err, stream.ErrNoStorage) {
 		t.Errorf("got %v, want %v", err, stream.ErrNoStorage)
 	}
@@ -151,8 +151,8 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	if err := node.send("/queue/resume", "1"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.nextMessage(t); body != "1" || strings.Contains(head, "redelivered") {
-		t.Errorf("got %q %q, want 1, delivered for the first time", head, body)
+	if headerText, body := consumer.nextMessage(t); body != "1" || strings.Contains(headerText, "redelivered") {
+		t.Errorf("got %q %q, want 1, delivered for the first time", headerText, body)
 	}
 	for _, body := range []string{"2", "3"} {
 		if _, err := node.js.Publish(t.Context(), "stomp.queue.resume", []byte(body)); err != nil {
@@ -168,9 +168,9 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	node.proxy.Restore()
 	sub.Wake()
 	for _, want := range []string{"2", "3"} {
-		head, body := consumer.nextMessage(t)
-		if body != want || !strings.Contains(head, "redelivered:true\n") {
-			t.Errorf("got %q %q, want %s with redelivered:true", head, body, want)
+		headerText, body := consumer.nextMessage(t)
+		if body != want || !strings.Contains(headerText, "redelivered:true\n") {
+			t.Errorf("got %q %q, want %s with redelivered:true", headerText, body, want)
 		}
 		unacked := consumer.takeUnacked()
 		if len(unacked) != 1 {
@@ -181,13 +181,13 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 		}
 		sub.Wake()
 	}
-	node.waitForStored(bridge.QueueStream("resume"), 0)
+	node.waitForStoredCount(bridge.QueueStream("resume"), 0)
 	// A message sent after the outage is not flagged as redelivered.
 	if err := node.send("/queue/resume", "4"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.nextMessage(t); body != "4" || strings.Contains(head, "redelivered") {
-		t.Errorf("got %q %q, want 4, delivered for the first time", head, body)
+	if headerText, body := consumer.nextMessage(t); body != "4" || strings.Contains(headerText, "redelivered") {
+		t.Errorf("got %q %q, want 4, delivered for the first time", headerText, body)
 	}
 }
 
@@ -210,13 +210,13 @@ func TestConfirmedAckDuringOutage(t *testing.T) {
 	results := make(chan error, 2)
 	node.proxy.DropResponses()
 	node.Streams.ConfirmAck(unacked[:1], func(err error) { results <- err })
-	node.waitForStored(bridge.QueueStream("confirm"), 1)
+	node.waitForStoredCount(bridge.QueueStream("confirm"), 1)
 	node.proxy.Disconnect()
 	node.waitDisconnected()
 	node.Streams.ConfirmAck(unacked[1:], func(err error) { results <- err })
 	node.proxy.Restore()
 	expectSuccesses(t, results, 2)
-	node.waitForStored(bridge.QueueStream("confirm"), 0)
+	node.waitForStoredCount(bridge.QueueStream("confirm"), 0)
 }
 
 // TestDeletedQueueConsumerIsRecreated checks that a subscription continues after a native client deletes the queue's
@@ -245,8 +245,8 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 		if err := node.send("/queue/again", strconv.Itoa(i)); err != nil {
 			t.Fatal(err)
 		}
-		if head, body := consumer.nextMessage(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(head, "redelivered") {
-			t.Errorf("got %q %q, want %d", head, body, i)
+		if headerText, body := consumer.nextMessage(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(headerText, "redelivered") {
+			t.Errorf("got %q %q, want %d", headerText, body, i)
 		}
 		results := make(chan error, 1)
 		node.Streams.ConfirmAck(consumer.takeUnacked(), func(err error) { results <- err })

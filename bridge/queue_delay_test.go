@@ -65,8 +65,8 @@ func TestDelayedMessagesAreNeverEarly(t *testing.T) {
 	}
 }
 
-// storeDelayed stores the given number of messages that are due in an hour.
-func (node *testNode) storeDelayed(queue string, messageCount int) {
+// storeDelayedMessages stores the given number of messages that are due in an hour.
+func (node *testNode) storeDelayedMessages(queue string, messageCount int) {
 	node.t.Helper()
 	const maxBatchSize = 500
 	for ; messageCount > 0; messageCount -= maxBatchSize {
@@ -88,19 +88,19 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	t.Parallel()
 	delayedCount := tier.Pick(5_000, 10_000, 10_000)
 	node := newTestNode(t, nil)
-	node.storeDelayed("/queue/behind", delayedCount)
+	node.storeDelayedMessages("/queue/behind", delayedCount)
 	if err := node.send("/queue/behind", "now"); err != nil {
 		t.Fatal(err)
 	}
-	pullsBefore := node.Stats().Pulls
+	pullCountBefore := node.Stats().Pulls
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/behind", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	if _, body := consumer.nextMessage(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
-	if pulls := node.Stats().Pulls - pullsBefore; pulls > uint64(delayedCount/50) {
-		t.Errorf("%d requests for %d messages", pulls, delayedCount)
+	if pullCount := node.Stats().Pulls - pullCountBefore; pullCount > uint64(delayedCount/50) {
+		t.Errorf("%d requests for %d messages", pullCount, delayedCount)
 	}
 }
 
@@ -233,9 +233,9 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 	}
 	streamName := bridge.QueueStream("ids")
 	for _, tt := range []struct {
-		ids        []string
-		want       error
-		wantStored uint64
+		ids             []string
+		want            error
+		wantStoredCount uint64
 	}{
 		{[]string{"a", "b", "c"}, nil, 3},
 		{[]string{"a", "b", "c"}, stream.ErrDuplicate, 3},
@@ -247,8 +247,8 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 		if err := sendBatch(tt.ids...); !errors.Is(err, tt.want) {
 			t.Errorf("%q: got %v, want %v", tt.ids, err, tt.want)
 		}
-		if got := node.streamMessageCount(streamName); got != tt.wantStored {
-			t.Errorf("%q: %d messages stored, want %d", tt.ids, got, tt.wantStored)
+		if got := node.streamMessageCount(streamName); got != tt.wantStoredCount {
+			t.Errorf("%q: %d messages stored, want %d", tt.ids, got, tt.wantStoredCount)
 		}
 	}
 }

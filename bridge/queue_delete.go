@@ -22,16 +22,16 @@ const (
 	// usageNoticesPerExpiryPeriod is how often a node tells the other nodes that it still uses a queue. For a queue
 	// that expires after 20 idle minutes, the node sends one notice a minute.
 	usageNoticesPerExpiryPeriod = 20
-	// discoveryInterval is how often a node lists the queues on NATS to learn of queues that other nodes created. The
-	// node can then delete those queues when they expire, even if their creator has crashed.
-	discoveryInterval = time.Minute
+	// queueDiscoveryInterval is how often a node lists the queues on NATS to learn of queues that other nodes created.
+	// The node can then delete those queues when they expire, even if their creator has crashed.
+	queueDiscoveryInterval = time.Minute
 	// deletionTimeout is how long the deletion of a queue may take. deletionLockTTL is how long the server keeps the
 	// deletion lock of a node that has crashed.
 	deletionTimeout = 5 * time.Second
 	deletionLockTTL = 2 * deletionTimeout
-	// createGracePeriod is how long a queue's stream may exist without a consumer before it can be deleted. During that
-	// time another node may still be creating the queue.
-	createGracePeriod = 10 * time.Second
+	// queueCreationGracePeriod is how long a queue's stream may exist without a consumer before it can be deleted.
+	// During that time another node may still be creating the queue.
+	queueCreationGracePeriod = 10 * time.Second
 	// subjectRemovalDelay is how long to wait after removing a stream's subject. The delay lets the server store a
 	// message that it accepted just before the removal.
 	subjectRemovalDelay = 100 * time.Millisecond
@@ -70,9 +70,9 @@ func (q *queue) hasExpired() bool {
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
 func (qm *queueManager) runExpiryLoop() {
 	lastDiscovery := time.Now()
-	for tick := range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryInterval) {
-		qm.announceUsedQueues(tick)
-		if time.Since(lastDiscovery) > discoveryInterval {
+	for tickNumber := range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryInterval) {
+		qm.announceUsedQueues(tickNumber)
+		if time.Since(lastDiscovery) > queueDiscoveryInterval {
 			lastDiscovery = time.Now()
 			if err := qm.discoverQueues(qm.ctx); err != nil {
 				qm.b.log.Debug("queues of other nodes were not looked for", "err", err)
@@ -84,7 +84,7 @@ func (qm *queueManager) runExpiryLoop() {
 			if idleExpiry == 0 {
 				return // The queue no longer has an expiry, so it must not be deleted.
 			}
-			switch err := qm.deleteUnused(q, false, idleExpiry); {
+			switch err := qm.deleteUnusedQueue(q, false, idleExpiry); {
 			case err == nil:
 				qm.b.log.Info("queue deleted, it was not in use", "stream", q.stream.Name, "expires", idleExpiry.String())
 			case errors.Is(err, ErrInUse):
@@ -98,19 +98,19 @@ func (qm *queueManager) runExpiryLoop() {
 }
 
 // announceUsedQueues tells the other nodes which expiring queues this node is using. If this node crashes, the other
-// nodes then know roughly when each queue was last used. tick counts the rounds of runExpiryLoop; a queue with a long
-// expiry is announced only in some rounds.
-func (qm *queueManager) announceUsedQueues(tick int) {
+// nodes then know roughly when each queue was last used. tickNumber counts the rounds of runExpiryLoop; a queue with a
+// long expiry is announced only in some rounds.
+func (qm *queueManager) announceUsedQueues(tickNumber int) {
 	if !qm.b.cfg.Broker.External() {
 		return // With an embedded NATS server, no other node outlives a crash of this node, so no notices are needed.
 	}
 	for _, q := range qm.knownQueues() {
 		idleExpiry := q.idleExpiry()
-		ticksPerNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
-		if idleExpiry > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
+		ticksPerUsageNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
+		if idleExpiry > 0 && tickNumber%ticksPerUsageNotice == 0 && !q.stream.Window.IsUnused() {
 			// The error can be ignored. Publishing fails when NATS is unavailable, and without NATS no other node can
 			// delete the queue.
-			_ = qm.usageTracker.publishNotice(noticeUsed, q.channel)
+			_ = qm.usageTracker.publishNotice(noticeQueueUsed, q.channel)
 		}
 	}
 }
@@ -126,11 +126,11 @@ func (qm *queueManager) evictQueue(channel string) bool {
 		return false
 	}
 	hasConcurrentDeletion := qm.activeDeletionCount.Load() > 0
-	candidates := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
-	slices.SortFunc(candidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
+	evictionCandidates := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
+	slices.SortFunc(evictionCandidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
 	start := time.Now()
-	for _, q := range candidates {
-		if qm.deleteUnused(q, true, 0) == nil {
+	for _, q := range evictionCandidates {
+		if qm.deleteUnusedQueue(q, true, 0) == nil {
 			qm.b.log.Info("an empty queue made room, limits.queues is reached", "stream", q.stream.Name, "for", QueueStream(channel))
 			return true
 		}
@@ -154,12 +154,12 @@ func (q *queue) lastUseTime() time.Time {
 	return q.lastUsedAt
 }
 
-// deleteUnused deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the queue
-// is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
+// deleteUnusedQueue deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the
+// queue is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
 //
 // SENDs and SUBSCRIBEs that arrive on any node during the deletion wait for it to finish, and then recreate the queue.
 // On this node, q.stream.Window blocks them. On other nodes, the lock taken by lockForDeletion blocks them.
-func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
+func (qm *queueManager) deleteUnusedQueue(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	err := qm.checkDeletable(q, onlyIfEmpty, expectedExpiry)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
@@ -236,15 +236,15 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound):
-		if time.Since(info.Created) < createGracePeriod {
+		if time.Since(info.Created) < queueCreationGracePeriod {
 			return ErrInUse
 		}
 	case err != nil:
 		return err
 	case c.CachedInfo().NumWaiting > 0 || qm.usageTracker.isInUse(q, onlyIfEmpty, timeout):
-		q.recordOtherUsers(true)
+		q.recordUseElsewhere(true)
 		return ErrInUse
-	case !onlyIfEmpty && q.recordOtherUsers(false):
+	case !onlyIfEmpty && q.recordUseElsewhere(false):
 		return ErrInUse // The queue had users at the previous check. They may be reconnecting, so do not delete it yet.
 	case q.recordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
 		return ErrInUse
@@ -252,17 +252,17 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	return nil
 }
 
-// recordOtherUsers records whether other nodes or native clients are using the queue, and returns the value that the
+// recordUseElsewhere records whether other nodes or native clients are using the queue, and returns the value that the
 // previous call recorded. A queue counts as unused only after two calls in a row have recorded no such users.
-func (q *queue) recordOtherUsers(hasOtherUsers bool) (hadOtherUsers bool) {
+func (q *queue) recordUseElsewhere(isUsedElsewhere bool) (wasUsedElsewhere bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	hadOtherUsers, q.hadOtherUsers = q.hadOtherUsers, hasOtherUsers
-	if hadOtherUsers || hasOtherUsers {
+	wasUsedElsewhere, q.wasUsedElsewhere = q.wasUsedElsewhere, isUsedElsewhere
+	if wasUsedElsewhere || isUsedElsewhere {
 		q.unusedSince = time.Now()
 		q.lastUsedAt = q.unusedSince
 	}
-	return hadOtherUsers
+	return wasUsedElsewhere
 }
 
 // recordLastDelivery counts the queue's latest delivery as a use of the queue, because a native client may have
@@ -342,7 +342,7 @@ func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) erro
 // failed attempt may have deleted the stream and thereby released the lock. Another node could then recreate the queue,
 // and a retry would delete the new queue.
 func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
-	if err := qm.usageTracker.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
+	if err := qm.usageTracker.publishNoticeAndFlush(noticeQueueDeleting, q.channel); err != nil {
 		return err
 	}
 	if err := qm.b.cfg.Broker.DeleteWatermark(q.stream.Name); err != nil {
@@ -357,7 +357,7 @@ func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 		qm.b.deletedQueueCount.Add(1)
 		qm.unregister(q)
 	}
-	return errors.Join(err, qm.usageTracker.publishNoticeAndFlush(noticeDeleted, q.channel))
+	return errors.Join(err, qm.usageTracker.publishNoticeAndFlush(noticeQueueDeleted, q.channel))
 }
 
 // DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
@@ -366,7 +366,7 @@ func (b *Bridge) DeleteQueue(route router.Route) error {
 	if err != nil {
 		return err
 	}
-	return b.queues.deleteUnused(q, true, 0)
+	return b.queues.deleteUnusedQueue(q, true, 0)
 }
 
 func (qm *queueManager) findKnownQueue(channel string) *queue {
@@ -375,15 +375,16 @@ func (qm *queueManager) findKnownQueue(channel string) *queue {
 	return qm.queuesByChannel[channel]
 }
 
-// handleRemoteUse records that another node used the channel's queue until now.
-func (qm *queueManager) handleRemoteUse(channel string) {
+// handleUseByOtherNode records that another node used the channel's queue until now.
+func (qm *queueManager) handleUseByOtherNode(channel string) {
 	if q := qm.findKnownQueue(channel); q != nil {
 		q.markUsed()
 	}
 }
 
-// handleRemoteDeletion reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the queue.
-func (qm *queueManager) handleRemoteDeletion(channel string) {
+// handleDeletionByOtherNode reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the
+// queue.
+func (qm *queueManager) handleDeletionByOtherNode(channel string) {
 	q := qm.findKnownQueue(channel)
 	if q == nil {
 		return

@@ -20,7 +20,7 @@ type closedStreamInjector struct {
 	failNextCall atomic.Bool
 }
 
-func (js *closedStreamInjector) install(cfg *bridge.Config) {
+func (js *closedStreamInjector) installInConfig(cfg *bridge.Config) {
 	js.JetStream, cfg.Broker.JS = cfg.Broker.JS, js
 }
 
@@ -37,7 +37,7 @@ func (js *closedStreamInjector) CreateConsumer(ctx context.Context, stream strin
 func TestSendWhileStreamCloses(t *testing.T) {
 	t.Parallel()
 	var js closedStreamInjector
-	node := newTestNode(t, js.install)
+	node := newTestNode(t, js.installInConfig)
 	js.failNextCall.Store(true)
 	node.mustSend("/queue/x", "1")
 	if js.failNextCall.Load() {
@@ -50,7 +50,7 @@ func TestSendWhileStreamCloses(t *testing.T) {
 func TestDeleteWhileStreamCloses(t *testing.T) {
 	t.Parallel()
 	var js closedStreamInjector
-	node := newTestNode(t, js.install)
+	node := newTestNode(t, js.installInConfig)
 	consumer := newFakeConsumer(1)
 	node.ackAllAndStop(node.subscribe("/queue/x", consumer), consumer)
 	js.failNextCall.Store(true)

@@ -87,15 +87,15 @@ func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
 func TestEagerDeletion(t *testing.T) {
 	tier.Long(t)
 	// This test is not parallel, because its busy loops would starve other tests of CPU time.
-	checkEagerDeletion(t, newTestNode(t, nil))
+	checkDeletionRacesWithUse(t, newTestNode(t, nil))
 }
 
-func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
+func checkDeletionRacesWithUse(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queueCount = 4
 	// The test needs at least one successful deletion, but most attempts fail because the queue is in use. It therefore
-	// continues after minRounds, up to maxRounds, until a queue has been deleted.
-	const minRounds, maxRounds = 60, 300
+	// continues after minIterations, up to maxIterations, until a queue has been deleted.
+	const minIterations, maxIterations = 60, 300
 	deletionCount := func() (total uint64) {
 		for _, node := range nodes {
 			total += node.Stats().DeletedQueues
@@ -116,9 +116,9 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 			})
 		}
 		subscribers.Go(func() {
-			for i := 0; i < minRounds || i < maxRounds && deletionCount() == 0; i++ {
-				receiver, sender := nodes[(n+i)%len(nodes)], nodes[(n+i/2)%len(nodes)]
-				if err := runDeletionRound(receiver, sender, channel, i); err != nil {
+			for i := 0; i < minIterations || i < maxIterations && deletionCount() == 0; i++ {
+				receiverNode, senderNode := nodes[(n+i)%len(nodes)], nodes[(n+i/2)%len(nodes)]
+				if err := subscribeSendAndVerify(receiverNode, senderNode, channel, i); err != nil {
 					t.Errorf("%s, round %d: %v", channel, i, err)
 					return
 				}
@@ -131,8 +131,8 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	subscribersFinished.Store(true)
 	deleters.Wait()
 	for _, node := range nodes {
-		if lost := node.Stats().LostStreams; lost > 0 {
-			t.Errorf("%d streams count as lost", lost)
+		if lostStreamCount := node.Stats().LostStreams; lostStreamCount > 0 {
+			t.Errorf("%d streams count as lost", lostStreamCount)
 		}
 	}
 	t.Logf("%d deletions", deletionCount())
@@ -141,38 +141,38 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	}
 }
 
-// runDeletionRound subscribes to a queue, checks that the messages sent meanwhile arrive, and unsubscribes.
-func runDeletionRound(receiver, sender *testNode, channel string, round int) error {
+// subscribeSendAndVerify subscribes to a queue, checks that the messages sent meanwhile arrive, and unsubscribes.
+func subscribeSendAndVerify(receiverNode, senderNode *testNode, channel string, iteration int) error {
 	consumer := newFakeConsumer(100)
-	sub := receiver.subscribe("/queue/"+channel, consumer)
-	defer receiver.ackAllAndStop(sub, consumer)
-	createdAt := receiver.queueCreatedAt(channel)
-	const messages = 5
-	results := make(chan error, messages)
-	for i := range messages {
-		sender.SendQueue(sender.newSend("/queue/"+channel, fmt.Sprintf("%d-%d", round, i), bridge.SendOptions{}), func(err error) { results <- err })
+	sub := receiverNode.subscribe("/queue/"+channel, consumer)
+	defer receiverNode.ackAllAndStop(sub, consumer)
+	createdAt := receiverNode.queueCreatedAt(channel)
+	const messageCount = 5
+	results := make(chan error, messageCount)
+	for i := range messageCount {
+		senderNode.SendQueue(senderNode.newSend("/queue/"+channel, fmt.Sprintf("%d-%d", iteration, i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
-	for range messages {
+	for range messageCount {
 		if err := <-results; err != nil {
 			return fmt.Errorf("SEND: %w", err)
 		}
 	}
-	for i := 0; i < messages; {
+	for i := 0; i < messageCount; {
 		select {
-		case tail := <-consumer.receivedFrames:
-			switch head, body, _ := strings.Cut(tail, "\n\n"); {
-			case strings.HasPrefix(body, fmt.Sprintf("%d-%d\x00", round, i)):
+		case frameTail := <-consumer.receivedFrames:
+			switch headerText, body, _ := strings.Cut(frameTail, "\n\n"); {
+			case strings.HasPrefix(body, fmt.Sprintf("%d-%d\x00", iteration, i)):
 				i++
 			// An unexpected message is acceptable only as a redelivery. Redeliveries occur because an attempt to delete
 			// the queue replaces its JetStream consumer.
-			case !strings.Contains(head, "redelivered:true"):
-				return fmt.Errorf("got %q, want %d-%d", tail, round, i)
+			case !strings.Contains(headerText, "redelivered:true"):
+				return fmt.Errorf("got %q, want %d-%d", frameTail, iteration, i)
 			}
 		case <-time.After(poll.Timeout):
 			return fmt.Errorf("confirmed message %d did not arrive", i)
 		}
 	}
-	if latestCreatedAt := receiver.queueCreatedAt(channel); !latestCreatedAt.Equal(createdAt) {
+	if latestCreatedAt := receiverNode.queueCreatedAt(channel); !latestCreatedAt.Equal(createdAt) {
 		return fmt.Errorf("the queue created at %s was deleted while in use, and recreated at %s", createdAt, latestCreatedAt)
 	}
 	return nil
@@ -193,7 +193,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startNATS(t)
-	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	firstConsumer, secondConsumer := newFakeConsumer(10), newFakeConsumer(10)
 	sub := nodeA.subscribeWithExpiry("/queue/x", time.Second, firstConsumer)
 	otherSub := nodeB.subscribe("/queue/x", secondConsumer)
@@ -203,8 +203,8 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	if err := nodeA.send("/queue/x", "1"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := secondConsumer.nextMessage(t); body != "1" {
-		t.Errorf("the other node's consumer got %q %q", head, body)
+	if headerText, body := secondConsumer.nextMessage(t); body != "1" {
+		t.Errorf("the other node's consumer got %q %q", headerText, body)
 	}
 	nodeB.ackAll(secondConsumer)
 	nodeA.mustSend("/queue/x", "2") // This message stays unacked, so it is in the queue when the queue expires.
@@ -226,8 +226,8 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	if err := nodeA.send("/queue/x", "3"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := consumer.nextMessage(t); body != "3" {
-		t.Errorf("got %q %q, want 3", head, body)
+	if headerText, body := consumer.nextMessage(t); body != "3" {
+		t.Errorf("got %q %q, want 3", headerText, body)
 	}
 }
 
@@ -236,7 +236,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
+	nodes := []*testNode{newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)}
 	if err := nodes[0].send("/queue/old", "kept"); err != nil { // The second node does not know the queue yet.
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 func (node *testNode) subscribeWithExpiry(destination string, idleExpiry time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeout, bridge.QueueOptions{Expires: idleExpiry}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{Expires: idleExpiry}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -272,15 +272,15 @@ func TestQueuesExpire(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startNATS(t)
-	nodeA := newNodeOn(t, srv, func(cfg *bridge.Config) {
+	nodeA := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings {
 			return bridge.QueueSettings{Expires: 2 * time.Second, Declared: channel == "kept"}
 		}
 	})
-	nodeB := newNodeOn(t, srv, nil)
+	nodeB := newNodeOnServer(t, srv, nil)
 	// This consumer has no credit and receives no messages. It keeps the queues from expiring during the test's setup.
 	idleConsumer := newFakeConsumer(0)
-	placeholderSubs := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
+	keepAliveSubs := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
 	for _, channel := range []string{"kept", "native", "used"} {
 		if err := nodeA.send("/queue/"+channel, "x"); err != nil {
 			t.Fatal(err)
@@ -298,7 +298,7 @@ func TestQueuesExpire(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	sub := nodeB.subscribe("/queue/used", consumer)
 	nodeA.waitForOpenPulls("native", 1)
-	for _, placeholder := range placeholderSubs {
+	for _, placeholder := range keepAliveSubs {
 		placeholder.Stop(idleConsumer.takeUnacked)
 	}
 	nodeA.mustSend("/queue/sent", "x")
@@ -375,11 +375,11 @@ func sendAfterSubjectRemoval(t *testing.T, node *testNode) (receivedNumbers []in
 func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	firstNode := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 20) })
+	firstNode := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(1 << 20) })
 	if err := firstNode.send("/queue/set", "x"); err != nil {
 		t.Fatal(err)
 	}
-	newNodeOn(t, srv, func(cfg *bridge.Config) {
+	newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings {
 			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour, Policy: stream.Exclusive}
 		}
@@ -420,7 +420,7 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 			t.Parallel()
 			node := newTestNode(t, nil)
 			node.mustSend("/queue/x", "1")
-			silentSub, err := node.nc.SubscribeSync(subject)
+			unresponsiveSub, err := node.nc.SubscribeSync(subject)
 			if err = errors.Join(err, node.nc.Flush()); err != nil {
 				t.Fatal(err)
 			}
@@ -430,7 +430,7 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 						t.Fatalf("got %v, want %v and the queue", err, want)
 					}
 				}
-				if err := silentSub.Unsubscribe(); err != nil {
+				if err := unresponsiveSub.Unsubscribe(); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -73,7 +73,7 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 		node.mustSend("/topic-store/a/"+topic, topic)
 		consumer.expectBodies(t, topic)
 	}
-	r, done := node.newRedo(&logBuffer{}), make(chan error, 1)
+	r, done := node.newRedoLog(&logBuffer{}), make(chan error, 1)
 	for i, d := range consumer.takeUnacked() {
 		r.MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
 		if err, want := awaitResult(t, "MoveToDLQ", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {

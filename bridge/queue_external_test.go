@@ -24,7 +24,7 @@ func TestEagerDeletionExternal(t *testing.T) {
 	tier.Long(t)
 	// This test is not parallel, because its busy loops would starve other tests of CPU time.
 	srv := startExternalNATS(t)
-	checkEagerDeletion(t, newExternalNode(t, srv, nil).testNode, newExternalNode(t, srv, nil).testNode)
+	checkDeletionRacesWithUse(t, newExternalNode(t, srv, nil).testNode, newExternalNode(t, srv, nil).testNode)
 }
 
 // TestQueuesExpireDuringOutage lets another node delete a disconnected node's queues. After the reconnect, the
@@ -38,11 +38,11 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 	sub := node.subscribe("/queue/read", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	results := make(chan error, 10)
-	node.sendRange("/queue/sent", 0, 1, results)
+	node.sendNumberedMessages("/queue/sent", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	node.proxy.Disconnect()
 	node.waitDisconnected()
-	node.sendRange("/queue/sent", 1, 4, results)
+	node.sendNumberedMessages("/queue/sent", 1, 4, results)
 	newExternalNode(t, srv, withExpiry(3*time.Second))
 	poll.True(t, "the queues are deleted", func() bool { return !node.queueExists("read") && !node.queueExists("sent") })
 	node.proxy.Restore()
@@ -64,9 +64,9 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 // TestRemovedSubjectIsRestoredExternal is TestRemovedSubjectIsRestored on an external NATS server.
 func TestRemovedSubjectIsRestoredExternal(t *testing.T) {
 	t.Parallel()
-	received := sendAfterSubjectRemoval(t, newExternalNode(t, startExternalNATS(t), nil).testNode)
-	slices.Sort(received) // Messages in flight when the subject was restored may overtake earlier ones.
-	for i, got := range received {
+	receivedNumbers := sendAfterSubjectRemoval(t, newExternalNode(t, startExternalNATS(t), nil).testNode)
+	slices.Sort(receivedNumbers) // Messages in flight when the subject was restored may overtake earlier ones.
+	for i, got := range receivedNumbers {
 		if got != i {
 			t.Fatalf("message %d: got %d", i, got)
 		}
@@ -145,10 +145,10 @@ func TestDedupDuringOutage(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	streamName := bridge.QueueStream("ids")
-	options := func(id string) bridge.SendOptions { return bridge.SendOptions{DedupID: id} }
+	dedupOptions := func(id string) bridge.SendOptions { return bridge.SendOptions{DedupID: id} }
 	results := make(chan error, 1)
 	send := func(id string) error {
-		node.SendQueue(node.newSend("/queue/ids", id, options(id)), func(err error) { results <- err })
+		node.SendQueue(node.newSend("/queue/ids", id, dedupOptions(id)), func(err error) { results <- err })
 		return awaitResult(t, "SendQueue", results)
 	}
 	if err := send("a"); err != nil {
@@ -158,7 +158,7 @@ func TestDedupDuringOutage(t *testing.T) {
 		t.Errorf("a duplicate: got %v, want %v", err, stream.ErrDuplicate)
 	}
 	node.proxy.DropResponses()
-	node.SendQueue(node.newSend("/queue/ids", "a", options("a")), func(err error) { results <- err })
+	node.SendQueue(node.newSend("/queue/ids", "a", dedupOptions("a")), func(err error) { results <- err })
 	retriesBefore := node.Stats().Retries
 	node.proxy.Disconnect()
 	node.proxy.Restore()
@@ -168,7 +168,7 @@ func TestDedupDuringOutage(t *testing.T) {
 	sendBatch := func(ids ...string) {
 		var sends []bridge.Send
 		for _, id := range ids {
-			o := options(id)
+			o := dedupOptions(id)
 			if id == "-" {
 				o = bridge.SendOptions{}
 			}
@@ -183,7 +183,7 @@ func TestDedupDuringOutage(t *testing.T) {
 	expectSuccesses(t, results, 1)
 	node.proxy.DropResponses()
 	sendBatch("c", "-")
-	node.waitForStored(streamName, 5)
+	node.waitForStoredCount(streamName, 5)
 	node.proxy.Disconnect()
 	node.proxy.Restore()
 	expectSuccesses(t, results, 1)
@@ -204,9 +204,9 @@ func TestDelayDuringOutage(t *testing.T) {
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	results := make(chan error, 20)
 	const delay = 400 * time.Millisecond
-	sendDelayed := func(from, to int) time.Time {
+	sendDelayed := func(firstNumber, endNumber int) time.Time {
 		due := time.Now().Add(delay) // No message is due before this time.
-		for i := from; i < to; i++ {
+		for i := firstNumber; i < endNumber; i++ {
 			o := bridge.SendOptions{Delay: delay}
 			node.SendQueue(node.newSend("/queue/late", strconv.Itoa(i), o), func(err error) { results <- err })
 		}
@@ -219,10 +219,10 @@ func TestDelayDuringOutage(t *testing.T) {
 	sendDelayed(1, 10)
 	node.proxy.Restore()
 	expectSuccesses(t, results, 9)
-	node.waitForStored(bridge.QueueStream("late"), 10)
+	node.waitForStoredCount(bridge.QueueStream("late"), 10)
 	node.proxy.DropResponses()
 	due := sendDelayed(10, 20)
-	node.waitForStored(bridge.QueueStream("late"), 20)
+	node.waitForStoredCount(bridge.QueueStream("late"), 20)
 	node.proxy.Disconnect()
 	node.proxy.Restore()
 	expectSuccesses(t, results, 10)
@@ -260,8 +260,8 @@ func TestUnfinishedDeletionNoticeExpires(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	notice := &nats.Msg{Subject: "_natstomp.queue.deleting", Header: nats.Header{"Natstomp-Node": {"other"}}, Data: []byte("silent")}
-	if err := node.nc.PublishMsg(notice); err != nil {
+	deletionNotice := &nats.Msg{Subject: "_natstomp.queue.deleting", Header: nats.Header{"Natstomp-Node": {"other"}}, Data: []byte("silent")}
+	if err := node.nc.PublishMsg(deletionNotice); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.nc.Flush(); err != nil {

@@ -18,9 +18,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// startTrackingAndExpiry begins to track which queues other nodes use, and starts the loop that deletes expired queues.
-// With an embedded NATS server it also recovers the queues among the given streams.
-func (qm *queueManager) startTrackingAndExpiry(ctx context.Context, streams []*jetstream.StreamInfo) error {
+// startUsageTrackingAndExpiry begins to track which queues other nodes use, and starts the loop that deletes expired
+// queues. With an embedded NATS server it also recovers the queues among the given streams.
+func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	if err := qm.usageTracker.start(); err != nil {
 		return err
 	}
@@ -30,14 +30,14 @@ func (qm *queueManager) startTrackingAndExpiry(ctx context.Context, streams []*j
 			return err
 		}
 	}
-	qm.expiryLoop.Go(qm.runExpiryLoop)
+	qm.expiryLoopWG.Go(qm.runExpiryLoop)
 	return nil
 }
 
 // stop ends the expiry loop and waits for it.
 func (qm *queueManager) stop() {
 	qm.stopDeletions()
-	qm.expiryLoop.Wait()
+	qm.expiryLoopWG.Wait()
 }
 
 // recoverQueues registers the queues among the given streams and recreates their consumers. A stream that is listed in
@@ -72,9 +72,9 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 }
 
 // listStreams returns the streams on NATS. It reads the whole list before it returns, so that the caller's work on each
-// stream does not count towards listTimeout. On an error it also returns the streams listed so far.
+// stream does not count towards jetStreamListTimeout. On an error it also returns the streams listed so far.
 func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := context.WithTimeout(ctx, jetStreamListTimeout)
 	defer cancel()
 	lister := b.cfg.Broker.JS.ListStreams(ctx, opts...)
 	for info := range lister.Info() {
@@ -118,10 +118,10 @@ func (qm *queueManager) registerExisting(q *queue) {
 
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
 func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
-	have := info.Config
-	if want := qm.streamConfig(q); streamNeedsUpdate(have, want) {
-		want.Storage = have.Storage
-		if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, want); err != nil {
+	currentConfig := info.Config
+	if desiredConfig := qm.streamConfig(q); streamNeedsUpdate(currentConfig, desiredConfig) {
+		desiredConfig.Storage = currentConfig.Storage
+		if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, desiredConfig); err != nil {
 			return fmt.Errorf("updating stream %s: %w", q.stream.Name, err)
 		}
 	}
@@ -161,7 +161,7 @@ func (qm *queueManager) discoverQueues(ctx context.Context) error {
 			continue
 		}
 		if q, ok := qm.queueFromStream(info); ok {
-			q.hadOtherUsers = true // Assume that the queue's creator still uses it.
+			q.wasUsedElsewhere = true // Assume that the queue's creator still uses it.
 			qm.registerExisting(q)
 		}
 	}
@@ -189,12 +189,12 @@ func forEachParallel[T any](items []T, f func(T)) {
 func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
 	for _, info := range streams {
 		name := info.Config.Name
-		watermark, hasSavedWatermark := b.cfg.Queues.Watermarks[name]
+		maxDeliveredSeq, hasSavedWatermark := b.cfg.Queues.Watermarks[name]
 		if !b.cfg.Queues.CleanShutdown || !hasSavedWatermark && strings.HasPrefix(name, queueStreamPrefix) {
-			watermark = info.State.LastSeq
+			maxDeliveredSeq = info.State.LastSeq
 		}
-		if watermark > 0 {
-			b.Streams.RestoreWatermark(name, watermark)
+		if maxDeliveredSeq > 0 {
+			b.Streams.RestoreWatermark(name, maxDeliveredSeq)
 		}
 	}
 }
@@ -222,12 +222,12 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 		watermarks = maps.Clone(b.cfg.Queues.Watermarks)
 	}
 	var mu sync.Mutex // guards watermarks
-	updateWatermark := func(name string, watermark uint64, shouldSave bool) {
+	updateWatermark := func(name string, maxDeliveredSeq uint64, shouldSave bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		delete(watermarks, name)
 		if shouldSave {
-			watermarks[name] = watermark
+			watermarks[name] = maxDeliveredSeq
 		}
 	}
 	nonQueueStreams := slices.DeleteFunc(slices.Collect(maps.Keys(watermarks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
@@ -236,23 +236,23 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 		updateWatermark(name, previousWatermarks[name], b.hasConsumerBelowWatermark(ctx, name, previousWatermarks[name]))
 	})
 	forEachParallel(b.queues.knownQueues(), func(q *queue) {
-		watermark, isKnown := b.queues.finalWatermark(ctx, q)
-		updateWatermark(q.stream.Name, watermark, isKnown)
+		maxDeliveredSeq, isKnown := b.queues.finalWatermark(ctx, q)
+		updateWatermark(q.stream.Name, maxDeliveredSeq, isKnown)
 	})
 	return watermarks
 }
 
 // hasConsumerBelowWatermark reports whether some consumer of the stream has pending messages and has not yet reached
-// the sequence watermark. It also returns true if the consumers cannot be listed.
-func (b *Bridge) hasConsumerBelowWatermark(ctx context.Context, streamName string, watermark uint64) (isAnyConsumerBehind bool) {
+// the sequence maxDeliveredSeq. It also returns true if the consumers cannot be listed.
+func (b *Bridge) hasConsumerBelowWatermark(ctx context.Context, streamName string, maxDeliveredSeq uint64) (isAnyConsumerBehind bool) {
 	err := b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
-		isAnyConsumerBehind = isAnyConsumerBehind || info.Delivered.Stream < watermark && info.NumPending > 0
+		isAnyConsumerBehind = isAnyConsumerBehind || info.Delivered.Stream < maxDeliveredSeq && info.NumPending > 0
 	})
 	return isAnyConsumerBehind || err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
 }
 
 // finalWatermark pauses the queue's consumer and returns the highest sequence that may have been delivered.
-func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, isKnown bool) {
+func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (maxDeliveredSeq uint64, isKnown bool) {
 	if !q.isReady.Load() || qm.isInMemory(ctx, q) {
 		return 0, false
 	}

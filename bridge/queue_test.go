@@ -34,20 +34,20 @@ func newFakeConsumer(prefetch int) *fakeConsumer {
 	return &fakeConsumer{prefetch: prefetch, receivedFrames: make(chan string, 10_000), lossErrors: make(chan error, 1)}
 }
 
-func (c *fakeConsumer) Credit(outstanding int) (messages, maxBytes int) {
+func (c *fakeConsumer) Credit(requestedMessageCount int) (maxMessages, maxBytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.prefetch - len(c.unacked) - outstanding, 1 << 20
+	return c.prefetch - len(c.unacked) - requestedMessageCount, 1 << 20
 }
 
-func (c *fakeConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
+func (c *fakeConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isClosed {
 		return false
 	}
 	c.unacked = append(c.unacked, d)
-	c.receivedFrames <- string(tail)
+	c.receivedFrames <- string(frameTail)
 	return true
 }
 
@@ -57,7 +57,9 @@ func (c *fakeConsumer) IsClosed() bool {
 	return c.isClosed
 }
 
-func (c *fakeConsumer) CheckAckTimeouts(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
+func (c *fakeConsumer) CheckAckTimeouts(time.Time) (stillHeld, expiredDeliveries []stream.Delivery) {
+	return nil, nil
+}
 
 func (c *fakeConsumer) Lost(err error) {
 	select {
@@ -82,12 +84,12 @@ func (c *fakeConsumer) close() {
 }
 
 // nextMessage waits for the next message and returns its headers and body.
-func (c *fakeConsumer) nextMessage(t testing.TB) (head, body string) {
+func (c *fakeConsumer) nextMessage(t testing.TB) (headerText, body string) {
 	t.Helper()
 	select {
-	case tail := <-c.receivedFrames:
-		head, body, _ = strings.Cut(tail, "\n\n")
-		return head, strings.TrimSuffix(body, "\x00\n")
+	case frameTail := <-c.receivedFrames:
+		headerText, body, _ = strings.Cut(frameTail, "\n\n")
+		return headerText, strings.TrimSuffix(body, "\x00\n")
 	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return "", ""
@@ -97,7 +99,7 @@ func (c *fakeConsumer) nextMessage(t testing.TB) (head, body string) {
 func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeout, bridge.QueueOptions{}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -148,14 +150,14 @@ func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 	}
 }
 
-// queuesOfSize returns a settings function that limits all queues to maxBytes.
-func queuesOfSize(maxBytes int64) func(string) bridge.QueueSettings {
+// queueSettingsWithMaxBytes returns a settings function that limits all queues to maxBytes.
+func queueSettingsWithMaxBytes(maxBytes int64) func(string) bridge.QueueSettings {
 	return func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxBytes: maxBytes} }
 }
 
 func TestBatchIsAllOrNothing(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(4_000) })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(4_000) })
 	sendBatch := func(n, size int) error {
 		var sends []bridge.Send
 		for range n {
@@ -200,9 +202,9 @@ func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 	node := newTestNode(t, nil)
 	stream := bridge.QueueStream("once")
 	for _, tt := range []struct {
-		id            string
-		wantDuplicate bool
-		wantStored    uint64 // including markers
+		id              string
+		wantDuplicate   bool
+		wantStoredCount uint64 // including markers
 	}{{"a", false, 3}, {"a", true, 3}, {"b", false, 6}, {"a", true, 6}} {
 		sends := []bridge.Send{node.newSend("/queue/once", "1", bridge.SendOptions{}), node.newSend("/queue/once", "2", bridge.SendOptions{})}
 		isDuplicate, c := false, make(chan error, 1)
@@ -210,15 +212,15 @@ func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 		if err := awaitResult(t, "StoreOnce", c); isDuplicate != tt.wantDuplicate || (err != nil) != tt.wantDuplicate {
 			t.Errorf("%s: duplicate is %t, want %t; %v", tt.id, isDuplicate, tt.wantDuplicate, err)
 		}
-		if got := node.streamMessageCount(stream); got != tt.wantStored {
-			t.Errorf("%s: %d messages stored, want %d", tt.id, got, tt.wantStored)
+		if got := node.streamMessageCount(stream); got != tt.wantStoredCount {
+			t.Errorf("%s: %d messages stored, want %d", tt.id, got, tt.wantStoredCount)
 		}
 	}
 }
 
 func TestQueueFull(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(2_000) })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(2_000) })
 	err := error(nil)
 	for i := 0; err == nil && i < 10; i++ {
 		err = node.send("/queue/full", strings.Repeat("x", 500))
@@ -298,8 +300,8 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
 	for n := range 20 {
-		if head, got := consumer.nextMessage(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
-			t.Errorf("message %d: got %q %q", n, head, got)
+		if headerText, got := consumer.nextMessage(t); got != fmt.Sprint(n) || strings.Contains(headerText, "redelivered") {
+			t.Errorf("message %d: got %q %q", n, headerText, got)
 		}
 	}
 	for _, want := range []string{"was deleted on NATS and is made anew", "stream.lost"} {
@@ -371,11 +373,11 @@ func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 	sub := node.subscribe("/queue/count", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for deliveryCount := 1; deliveryCount <= 3; deliveryCount++ {
-		head, _ := consumer.nextMessage(t)
-		if want := fmt.Sprintf("x-delivery-count:%d\n", deliveryCount); !strings.Contains(head, want) {
-			t.Errorf("delivery %d: %q lacks %q", deliveryCount, head, want)
+		headerText, _ := consumer.nextMessage(t)
+		if want := fmt.Sprintf("x-delivery-count:%d\n", deliveryCount); !strings.Contains(headerText, want) {
+			t.Errorf("delivery %d: %q lacks %q", deliveryCount, headerText, want)
 		}
-		if got, want := strings.Contains(head, "redelivered:true"), deliveryCount > 1; got != want {
+		if got, want := strings.Contains(headerText, "redelivered:true"), deliveryCount > 1; got != want {
 			t.Errorf("delivery %d: redelivered is %t, want %t", deliveryCount, got, want)
 		}
 		done := make(chan error, 1)

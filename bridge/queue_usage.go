@@ -18,20 +18,20 @@ const (
 	usageSubjectPrefix = "_natstomp.users."
 	// noticeSubjectPrefix is the prefix of the subjects on which nodes notify each other about queues.
 	noticeSubjectPrefix = "_natstomp.queue."
-	noticeUsed          = "used"     // the sending node had a subscription on the queue until now
-	noticeDeleting      = "deleting" // the sending node is about to delete the queue's stream
-	noticeDeleted       = "deleted"  // the sending node has finished or abandoned deleting the queue
-	// nodeHeader identifies the node that sent a notice.
-	nodeHeader = "Natstomp-Node"
+	noticeQueueUsed     = "used"     // the sending node had a subscription on the queue until now
+	noticeQueueDeleting = "deleting" // the sending node is about to delete the queue's stream
+	noticeQueueDeleted  = "deleted"  // the sending node has finished or abandoned deleting the queue
+	// senderNodeHeader identifies the node that sent a notice.
+	senderNodeHeader = "Natstomp-Node"
 	// Before a node deletes a queue, it asks whether other nodes use the queue. usageResponseTimeout is how long it
 	// waits for a response. shortUsageResponseTimeout applies instead if the queue is empty, and when the node asks a
 	// second time just before the deletion.
 	usageResponseTimeout, shortUsageResponseTimeout = 3 * time.Second, 500 * time.Millisecond
 )
 
-// usageTracker lets the nodes that share a NATS server find out which queues are in use and which are being deleted. It
-// relies on core NATS subscriptions only and stores no state in JetStream.
-type usageTracker struct {
+// queueUsageTracker lets the nodes that share a NATS server find out which queues are in use and which are being
+// deleted. It relies on core NATS subscriptions only and stores no state in JetStream.
+type queueUsageTracker struct {
 	b      *Bridge
 	nodeID string
 
@@ -44,8 +44,8 @@ type usageTracker struct {
 	deletionStartTimes map[string]time.Time          // guarded by mu; when another node began to delete a queue, by channel
 }
 
-func newUsageTracker(b *Bridge) *usageTracker {
-	return &usageTracker{
+func newQueueUsageTracker(b *Bridge) *queueUsageTracker {
+	return &queueUsageTracker{
 		b:                  b,
 		nodeID:             nats.NewInbox()[len(nats.InboxPrefix):],
 		usageRequests:      make(chan *nats.Msg, 256),
@@ -55,9 +55,9 @@ func newUsageTracker(b *Bridge) *usageTracker {
 }
 
 // start subscribes to the notices of other nodes.
-func (u *usageTracker) start() (err error) {
+func (u *queueUsageTracker) start() (err error) {
 	u.noticeSub, err = u.b.cfg.Broker.Control.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
-		if m.Header.Get(nodeHeader) != u.nodeID {
+		if m.Header.Get(senderNodeHeader) != u.nodeID {
 			u.handleNotice(strings.TrimPrefix(m.Subject, noticeSubjectPrefix), m.Data)
 		}
 		u.handledNoticeCount.Add(1)
@@ -65,28 +65,28 @@ func (u *usageTracker) start() (err error) {
 	return err
 }
 
-func (u *usageTracker) handleNotice(notice string, payload []byte) {
+func (u *queueUsageTracker) handleNotice(noticeKind string, payload []byte) {
 	channel := string(payload)
-	switch notice {
-	case noticeUsed:
-		u.b.queues.handleRemoteUse(channel)
-	case noticeDeleting:
+	switch noticeKind {
+	case noticeQueueUsed:
+		u.b.queues.handleUseByOtherNode(channel)
+	case noticeQueueDeleting:
 		u.mu.Lock()
 		u.deletionStartTimes[channel] = time.Now()
 		u.mu.Unlock()
-	case noticeDeleted:
+	case noticeQueueDeleted:
 		// Mark this node's queue object as deleted before removing the entry from deletionStartTimes. Removing the
 		// entry releases the goroutines that wait to recreate the queue, and they must not assume that the old stream
 		// still exists.
-		u.b.queues.handleRemoteDeletion(channel)
+		u.b.queues.handleDeletionByOtherNode(channel)
 		u.mu.Lock()
 		delete(u.deletionStartTimes, channel)
 		u.mu.Unlock()
 	}
 }
 
-// isDeleting reports whether another node is deleting the channel's queue.
-func (u *usageTracker) isDeleting(channel string) bool {
+// isOtherNodeDeleting reports whether another node is deleting the channel's queue.
+func (u *queueUsageTracker) isOtherNodeDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	startedAt, ok := u.deletionStartTimes[channel]
@@ -97,7 +97,7 @@ func (u *usageTracker) isDeleting(channel string) bool {
 
 // waitForNotices waits until this node has processed all pending notices from other nodes about used and deleted
 // queues. A notice is pending if the NATS server received it before the call.
-func (u *usageTracker) waitForNotices() error {
+func (u *queueUsageTracker) waitForNotices() error {
 	err := u.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
 	for err == nil {
 		// The error of Pending is ignored, because Delivered returns an error in the same cases.
@@ -112,7 +112,7 @@ func (u *usageTracker) waitForNotices() error {
 }
 
 // respondToUsageRequests replies to other nodes that ask whether a queue is in use, until the bridge stops.
-func (u *usageTracker) respondToUsageRequests() {
+func (u *queueUsageTracker) respondToUsageRequests() {
 	for {
 		select {
 		case m := <-u.usageRequests:
@@ -123,7 +123,7 @@ func (u *usageTracker) respondToUsageRequests() {
 	}
 }
 
-func (u *usageTracker) stop() {
+func (u *queueUsageTracker) stop() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, sub := range u.usageSubs {
@@ -137,7 +137,7 @@ func (u *usageTracker) stop() {
 // updateUsageSubscription maintains the NATS subscription that shows other nodes that this node uses the queue. It
 // subscribes if the queue has local subscribers, and unsubscribes if it has none. It reports whether this call created
 // the NATS subscription.
-func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err error) {
+func (u *queueUsageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err error) {
 	for {
 		u.mu.Lock()
 		isQueueUnused := q.stream.Window.IsUnused()
@@ -178,7 +178,7 @@ func (u *usageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err
 // its connection. In two cases, isInUse instead sends a request and requires a response within the timeout:
 //   - onlyIfEmpty is set, so the deletion cannot lose messages.
 //   - A wildcard subscriber matches the subjects of all queues, so the presence of a subscriber proves nothing.
-func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
+func (u *queueUsageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
 	if !onlyIfEmpty {
 		// No node subscribes to the subject that ends in "nobody", so any subscriber to it must be using a wildcard.
 		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + "nobody")
@@ -186,8 +186,8 @@ func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration
 			return true
 		}
 		if !hasWildcardSubscriber {
-			hasInterest, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + q.stream.Name)
-			return hasInterest || err != nil
+			hasSubscribers, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + q.stream.Name)
+			return hasSubscribers || err != nil
 		}
 	}
 	_, err := u.b.cfg.Broker.Control.Request(usageSubjectPrefix+q.stream.Name, nil, timeout)
@@ -195,13 +195,13 @@ func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration
 }
 
 // publishNotice sends a notice about a channel's queue to the other nodes.
-func (u *usageTracker) publishNotice(notice, channel string) error {
-	return u.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + notice, Header: nats.Header{nodeHeader: {u.nodeID}}, Data: []byte(channel)})
+func (u *queueUsageTracker) publishNotice(noticeKind, channel string) error {
+	return u.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + noticeKind, Header: nats.Header{senderNodeHeader: {u.nodeID}}, Data: []byte(channel)})
 }
 
 // publishNoticeAndFlush sends a notice and waits until the server has received it.
-func (u *usageTracker) publishNoticeAndFlush(notice, channel string) error {
-	if err := u.publishNotice(notice, channel); err != nil {
+func (u *queueUsageTracker) publishNoticeAndFlush(noticeKind, channel string) error {
+	if err := u.publishNotice(noticeKind, channel); err != nil {
 		return err
 	}
 	return u.b.Streams.FlushControl()

@@ -10,13 +10,13 @@ import (
 )
 
 // expectDeliveryCount checks the x-delivery-count and redelivered headers of a MESSAGE.
-func expectDeliveryCount(t *testing.T, head, want string, wantRedelivered bool) {
+func expectDeliveryCount(t *testing.T, headerText, want string, wantRedelivered bool) {
 	t.Helper()
-	if !strings.Contains(head, "x-delivery-count:"+want+"\n") {
-		t.Errorf("%q lacks x-delivery-count:%s", head, want)
+	if !strings.Contains(headerText, "x-delivery-count:"+want+"\n") {
+		t.Errorf("%q lacks x-delivery-count:%s", headerText, want)
 	}
-	if got := strings.Contains(head, "redelivered:true"); got != wantRedelivered {
-		t.Errorf("redelivered is %t, want %t, in %q", got, wantRedelivered, head)
+	if got := strings.Contains(headerText, "redelivered:true"); got != wantRedelivered {
+		t.Errorf("redelivered is %t, want %t, in %q", got, wantRedelivered, headerText)
 	}
 }
 
@@ -26,9 +26,9 @@ func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
 	node.t.Helper()
 	consumer := newFakeConsumer(10)
 	consumer.close()
-	pullsBefore := node.Stats().Pulls
+	pullCountBefore := node.Stats().Pulls
 	sub := node.subscribe(queue, consumer)
-	node.waitForPullsSent(pullsBefore + 1)
+	node.waitForPullsSent(pullCountBefore + 1)
 	return func() { sub.Stop(consumer.takeUnacked) }
 }
 
@@ -56,7 +56,7 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	t.Parallel()
 	const queue = "/queue/counted"
 	srv := startNATS(t)
-	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	// Register the queue on one node after the other, so that nodeA creates it and nodeB finds it.
 	for _, node := range []*testNode{nodeA, nodeB} {
 		if err := node.EnsureQueue(node.route(queue, router.Send), false); err != nil {
@@ -71,8 +71,8 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	stop()
 	consumer := newFakeConsumer(1)
 	sub := nodeB.subscribe(queue, consumer)
-	head, _ := consumer.nextMessage(t)
-	expectDeliveryCount(t, head, "2", true)
+	headerText, _ := consumer.nextMessage(t)
+	expectDeliveryCount(t, headerText, "2", true)
 	consumer.close()
 	sub.Stop(consumer.takeUnacked)
 }

@@ -21,22 +21,22 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-const redoStream = "natstomp_redo"
+const redoStreamName = "natstomp_redo"
 
-// commitAndLeaveRecord commits the transaction but leaves its redo record in place, as if the node had crashed
+// commitAndKeepRedoRecord commits the transaction but leaves its redo record in place, as if the node had crashed
 // afterwards.
-func (node *testNode) commitAndLeaveRecord(tx redo.Transaction) {
+func (node *testNode) commitAndKeepRedoRecord(tx redo.Transaction) {
 	node.t.Helper()
 	tx.HeldSince = time.Now()
-	if err := node.newRedo(&logBuffer{}).Commit(tx); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
 		node.t.Fatal(err)
 	}
 }
 
-// restartRedo starts a new redo.Log, which applies the remaining redo records as it does at startup.
-func (node *testNode) restartRedo() *redo.Log {
+// restartRedoLog starts a new redo.Log, which applies the remaining redo records as it does at startup.
+func (node *testNode) restartRedoLog() *redo.Log {
 	node.t.Helper()
-	r := node.newRedo(&logBuffer{})
+	r := node.newRedoLog(&logBuffer{})
 	if err := r.Start(node.t.Context()); err != nil {
 		node.t.Fatal(err)
 	}
@@ -85,11 +85,11 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
-			return node.newRedo(&logBuffer{}).Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, HeldSince: time.Now()})
+			return node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, HeldSince: time.Now()})
 		},
 		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
-			node.newRedo(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
+			node.newRedoLog(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
 			return awaitResult(node.t, "MoveToDLQ", done)
 		},
 	} {
@@ -107,9 +107,9 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 				t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 			}
 			poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
-			node.restartRedo()
-			if outputCount, deadLetterCount := node.queueLength("out"), node.queueLength("dlq.in"); outputCount != 1 || deadLetterCount != 0 {
-				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", outputCount, deadLetterCount)
+			node.restartRedoLog()
+			if outQueueLength, deadLetterCount := node.queueLength("out"), node.queueLength("dlq.in"); outQueueLength != 1 || deadLetterCount != 0 {
+				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", outQueueLength, deadLetterCount)
 			}
 		})
 	}
@@ -136,7 +136,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	if !consumer.unacked[0].Redelivered {
 		t.Fatalf("got %+v, want it redelivered", consumer.unacked[0])
 	}
-	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked()})
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked()})
 }
 
 // TestExpiredInputIsAccepted checks that a transaction can ack a redelivered message that was removed from the queue
@@ -145,7 +145,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/in", "job")
-	r, c := node.restartRedo(), newFakeConsumer(1)
+	r, c := node.restartRedoLog(), newFakeConsumer(1)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
 	c.expectBodies(t, "job")
 	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
@@ -173,14 +173,14 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	node.mustSend("/topic-store/in", bodies...)
 	c.expectBodies(t, bodies...)
 	unacked := c.takeUnacked()
-	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked[70:80]})
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked[70:80]})
 	node.ackAllAndStop(sub, c)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	if _, err := node.js.ResetConsumerToSequence(ctx, "STORE", node.storeConsumerNames()[0], 1); err != nil {
 		t.Fatal(err)
 	}
-	node.restartRedo()
+	node.restartRedoLog()
 	c = newFakeConsumer(100)
 	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/in", id, nil, c), c)
 	c.expectBodies(t, append(bodies[:70:70], bodies[80:]...)...)
@@ -199,7 +199,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	acksOfSecondMessage := c.takeUnacked()[1:]
-	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage})
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage})
 	node.ackAllAndStop(sub, c)
 	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
@@ -212,7 +212,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 		t.Fatal(err, resetErr)
 	}
 	acksOfSecondMessage[0].Redelivered = true
-	r := node.restartRedo()
+	r := node.restartRedoLog()
 	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 	}
@@ -238,19 +238,19 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
-	r := node.newRedo(&logBuffer{})
+	r := node.newRedoLog(&logBuffer{})
 	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
 	// Simulate a disk error by adding a block file that is a symlink to the null device. Calling fsync on that file
 	// fails.
-	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
+	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStreamName, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
 	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
 	// Commit must fail with ErrStore. If it has written a redo record, the error must also wrap ErrInDoubt. Commit
 	// writes no record if the background disk sync has already failed.
-	if wasRecordWritten := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || wasRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
+	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStore) || wasRedoRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
 	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || node.queueLength("in") != 1 {
@@ -267,10 +267,10 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
-	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/brief")})
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/brief")})
 	streamName := bridge.QueueStream("brief")
 	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(streamName), uint64(0) })
-	node.restartRedo()
+	node.restartRedoLog()
 	if info, err := node.Streams.StreamInfo(t.Context(), streamName); err != nil || info.State.LastSeq != 2 {
 		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
 	}
@@ -286,9 +286,9 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 		return redo.Transaction{IDs: []string{id}, IDRetention: time.Hour, Sends: node.newSingleSend("/queue/out")}
 	}
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
-		node.commitAndLeaveRecord(transactionWithID(id))
+		node.commitAndKeepRedoRecord(transactionWithID(id))
 	}
-	info, err := node.Streams.StreamInfo(t.Context(), redoStream)
+	info, err := node.Streams.StreamInfo(t.Context(), redoStreamName)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -296,7 +296,7 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	if _, err := node.js.UpdateStream(t.Context(), info.Config); err != nil {
 		t.Fatal(err)
 	}
-	r := node.restartRedo()
+	r := node.restartRedoLog()
 	if err := r.Commit(transactionWithID("more")); !errors.Is(err, redo.ErrTooManyIDs) {
 		t.Errorf("a transaction with an id: got %v, want %v", err, redo.ErrTooManyIDs)
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// newRedo returns a redo.Log that is not started, so it never removes records by itself.
-func (node *testNode) newRedo(log *logBuffer) *redo.Log {
+// newRedoLog returns a redo.Log that is not started, so it never removes records by itself.
+func (node *testNode) newRedoLog(log *logBuffer) *redo.Log {
 	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
 	return r
@@ -52,10 +52,10 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startNATS(t)
-	node := newNodeOn(t, srv, nil)
+	node := newNodeOnServer(t, srv, nil)
 	node.mustSend("/queue/dlq/x", "1")
 	node.broker = inProcessBroker(t, slowPullConn{provider: srv})
-	if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 1 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 1 {
 		t.Errorf("got %+v, %v, want 1 moved", result, err)
 	}
 }
@@ -79,7 +79,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetterCount {
+			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetterCount {
 				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetterCount)
 			}
 		})
@@ -104,7 +104,7 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
 		t.Fatal(err)
 	}
-	if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 3 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 3 {
 		t.Errorf("got %+v, %v, want 3 moved", result, err)
 	}
 }
@@ -116,20 +116,20 @@ func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
 	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
-	if err := node.newRedo(&logBuffer{}).Commit(redo.Transaction{IDs: []string{"mine"}, IDRetention: time.Hour, Sends: sends}); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{IDs: []string{"mine"}, IDRetention: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
-	redoJSStream, err := node.js.Stream(t.Context(), "natstomp_redo")
+	redoLogStream, err := node.js.Stream(t.Context(), "natstomp_redo")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := redoJSStream.Purge(t.Context(), jetstream.WithPurgeSubject("_natstomp.redo.>")); err != nil {
+	if err := redoLogStream.Purge(t.Context(), jetstream.WithPurgeSubject("_natstomp.redo.>")); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.newRedo(&logBuffer{}).Start(t.Context()); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	info, err := redoJSStream.Info(t.Context(), jetstream.WithSubjectFilter(">"))
+	info, err := redoLogStream.Info(t.Context(), jetstream.WithSubjectFilter(">"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)
-	node.newRedo(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
+	node.newRedoLog(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
 	if err := awaitResult(t, "MoveToDLQ", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// expectEnd checks that the next MESSAGE has the header browser:end and that the subscription stops.
-func (r *fakeReader) expectEnd(t *testing.T, s *stream.OrderedReader) {
+// expectEndOfReplay checks that the next MESSAGE has the header browser:end and that the subscription stops.
+func (r *fakeReader) expectEndOfReplay(t *testing.T, s *stream.OrderedReader) {
 	t.Helper()
-	if head, body := r.nextMessage(t); !strings.HasPrefix(head, "destination:shown\nbrowser:end\n") || body != "" {
-		t.Errorf("the end: got %q, %q", head, body)
+	if headerText, body := r.nextMessage(t); !strings.HasPrefix(headerText, "destination:shown\nbrowser:end\n") || body != "" {
+		t.Errorf("the end: got %q, %q", headerText, body)
 	}
 	<-s.Halted()
 	r.expectNoMore(t)
@@ -51,7 +51,7 @@ func TestReplayEnds(t *testing.T) {
 		reader.addCredit(1_000)
 		sub.Wake()
 		reader.expectBodies(t, tt.want...)
-		reader.expectEnd(t, sub)
+		reader.expectEndOfReplay(t, sub)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	}
 	reader.addCredit(10)
 	sub.Wake()
-	reader.expectEnd(t, sub)
+	reader.expectEndOfReplay(t, sub)
 }
 
 // TestBrowseRange checks browsing with a start sequence and a limit.
@@ -83,9 +83,9 @@ func TestBrowseRange(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/part", numberedBodies(1, 201)...)
 	for _, tt := range []struct {
-		firstSequence                  uint64
-		limit                          int
-		wantFirstNumber, wantEndNumber int
+		firstSequence                          uint64
+		limit                                  int
+		wantFirstBodyNumber, wantEndBodyNumber int
 	}{
 		{0, 100, 1, 101}, {150, 0, 150, 201}, {64, 65, 64, 129}, {200, 10, 200, 201}, {201, 10, 0, 0},
 	} {
@@ -94,13 +94,13 @@ func TestBrowseRange(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := tt.wantFirstNumber; i < tt.wantEndNumber; i++ {
-			if tail := browser.nextFrame(t); !strings.HasSuffix(tail, fmt.Sprintf("\n\n%d\x00\n", i)) {
-				t.Errorf("from %d: got %q, want %d", tt.firstSequence, tail, i)
+		for i := tt.wantFirstBodyNumber; i < tt.wantEndBodyNumber; i++ {
+			if frameTail := browser.nextFrame(t); !strings.HasSuffix(frameTail, fmt.Sprintf("\n\n%d\x00\n", i)) {
+				t.Errorf("from %d: got %q, want %d", tt.firstSequence, frameTail, i)
 			}
 		}
-		if tail := browser.nextFrame(t); !strings.Contains(tail, "\nbrowser:end\n") {
-			t.Errorf("from %d at most %d: got %q, want the end", tt.firstSequence, tt.limit, tail)
+		if frameTail := browser.nextFrame(t); !strings.Contains(frameTail, "\nbrowser:end\n") {
+			t.Errorf("from %d at most %d: got %q, want the end", tt.firstSequence, tt.limit, frameTail)
 		}
 		reader.Stop(nil)
 	}

@@ -25,29 +25,29 @@ type fakeReader struct {
 	receivedFrames chan string
 	lossErrors     chan error
 
-	mu       sync.Mutex
-	credit   int // number of further messages that it accepts
-	isClosed bool
+	mu            sync.Mutex
+	messageCredit int // number of further messages that it accepts
+	isClosed      bool
 }
 
 func newFakeReader(credit int) *fakeReader {
-	return &fakeReader{receivedFrames: make(chan string, 100_000), lossErrors: make(chan error, 1), credit: credit}
+	return &fakeReader{receivedFrames: make(chan string, 100_000), lossErrors: make(chan error, 1), messageCredit: credit}
 }
 
-func (r *fakeReader) Credit(outstanding int) (messages, maxBytes int) {
+func (r *fakeReader) Credit(requestedMessageCount int) (maxMessages, maxBytes int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.credit - outstanding, 1 << 20
+	return r.messageCredit - requestedMessageCount, 1 << 20
 }
 
-func (r *fakeReader) DeliverStored(tail []byte) bool {
+func (r *fakeReader) DeliverStored(frameTail []byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.isClosed {
 		return false
 	}
-	r.credit--
-	r.receivedFrames <- string(tail)
+	r.messageCredit--
+	r.receivedFrames <- string(frameTail)
 	return true
 }
 
@@ -55,16 +55,16 @@ func (r *fakeReader) Lost(err error) { r.lossErrors <- err }
 
 func (r *fakeReader) addCredit(messages int) {
 	r.mu.Lock()
-	r.credit += messages
+	r.messageCredit += messages
 	r.mu.Unlock()
 }
 
-func (r *fakeReader) nextMessage(t *testing.T) (head, body string) {
+func (r *fakeReader) nextMessage(t *testing.T) (headerText, body string) {
 	t.Helper()
 	select {
-	case tail := <-r.receivedFrames:
-		head, body, _ = strings.Cut(tail, "\n\n")
-		return head, strings.TrimSuffix(body, "\x00\n")
+	case frameTail := <-r.receivedFrames:
+		headerText, body, _ = strings.Cut(frameTail, "\n\n")
+		return headerText, strings.TrimSuffix(body, "\x00\n")
 	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return "", ""
@@ -88,19 +88,19 @@ func (r *fakeReader) expectNoMore(t *testing.T) {
 	}
 }
 
-func (node *testNode) replay(destination string, start stream.Start, r stream.OrderedReceiver) *stream.OrderedReader {
+func (node *testNode) replay(destination string, startPosition stream.Start, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
-	return node.replayUntil(destination, start, stream.End{}, r)
+	return node.replayUntil(destination, startPosition, stream.End{}, r)
 }
 
-func (node *testNode) replayUntil(destination string, start stream.Start, end stream.End, r stream.OrderedReceiver) *stream.OrderedReader {
+func (node *testNode) replayUntil(destination string, startPosition stream.Start, endPosition stream.End, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	route := node.route(destination, router.Subscribe)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12}
 	if !route.Wildcard {
 		deliveryOpts.Destination = destination
 	}
-	sub, err := node.SubscribeOrdered(route, nil, start, end, deliveryOpts, r)
+	sub, err := node.SubscribeOrdered(route, nil, startPosition, endPosition, deliveryOpts, r)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -135,12 +135,12 @@ func (node *testNode) storeConsumerNames() []string {
 		node.t.Fatal(err)
 	}
 	var names []string
-	list := st.ConsumerNames(node.t.Context())
-	for name := range list.Name() {
+	lister := st.ConsumerNames(node.t.Context())
+	for name := range lister.Name() {
 		names = append(names, name)
 	}
-	if list.Err() != nil {
-		node.t.Fatal(list.Err())
+	if lister.Err() != nil {
+		node.t.Fatal(lister.Err())
 	}
 	return names
 }
@@ -158,9 +158,9 @@ func (node *testNode) deleteOrderedConsumers() {
 	}
 }
 
-// waitForStorePull waits until the only consumer of the STORE stream has an open pull. A pull that arrives while its
-// consumer is being deleted would get no response.
-func (node *testNode) waitForStorePull() {
+// waitForPullOnStoreStream waits until the only consumer of the STORE stream has an open pull. A pull that arrives
+// while its consumer is being deleted would get no response.
+func (node *testNode) waitForPullOnStoreStream() {
 	node.t.Helper()
 	poll.True(node.t, "the pull", func() bool {
 		names := node.storeConsumerNames()
@@ -215,8 +215,8 @@ func TestStoreDropsOldest(t *testing.T) {
 func TestStoreSettingsAreUpdatedAtStartup(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	newNodeOn(t, srv, nil).mustSend("/topic-store/a", "x")
-	node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.MaxAge = time.Hour })
+	newNodeOnServer(t, srv, nil).mustSend("/topic-store/a", "x")
+	node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Store.MaxAge = time.Hour })
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
 		t.Fatal(err)
@@ -229,14 +229,14 @@ func TestStoreSettingsAreUpdatedAtStartup(t *testing.T) {
 func TestForeignStoreIsNotModified(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	node := newNodeOn(t, srv, nil)
+	node := newNodeOnServer(t, srv, nil)
 	if _, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"goods.>"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.send("/topic-store/a", "x"); !errors.Is(err, bridge.ErrForeignStore) {
 		t.Errorf("got %v, want %v", err, bridge.ErrForeignStore)
 	}
-	newNodeOn(t, srv, nil).mustSend("/queue/fine", "x") // The foreign stream does not prevent a start.
+	newNodeOnServer(t, srv, nil).mustSend("/queue/fine", "x") // The foreign stream does not prevent a start.
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil || !slices.Equal(st.CachedInfo().Config.Subjects, []string{"goods.>"}) {
 		t.Errorf("the stream was changed: %+v, %v", st.CachedInfo().Config, err)
@@ -290,7 +290,7 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 		reader := newFakeReader(10)
 		sub := node.replay("/topic-store/a", stream.Start{}, reader)
 		if i%2 == 1 {
-			node.waitForStorePull()
+			node.waitForPullOnStoreStream()
 			node.deleteOrderedConsumers()
 		}
 		if _, err := node.js.Publish(t.Context(), "stomp.store.a", fmt.Append(nil, i)); err != nil {
@@ -314,15 +314,15 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 	for tensBeforeLoss := range 4 {
 		reader := newFakeReader(10 * tensBeforeLoss)
 		sub := node.replay("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, reader)
-		roundsByChannel := map[string]string{}
-		receive := func(n int) {
+		bodySuffixesByChannel := map[string]string{}
+		receiveMessages := func(n int) {
 			for range n {
 				_, body := reader.nextMessage(t)
-				channel, round, _ := strings.Cut(body, "-")
-				roundsByChannel[channel] += " " + round
+				channel, bodySuffix, _ := strings.Cut(body, "-")
+				bodySuffixesByChannel[channel] += " " + bodySuffix
 			}
 		}
-		receive(10 * tensBeforeLoss)
+		receiveMessages(10 * tensBeforeLoss)
 		// Send new messages to the first and the last channel. At this point the replay has not yet delivered the last
 		// channel's older message.
 		for _, suffix := range []string{"a", "b"} {
@@ -332,11 +332,11 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 		node.deleteOrderedConsumers()
 		reader.addCredit(1_000)
 		sub.Wake()
-		for !strings.HasSuffix(roundsByChannel["39"], "b") || len(roundsByChannel) < channelCount {
-			receive(1)
+		for !strings.HasSuffix(bodySuffixesByChannel["39"], "b") || len(bodySuffixesByChannel) < channelCount {
+			receiveMessages(1)
 		}
 		for c := range channelCount {
-			got := roundsByChannel[fmt.Sprint(c)]
+			got := bodySuffixesByChannel[fmt.Sprint(c)]
 			want := " 2"
 			if c == 0 || c == 39 {
 				want = " a b"
@@ -365,7 +365,7 @@ func TestDeletedStoreIsRecreated(t *testing.T) {
 	reader := newFakeReader(10)
 	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, "w", "x")
-	node.waitForStorePull()
+	node.waitForPullOnStoreStream()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}

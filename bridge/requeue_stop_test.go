@@ -26,7 +26,7 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	acceptingConsumer := newFakeConsumer(prefetch)
 	acceptingSub := node.subscribe("/queue/shared", acceptingConsumer)
 	rejectingReceiver := rejectingConsumer{newFakeConsumer(prefetch)}
-	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, prefetch, defaultAckTimeout, bridge.QueueOptions{}, rejectingReceiver)
+	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, rejectingReceiver)
 	if err != nil {
 		t.Fatal(err)
 	}

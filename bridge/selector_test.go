@@ -43,8 +43,9 @@ func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool {
 	return true
 }
 
-// subscribeMany subscribes the given number of receivers to a topic, and assigns the selectors round-robin.
-func (node *testNode) subscribeMany(destination string, count int, selectors ...string) []*countingReceiver {
+// subscribeCountingReceivers subscribes the given number of receivers to a topic, and assigns the selectors
+// round-robin.
+func (node *testNode) subscribeCountingReceivers(destination string, count int, selectors ...string) []*countingReceiver {
 	node.t.Helper()
 	subscribeResults := make(chan error, count)
 	var receivers []*countingReceiver
@@ -71,7 +72,7 @@ func (node *testNode) subscribeMany(destination string, count int, selectors ...
 func TestSelectorIsEvaluatedOnce(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	receivers := node.subscribeMany("/topic/once", 60, "n > 1", "n > 2")
+	receivers := node.subscribeCountingReceivers("/topic/once", 60, "n > 1", "n > 2")
 	m := &nats.Msg{Subject: "once", Header: nats.Header{"n": {"2"}}}
 	for _, receiver := range receivers {
 		// The first delivery removes the header, so a second evaluation of the selector would reject the message.
@@ -97,7 +98,7 @@ func BenchmarkSelectors(b *testing.B) {
 	}{{"none", nil}, {"one", selectors[:1]}, {"ten", selectors}} {
 		b.Run(tt.name, func(b *testing.B) {
 			node := newTestNode(b, nil)
-			node.subscribeMany("/topic/bench", 1000, tt.selectors...)
+			node.subscribeCountingReceivers("/topic/bench", 1000, tt.selectors...)
 			m := &nats.Msg{Subject: "bench", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}, Data: make([]byte, 256)}
 			b.ReportAllocs()
 			for b.Loop() {
@@ -112,7 +113,7 @@ func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeout, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.
@@ -133,7 +134,7 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 	t.Parallel()
 	const matchingCount = 50
 	srv := startNATS(t)
-	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
+	nodes := []*testNode{newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)}
 	var consumers []*fakeConsumer
 	for _, node := range nodes {
 		consumer := newFakeConsumer(matchingCount)
@@ -157,16 +158,16 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 	var got []string
 	for len(got) < matchingCount {
 		select {
-		case tail := <-consumers[0].receivedFrames:
-			got = append(got, tail)
-		case tail := <-consumers[1].receivedFrames:
-			got = append(got, tail)
+		case frameTail := <-consumers[0].receivedFrames:
+			got = append(got, frameTail)
+		case frameTail := <-consumers[1].receivedFrames:
+			got = append(got, frameTail)
 		case <-time.After(poll.Timeout):
 			t.Fatalf("got %d messages, want %d", len(got), matchingCount)
 		}
 	}
 	slices.Sort(got)
-	if len(slices.Compact(got)) != matchingCount || slices.ContainsFunc(got, func(tail string) bool { return !strings.Contains(tail, "\nn:1\n") }) {
+	if len(slices.Compact(got)) != matchingCount || slices.ContainsFunc(got, func(frameTail string) bool { return !strings.Contains(frameTail, "\nn:1\n") }) {
 		t.Errorf("got %q, want each message with n:1 once", got)
 	}
 	for i, c := range consumers {

@@ -183,23 +183,23 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 	}
 }
 
-// SendOnce is like SendBatch, but stores the batch only once per id. It stores an extra message, the marker, which
-// records the id and expires after markerTTL. While the marker exists, another call with the same id stores no
-// messages, and done receives stream.ErrDuplicate.
+// SendOnce is like SendBatch, but stores the batch only once per batchID. It stores an extra message, the marker, which
+// records the batchID and expires after dedupMarkerTTL. While the marker exists, another call with the same batchID
+// stores no messages, and done receives stream.ErrDuplicate.
 //
 // Delays and TTLs count from sentAt. SendOnce returns the stream that holds the marker, or nil if no marker is
 // published.
-func (b *Bridge) SendOnce(id string, markerTTL time.Duration, sends []Send, sentAt time.Time, done func(error)) *stream.Stream {
+func (b *Bridge) SendOnce(batchID string, dedupMarkerTTL time.Duration, sends []Send, sentAt time.Time, done func(error)) *stream.Stream {
 	st, msgs, size := b.prepareBatch(sends, 1, sentAt, done)
 	if st != nil {
-		st.PublishOnce([]string{id}, markerTTL, size, done, msgs...)
+		st.PublishOnce([]string{batchID}, dedupMarkerTTL, size, done, msgs...)
 	}
 	return st
 }
 
-// filterBatch returns the messages of a batch that should be stored. It omits expired messages, and messages whose
-// DedupID occurred earlier in the batch. It returns an error if a message has an invalid delay.
-func (b *Bridge) filterBatch(sends []Send, now time.Time) (sendsToStore []Send, err error) {
+// dropExpiredAndDuplicates returns the messages of a batch that should be stored. It omits expired messages, and
+// messages whose DedupID occurred earlier in the batch. It returns an error if a message has an invalid delay.
+func (b *Bridge) dropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToStore []Send, err error) {
 	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
 	for _, s := range sends {
@@ -229,7 +229,7 @@ func (b *Bridge) filterBatch(sends []Send, now time.Time) (sendsToStore []Send, 
 // It counts these messages, plus extraMessageCount, against the stream's limit on unconfirmed messages. If it fails, or
 // if no message needs to be stored, it calls done and returns a nil stream.
 func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
-	sends, err := b.filterBatch(sends, now)
+	sends, err := b.dropExpiredAndDuplicates(sends, now)
 	size := 0
 	for i := range sends {
 		size += sends[i].Size()
@@ -249,7 +249,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 	msgs := make([]*nats.Msg, len(sends))
 	for i := range sends {
 		if i > 0 {
-			if _, subject, err = b.streamAndSubject(sends[i].Route); err != nil {
+			if _, subject, err = b.resolveStreamAndSubject(sends[i].Route); err != nil {
 				st.Window.Release(len(sends)+extraMessageCount, size)
 				done(err)
 				return nil, nil, 0
@@ -265,7 +265,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 // during the wait, it starts again with the recreated stream.
 func (b *Bridge) reservePublishCapacity(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
 	for {
-		st, subject, err := b.streamAndSubject(route)
+		st, subject, err := b.resolveStreamAndSubject(route)
 		if err != nil || st.Window.Acquire(messageCount, size) {
 			return st, subject, err
 		}
@@ -288,7 +288,7 @@ func (b *Bridge) CheckDelay(s *Send) error {
 
 // MaxAge returns how long the route's stream retains a message, or 0 for forever. It creates the stream if necessary.
 func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration, error) {
-	st, _, err := b.streamAndSubject(route)
+	st, _, err := b.resolveStreamAndSubject(route)
 	if err != nil {
 		return 0, err
 	}
@@ -299,20 +299,20 @@ func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration,
 	return info.Config.MaxAge, nil
 }
 
-// streamAndSubject returns the stream and subject in which a SEND to the route is stored. It creates the stream if
-// necessary.
-func (b *Bridge) streamAndSubject(route router.Route) (st *stream.Stream, subject string, err error) {
+// resolveStreamAndSubject returns the stream and subject in which a SEND to the route is stored. It creates the stream
+// if necessary.
+func (b *Bridge) resolveStreamAndSubject(route router.Route) (st *stream.Stream, subject string, err error) {
 	switch {
 	case route.Pattern == router.Events:
 		st, err = b.storedTopics.streamForSubject(route.Subject)
 		return st, route.Subject, err
 	case route.Binding != nil:
-		return b.bindings.streamAndSubject(route)
+		return b.bindings.resolveStreamAndSubject(route)
 	case route.Pattern == router.Store:
 		st, err = b.storeStream.open()
 		return st, route.Subject, err
 	}
-	q, err := b.queues.getOrCreate(route, true)
+	q, err := b.queues.getOrCreateQueue(route, true)
 	if err != nil {
 		return nil, "", err
 	}

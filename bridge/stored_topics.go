@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// topicsStream stores the topics that are configured for replay. durablesStream stores other topics while they have
-	// durable subscriptions.
-	topicsStream, durablesStream = "TOPICS", "DURABLE_TOPICS"
-	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of topicsStream or
-	// durablesStream.
+	// topicsStreamName names the stream that stores the topics that are configured for replay. durableTopicsStreamName
+	// names the stream that stores other topics while they have durable subscriptions.
+	topicsStreamName, durableTopicsStreamName = "TOPICS", "DURABLE_TOPICS"
+	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of the TOPICS or
+	// DURABLE_TOPICS stream.
 	topicsChangedSubject = "_natstomp.stored_topics"
-	// repeatHeader marks a topic message that is published a second time because the stream may not have stored the
-	// first copy. Non-durable subscribers have already received the first copy, so they skip a message with this
+	// republishedHeader marks a topic message that is published a second time because the stream may not have stored
+	// the first copy. Non-durable subscribers have already received the first copy, so they skip a message with this
 	// header.
-	repeatHeader = "Nats-Stomp-Repeat"
+	republishedHeader = "Nats-Stomp-Repeat"
 )
 
 var (
@@ -46,39 +46,40 @@ var (
 // topics' ordinary subjects, so they also store the messages of native publishers. Non-durable subscriptions work as on
 // any other topic.
 type storedTopics struct {
-	b                     *Bridge
-	configuredStream      topicStream // stores the topics listed in the configuration
-	durableStream         topicStream // stores any other topic while it has durable subscriptions
-	index                 atomic.Pointer[subjectIndex]
-	configuredSubjects    atomic.Pointer[[]string] // the configured topics, except those that another stream stores
-	reloadSemaphore       chan struct{}            // capacity 1; serializes reloadIndex
-	changeSub             *nats.Subscription
-	lastDurableStreamInfo atomic.Pointer[jetstream.StreamInfo] // durableStream's state when watchDrops last polled it
+	b                      *Bridge
+	configuredTopicsStream topicStream // stores the topics listed in the configuration
+	durableTopicsStream    topicStream // stores any other topic while it has durable subscriptions
+	subjectIndex           atomic.Pointer[subjectIndex]
+	configuredSubjects     atomic.Pointer[[]string] // the configured topics, except those that another stream stores
+	indexReloadSemaphore   chan struct{}            // capacity 1; serializes reloadSubjectIndex
+	topicsChangedSub       *nats.Subscription
+	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDroppedMessages last polled it
 
-	// refreshPending is true while a call of refreshIndex is scheduled, and prunePending while a call of pruneSubjects
-	// is scheduled. The flags prevent duplicate calls.
-	refreshPending, prunePending atomic.Bool
+	// isIndexRefreshPending is true while a call of refreshSubjectIndex is scheduled, and isSubjectPrunePending while a
+	// call of pruneSubjects is scheduled. The flags prevent duplicate calls.
+	isIndexRefreshPending, isSubjectPrunePending atomic.Bool
 }
 
 func newStoredTopics(b *Bridge) *storedTopics {
 	return &storedTopics{
 		b: b,
-		configuredStream: topicStream{
-			b: b, name: topicsStream, description: "natstomp destinations.stored_topics",
-			baseSubject: "_natstomp.topics", retention: jetstream.LimitsPolicy, hasDynamicSubjects: true,
+		configuredTopicsStream: topicStream{
+			b: b, name: topicsStreamName, description: "natstomp destinations.stored_topics",
+			permanentSubject: "_natstomp.topics", retention: jetstream.LimitsPolicy, hasDynamicSubjects: true,
 		},
-		durableStream: topicStream{
-			b: b, name: durablesStream, description: "natstomp durable subscriptions of topics",
-			baseSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
+		durableTopicsStream: topicStream{
+			b: b, name: durableTopicsStreamName, description: "natstomp durable subscriptions of topics",
+			permanentSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
 		},
-		reloadSemaphore: make(chan struct{}, 1),
+		indexReloadSemaphore: make(chan struct{}, 1),
 	}
 }
 
-// subjectIndex maps stored subjects to their streams. An index must not be modified once it is in storedTopics.index.
+// subjectIndex maps stored subjects to their streams. An index must not be modified once it is in
+// storedTopics.subjectIndex.
 type subjectIndex struct {
 	streamsByLiteralSubject map[string]*topicStream
-	wildcards               []wildcardSubject
+	wildcardSubjects        []wildcardSubject
 	hasMissingSubjects      bool // true if a configured topic is missing from the TOPICS stream's subjects
 }
 
@@ -89,7 +90,7 @@ type wildcardSubject struct {
 
 func (s *subjectIndex) add(subject string, storingStream *topicStream) {
 	if strings.ContainsAny(subject, "*>") {
-		s.wildcards = append(s.wildcards, wildcardSubject{subject, storingStream})
+		s.wildcardSubjects = append(s.wildcardSubjects, wildcardSubject{subject, storingStream})
 	} else {
 		s.streamsByLiteralSubject[subject] = storingStream
 	}
@@ -104,9 +105,9 @@ func (s *subjectIndex) findStream(subject string) *topicStream {
 	if storingStream := s.streamsByLiteralSubject[subject]; storingStream != nil {
 		return storingStream
 	}
-	for i := range s.wildcards {
-		if router.Covers(s.wildcards[i].pattern, subject) {
-			return s.wildcards[i].stream
+	for i := range s.wildcardSubjects {
+		if router.Covers(s.wildcardSubjects[i].pattern, subject) {
+			return s.wildcardSubjects[i].stream
 		}
 	}
 	return nil
@@ -118,35 +119,35 @@ func (b *Bridge) IsStored(route router.Route) bool {
 	case router.Queues, router.Store:
 		return true
 	case router.Events:
-		return b.storedTopics.index.Load().findStream(route.Subject) != nil
+		return b.storedTopics.subjectIndex.Load().findStream(route.Subject) != nil
 	}
 	return false
 }
 
 // streamForSubject returns the stream that stores a subject.
 func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) {
-	if storingStream := t.index.Load().findStream(subject); storingStream != nil {
+	if storingStream := t.subjectIndex.Load().findStream(subject); storingStream != nil {
 		return storingStream.open()
 	}
 	// The topic stopped being stored after the caller checked IsStored. Fall back to the DURABLE_TOPICS stream.
-	return t.durableStream.open()
+	return t.durableTopicsStream.open()
 }
 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
-	t.b.Streams.Launch(t.watchDrops)
-	t.changeSub, err = t.b.cfg.Broker.Control.Subscribe(topicsChangedSubject, func(*nats.Msg) {
-		if t.refreshPending.CompareAndSwap(false, true) {
-			t.b.Streams.Launch(t.refreshIndex)
+	t.b.Streams.Launch(t.watchDroppedMessages)
+	t.topicsChangedSub, err = t.b.cfg.Broker.Control.Subscribe(topicsChangedSubject, func(*nats.Msg) {
+		if t.isIndexRefreshPending.CompareAndSwap(false, true) {
+			t.b.Streams.Launch(t.refreshSubjectIndex)
 		}
 	})
 	if err != nil || t.b.cfg.Broker.External() {
 		return err
 	}
-	if err := errors.Join(t.configuredStream.recoverStream(ctx), t.durableStream.recoverStream(ctx)); err != nil {
+	if err := errors.Join(t.configuredTopicsStream.recoverStream(ctx), t.durableTopicsStream.recoverStream(ctx)); err != nil {
 		return err
 	}
-	if _, err := t.b.Streams.StreamInfo(ctx, durablesStream); err == nil {
+	if _, err := t.b.Streams.StreamInfo(ctx, durableTopicsStreamName); err == nil {
 		// Stop storing topics whose durable subscriptions no longer exist. Such topics remain in the stream if a native
 		// client deleted the subscription or a node crashed.
 		t.pruneSubjects()
@@ -155,9 +156,9 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 }
 
 func (t *storedTopics) stop() {
-	if t.changeSub != nil {
+	if t.topicsChangedSub != nil {
 		// This fails only if the connection is closed, which has ended the subscription too.
-		_ = t.changeSub.Unsubscribe()
+		_ = t.topicsChangedSub.Unsubscribe()
 	}
 }
 
@@ -167,7 +168,7 @@ func (t *storedTopics) stop() {
 func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused bool) error {
 	var storableSubjects []string
 	for _, subject := range t.b.cfg.Store.Topics {
-		otherStream, _, err := t.findOverlappingStream(ctx, subject, topicsStream)
+		otherStream, _, err := t.findOverlappingStream(ctx, subject, topicsStreamName)
 		if err != nil {
 			return err
 		}
@@ -178,16 +179,16 @@ func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused b
 		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", otherStream)
 	}
 	t.configuredSubjects.Store(&storableSubjects)
-	_, err := t.b.Streams.StreamInfo(ctx, topicsStream)
+	_, err := t.b.Streams.StreamInfo(ctx, topicsStreamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && len(storableSubjects) == 0 {
-		return t.reloadIndex()
+		return t.reloadSubjectIndex()
 	}
-	if _, err = t.configuredStream.open(); err == nil {
-		err = t.updateSubjects(&t.configuredStream, func(ctx context.Context, currentSubjects []string) (_ []string, err error) {
+	if _, err = t.configuredTopicsStream.open(); err == nil {
+		err = t.updateSubjects(&t.configuredTopicsStream, func(ctx context.Context, currentSubjects []string) (_ []string, err error) {
 			if removeUnused {
-				currentSubjects, err = t.neededSubjects(ctx, &t.configuredStream, currentSubjects, storableSubjects)
+				currentSubjects, err = t.neededSubjects(ctx, &t.configuredTopicsStream, currentSubjects, storableSubjects)
 			}
-			return addFilters(currentSubjects, storableSubjects), err
+			return extendSubjectsToCoverFilters(currentSubjects, storableSubjects), err
 		})
 	}
 	if !errors.Is(err, ErrForeignStore) {
@@ -195,7 +196,7 @@ func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused b
 	}
 	t.b.log.Error("destinations.stored_topics are not stored", "err", err)
 	t.configuredSubjects.Store(nil)
-	return t.reloadIndex()
+	return t.reloadSubjectIndex()
 }
 
 // findOverlappingStream returns the name of a stream whose subjects overlap the filter, or "" if there is none. It
@@ -225,9 +226,9 @@ func subjectsCoverFilter(subjects []string, filter string) bool {
 	return slices.ContainsFunc(subjects, func(s string) bool { return router.Covers(s, filter) })
 }
 
-// addFilters returns a stream's subjects, extended so that they match everything that the filters match. It avoids
-// unnecessary changes, because a stream can miss messages while its subjects are being updated.
-func addFilters(subjects, filters []string) []string {
+// extendSubjectsToCoverFilters returns a stream's subjects, extended so that they match everything that the filters
+// match. It avoids unnecessary changes, because a stream can miss messages while its subjects are being updated.
+func extendSubjectsToCoverFilters(subjects, filters []string) []string {
 	for _, filter := range filters {
 		if !subjectsCoverFilter(subjects, filter) {
 			subjects = router.Merge(append(slices.Clone(subjects), filter))
@@ -240,7 +241,7 @@ func addFilters(subjects, filters []string) []string {
 // a configured topic or the filter of a consumer. A wildcard subject that matches more than necessary stays as it is,
 // because a stream can miss messages while its subjects are being updated.
 func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, currentSubjects, configuredSubjects []string) ([]string, error) {
-	filters := append([]string{s.baseSubject}, configuredSubjects...)
+	filters := append([]string{s.permanentSubject}, configuredSubjects...)
 	listedConsumers := make(map[string]bool)
 	err := t.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
 		listedConsumers[info.Name] = true
@@ -291,7 +292,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 				return err
 			}
 			cfg := info.Config
-			if cfg.Metadata[ownedStreamMetadataKey] == "" {
+			if cfg.Metadata[createdByNatstompMetadataKey] == "" {
 				return ErrForeignStore
 			}
 			if cfg.Subjects, err = update(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
@@ -305,21 +306,22 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	if err != nil {
 		return fmt.Errorf("changing the subjects of %s: %w", s.name, err)
 	}
-	if err := t.reloadIndex(); err != nil || !subjectsChanged {
+	if err := t.reloadSubjectIndex(); err != nil || !subjectsChanged {
 		return err
 	}
 	return t.b.cfg.Broker.Control.Publish(topicsChangedSubject, nil)
 }
 
-// reloadIndex rebuilds the index of stored subjects from the TOPICS and DURABLE_TOPICS streams. A pending SEND on a
-// subject that is no longer stored would never get a PubAck, so reloadIndex makes such SENDs stop waiting for it.
-func (t *storedTopics) reloadIndex() error {
-	t.reloadSemaphore <- struct{}{}
-	defer func() { <-t.reloadSemaphore }()
+// reloadSubjectIndex rebuilds the index of stored subjects from the TOPICS and DURABLE_TOPICS streams. A pending SEND
+// on a subject that is no longer stored would never get a PubAck, so reloadSubjectIndex makes such SENDs stop waiting
+// for it.
+func (t *storedTopics) reloadSubjectIndex() error {
+	t.indexReloadSemaphore <- struct{}{}
+	defer func() { <-t.indexReloadSemaphore }()
 	// Clear the flag before reading the subjects, so that any later change of the subjects schedules another reload.
-	t.refreshPending.Store(false)
-	index, subjectsByStream := &subjectIndex{streamsByLiteralSubject: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
-	for _, s := range []*topicStream{&t.configuredStream, &t.durableStream} {
+	t.isIndexRefreshPending.Store(false)
+	index, subjectsByStream := &subjectIndex{streamsByLiteralSubject: map[string]*topicStream{}}, map[string][]string{topicsStreamName: nil, durableTopicsStreamName: nil}
+	for _, s := range []*topicStream{&t.configuredTopicsStream, &t.durableTopicsStream} {
 		jsStream, err := t.b.Streams.FindStream(s.name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
@@ -328,12 +330,12 @@ func (t *storedTopics) reloadIndex() error {
 			return err
 		}
 		info := jsStream.CachedInfo()
-		if s == &t.durableStream {
+		if s == &t.durableTopicsStream {
 			t.lastDurableStreamInfo.CompareAndSwap(nil, info)
 		}
 		subjectsByStream[s.name] = info.Config.Subjects
 		for _, subject := range info.Config.Subjects {
-			if subject != s.baseSubject {
+			if subject != s.permanentSubject {
 				index.add(subject, s)
 			}
 		}
@@ -342,13 +344,13 @@ func (t *storedTopics) reloadIndex() error {
 		for _, subject := range *configuredSubjects {
 			// Treat a configured topic as stored even if the stream currently lacks its subject. Otherwise a SEND to
 			// the topic would not wait for a PubAck, and would get a RECEIPT although its message was not stored.
-			if !subjectsCoverFilter(subjectsByStream[topicsStream], subject) {
-				subjectsByStream[topicsStream], index.hasMissingSubjects = append(subjectsByStream[topicsStream], subject), true
-				index.add(subject, &t.configuredStream)
+			if !subjectsCoverFilter(subjectsByStream[topicsStreamName], subject) {
+				subjectsByStream[topicsStreamName], index.hasMissingSubjects = append(subjectsByStream[topicsStreamName], subject), true
+				index.add(subject, &t.configuredTopicsStream)
 			}
 		}
 	}
-	t.index.Store(index)
+	t.subjectIndex.Store(index)
 	for _, st := range t.b.Streams.KnownStreams() {
 		if subjects, isTopicStream := subjectsByStream[st.Name]; isTopicStream {
 			st.SetSubjects(subjects)
@@ -360,21 +362,21 @@ func (t *storedTopics) reloadIndex() error {
 // restoreSubjects is called after the stream s may have been recreated. It reloads the index of stored subjects. If s
 // is the TOPICS stream and lacks some configured topics, restoreSubjects adds them again.
 func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) error {
-	if err := t.reloadIndex(); err != nil || s != &t.configuredStream || !t.index.Load().hasMissingSubjects {
+	if err := t.reloadSubjectIndex(); err != nil || s != &t.configuredTopicsStream || !t.subjectIndex.Load().hasMissingSubjects {
 		return err
 	}
 	return t.applyConfiguredTopics(ctx, false)
 }
 
-// refreshIndex reloads the index of stored subjects. It is meant for background goroutines, so it logs errors instead
-// of returning them. After an error, the next change of subjects, reconnect or SEND reloads the index again.
-func (t *storedTopics) refreshIndex() {
-	err := t.reloadIndex()
+// refreshSubjectIndex reloads the index of stored subjects. It is meant for background goroutines, so it logs errors
+// instead of returning them. After an error, the next change of subjects, reconnect or SEND reloads the index again.
+func (t *storedTopics) refreshSubjectIndex() {
+	err := t.reloadSubjectIndex()
 	// If the stream of configured topics was deleted, recreate it without waiting for a SEND. Otherwise the messages of
 	// native publishers would not be stored.
-	if err == nil && t.index.Load().hasMissingSubjects {
+	if err == nil && t.subjectIndex.Load().hasMissingSubjects {
 		var st *stream.Stream
-		if st, err = t.configuredStream.open(); err == nil {
+		if st, err = t.configuredTopicsStream.open(); err == nil {
 			err = t.b.Streams.Retry(st.Ensure)
 		}
 	}
@@ -386,15 +388,15 @@ func (t *storedTopics) refreshIndex() {
 // streamForReplay returns the TOPICS stream if it stores all subjects that match the filter. Otherwise it returns
 // ErrTopicNotStored.
 func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
-	if t.index.Load().findStream(filter) == &t.configuredStream {
-		return t.configuredStream.open()
+	if t.subjectIndex.Load().findStream(filter) == &t.configuredTopicsStream {
+		return t.configuredTopicsStream.open()
 	}
 	return nil, ErrTopicNotStored
 }
 
 // streamForDurable returns the stream that holds a durable subscription on a topic. For a new subscription, it returns
 // the stream in which to create the subscription.
-func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
+func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *stream.Start) (*stream.Stream, error) {
 	name, _, err := t.b.findDurable(route, id)
 	switch {
 	case err == nil:
@@ -406,7 +408,7 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start 
 	}
 	coversWholeFilter := false
 	err = t.b.Streams.Retry(func(ctx context.Context) (err error) {
-		name, coversWholeFilter, err = t.findOverlappingStream(ctx, route.Subject, durablesStream)
+		name, coversWholeFilter, err = t.findOverlappingStream(ctx, route.Subject, durableTopicsStreamName)
 		return err
 	})
 	switch allowDurable := t.b.cfg.Store.AllowDurable; {
@@ -419,36 +421,36 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start 
 		return nil, ErrStreamOverlap
 	case allowDurable != nil && !allowDurable(route.Subject):
 		return nil, ErrDurableNotAllowed
-	case start != nil && start.Kind != stream.StartNew:
+	case startPosition != nil && startPosition.Kind != stream.StartNew:
 		return nil, ErrTopicNotStored
 	}
-	return t.durableStream.open()
+	return t.durableTopicsStream.open()
 }
 
 // streamByName returns a stream that stores topics, whether or not natstomp created it.
 func (t *storedTopics) streamByName(name string) (*stream.Stream, error) {
 	switch name {
-	case topicsStream:
-		return t.configuredStream.open()
-	case durablesStream:
-		return t.durableStream.open()
+	case topicsStreamName:
+		return t.configuredTopicsStream.open()
+	case durableTopicsStreamName:
+		return t.durableTopicsStream.open()
 	}
-	return t.b.bindings.stream(&router.Binding{Stream: name})
+	return t.b.bindings.resolveStream(&router.Binding{Stream: name})
 }
 
 // ensureSubjects makes the DURABLE_TOPICS stream store the subjects that match a durable subscription's filters.
 // filtersChanged is true if the subscription is new or its filters were updated. An unchanged subscription is checked
 // too, because a node may have crashed between creating the subscription and adding its subjects.
 func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) error {
-	index := t.index.Load()
+	index := t.subjectIndex.Load()
 	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
 		return nil
 	}
 	if t.b.cfg.Broker.External() && filtersChanged {
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
-	err := t.updateSubjects(&t.durableStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
-		return addFilters(currentSubjects, filters), nil
+	err := t.updateSubjects(&t.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
+		return extendSubjectsToCoverFilters(currentSubjects, filters), nil
 	})
 	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
 		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
@@ -456,31 +458,31 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) err
 	return err
 }
 
-// schedulePrune runs pruneSubjects in the background, unless a run is already pending.
-func (t *storedTopics) schedulePrune() {
-	if t.prunePending.CompareAndSwap(false, true) {
+// schedulePruneSubjects runs pruneSubjects in the background, unless a run is already pending.
+func (t *storedTopics) schedulePruneSubjects() {
+	if t.isSubjectPrunePending.CompareAndSwap(false, true) {
 		t.b.Streams.Launch(t.pruneSubjects)
 	}
 }
 
 // pruneSubjects removes from the DURABLE_TOPICS stream the subjects that no durable subscription needs any more.
 func (t *storedTopics) pruneSubjects() {
-	defer t.prunePending.Store(false)
-	err := t.updateSubjects(&t.durableStream, func(ctx context.Context, currentSubjects []string) ([]string, error) {
+	defer t.isSubjectPrunePending.Store(false)
+	err := t.updateSubjects(&t.durableTopicsStream, func(ctx context.Context, currentSubjects []string) ([]string, error) {
 		// Clear the flag before listing the subscriptions, so that any later deletion of a subscription schedules
 		// pruneSubjects again.
-		t.prunePending.Store(false)
-		return t.neededSubjects(ctx, &t.durableStream, currentSubjects, nil)
+		t.isSubjectPrunePending.Store(false)
+		return t.neededSubjects(ctx, &t.durableTopicsStream, currentSubjects, nil)
 	})
 	if err != nil && !errors.Is(err, ErrForeignStore) {
 		t.b.log.Warn("a topic is still kept though no durable subscription is left on it", "err", err)
 	}
 }
 
-// markAsRepeat returns a copy of m with repeatHeader set.
-func markAsRepeat(m *nats.Msg) *nats.Msg {
+// markAsRepublished returns a copy of m with republishedHeader set.
+func markAsRepublished(m *nats.Msg) *nats.Msg {
 	msgCopy := *m
 	msgCopy.Header = maps.Clone(m.Header)
-	message.SetHeader(&msgCopy, repeatHeader, "1")
+	message.SetHeader(&msgCopy, republishedHeader, "1")
 	return &msgCopy
 }

@@ -12,10 +12,10 @@ import (
 // defaultDropCheckInterval is the default of Config.DropCheckInterval.
 const defaultDropCheckInterval = 10 * time.Second
 
-// watchDrops polls the DURABLE_TOPICS stream until the bridge stops. It counts the messages that the full stream
-// discarded before all durable subscriptions had received them. It also detects deleted subscriptions. Polling is
-// necessary because JetStream does not notify natstomp of either event.
-func (t *storedTopics) watchDrops() {
+// watchDroppedMessages polls the DURABLE_TOPICS stream until the bridge stops. It counts the messages that the full
+// stream discarded before all durable subscriptions had received them. It also detects deleted subscriptions. Polling
+// is necessary because JetStream does not notify natstomp of either event.
+func (t *storedTopics) watchDroppedMessages() {
 	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DropCheckInterval) {
 		previousInfo := t.lastDurableStreamInfo.Load()
 		if previousInfo == nil {
@@ -24,26 +24,26 @@ func (t *storedTopics) watchDrops() {
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
 		// If StreamInfo fails, skip this poll without logging. The SENDs and subscriptions that use the stream report
 		// such errors themselves.
-		if info, err := t.b.Streams.StreamInfo(ctx, t.durableStream.name); err == nil {
+		if info, err := t.b.Streams.StreamInfo(ctx, t.durableTopicsStream.name); err == nil {
 			t.lastDurableStreamInfo.Store(info)
 			wasConsumerDeleted := info.State.Consumers < previousInfo.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
-			if wasConsumerDeleted && info.Config.Metadata[ownedStreamMetadataKey] != "" {
+			if wasConsumerDeleted && info.Config.Metadata[createdByNatstompMetadataKey] != "" {
 				// A native client may have deleted a durable subscription, so stop storing the topics that are no
 				// longer needed.
-				t.schedulePrune()
+				t.schedulePruneSubjects()
 			}
-			if droppedCount := countEvicted(&previousInfo.State, &info.State, info.Config.MaxBytes); droppedCount > 0 {
-				t.b.durableDropCount.Add(droppedCount)
-				t.logDrops(ctx, droppedCount)
+			if droppedCount := countEvictedMessages(&previousInfo.State, &info.State, info.Config.MaxBytes); droppedCount > 0 {
+				t.b.droppedDurableMessageCount.Add(droppedCount)
+				t.logDroppedMessages(ctx, droppedCount)
 			}
 		}
 		cancel()
 	}
 }
 
-// countEvicted estimates how many messages a stream discarded between two snapshots of its state because it had reached
-// maxBytes. Acked messages also leave the stream, so the result is 0 unless the stream is nearly full.
-func countEvicted(oldState, newState *jetstream.StreamState, maxBytes int64) uint64 {
+// countEvictedMessages estimates how many messages a stream discarded between two snapshots of its state because it had
+// reached maxBytes. Acked messages also leave the stream, so the result is 0 unless the stream is nearly full.
+func countEvictedMessages(oldState, newState *jetstream.StreamState, maxBytes int64) uint64 {
 	if maxBytes <= 0 || newState.Msgs == 0 || newState.LastSeq <= oldState.LastSeq || newState.Bytes+2*newState.Bytes/newState.Msgs < uint64(maxBytes) {
 		return 0
 	}
@@ -51,17 +51,17 @@ func countEvicted(oldState, newState *jetstream.StreamState, maxBytes int64) uin
 	return min(countWithoutEviction-min(newState.Msgs, countWithoutEviction), newState.FirstSeq-min(oldState.FirstSeq, newState.FirstSeq))
 }
 
-// logDrops logs a warning that a full stream has discarded messages. The warning names the durable subscription with
-// the largest backlog, because an abandoned subscription is a common cause.
-func (t *storedTopics) logDrops(ctx context.Context, droppedCount uint64) {
+// logDroppedMessages logs a warning that a full stream has discarded messages. The warning names the durable
+// subscription with the largest backlog, because an abandoned subscription is a common cause.
+func (t *storedTopics) logDroppedMessages(ctx context.Context, droppedCount uint64) {
 	slowestConsumer := &jetstream.ConsumerInfo{}
 	// If the consumers cannot be listed, the warning is logged without a subscription's name.
-	_ = t.b.forEachConsumer(ctx, t.durableStream.name, func(info *jetstream.ConsumerInfo) {
+	_ = t.b.forEachConsumer(ctx, t.durableTopicsStream.name, func(info *jetstream.ConsumerInfo) {
 		if info.NumPending > slowestConsumer.NumPending {
 			slowestConsumer = info
 		}
 	})
 	t.b.log.Warn("store.max_bytes is reached: messages were dropped before every durable subscription had them",
-		"stream", t.durableStream.name, "messages", droppedCount, "most_wait_for", slowestConsumer.Config.Metadata[durableNameMetadataKey],
+		"stream", t.durableTopicsStream.name, "messages", droppedCount, "most_wait_for", slowestConsumer.Config.Metadata[durableNameMetadataKey],
 		"of", slowestConsumer.Config.Metadata[identityMetadataKey], "waiting", slowestConsumer.NumPending, "consumer", slowestConsumer.Name)
 }

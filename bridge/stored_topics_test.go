@@ -27,16 +27,16 @@ type bodyCounter struct {
 	countByBody map[string]int
 }
 
-func (c *bodyCounter) DeliverTopic(tail []byte, _ bool, _ string) bool {
-	_, body, _ := strings.Cut(string(tail), "\n\n")
+func (c *bodyCounter) DeliverTopic(frameTail []byte, _ bool, _ string) bool {
+	_, body, _ := strings.Cut(string(frameTail), "\n\n")
 	c.mu.Lock()
 	c.countByBody[strings.TrimSuffix(body, "\x00\n")]++
 	c.mu.Unlock()
 	return true
 }
 
-// subscribeCounter opens a non-durable subscription on a topic.
-func (node *testNode) subscribeCounter(destination string) *bodyCounter {
+// subscribeBodyCounter opens a non-durable subscription on a topic.
+func (node *testNode) subscribeBodyCounter(destination string) *bodyCounter {
 	node.t.Helper()
 	c, subscribeResult := &bodyCounter{countByBody: map[string]int{}}, make(chan error, 1)
 	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.DeliveryOptions{Version: frame.V12}, c, func(err error) { subscribeResult <- err })
@@ -67,14 +67,14 @@ func (node *testNode) storedSubjects(stream string) []string {
 func TestSubjectsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	const publisherCount, messagesPerPublisher = 4, 1_000
-	rounds := tier.Pick(1, 3, 8)
+	iterationCount := tier.Pick(1, 3, 8)
 	node := newTestNode(t, nil)
-	for round := range rounds {
+	for round := range iterationCount {
 		topic := fmt.Sprintf("/topic/load%d", round)
-		exactConsumer := newFakeConsumer(10 * publisherCount * messagesPerPublisher)
+		exactTopicConsumer := newFakeConsumer(10 * publisherCount * messagesPerPublisher)
 		id := bridge.DurableID{Name: fmt.Sprint(round)}
-		sub := node.subscribeDurable(topic+"/a", id, nil, exactConsumer)
-		liveSubscriber := node.subscribeCounter(topic + "/a")
+		sub := node.subscribeDurable(topic+"/a", id, nil, exactTopicConsumer)
+		liveSubscriber := node.subscribeBodyCounter(topic + "/a")
 		results := make(chan error, publisherCount*messagesPerPublisher)
 		var wg sync.WaitGroup
 		for p := range publisherCount {
@@ -94,7 +94,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		}
 		got := map[string]int{}
 		for range publisherCount * messagesPerPublisher {
-			_, body := exactConsumer.nextMessage(t)
+			_, body := exactTopicConsumer.nextMessage(t)
 			got[body]++
 		}
 		for body, n := range got {
@@ -117,7 +117,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		for _, pair := range []struct {
 			c *fakeConsumer
 			s *stream.Subscription
-		}{{exactConsumer, sub}, {wildcardConsumer, wildcardSub}} {
+		}{{exactTopicConsumer, sub}, {wildcardConsumer, wildcardSub}} {
 			pair.c.close()
 			pair.s.Stop(pair.c.takeUnacked)
 		}
@@ -159,7 +159,7 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	}()
 	// Add a non-durable subscriber, so that NATS never responds to a SEND with "no responders". Once the topic is no
 	// longer stored, pending SENDs then get no response at all, and the bridge must complete them itself.
-	liveSubscriber := node.subscribeCounter("/topic/c")
+	liveSubscriber := node.subscribeBodyCounter("/topic/c")
 	node.deleteDurable("/topic/c", ids["/topic/c"])
 	poll.Equal(t, "subjects", func() (got, want any) {
 		return strings.Join(node.storedSubjects("DURABLE_TOPICS"), " "), "a.>"
@@ -187,14 +187,14 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	tier.Full(t)
 	const nodes = 3
-	perNode := tier.Pick(5, 5, 15)
+	durablesPerNode := tier.Pick(5, 5, 15)
 	srv := startExternalNATS(t)
 	withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 	var wg sync.WaitGroup
 	var want []string
 	for nodeIndex := range nodes {
 		node := newExternalNode(t, srv, withStoreSubjects)
-		for i := range perNode {
+		for i := range durablesPerNode {
 			want = append(want, fmt.Sprintf("n%d.t%d", nodeIndex, i))
 			wg.Go(func() {
 				consumer := newFakeConsumer(1)
@@ -262,7 +262,7 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		{[]string{"prices"}, []string{"news.>", "prices"}},
 		{[]string{"prices", "a.>"}, []string{"news.>", "prices"}},
 	} {
-		node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.configuredTopics })
+		node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.configuredTopics })
 		if got := node.storedSubjects("TOPICS"); !slices.Equal(got, tt.wantStored) {
 			t.Errorf("configured %q: got %q, want %q", tt.configuredTopics, got, tt.wantStored)
 		}
@@ -274,12 +274,12 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		node.ackAll(c)
 		sub.Stop(c.takeUnacked)
 		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
-		node.stop() // Stop the node, so that it cannot add its configured topics back in the next round.
+		node.stopBridge() // Stop the node, so that it cannot add its configured topics back in the next round.
 	}
-	if _, err := newNodeOn(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrDurableLeadingWildcard) {
+	if _, err := newNodeOnServer(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrDurableLeadingWildcard) {
 		t.Errorf("got %v, want %v", err, bridge.ErrDurableLeadingWildcard)
 	}
-	newNodeOn(t, srv, nil).subscribeDurable("/topic/news/>", bridge.DurableID{Name: "more"}, nil, c).Stop(c.takeUnacked)
+	newNodeOnServer(t, srv, nil).subscribeDurable("/topic/news/>", bridge.DurableID{Name: "more"}, nil, c).Stop(c.takeUnacked)
 }
 
 // TestTopicStopsBeingStoredDuringOutage checks that pending SENDs to a topic that is no longer stored reach the live
@@ -300,7 +300,7 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 	results := make(chan error, 10)
 	node.proxy.Disconnect()
 	node.waitDisconnected()
-	node.sendRange("/topic/a", 0, 3, results)
+	node.sendNumberedMessages("/topic/a", 0, 3, results)
 	for _, st := range node.Streams.KnownStreams() {
 		st.SetSubjects(nil)
 	}
@@ -334,7 +334,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 			node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
 			// With a subscriber, a SEND to the deleted stream gets no response at all, instead of a "no responders"
 			// error.
-			node.subscribeCounter("/topic/news")
+			node.subscribeBodyCounter("/topic/news")
 			if err := node.js.DeleteStream(t.Context(), "TOPICS"); err != nil {
 				t.Fatal(err)
 			}
@@ -357,7 +357,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 	for name, runAfterDeletion := range map[string]func(*testing.T, *server.Server){
 		"at startup": func(t *testing.T, srv *server.Server) {
 			t.Helper()
-			if got := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).storedSubjects("TOPICS"); len(got) != 1 {
+			if got := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).storedSubjects("TOPICS"); len(got) != 1 {
 				t.Errorf("got %q, want the topic stored", got)
 			}
 		},
@@ -365,7 +365,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			srv, c := startNATS(t), newFakeConsumer(1)
-			node := newNodeOn(t, srv, func(cfg *bridge.Config) {
+			node := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 				if name == "while running" {
 					cfg.DropCheckInterval = shortPollInterval
 				}
@@ -389,8 +389,8 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 func TestForeignStreamKeepsItsSubjects(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	newNodeOn(t, srv, nil).createStream("DURABLE_TOPICS", "a", "b")
-	if got := newNodeOn(t, srv, nil).storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, []string{"a", "b"}) {
+	newNodeOnServer(t, srv, nil).createStream("DURABLE_TOPICS", "a", "b")
+	if got := newNodeOnServer(t, srv, nil).storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("got %q after a start, want a and b", got)
 	}
 }

@@ -19,7 +19,7 @@ func (b *Bridge) WarnOfOverlaps(ctx context.Context) error {
 		{b.cfg.Store.Subjects, "there are no stored topics"},
 		{"_natstomp.>", "no queue can be made"},
 	} {
-		name, coversWholeFilter, err := b.storedTopics.findOverlappingStream(ctx, required.filter, storeStream)
+		name, coversWholeFilter, err := b.storedTopics.findOverlappingStream(ctx, required.filter, storeStreamName)
 		if err != nil {
 			return err
 		}

@@ -22,30 +22,31 @@ import (
 const originHeader = message.OriginHeader
 
 const (
-	// cpuCacheSize is the approximate size in bytes of one core's cache.
-	cpuCacheSize = 1280 << 10
-	// minWriteSize is the smallest worthwhile socket write, in bytes. topic.maybeYield does not yield the processor to
-	// the connections' writer goroutines if each receiver would have less than this to write.
-	minWriteSize = 8 << 10
+	// cpuCacheBytes is the approximate size in bytes of one core's cache.
+	cpuCacheBytes = 1280 << 10
+	// minSocketWriteBytes is the smallest worthwhile socket write, in bytes. topic.maybeYield does not yield the
+	// processor to the connections' writer goroutines if each receiver would have less than this to write.
+	minSocketWriteBytes = 8 << 10
 )
 
 // TopicReceiver receives the messages of one topic subscription.
 type TopicReceiver interface {
 	// DeliverTopic delivers a message. It must not block, and returns false if the receiver is closed.
 	//
-	// tail is the encoded MESSAGE frame from the destination header onwards. DeliverTopic must not modify tail, and may
-	// retain it only if shared is true. origin identifies the sending connection and may be empty.
-	DeliverTopic(tail []byte, shared bool, origin string) (accepted bool)
+	// frameTail is the encoded MESSAGE frame from the destination header onwards. DeliverTopic must not modify
+	// frameTail, and may retain it only if isBufferShared is true. senderConnID identifies the sending connection and
+	// may be empty.
+	DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) (accepted bool)
 }
 
 // TopicSubscription is one receiver's subscription to a topic.
 type TopicSubscription struct {
-	fanout               *fanout
+	fanout               *topicFanout
 	topic                *topic // nil for a subscription with an x-group, which has its own NATS subscription
 	deliveryOpts         message.DeliveryOptions
 	selector             *cachedSelector
 	receiver             TopicReceiver
-	groupMembership      *groupMember // nil unless the subscription has an x-group
+	groupMembership      *queueGroupMember // nil unless the subscription has an x-group
 	isOrderedBeforeSends bool
 }
 
@@ -54,22 +55,22 @@ type TopicSubscription struct {
 // for the server to confirm the subscription.
 func (s *TopicSubscription) IsOrdered() bool { return s.isOrderedBeforeSends }
 
-// fanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
-type fanout struct {
+// topicFanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
+type topicFanout struct {
 	b *Bridge
 
-	mu     sync.Mutex
-	topics map[string]*topic // guarded by mu; by subject
+	mu              sync.Mutex
+	topicsBySubject map[string]*topic // guarded by mu; by subject
 }
 
 // topic is one NATS subscription and its receivers.
 type topic struct {
-	fanout             *fanout
+	fanout             *topicFanout
 	subject            string
 	hasLeadingWildcard bool
 	receiverGroups     atomic.Pointer[[]receiverGroup]
 
-	// The following fields are guarded by fanout.mu.
+	// The following fields are guarded by topicFanout.mu.
 	sub              *nats.Subscription
 	isConfirmed      bool          // the server has confirmed the subscription
 	confirmCallbacks []func(error) // called when the server confirms or rejects the subscription
@@ -90,28 +91,28 @@ type receiverGroup struct {
 	receivers    []TopicReceiver
 }
 
-func newFanout(b *Bridge) *fanout {
-	return &fanout{b: b, topics: make(map[string]*topic)}
+func newTopicFanout(b *Bridge) *topicFanout {
+	return &topicFanout{b: b, topicsBySubject: make(map[string]*topic)}
 }
 
-// SubscribeTopic subscribes r to the route. If group is not empty, r joins a NATS queue group, in which each message
-// goes to one member on one node.
+// SubscribeTopic subscribes r to the route. If queueGroup is not empty, r joins a NATS queue group, in which each
+// message goes to one member on one node.
 //
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
 // block. Messages may arrive before the callback. SubscribeTopic normally does not block, but may wait briefly if the
 // route starts with a wildcard (see stream.Client.ListenOn).
-func (b *Bridge) SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
-	s := &TopicSubscription{fanout: b.topics, deliveryOpts: deliveryOpts.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
-	if group != "" {
-		s.groupMembership = b.joinGroup(route, group, s.deliveryOpts, r, onSubscribed)
+func (b *Bridge) SubscribeTopic(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
+	s := &TopicSubscription{fanout: b.topicFanout, deliveryOpts: deliveryOpts.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
+	if queueGroup != "" {
+		s.groupMembership = b.joinQueueGroup(route, queueGroup, s.deliveryOpts, r, onSubscribed)
 		return s
 	}
 	s.fanout.mu.Lock()
-	t, exists := s.fanout.topics[route.Subject]
+	t, exists := s.fanout.topicsBySubject[route.Subject]
 	if !exists {
 		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
 		t.receiverGroups.Store(&[]receiverGroup{})
-		s.fanout.topics[route.Subject] = t
+		s.fanout.topicsBySubject[route.Subject] = t
 	}
 	s.topic = t
 	t.addReceiver(s)
@@ -152,8 +153,8 @@ func (t *topic) unsubscribe(s *TopicSubscription) {
 		return
 	}
 	t.isClosed = true
-	if t.fanout.topics[t.subject] == t {
-		delete(t.fanout.topics, t.subject)
+	if t.fanout.topicsBySubject[t.subject] == t {
+		delete(t.fanout.topicsBySubject, t.subject)
 	}
 	sub := t.sub
 	t.fanout.mu.Unlock()
@@ -162,8 +163,9 @@ func (t *topic) unsubscribe(s *TopicSubscription) {
 	}
 }
 
-// conn returns the NATS connection for a subscription. Subjects that start with a wildcard use a separate connection.
-func (f *fanout) conn(hasLeadingWildcard bool) *broker.Conn {
+// connForSubscription returns the NATS connection for a subscription. Subjects that start with a wildcard use a
+// separate connection.
+func (f *topicFanout) connForSubscription(hasLeadingWildcard bool) *broker.Conn {
 	if hasLeadingWildcard {
 		return f.b.cfg.Broker.Wildcard
 	}
@@ -173,7 +175,7 @@ func (f *fanout) conn(hasLeadingWildcard bool) *broker.Conn {
 // subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may
 // unsubscribe in the meantime. In that case it closes the new NATS subscription again.
 func (t *topic) subscribe() {
-	sub := t.fanout.b.Streams.ListenOn(t.fanout.conn(t.hasLeadingWildcard), t.subject, "", t.dispatch, t.handleSubscribeResult)
+	sub := t.fanout.b.Streams.ListenOn(t.fanout.connForSubscription(t.hasLeadingWildcard), t.subject, "", t.dispatch, t.handleSubscribeResult)
 	t.fanout.mu.Lock()
 	t.sub = sub
 	isClosed := t.isClosed
@@ -245,13 +247,13 @@ func (t *topic) dispatch(m *nats.Msg) {
 			t.fanout.b.log.Error("panic in a dispatcher", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if t.hasLeadingWildcard && t.fanout.b.cfg.Router.IsReserved(m.Subject) || len(m.Header[repeatHeader]) > 0 {
+	if t.hasLeadingWildcard && t.fanout.b.cfg.Router.IsReserved(m.Subject) || len(m.Header[republishedHeader]) > 0 {
 		return
 	}
 	t.fanout.b.RPC.ExposeReply(m)
-	origin := ""
+	senderConnID := ""
 	if o := m.Header[originHeader]; len(o) > 0 {
-		origin = o[0]
+		senderConnID = o[0]
 	}
 	t.messageNumber++
 	isBufferShared := len(m.Data) >= message.MinSharedBodySize
@@ -265,13 +267,13 @@ func (t *topic) dispatch(m *nats.Msg) {
 			continue
 		}
 		if encodedWithOpts == nil || *encodedWithOpts != g.deliveryOpts {
-			encodedWithOpts, frameTail = &g.deliveryOpts, t.encode(&g.deliveryOpts, m, isBufferShared)
+			encodedWithOpts, frameTail = &g.deliveryOpts, t.encodeFrameTail(&g.deliveryOpts, m, isBufferShared)
 		}
 		if frameTail == nil {
 			continue
 		}
 		for _, r := range g.receivers {
-			r.DeliverTopic(frameTail, isBufferShared, origin)
+			r.DeliverTopic(frameTail, isBufferShared, senderConnID)
 		}
 		receiverCount += len(g.receivers)
 	}
@@ -284,8 +286,8 @@ func (t *topic) dispatch(m *nats.Msg) {
 // connections' writer goroutines can then send the data while it is still cached. Without this call, the writers on a
 // single core would run only when dispatch has no more messages to deliver.
 func (t *topic) maybeYield(size, receiverCount int) {
-	bytesPerReceiver := cpuCacheSize / max(receiverCount, 1)
-	if bytesPerReceiver < minWriteSize {
+	bytesPerReceiver := cpuCacheBytes / max(receiverCount, 1)
+	if bytesPerReceiver < minSocketWriteBytes {
 		return // There are so many receivers that each would get only a tiny socket write per yield.
 	}
 	if t.bytesSinceYield += size; t.bytesSinceYield >= bytesPerReceiver {
@@ -294,15 +296,15 @@ func (t *topic) maybeYield(size, receiverCount int) {
 	}
 }
 
-// encode returns the MESSAGE frame from the destination header onwards, for the protocol version and destination name
-// in v. It returns nil if the message's subject has no STOMP destination. Unless shared is set, the result is valid
-// only until the next call.
-func (t *topic) encode(opts *message.DeliveryOptions, m *nats.Msg, shared bool) []byte {
+// encodeFrameTail returns the MESSAGE frame from the destination header onwards, for the protocol version and
+// destination name in opts. It returns nil if the message's subject has no STOMP destination. Unless isBufferShared is
+// set, the result is valid only until the next call.
+func (t *topic) encodeFrameTail(opts *message.DeliveryOptions, m *nats.Msg, isBufferShared bool) []byte {
 	destination, ok := opts.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
 	if !ok {
 		return nil
 	}
-	if shared {
+	if isBufferShared {
 		return message.AppendTail(make([]byte, 0, len(m.Data)+1024), opts.Version, destination, m, nil)
 	}
 	t.encodeBuffer = message.AppendTail(t.encodeBuffer[:0], opts.Version, destination, m, nil)
@@ -354,17 +356,17 @@ type Sender struct {
 // NewSender returns a Sender. It does not need to be closed.
 func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewCorePublisher(), b} }
 
-// SendTopic publishes a message to a topic. If origin is not empty, it identifies the sending connection, so that its
-// no-local subscriptions can skip the message.
-func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
-	return s.Send(topicMessage(route, headers, body, origin), done)
+// SendTopic publishes a message to a topic. If senderConnID is not empty, it identifies the sending connection, so that
+// its no-local subscriptions can skip the message.
+func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string, done func(error)) error {
+	return s.Send(topicMessage(route, headers, body, senderConnID), done)
 }
 
 // SendToAddress publishes a message to a reply address, which any node may have issued. It returns rpc.ErrAddress if
 // the address is forged. If the address has been closed, the issuing node drops the message and counts it in
 // Stats.Undeliverable.
-func (s *Sender) SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error {
-	m, err := s.b.RPC.NewAddressMessage(channel, headers, body)
+func (s *Sender) SendToAddress(replyAddress string, headers []frame.Header, body []byte, done func(error)) error {
+	m, err := s.b.RPC.NewAddressMessage(replyAddress, headers, body)
 	switch {
 	case err != nil:
 		return err
@@ -381,10 +383,10 @@ func (s *Sender) SendReply(replySubject string, headers []frame.Header, body []b
 	return s.Send(rpc.NewMessage(replySubject, headers, body), done)
 }
 
-func topicMessage(route router.Route, headers []frame.Header, body []byte, origin string) nats.Msg {
+func topicMessage(route router.Route, headers []frame.Header, body []byte, senderConnID string) nats.Msg {
 	m := rpc.NewMessage(route.Subject, headers, body)
-	if origin != "" {
-		message.SetHeader(&m, originHeader, origin)
+	if senderConnID != "" {
+		message.SetHeader(&m, originHeader, senderConnID)
 	}
 	return m
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// groupMember is a topic subscription with an x-group header, which maps to a NATS queue group. NATS delivers each
+// queueGroupMember is a topic subscription with an x-group header, which maps to a NATS queue group. NATS delivers each
 // message to one member only, so the messages in flight to a member that leaves are lost. They are counted in
 // Stats.GroupDrops.
-type groupMember struct {
+type queueGroupMember struct {
 	b        *Bridge
 	receiver TopicReceiver
 
@@ -21,12 +21,12 @@ type groupMember struct {
 	sub     *nats.Subscription // guarded by mu; nil before subscribing and after leaving
 }
 
-// joinGroup adds r to the queue group on the route's subject. See SubscribeTopic for the callback.
-func (b *Bridge) joinGroup(route router.Route, group string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *groupMember {
-	m := &groupMember{b: b, receiver: r}
-	t := &topic{fanout: b.topics, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
+// joinQueueGroup adds r to the queue group on the route's subject. See SubscribeTopic for the callback.
+func (b *Bridge) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *queueGroupMember {
+	m := &queueGroupMember{b: b, receiver: r}
+	t := &topic{fanout: b.topicFanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
 	t.receiverGroups.Store(&[]receiverGroup{{deliveryOpts: deliveryOpts, receivers: []TopicReceiver{m}}})
-	sub := b.Streams.ListenOn(b.topics.conn(route.LeadingWildcard), route.Subject, group, t.dispatch, onSubscribed)
+	sub := b.Streams.ListenOn(b.topicFanout.connForSubscription(route.LeadingWildcard), route.Subject, queueGroup, t.dispatch, onSubscribed)
 	m.mu.Lock()
 	m.sub = sub
 	hasLeft := m.hasLeft
@@ -40,18 +40,18 @@ func (b *Bridge) joinGroup(route router.Route, group string, deliveryOpts messag
 
 // DeliverTopic implements TopicReceiver. If the receiver is closed, the member leaves the group at once, so that NATS
 // sends later messages to the other members.
-func (m *groupMember) DeliverTopic(tail []byte, shared bool, origin string) bool {
-	if m.receiver.DeliverTopic(tail, shared, origin) {
+func (m *queueGroupMember) DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) bool {
+	if m.receiver.DeliverTopic(frameTail, isBufferShared, senderConnID) {
 		return true
 	}
-	m.b.groupDropCount.Add(1)
+	m.b.droppedGroupMessageCount.Add(1)
 	m.leave()
 	return false
 }
 
 // leave ends the member's NATS subscription. It uses Drain instead of Unsubscribe, so that the messages still in flight
 // reach DeliverTopic, which counts the lost messages.
-func (m *groupMember) leave() {
+func (m *queueGroupMember) leave() {
 	m.mu.Lock()
 	sub := m.sub
 	m.sub, m.hasLeft = nil, true

@@ -17,33 +17,33 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// groupTally counts the messages that the members of a group have accepted, by body.
-type groupTally struct {
-	mu          sync.Mutex
-	countByBody map[string]int
-	total       int
+// groupDeliveryCounter counts the messages that the members of a group have accepted, by body.
+type groupDeliveryCounter struct {
+	mu              sync.Mutex
+	countByBody     map[string]int
+	totalDeliveries int
 }
 
-func (t *groupTally) sum() int {
+func (t *groupDeliveryCounter) sum() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.total
+	return t.totalDeliveries
 }
 
-// worker is a group member that closes after accepting a fixed number of messages.
-type worker struct {
-	tally *groupTally
+// fakeGroupMember is a group member that closes after accepting a fixed number of messages.
+type fakeGroupMember struct {
+	deliveryCounter *groupDeliveryCounter
 
 	mu                sync.Mutex
 	remainingMessages int
-	closed            chan struct{} // closed when the worker accepts no more messages
+	closed            chan struct{} // closed when the member accepts no more messages
 }
 
-func (t *groupTally) newWorker(messages int) *worker {
-	return &worker{tally: t, remainingMessages: messages, closed: make(chan struct{})}
+func (t *groupDeliveryCounter) newMember(maxMessages int) *fakeGroupMember {
+	return &fakeGroupMember{deliveryCounter: t, remainingMessages: maxMessages, closed: make(chan struct{})}
 }
 
-func (w *worker) DeliverTopic(tail []byte, _ bool, _ string) bool {
+func (w *fakeGroupMember) DeliverTopic(frameTail []byte, _ bool, _ string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.remainingMessages == 0 {
@@ -52,16 +52,16 @@ func (w *worker) DeliverTopic(tail []byte, _ bool, _ string) bool {
 	if w.remainingMessages--; w.remainingMessages == 0 {
 		close(w.closed)
 	}
-	_, body, _ := bytes.Cut(tail, []byte("\n\n"))
-	w.tally.mu.Lock()
-	defer w.tally.mu.Unlock()
-	w.tally.total++
-	w.tally.countByBody[string(body)]++
+	_, body, _ := bytes.Cut(frameTail, []byte("\n\n"))
+	w.deliveryCounter.mu.Lock()
+	defer w.deliveryCounter.mu.Unlock()
+	w.deliveryCounter.totalDeliveries++
+	w.deliveryCounter.countByBody[string(body)]++
 	return true
 }
 
-// stop makes the worker reject all further messages.
-func (w *worker) stop() {
+// stop makes the member reject all further messages.
+func (w *fakeGroupMember) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.remainingMessages > 0 {
@@ -70,8 +70,8 @@ func (w *worker) stop() {
 	}
 }
 
-// joinGroup adds a worker to the group and waits for the server's confirmation.
-func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
+// joinGroup adds a member to the group and waits for the server's confirmation.
+func (node *testNode) joinGroup(w *fakeGroupMember) *bridge.TopicSubscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/work"}
@@ -87,44 +87,44 @@ func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
 func TestGroupChurn(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	peer := node.newPeer()
-	tally := &groupTally{countByBody: map[string]int{}}
-	permanentMember := peer.joinGroup(tally.newWorker(math.MaxInt))
-	deliveredOrDropped := func() int { return tally.sum() + int(node.Stats().GroupDrops+peer.Stats().GroupDrops) }
-	messages, stopPublishing := 0, make(chan struct{})
-	var publisher sync.WaitGroup
-	publisher.Go(func() {
-		for ; ; messages++ {
+	peerNode := node.newPeerNode()
+	deliveryCounter := &groupDeliveryCounter{countByBody: map[string]int{}}
+	permanentMember := peerNode.joinGroup(deliveryCounter.newMember(math.MaxInt))
+	countDeliveredOrDropped := func() int { return deliveryCounter.sum() + int(node.Stats().GroupDrops+peerNode.Stats().GroupDrops) }
+	publishedCount, stopPublishing := 0, make(chan struct{})
+	var publisherWG sync.WaitGroup
+	publisherWG.Go(func() {
+		for ; ; publishedCount++ {
 			select {
 			case <-stopPublishing:
 				return
 			default:
 			}
-			m := nats.Msg{Subject: "work", Data: fmt.Append(nil, messages)}
-			if messages%2 == 0 {
+			m := nats.Msg{Subject: "work", Data: fmt.Append(nil, publishedCount)}
+			if publishedCount%2 == 0 {
 				m.Header = nats.Header{"a": {"b"}}
 			}
 			if err := node.nc.PublishMsg(&m); err != nil {
 				t.Error(err)
 			}
-			for deliveredOrDropped() < messages-1_000 { // Wait while the members are more than 1,000 messages behind.
+			for countDeliveredOrDropped() < publishedCount-1_000 { // Wait while the members are more than 1,000 messages behind.
 				runtime.Gosched()
 			}
 		}
 	})
 	for i := range 100 {
-		w := tally.newWorker(1 + i%20)
-		s := []*testNode{node, peer}[i%2].joinGroup(w)
+		w := deliveryCounter.newMember(1 + i%20)
+		s := []*testNode{node, peerNode}[i%2].joinGroup(w)
 		if i%3 == 0 {
 			w.stop()
 		}
-		<-w.closed // Close the subscription only after the worker has started to reject messages.
+		<-w.closed // Close the subscription only after the member has started to reject messages.
 		s.Close()
 	}
 	close(stopPublishing)
-	publisher.Wait()
-	poll.Equal(t, "messages received or dropped", func() (got, want any) { return deliveredOrDropped(), messages })
-	for body, times := range tally.countByBody {
+	publisherWG.Wait()
+	poll.Equal(t, "messages received or dropped", func() (got, want any) { return countDeliveredOrDropped(), publishedCount })
+	for body, times := range deliveryCounter.countByBody {
 		if times != 1 {
 			t.Errorf("message %q was delivered %d times", body, times)
 		}
@@ -136,8 +136,8 @@ func TestGroupChurn(t *testing.T) {
 func TestLastMemberLeaves(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	tally := &groupTally{countByBody: map[string]int{}}
-	sub := node.joinGroup(tally.newWorker(1))
+	tally := &groupDeliveryCounter{countByBody: map[string]int{}}
+	sub := node.joinGroup(tally.newMember(1))
 	for i := range 100 {
 		if err := node.nc.Publish("work", fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)

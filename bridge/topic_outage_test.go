@@ -30,13 +30,13 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 	srv := startExternalNATS(t)
 	sender, subscriberNode := newExternalNode(t, srv, withTopicStore), newExternalNode(t, srv, withTopicStore)
 	sender.makeTopicStored("/topic/kept")
-	liveSubscriber := subscriberNode.subscribeCounter("/topic/kept")
+	liveSubscriber := subscriberNode.subscribeBodyCounter("/topic/kept")
 	results := make(chan error, 10)
-	sender.sendRange("/topic/kept", 0, 1, results)
+	sender.sendNumberedMessages("/topic/kept", 0, 1, results)
 	expectSuccesses(t, results, 1)
 	sender.proxy.Disconnect()
 	sender.waitDisconnected()
-	sender.sendRange("/topic/kept", 1, 4, results)
+	sender.sendNumberedMessages("/topic/kept", 1, 4, results)
 	sender.proxy.Restore()
 	expectSuccesses(t, results, 3)
 	for i := range 4 {
@@ -65,7 +65,7 @@ func TestStoredTopicRetryIsDelayed(t *testing.T) {
 	results := make(chan error, 1)
 	node.proxy.DropResponses()
 	start := time.Now()
-	node.sendRange("/topic/kept", 0, 1, results)
+	node.sendNumberedMessages("/topic/kept", 0, 1, results)
 	for range 2 {
 		if _, err := nativeSub.NextMsg(poll.Timeout); err != nil {
 			t.Fatal(err)

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// storeStream is the name of the stream behind /topic-store.
-	storeStream = "STORE"
-	// ownedStreamMetadataKey is the stream metadata key that marks a topic stream as created by natstomp.
-	ownedStreamMetadataKey = "natstomp_store"
+	// storeStreamName is the name of the stream behind /topic-store.
+	storeStreamName = "STORE"
+	// createdByNatstompMetadataKey is the stream metadata key that marks a topic stream as created by natstomp.
+	createdByNatstompMetadataKey = "natstomp_store"
 )
 
 // ErrForeignStore means that natstomp cannot store topic messages because another application has created a stream with
@@ -49,7 +49,7 @@ type topicStream struct {
 	cache              lazyCache[*stream.Stream] // holds the stream once it has been opened
 	name               string
 	description        string
-	baseSubject        string // a subject that the stream has even if it stores no other subjects
+	permanentSubject   string // a subject that the stream has even if it stores no other subjects
 	retention          jetstream.RetentionPolicy
 	hasDynamicSubjects bool // subjects are added and removed at run time; see storedTopics
 }
@@ -61,15 +61,15 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 	case route.Pattern == router.Events:
 		return b.storedTopics.streamForReplay(route.Subject)
 	case route.Binding != nil:
-		return b.bindings.stream(route.Binding)
+		return b.bindings.resolveStream(route.Binding)
 	}
 	return b.storeStream.open()
 }
 
-// SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, those subjects of
-// the route's stream are replayed instead. The call blocks until JetStream has created the consumer, so r receives
-// every message stored after the call returns. The caller must call Stop on the result.
-func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
+// SubscribeOrdered replays the route's channels in order, from startPosition to endPosition. If filters is not empty,
+// those subjects of the route's stream are replayed instead. The call blocks until JetStream has created the consumer,
+// so r receives every message stored after the call returns. The caller must call Stop on the result.
+func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition stream.Start, endPosition stream.End, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start st
 	if len(filters) == 0 {
 		filters = []string{subjectFilter(route)}
 	}
-	return st.Read(filters, start, end, deliveryOpts.ForRoute(route), r)
+	return st.Read(filters, startPosition, endPosition, deliveryOpts.ForRoute(route), r)
 }
 
 // subjectFilter returns the filter that selects the route's messages in their stream.
@@ -113,11 +113,11 @@ func (s *topicStream) open() (*stream.Stream, error) {
 	return s.cache.get(s.name, func() (*stream.Stream, error) {
 		st := stream.NewStream(s.b.Streams, s.name)
 		if s.hasDynamicSubjects {
-			st.EnableResend(markAsRepeat)
+			st.EnableResend(markAsRepublished)
 		}
 		var wasOpenedBefore atomic.Bool
 		st.Ensure = func(ctx context.Context) error {
-			err := st.CreateIfMissing(ctx, s.config(st), s.adoptStream)
+			err := st.CreateIfMissing(ctx, s.config(st), s.adoptExistingStream)
 			if err != nil || !s.hasDynamicSubjects || !wasOpenedBefore.Swap(true) {
 				return err
 			}
@@ -131,39 +131,39 @@ func (s *topicStream) open() (*stream.Stream, error) {
 
 func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 	c := s.b.baseStreamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
-	c.Description, c.Metadata = s.description, map[string]string{ownedStreamMetadataKey: "1"}
+	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
-	c.Subjects = []string{s.baseSubject}
+	c.Subjects = []string{s.permanentSubject}
 	if !s.hasDynamicSubjects {
 		c.Subjects = append(c.Subjects, st.MarkerSubject(">"))
 	}
 	return c
 }
 
-// adoptStream prepares an existing stream for use. If natstomp created the stream, adoptStream updates its settings.
-// Any other stream is either used unchanged or rejected with ErrForeignStore.
-func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConfig) error {
+// adoptExistingStream prepares an existing stream for use. If natstomp created the stream, adoptExistingStream updates
+// its settings. Any other stream is either used unchanged or rejected with ErrForeignStore.
+func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jetstream.StreamConfig) error {
 	stream, err := s.b.cfg.Broker.JS.Stream(ctx, s.name)
 	if err != nil {
 		return err
 	}
-	have := stream.CachedInfo().Config
-	isCreatedByNatstomp := have.Metadata[ownedStreamMetadataKey] != ""
+	currentConfig := stream.CachedInfo().Config
+	isCreatedByNatstomp := currentConfig.Metadata[createdByNatstompMetadataKey] != ""
 	if s.hasDynamicSubjects {
-		want.Subjects = have.Subjects
+		desiredConfig.Subjects = currentConfig.Subjects
 	}
 	switch {
-	case !isCreatedByNatstomp && !s.hasDynamicSubjects && slices.Contains(have.Subjects, want.Subjects[0]):
+	case !isCreatedByNatstomp && !s.hasDynamicSubjects && slices.Contains(currentConfig.Subjects, desiredConfig.Subjects[0]):
 		return nil
 	case !isCreatedByNatstomp:
-		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
+		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
 	case s.b.cfg.Broker.External():
 		// Other nodes may share an external server, so do not overwrite the stream's size and age limits.
-		return s.b.enableStreamFeatures(ctx, have, want.Subjects...)
-	case !streamNeedsUpdate(have, want):
+		return s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
+	case !streamNeedsUpdate(currentConfig, desiredConfig):
 		return nil
 	}
-	want.Storage, want.Replicas = have.Storage, have.Replicas
-	_, err = s.b.cfg.Broker.JS.UpdateStream(ctx, want)
+	desiredConfig.Storage, desiredConfig.Replicas = currentConfig.Storage, currentConfig.Replicas
+	_, err = s.b.cfg.Broker.JS.UpdateStream(ctx, desiredConfig)
 	return err
 }

@@ -88,15 +88,15 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	<-gate.blockedWrites
 	type subscriber struct {
 		*bridge.TopicSubscription
-		listener        *listener
+		receiver        *recordingReceiver
 		subscribeResult chan error
 	}
 	joinedSubscribers := make(chan subscriber, 2)
 	for range 2 {
 		wg.Go(func() {
-			s := subscriber{listener: newListener(), subscribeResult: make(chan error, 1)}
+			s := subscriber{receiver: newRecordingReceiver(), subscribeResult: make(chan error, 1)}
 			deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/making"}
-			s.TopicSubscription = node.SubscribeTopic(route, "", deliveryOpts, s.listener, func(err error) { s.subscribeResult <- err })
+			s.TopicSubscription = node.SubscribeTopic(route, "", deliveryOpts, s.receiver, func(err error) { s.subscribeResult <- err })
 			joinedSubscribers <- s
 		})
 	}
@@ -123,7 +123,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	}
 	node.publish("/topic/making", "own")
 	for _, s := range []subscriber{firstSubscriber, secondSubscriber} {
-		if got := string(s.listener.nextFrame(t, frame.V12).Body); got != "own" {
+		if got := string(s.receiver.nextFrame(t, frame.V12).Body); got != "own" {
 			t.Errorf("got %q, want own", got)
 		}
 	}

@@ -16,18 +16,20 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// listener is a TopicReceiver that records its deliveries as MESSAGE frames.
-type listener struct{ receivedFrames chan string }
+// recordingReceiver is a TopicReceiver that records its deliveries as MESSAGE frames.
+type recordingReceiver struct{ receivedFrames chan string }
 
-func newListener() *listener { return &listener{receivedFrames: make(chan string, 10_000)} }
+func newRecordingReceiver() *recordingReceiver {
+	return &recordingReceiver{receivedFrames: make(chan string, 10_000)}
+}
 
-func (l *listener) DeliverTopic(tail []byte, _ bool, _ string) bool {
-	l.receivedFrames <- "MESSAGE\n" + string(tail)
+func (l *recordingReceiver) DeliverTopic(frameTail []byte, _ bool, _ string) bool {
+	l.receivedFrames <- "MESSAGE\n" + string(frameTail)
 	return true
 }
 
 // nextFrame waits for the next message and decodes it as a client of protocol version v would.
-func (l *listener) nextFrame(t *testing.T, v frame.Version) frame.Frame {
+func (l *recordingReceiver) nextFrame(t *testing.T, v frame.Version) frame.Frame {
 	t.Helper()
 	select {
 	case rawFrame := <-l.receivedFrames:
@@ -44,8 +46,8 @@ func (l *listener) nextFrame(t *testing.T, v frame.Version) frame.Frame {
 	}
 }
 
-// listen subscribes l to a topic and waits for the server's confirmation.
-func (node *testNode) listen(destination, group string, v frame.Version, l *listener) *bridge.TopicSubscription {
+// subscribeAndWait subscribes l to a topic and waits for the server's confirmation.
+func (node *testNode) subscribeAndWait(destination, queueGroup string, v frame.Version, l *recordingReceiver) *bridge.TopicSubscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
 	deliveryOpts := message.DeliveryOptions{Version: v, Destination: destination}
@@ -53,7 +55,7 @@ func (node *testNode) listen(destination, group string, v frame.Version, l *list
 	if route.Wildcard {
 		deliveryOpts.Destination = ""
 	}
-	sub := node.SubscribeTopic(route, group, deliveryOpts, l, func(err error) { subscribeResult <- err })
+	sub := node.SubscribeTopic(route, queueGroup, deliveryOpts, l, func(err error) { subscribeResult <- err })
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}
@@ -68,7 +70,7 @@ func (node *testNode) publish(destination, body string, headers ...frame.Header)
 }
 
 // nextDestinations returns the destination and body of the next n messages as one string.
-func (l *listener) nextDestinations(t *testing.T, n int) string {
+func (l *recordingReceiver) nextDestinations(t *testing.T, n int) string {
 	t.Helper()
 	var got []string
 	for range n {
@@ -80,11 +82,11 @@ func (l *listener) nextDestinations(t *testing.T, n int) string {
 
 // expectNoMore checks that no further message has arrived. It does not wait, so the caller must first make sure that
 // any unwanted message would have arrived by now, for example by receiving a later message.
-func (l *listener) expectNoMore(t *testing.T) {
+func (l *recordingReceiver) expectNoMore(t *testing.T) {
 	t.Helper()
 	select {
-	case text := <-l.receivedFrames:
-		t.Errorf("unexpected %q", text)
+	case rawFrame := <-l.receivedFrames:
+		t.Errorf("unexpected %q", rawFrame)
 	default:
 	}
 }
@@ -92,18 +94,18 @@ func (l *listener) expectNoMore(t *testing.T) {
 func TestFanoutSharesOneSubscription(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	var listeners []*listener
+	var receivers []*recordingReceiver
 	for i := range 10 {
-		l := newListener()
-		listeners = append(listeners, l)
+		l := newRecordingReceiver()
+		receivers = append(receivers, l)
 		destination := "/topic/share/one"
 		if i%2 == 1 {
 			destination = "/topic/share.one"
 		}
-		defer node.listen(destination, "", frame.Version(i%3), l).Close()
+		defer node.subscribeAndWait(destination, "", frame.Version(i%3), l).Close()
 	}
 	node.publish("/topic/share/one", "x")
-	for i, l := range listeners {
+	for i, l := range receivers {
 		want := "/topic/share/one"
 		if i%2 == 1 {
 			want = "/topic/share.one"
@@ -119,10 +121,10 @@ func TestFanoutSharesOneSubscription(t *testing.T) {
 func TestWildcards(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	allTopicsListener, singleLevelListener, multiLevelListener := newListener(), newListener(), newListener()
-	defer node.listen("/topic/>", "", frame.V12, allTopicsListener).Close()
-	defer node.listen("/topic/w/*", "", frame.V12, singleLevelListener).Close()
-	defer node.listen("/topic/w/#", "", frame.V12, multiLevelListener).Close()
+	allTopicsReceiver, singleLevelReceiver, multiLevelReceiver := newRecordingReceiver(), newRecordingReceiver(), newRecordingReceiver()
+	defer node.subscribeAndWait("/topic/>", "", frame.V12, allTopicsReceiver).Close()
+	defer node.subscribeAndWait("/topic/w/*", "", frame.V12, singleLevelReceiver).Close()
+	defer node.subscribeAndWait("/topic/w/#", "", frame.V12, multiLevelReceiver).Close()
 	if err := node.send("/queue/w/a", "queued"); err != nil {
 		t.Fatal(err)
 	}
@@ -140,13 +142,13 @@ func TestWildcards(t *testing.T) {
 	node.publish("/topic/w/a/b", "2")
 	node.publish("/topic/v", "3")
 	for _, tt := range []struct {
-		l    *listener
+		l    *recordingReceiver
 		n    int
 		want string
 	}{
-		{allTopicsListener, 3, "[/topic/w/a=1 /topic/w/a/b=2 /topic/v=3]"},
-		{singleLevelListener, 1, "[/topic/w/a=1]"},
-		{multiLevelListener, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
+		{allTopicsReceiver, 3, "[/topic/w/a=1 /topic/w/a/b=2 /topic/v=3]"},
+		{singleLevelReceiver, 1, "[/topic/w/a=1]"},
+		{multiLevelReceiver, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
 	} {
 		if got := tt.l.nextDestinations(t, tt.n); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)
@@ -158,10 +160,10 @@ func TestWildcards(t *testing.T) {
 func TestGroupSharesMessages(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	memberA, memberB, nonMember := newListener(), newListener(), newListener()
-	defer node.listen("/topic/work", "g", frame.V12, memberA).Close()
-	defer node.listen("/topic/work", "g", frame.V12, memberB).Close()
-	defer node.listen("/topic/work", "", frame.V12, nonMember).Close()
+	memberA, memberB, nonMember := newRecordingReceiver(), newRecordingReceiver(), newRecordingReceiver()
+	defer node.subscribeAndWait("/topic/work", "g", frame.V12, memberA).Close()
+	defer node.subscribeAndWait("/topic/work", "g", frame.V12, memberB).Close()
+	defer node.subscribeAndWait("/topic/work", "", frame.V12, nonMember).Close()
 	const messages = 200
 	for i := range messages {
 		node.publish("/topic/work", fmt.Sprint(i))
@@ -213,7 +215,7 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 	if err != nil {
 		return err
 	}
-	l := newListener()
+	l := newRecordingReceiver()
 	subscribeResult := make(chan error, 1)
 	sub := node.SubscribeTopic(route, "", message.DeliveryOptions{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { subscribeResult <- err })
 	defer sub.Close()

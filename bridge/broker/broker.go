@@ -48,10 +48,10 @@ type Broker struct {
 	cfg             Config
 	log             *slog.Logger
 	srv             *server.Server
-	lock            *dirLock
+	storeDirLock    *dirLock
 	storeDir        string
 	disk            *diskMonitor  // nil unless messages are stored in files
-	storeInRAM      bool          // the store directory is on a RAM file system such as tmpfs
+	isStoreInRAM    bool          // the store directory is on a RAM file system such as tmpfs
 	syncer          *fsync.Syncer // nil if natstomp does not sync the store itself
 	streamsToRepair []string      // after an unclean stop, the streams that may end in an incomplete atomic batch
 	watermarksMu    sync.Mutex
@@ -59,9 +59,9 @@ type Broker struct {
 	loginOption     nats.Option        // nil if the embedded server requires no login
 
 	// These fields are only set for an external NATS server.
-	external  *externalNATS
-	connGroup *connGroup
-	replicas  atomic.Int32 // the replica count for new streams; 0 until ProbeJetStream has succeeded
+	external     *externalNATS
+	connGroup    *connGroup
+	replicaCount atomic.Int32 // the replica count for new streams; 0 until ProbeJetStream has succeeded
 }
 
 // Start starts the embedded server and connects to it, or creates the connections to an external NATS server. It fails
@@ -87,8 +87,8 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	if err != nil {
 		// A broker that failed to start has stored no data, so a shutdown error can be ignored.
 		_, _ = b.shutdown(startTimeout)
-		if b.lock != nil {
-			err = errors.Join(err, b.lock.release())
+		if b.storeDirLock != nil {
+			err = errors.Join(err, b.storeDirLock.release())
 		}
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (b *Broker) connectEmbedded() error {
 	// Reusing a reply subject for the next request is faster, but a second PubAck for the old request would then
 	// complete the new request. A NATS config file can cause a second PubAck, by adding a leaf node or an account that
 	// has a stream of the same name. Reuse is therefore enabled only if there is no config file.
-	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == ""
+	b.Data.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == ""
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		if b.loginOption != nil {
@@ -147,7 +147,7 @@ func (b *Broker) commonOptions(r Role) []nats.Option {
 				b.connGroup.recordFailure(r, err)
 				return
 			}
-			if denials := b.conns()[r].denials; denials != nil && errors.Is(err, nats.ErrPermissionViolation) && !denials.record(err) {
+			if denials := b.conns()[r].denials; denials != nil && errors.Is(err, nats.ErrPermissionViolation) && !denials.recordDenial(err) {
 				return
 			}
 			subject := ""
@@ -189,10 +189,10 @@ func (b *Broker) checkConnected() error {
 			continue
 		}
 		if b.connGroup != nil {
-			if reason := b.connGroup.lastError(); reason != nil {
+			if connectErr := b.connGroup.lastError(); connectErr != nil {
 				// Format the cause with %s instead of wrapping it. Otherwise callers could mistake a network error of
 				// the NATS connection for an error of the STOMP client's connection.
-				return fmt.Errorf("%w: %s is %s: %s", ErrNotReady, nc.Opts.Name, nc.Status(), reason.Error())
+				return fmt.Errorf("%w: %s is %s: %s", ErrNotReady, nc.Opts.Name, nc.Status(), connectErr.Error())
 			}
 		}
 		return fmt.Errorf("%w: %s is %s", ErrNotReady, nc.Opts.Name, nc.Status())
@@ -207,7 +207,7 @@ func (b *Broker) External() bool { return b.external != nil }
 // in the CONNECTED frame. For an external server it may be empty until ProbeJetStream has succeeded.
 func (b *Broker) Durability() string {
 	switch {
-	case b.storeInRAM:
+	case b.isStoreInRAM:
 		return config.DurabilityMemory
 	case !b.External():
 		return b.cfg.Embedded.Durability
@@ -239,7 +239,7 @@ func (b *Broker) Address() string {
 	if !b.External() {
 		return ""
 	}
-	return b.external.address()
+	return b.external.redactedURLs()
 }
 
 // OnReconnect registers f to be called each time a connection to an external server is established. The first call may
@@ -284,7 +284,7 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 		return writeWatermarks(b.storeDir, watermarks)
 	}
 	err := writeWatermarks(b.storeDir, watermarks)
-	return errors.Join(err, b.lock.release())
+	return errors.Join(err, b.storeDirLock.release())
 }
 
 // shutdown closes the connections and stops the embedded server. It reports whether the server stopped within the

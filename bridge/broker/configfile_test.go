@@ -13,13 +13,13 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// configWithFile returns a configuration whose config_file contains text.
-func configWithFile(t *testing.T, text string) broker.Config {
+// configWithFile returns a configuration whose config_file contains fileContents.
+func configWithFile(t *testing.T, fileContents string) broker.Config {
 	t.Helper()
 	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	cfg.Embedded.ConfigFile = filepath.Join(t.TempDir(), "nats.conf")
-	if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte(fileContents), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return cfg

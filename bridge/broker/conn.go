@@ -41,25 +41,26 @@ const inboxIDLength = 10
 // Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
 	*nats.Conn
-	guard   *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
-	denials *denialTracker  // records permission errors; nil for an in-process connection
+	reconnectGuard *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
+	denials        *denialTracker  // records permission errors; nil for an in-process connection
 
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.
 	IsResponse func(*nats.Msg) bool
-	// holdResponse delays a response until the acknowledged message is on disk. It then calls release with the result
-	// of the disk sync. If holdResponse is nil, responses are delivered immediately.
-	holdResponse      func(m *nats.Msg, release func(error))
-	heldResponseCount atomic.Int64 // number of responses delayed by holdResponse
+	// holdResponseUntilSynced delays a response until the acknowledged message is on disk. It then calls
+	// releaseResponse with the result of the disk sync. If holdResponseUntilSynced is nil, responses are delivered
+	// immediately.
+	holdResponseUntilSynced func(m *nats.Msg, releaseResponse func(error))
+	heldResponseCount       atomic.Int64 // number of responses delayed by holdResponseUntilSynced
 
-	flusher   flusher
-	requests  requestTable
-	timeout   time.Duration // how long a request or flush may wait for the server
-	aborted   chan struct{} // closed by AbortPending
-	abortOnce sync.Once
-	closed    chan struct{}
-	closeOnce sync.Once
-	wg        sync.WaitGroup
+	flusher         flusher
+	requests        requestTable
+	responseTimeout time.Duration // how long a request or flush may wait for the server
+	aborted         chan struct{} // closed by AbortPending
+	abortOnce       sync.Once
+	closed          chan struct{}
+	closeOnce       sync.Once
+	wg              sync.WaitGroup
 }
 
 // NewConn wraps a connection to an in-process server. Requests and flushes fail after timeout. The caller must close
@@ -71,7 +72,7 @@ func NewConn(nc *nats.Conn, timeout time.Duration) (*Conn, error) {
 
 func newConn(timeout time.Duration) *Conn {
 	return &Conn{
-		timeout: timeout, aborted: make(chan struct{}), closed: make(chan struct{}),
+		responseTimeout: timeout, aborted: make(chan struct{}), closed: make(chan struct{}),
 		flusher: flusher{wake: make(chan struct{}, 1)},
 	}
 }
@@ -86,7 +87,7 @@ func (c *Conn) start(nc *nats.Conn) error {
 		return err
 	}
 	c.wg.Go(c.runFlushes)
-	c.wg.Go(c.runTimeouts)
+	c.wg.Go(c.runRequestTimeoutLoop)
 	// The inbox needs no buffer limit, because it gets only about one response for each pending request.
 	return sub.SetPendingLimits(-1, -1)
 }
@@ -114,15 +115,17 @@ func (c *Conn) Close() {
 // Generation returns a counter that identifies the current network connection to an external NATS server. The counter
 // increases after a connection breaks and before the next connection carries any data. For the embedded server it is
 // always 0.
-func (c *Conn) Generation() uint64 { return c.guard.currentGeneration() }
+func (c *Conn) Generation() uint64 { return c.reconnectGuard.connGeneration() }
 
 // TryBeginPublish reports whether the network connection is still the same as when Generation returned the given value.
 // If it returns true, the caller may publish and must then call EndPublish. Until that call, the Conn does not
 // reconnect. If it returns false, the caller must not call EndPublish.
-func (c *Conn) TryBeginPublish(generation uint64) bool { return c.guard.tryBeginPublish(generation) }
+func (c *Conn) TryBeginPublish(connGeneration uint64) bool {
+	return c.reconnectGuard.tryBeginPublish(connGeneration)
+}
 
 // EndPublish marks the end of a publish for which TryBeginPublish returned true.
-func (c *Conn) EndPublish(generation uint64) { c.guard.endPublish(generation) }
+func (c *Conn) EndPublish(connGeneration uint64) { c.reconnectGuard.endPublish(connGeneration) }
 
 func (c *Conn) isAborted() bool {
 	select {

@@ -30,10 +30,10 @@ const (
 	// maxSameServerRetries is how many times a connection retries the server that the other connections are still
 	// using. After that, all connections switch to the next server.
 	maxSameServerRetries = 3
-	// maxMoveAttempts limits how often connections are forced to reconnect so that all of them use the same server. A
-	// limit is needed because a host name that resolves to several servers can send each reconnect to a different
+	// maxForcedReconnects limits how often connections are forced to reconnect so that all of them use the same server.
+	// A limit is needed because a host name that resolves to several servers can send each reconnect to a different
 	// server.
-	maxMoveAttempts = 8
+	maxForcedReconnects = 8
 )
 
 // connGroup keeps all NATS connections of a node on the same server. This is necessary because NATS keeps a SUBSCRIBE
@@ -45,10 +45,10 @@ type connGroup struct {
 
 	mu         sync.Mutex
 	targetHost string // guarded by mu; host:port of the server that all connections should use
-	// moveAttempts counts the forced reconnects to the target server. It is reset when all connections are on the same
-	// server, and is guarded by mu.
-	moveAttempts int
-	onConnect    func(Role) // guarded by mu
+	// forcedReconnectCount counts the forced reconnects to the target server. It is reset when all connections are on
+	// the same server, and is guarded by mu.
+	forcedReconnectCount int
+	onConnect            func(Role) // guarded by mu
 }
 
 type groupMember struct {
@@ -67,7 +67,7 @@ type groupMember struct {
 func newConnGroup(log *slog.Logger, conns [numRoles]*Conn) *connGroup {
 	g := &connGroup{log: log}
 	for r, c := range conns {
-		c.guard, c.denials = new(reconnectGuard), new(denialTracker)
+		c.reconnectGuard, c.denials = new(reconnectGuard), new(denialTracker)
 		g.members[r] = &groupMember{role: Role(r), conn: c}
 	}
 	return g
@@ -86,7 +86,7 @@ func (g *connGroup) options(r Role, urls []string) []nats.Option {
 			}
 			return nil
 		},
-		g.members[r].conn.guard.wrapDialer,
+		g.members[r].conn.reconnectGuard.wrapDialer,
 		nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
 			return g.pickServer(r, servers)
 		}),
@@ -121,16 +121,16 @@ func (g *connGroup) pickServer(r Role, servers []nats.Server) (*nats.Server, tim
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.members[r]
-	m.conn.guard.markBroken()
+	m.conn.reconnectGuard.markConnectionBroken()
 	m.connected = false
 	m.reconnectAttempts++
-	indexOf := func(host string) int {
+	serverIndexOf := func(host string) int {
 		return slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Host == host })
 	}
 	if m.lastHost == g.targetHost && (!g.isAnyConnected() || m.reconnectAttempts > maxSameServerRetries) {
-		g.targetHost = servers[(indexOf(g.targetHost)+1)%len(servers)].URL.Host
+		g.targetHost = servers[(serverIndexOf(g.targetHost)+1)%len(servers)].URL.Host
 	}
-	i := max(indexOf(g.targetHost), 0)
+	i := max(serverIndexOf(g.targetHost), 0)
 	g.targetHost = servers[i].URL.Host
 	m.lastHost = g.targetHost
 	return &servers[i], reconnectDelay(m.reconnectAttempts, len(servers))
@@ -157,16 +157,16 @@ func reconnectDelay(attempt, serverCount int) time.Duration {
 }
 
 // handleConnect records that a connection is up, and forces connections that are on another server to reconnect. If
-// notify is set, it calls the onConnect callback.
-func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
+// callOnConnect is set, it calls the onConnect callback.
+func (g *connGroup) handleConnect(r Role, nc *nats.Conn, callOnConnect bool) {
 	m := g.members[r]
-	generation := m.conn.Generation()
+	connGeneration := m.conn.Generation()
 	serverID, host := nc.ConnectedServerId(), hostPort(nc.ConnectedUrl())
 	if serverID == "" {
 		return // The connection is already down again. nats.go calls handleConnect after the next reconnect.
 	}
 	g.mu.Lock()
-	if m.conn.Generation() != generation {
+	if m.conn.Generation() != connGeneration {
 		g.mu.Unlock()
 		return // The connection broke after its server ID was read, so that ID is out of date.
 	}
@@ -174,44 +174,45 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 	if !slices.ContainsFunc(g.members[:], func(o *groupMember) bool { return o != m && o.connected && o.lastHost == g.targetHost }) {
 		g.targetHost = host
 	}
-	connsToReconnect := g.connsToMove()
+	connsToReconnect := g.selectConnsToReconnect()
 	onConnect := g.onConnect
 	g.mu.Unlock()
 	for _, nc := range connsToReconnect {
 		// The error can be ignored, because ForceReconnect fails only if the connection has been closed for good.
 		_ = nc.ForceReconnect()
 	}
-	if notify && onConnect != nil {
+	if callOnConnect && onConnect != nil {
 		onConnect(r)
 	}
 }
 
-// connsToMove returns the connections that must reconnect because they are not on the target server, and marks them as
-// disconnected. The caller must hold g.mu.
-func (g *connGroup) connsToMove() []*nats.Conn {
-	var targetID string
+// selectConnsToReconnect returns the connections that must reconnect because they are not on the target server, and
+// marks them as disconnected. The caller must hold g.mu.
+func (g *connGroup) selectConnsToReconnect() []*nats.Conn {
+	var targetServerID string
 	for _, m := range g.members {
 		if m.connected && m.lastHost == g.targetHost {
-			targetID = m.serverID
+			targetServerID = m.serverID
 			break
 		}
 	}
 	var connsToReconnect []*nats.Conn
 	anyDisconnected := false
 	for _, m := range g.members {
-		if m.connected && m.serverID != targetID {
+		if m.connected && m.serverID != targetServerID {
 			connsToReconnect = append(connsToReconnect, m.nc)
-			// Mark the connection as down now, so that another call of connsToMove does not force a second reconnect.
+			// Mark the connection as down now, so that another call of selectConnsToReconnect does not force a second
+			// reconnect.
 			m.connected = false
 		}
 		anyDisconnected = anyDisconnected || !m.connected
 	}
 	switch {
 	case len(connsToReconnect) == 0 && !anyDisconnected:
-		g.moveAttempts = 0
+		g.forcedReconnectCount = 0
 	case len(connsToReconnect) > 0:
-		if g.moveAttempts++; g.moveAttempts > maxMoveAttempts {
-			if g.moveAttempts == maxMoveAttempts+1 {
+		if g.forcedReconnectCount++; g.forcedReconnectCount > maxForcedReconnects {
+			if g.forcedReconnectCount == maxForcedReconnects+1 {
 				g.log.Warn("the connections to NATS are on different servers behind one address: a SUBSCRIBE to a wildcard may miss what is sent right after it",
 					"address", g.targetHost)
 			}

@@ -59,8 +59,8 @@ func checkSameServer(b *broker.Broker) error {
 func TestConnectionsMoveTogether(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	servers, list := startThreeServers(t)
-	b, err := connectExternal(t, func(c *broker.Config) { c.URL = list })
+	servers, addressList := startThreeServers(t)
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL = addressList })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,12 +95,12 @@ func TestOneConnectionBreaks(t *testing.T) {
 	serverID := b.Data.ConnectedServerId()
 	for i, nc := range []*broker.Conn{b.Data, b.Control, b.Wildcard} {
 		role := broker.Role(i)
-		before := nc.Generation()
+		generationBefore := nc.Generation()
 		if err := nc.ForceReconnect(); err != nil {
 			t.Fatal(err)
 		}
 		poll.Until(t, func() error {
-			if nc.Generation() == before {
+			if nc.Generation() == generationBefore {
 				return errors.New("not reconnected")
 			}
 			return checkSameServer(b)
@@ -135,13 +135,13 @@ func TestLameDuck(t *testing.T) {
 		}
 		return checkSameServer(b)
 	})
-	seen := map[broker.Role]bool{}
-	for len(seen) < 3 {
+	reconnectedRoles := map[broker.Role]bool{}
+	for len(reconnectedRoles) < 3 {
 		select {
 		case r := <-reconnected:
-			seen[r] = true
+			reconnectedRoles[r] = true
 		case <-time.After(poll.Timeout):
-			t.Fatalf("got reconnects of %v, want all three", seen)
+			t.Fatalf("got reconnects of %v, want all three", reconnectedRoles)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 // TestCompletedRequestsFreeMemory checks that completed requests use no memory while an earlier request is still
 // pending.
 func TestCompletedRequestsFreeMemory(t *testing.T) {
-	const maxGrowth = 512 << 10
-	requests := tier.Pick(20_000, 20_000, 50_000)
+	const maxHeapGrowthBytes = 512 << 10
+	requestCount := tier.Pick(20_000, 20_000, 50_000)
 	b := startBroker(t, testConfig(t))
 	defer stopBroker(t, b, nil)
 	if _, err := b.Control.SubscribeSync("silent"); err != nil {
@@ -38,10 +38,10 @@ func TestCompletedRequestsFreeMemory(t *testing.T) {
 	}
 	sendRequest()
 	heapBefore := heapSize()
-	for range requests {
+	for range requestCount {
 		sendRequest()
 	}
-	if heapAfter := heapSize(); heapAfter > heapBefore+maxGrowth {
-		t.Errorf("the heap grew by %d bytes after %d responses, want at most %d", heapAfter-heapBefore, requests, maxGrowth)
+	if heapAfter := heapSize(); heapAfter > heapBefore+maxHeapGrowthBytes {
+		t.Errorf("the heap grew by %d bytes after %d responses, want at most %d", heapAfter-heapBefore, requestCount, maxHeapGrowthBytes)
 	}
 }

@@ -12,14 +12,14 @@ import (
 var ErrStore = errors.New("messages cannot be stored")
 
 const (
-	// maxDiskReserve is how many bytes natstomp keeps free on the embedded server's disk. On a small disk the reserve
-	// is the disk size divided by diskReserveDivisor.
+	// maxReservedDiskBytes is how many bytes natstomp keeps free on the embedded server's disk. On a small disk the
+	// reserve is the disk size divided by diskReserveDivisor.
 	//
 	// The reserve lets consumers empty the queues when the disk is full. Consuming needs disk space, because JetStream
 	// writes consumer state and compacts its 8 MiB block files by copying them. If such a write fails once, the stream
 	// rejects all writes until the server restarts.
-	maxDiskReserve     = 64 << 20
-	diskReserveDivisor = 4
+	maxReservedDiskBytes = 64 << 20
+	diskReserveDivisor   = 4
 	// diskRefreshInterval is how long a measurement of free disk space stays valid. The interval is short, so that
 	// natstomp notices quickly when other programs fill the disk.
 	diskRefreshInterval = 10 * time.Millisecond
@@ -27,21 +27,21 @@ const (
 
 // diskMonitor tracks the free space on the disk that holds the embedded server's store.
 type diskMonitor struct {
-	dir        string
-	dirAtStart os.FileInfo // state of dir at startup; used to detect that the directory was replaced
-	startedAt  time.Time
+	dir            string
+	dirInfoAtStart os.FileInfo // state of dir at startup; used to detect that the directory was replaced
+	startedAt      time.Time
 
-	availableBytes atomic.Int64 // bytes that may be stored before free space is measured again
-	refreshedAt    atomic.Int64 // time of the last measurement, in nanoseconds since startedAt
-	// maxRejectedSize is the size in bytes of the largest message that did not fit on the disk. checkFreeSpace resets
-	// it once a message of that size fits again.
-	maxRejectedSize atomic.Int64
+	availableBytes   atomic.Int64 // bytes that may be stored before free space is measured again
+	lastRefreshNanos atomic.Int64 // time of the last measurement, in nanoseconds since startedAt
+	// maxRejectedMessageSize is the size in bytes of the largest message that did not fit on the disk. checkFreeSpace
+	// resets it once a message of that size fits again.
+	maxRejectedMessageSize atomic.Int64
 }
 
 func newDiskMonitor(storeDir string) (*diskMonitor, error) {
 	d := &diskMonitor{dir: jetStreamDir(storeDir), startedAt: time.Now()}
 	var err error
-	d.dirAtStart, err = os.Stat(d.dir)
+	d.dirInfoAtStart, err = os.Stat(d.dir)
 	return d, err
 }
 
@@ -55,12 +55,12 @@ func (b *Broker) ReserveDiskSpace(size int) error {
 	if err := b.syncError(); err != nil {
 		return err
 	}
-	return b.disk.reserve(int64(size))
+	return b.disk.reserveSpace(int64(size))
 }
 
-func (d *diskMonitor) reserve(size int64) error {
-	isFresh := time.Since(d.startedAt)-time.Duration(d.refreshedAt.Load()) < diskRefreshInterval
-	if isFresh && d.availableBytes.Add(-size) >= 0 {
+func (d *diskMonitor) reserveSpace(size int64) error {
+	isMeasurementFresh := time.Since(d.startedAt)-time.Duration(d.lastRefreshNanos.Load()) < diskRefreshInterval
+	if isMeasurementFresh && d.availableBytes.Add(-size) >= 0 {
 		return nil
 	}
 	return d.refreshAndReserve(size)
@@ -68,9 +68,9 @@ func (d *diskMonitor) reserve(size int64) error {
 
 // checkFreeSpace returns nil if the largest message that was rejected earlier would now fit on the disk.
 func (d *diskMonitor) checkFreeSpace() error {
-	err := d.refreshAndReserve(d.maxRejectedSize.Load())
+	err := d.refreshAndReserve(d.maxRejectedMessageSize.Load())
 	if err == nil {
-		d.maxRejectedSize.Store(0)
+		d.maxRejectedMessageSize.Store(0)
 	}
 	return err
 }
@@ -81,19 +81,19 @@ func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: the store of the embedded NATS: %w", ErrStore, err)
-	case !os.SameFile(info, d.dirAtStart):
+	case !os.SameFile(info, d.dirInfoAtStart):
 		return fmt.Errorf("%w: %s is not the directory that it was at the start; restart natstomp", ErrStore, d.dir)
 	}
-	free, size, err := diskSpace(d.dir)
+	freeBytes, totalBytes, err := diskSpace(d.dir)
 	if err != nil {
 		return fmt.Errorf("%w: the disk of %s: %w", ErrStore, d.dir, err)
 	}
-	reserve := min(maxDiskReserve, size/diskReserveDivisor)
-	d.availableBytes.Store(free - reserve - messageSize)
-	d.refreshedAt.Store(int64(time.Since(d.startedAt)))
-	if free-reserve < messageSize || free <= reserve {
-		d.maxRejectedSize.Store(max(messageSize, d.maxRejectedSize.Load()))
-		return fmt.Errorf("%w: the disk of %s is full; %d KiB of it stay free so that consumers can empty the queues", ErrStore, d.dir, reserve>>10)
+	reservedBytes := min(maxReservedDiskBytes, totalBytes/diskReserveDivisor)
+	d.availableBytes.Store(freeBytes - reservedBytes - messageSize)
+	d.lastRefreshNanos.Store(int64(time.Since(d.startedAt)))
+	if freeBytes-reservedBytes < messageSize || freeBytes <= reservedBytes {
+		d.maxRejectedMessageSize.Store(max(messageSize, d.maxRejectedMessageSize.Load()))
+		return fmt.Errorf("%w: the disk of %s is full; %d KiB of it stay free so that consumers can empty the queues", ErrStore, d.dir, reservedBytes>>10)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 // diskSpace returns the bytes available to this process on the disk that holds dir, and the disk's total size. It
 // returns an error if dir is not writable.
-func diskSpace(dir string) (free, size int64, err error) {
+func diskSpace(dir string) (freeBytes, totalBytes int64, err error) {
 	if err := unix.Access(dir, unix.W_OK); err != nil {
 		return 0, 0, err
 	}
@@ -18,13 +18,13 @@ func diskSpace(dir string) (free, size int64, err error) {
 	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, 0, err
 	}
-	free, size = spaceFromStatfs(&s)
-	return free, size, nil
+	freeBytes, totalBytes = spaceFromStatfs(&s)
+	return freeBytes, totalBytes, nil
 }
 
 // spaceFromStatfs converts the result of statfs to bytes. A RAM file system without a size limit reports zero blocks,
 // which counts as unlimited.
-func spaceFromStatfs(s *unix.Statfs_t) (free, size int64) {
+func spaceFromStatfs(s *unix.Statfs_t) (freeBytes, totalBytes int64) {
 	if s.Blocks == 0 {
 		return math.MaxInt64, math.MaxInt64
 	}

@@ -25,10 +25,10 @@ import (
 // startTimeout limits how long the embedded server may take to recover its store.
 const startTimeout = 30 * time.Second
 
-// unlimitedStorage is a JetStream storage limit so high that it is never reached. JetStream counts the maximum size of
-// every queue against this limit, although queues are rarely full. A realistic limit would therefore reject new queues
-// while the disk still has space. When the disk really is full, publishes fail.
-const unlimitedStorage = int64(1) << 62
+// unlimitedStorageBytes is a JetStream storage limit so high that it is never reached. JetStream counts the maximum
+// size of every queue against this limit, although queues are rarely full. A realistic limit would therefore reject new
+// queues while the disk still has space. When the disk really is full, publishes fail.
+const unlimitedStorageBytes = int64(1) << 62
 
 // maxServerPendingBytes is how much the server buffers for one connection before it closes that connection.
 const maxServerPendingBytes = 1 << 30
@@ -43,7 +43,7 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("nats.embedded.store_dir: %w", err)
 	}
-	if b.lock, err = lockDir(dir); err != nil {
+	if b.storeDirLock, err = lockDir(dir); err != nil {
 		return err
 	}
 	if b.watermarks, err = readWatermarks(dir); err != nil {
@@ -57,27 +57,27 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 		return err
 	}
 	useSyncer := configureSync(opts, cfg.Durability, o)
-	b.loginOption = internalLogin(opts)
+	b.loginOption = internalLoginOption(opts)
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS: %w", err)
 	}
-	logger := &serverLog{log: o.Logger}
+	logger := &serverLogAdapter{log: o.Logger}
 	b.srv.SetLoggerV2(logger, false, false, false)
 	b.srv.Start()
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err
 	}
-	if b.disk, err = newDiskMonitor(dir); err != nil || !useSyncer || b.storeInRAM {
+	if b.disk, err = newDiskMonitor(dir); err != nil || !useSyncer || b.isStoreInRAM {
 		return err
 	}
 	return b.startSyncer(logger)
 }
 
-func (b *Broker) awaitReady(ctx context.Context, logger *serverLog) error {
+func (b *Broker) awaitReady(ctx context.Context, logger *serverLogAdapter) error {
 	deadline := time.Now().Add(startTimeout)
 	for !b.srv.ReadyForConnections(100 * time.Millisecond) {
-		if text := logger.fatalMessage.Load(); text != nil {
-			return fmt.Errorf("embedded NATS: %s", *text)
+		if fatalMessage := logger.fatalMessage.Load(); fatalMessage != nil {
+			return fmt.Errorf("embedded NATS: %s", *fatalMessage)
 		}
 		if err := ctx.Err(); err != nil {
 			return err
@@ -120,20 +120,20 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 	opts.NoSystemAccount = false
 	opts.JetStream = true
 	opts.StoreDir = dir
-	opts.JetStreamMaxStore = unlimitedStorage
-	opts.JetStreamMaxMemory = unlimitedStorage
+	opts.JetStreamMaxStore = unlimitedStorageBytes
+	opts.JetStreamMaxMemory = unlimitedStorageBytes
 	opts.JetStreamLimits.DefaultMaxConsumers = -1
 	opts.MaxPayload = int32(maxPayload)
 	// All STOMP sessions receive their queue messages over one shared NATS connection. Raise the server's buffer limit,
 	// so that a large burst of messages does not make the server close that connection.
 	opts.MaxPending = max(opts.MaxPending, maxServerPendingBytes)
-	if err := setListen(opts, cfg.Listen); err != nil {
+	if err := setListenAddress(opts, cfg.Listen); err != nil {
 		return nil, err
 	}
 	return opts, addUsers(opts, cfg.Users)
 }
 
-func setListen(opts *server.Options, listenAddress string) error {
+func setListenAddress(opts *server.Options, listenAddress string) error {
 	if listenAddress == "off" || listenAddress == "" {
 		opts.DontListen = true
 		return nil
@@ -187,8 +187,8 @@ func addUsers(opts *server.Options, users []string) error {
 // internalUser is the user name of natstomp's own connections if the embedded server has users.
 const internalUser = "natstomp-internal"
 
-// internalLogin returns the credentials for natstomp's own connections, or nil if the server requires no login.
-func internalLogin(opts *server.Options) nats.Option {
+// internalLoginOption returns the credentials for natstomp's own connections, or nil if the server requires no login.
+func internalLoginOption(opts *server.Options) nats.Option {
 	for _, u := range opts.Users {
 		if u.Username == internalUser {
 			return nats.UserInfo(u.Username, u.Password)
@@ -200,25 +200,25 @@ func internalLogin(opts *server.Options) nats.Option {
 	return nil
 }
 
-// serverLog forwards the embedded server's log to slog. Notices are logged at debug level, because natstomp prints its
-// own startup banner.
-type serverLog struct {
+// serverLogAdapter forwards the embedded server's log to slog. Notices are logged at debug level, because natstomp
+// prints its own startup banner.
+type serverLogAdapter struct {
 	log          *slog.Logger
 	fatalMessage atomic.Pointer[string]
 	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
 }
 
-var _ server.Logger = (*serverLog)(nil)
+var _ server.Logger = (*serverLogAdapter)(nil)
 
-func (l *serverLog) Noticef(format string, v ...any) { l.write(slog.LevelDebug, format, v) }
-func (l *serverLog) Warnf(format string, v ...any)   { l.write(slog.LevelWarn, format, v) }
-func (l *serverLog) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
-func (l *serverLog) Tracef(string, ...any)           {}
+func (l *serverLogAdapter) Noticef(format string, v ...any) { l.write(slog.LevelDebug, format, v) }
+func (l *serverLogAdapter) Warnf(format string, v ...any)   { l.write(slog.LevelWarn, format, v) }
+func (l *serverLogAdapter) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
+func (l *serverLogAdapter) Tracef(string, ...any)           {}
 
 // Errorf logs an error of the embedded server. If the error is a failed fsync, Errorf also passes it to natstomp's own
 // fsync.Syncer. The Syncer cannot detect that failure itself, because the kernel reports a write error only to the
 // first caller of fsync.
-func (l *serverLog) Errorf(format string, v ...any) {
+func (l *serverLogAdapter) Errorf(format string, v ...any) {
 	syncer := l.syncer.Load()
 	for _, value := range v {
 		var pathErr *fs.PathError
@@ -230,13 +230,13 @@ func (l *serverLog) Errorf(format string, v ...any) {
 }
 
 // Fatalf saves the message, which Start then returns as an error. It does not exit the process.
-func (l *serverLog) Fatalf(format string, v ...any) {
+func (l *serverLogAdapter) Fatalf(format string, v ...any) {
 	text := fmt.Sprintf(format, v...)
 	l.fatalMessage.CompareAndSwap(nil, &text)
 	l.write(slog.LevelError, format, v)
 }
 
-func (l *serverLog) write(level slog.Level, format string, v []any) {
+func (l *serverLogAdapter) write(level slog.Level, format string, v []any) {
 	if l.log.Enabled(context.Background(), level) {
 		l.log.Log(context.Background(), level, "embedded nats", "text", fmt.Sprintf(format, v...))
 	}

@@ -32,11 +32,11 @@ const (
 func (b *Broker) startExternal() error {
 	e := &externalNATS{cfg: b.cfg}
 	if b.cfg.Context != "" {
-		settings, err := readContext(b.cfg.Context)
+		contextSettings, err := readNATSContext(b.cfg.Context)
 		if err != nil {
 			return fmt.Errorf("nats.context: %w", err)
 		}
-		e.settings = settings
+		e.settings = contextSettings
 	}
 	b.external = e
 	b.connGroup = newConnGroup(b.log, b.conns())
@@ -51,7 +51,7 @@ func (b *Broker) startExternal() error {
 		b.connGroup.add(m.role, nc)
 	}
 	var err error
-	b.JS, err = e.jetStream(b.Control.Conn)
+	b.JS, err = e.newJetStream(b.Control.Conn)
 	return err
 }
 
@@ -79,8 +79,8 @@ func (e *externalNATS) urls() []string {
 	return urls
 }
 
-// address returns the URLs for display, without credentials.
-func (e *externalNATS) address() string {
+// redactedURLs returns the URLs for display, without credentials.
+func (e *externalNATS) redactedURLs() string {
 	urls := e.urls()
 	for i, text := range urls {
 		if u, err := url.Parse(text); err == nil && u.User != nil {
@@ -161,9 +161,9 @@ func requireTLS12(o *nats.Options) error {
 	return nil
 }
 
-// jetStream returns the JetStream API for nc. It uses the first of these settings that is present: the domain in
+// newJetStream returns the JetStream API for nc. It uses the first of these settings that is present: the domain in
 // natstomp's configuration, the API prefix of the NATS CLI context, the domain of the NATS CLI context.
-func (e *externalNATS) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
+func (e *externalNATS) newJetStream(nc *nats.Conn) (jetstream.JetStream, error) {
 	switch {
 	case e.cfg.Domain != "":
 		return jetstream.NewWithDomain(nc, e.cfg.Domain)
@@ -205,12 +205,12 @@ func hostPort(rawURL string) string {
 	return u.Host
 }
 
-// readContext reads a context of the NATS CLI, given by name or by absolute path. It returns an error if the context
-// uses a login method that natstomp does not support. Ignoring that method could make natstomp log in with the wrong
-// credentials.
-func readContext(name string) (natscontext.Settings, error) {
+// readNATSContext reads a context of the NATS CLI, given by name or by absolute path. It returns an error if the
+// context uses a login method that natstomp does not support. Ignoring that method could make natstomp log in with the
+// wrong credentials.
+func readNATSContext(name string) (natscontext.Settings, error) {
 	var s natscontext.Settings
-	path, err := contextPath(name)
+	path, err := natsContextPath(name)
 	if err != nil {
 		return s, err
 	}
@@ -236,8 +236,8 @@ func readContext(name string) (natscontext.Settings, error) {
 	return s, nil
 }
 
-// contextPath returns the file in which the NATS CLI stores a context.
-func contextPath(name string) (string, error) {
+// natsContextPath returns the file in which the NATS CLI stores a context.
+func natsContextPath(name string) (string, error) {
 	if filepath.IsAbs(name) {
 		return name, nil
 	}

@@ -39,7 +39,7 @@ func (c *Conn) FlushAsync(done func(error)) {
 	f.mu.Lock()
 	stopped := f.stopped
 	if !stopped {
-		f.waiters = append(f.waiters, flushWaiter{time.Now().Add(c.timeout), done})
+		f.waiters = append(f.waiters, flushWaiter{time.Now().Add(c.responseTimeout), done})
 	}
 	f.mu.Unlock()
 	if stopped {
@@ -117,19 +117,19 @@ func (c *Conn) flushOnce() {
 		shouldRetry, err = false, ErrStopped
 	}
 	now := time.Now()
-	wasPaused := pauseDetector.DetectPause(now, flushAttemptTimeout)
+	wasProcessPaused := pauseDetector.DetectPause(now, flushAttemptTimeout)
 	f.mu.Lock()
 	if shouldRetry {
 		n, err = 0, ErrTimeout
 		// The waiters are ordered by deadline, so the expired waiters are at the front.
-		for !wasPaused && n < len(f.waiters) && now.After(f.waiters[n].deadline) {
+		for !wasProcessPaused && n < len(f.waiters) && now.After(f.waiters[n].deadline) {
 			n++
 		}
 	}
 	completedWaiters := slices.Clone(f.waiters[:n])
 	f.waiters = slices.Delete(f.waiters, 0, n)
 	f.mu.Unlock()
-	c.waitForDenials()
+	c.waitUntilDenialsRecorded()
 	for _, waiter := range completedWaiters {
 		waiter.done(err)
 	}

@@ -36,25 +36,25 @@ func (b *Broker) inspectStore() error {
 		b.streamsToRepair = fsync.StreamsWithData(jetStreamDir(b.storeDir))
 	}
 	var err error
-	b.storeInRAM, err = fsync.InMemory(b.storeDir)
+	b.isStoreInRAM, err = fsync.InMemory(b.storeDir)
 	return err
 }
 
 // startSyncer starts syncing the files that the embedded server writes. If durability is "fsync", it also makes
 // Broker.Data delay each PubAck until the message is on disk.
-func (b *Broker) startSyncer(log *serverLog) (err error) {
-	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.Data.expectsResponses, b.lookupStream); err != nil {
+func (b *Broker) startSyncer(log *serverLogAdapter) (err error) {
+	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.Data.isAwaitingResponses, b.lookupStreamKind); err != nil {
 		return err
 	}
 	log.syncer.Store(b.syncer)
 	if b.cfg.Embedded.Durability == config.DurabilityFsync {
-		b.Data.holdResponse = b.holdPubAck
+		b.Data.holdResponseUntilSynced = b.holdPubAckUntilSynced
 	}
 	return nil
 }
 
-// lookupStream implements fsync.LookupFunc.
-func (b *Broker) lookupStream(name string) (fsync.StreamKind, error) {
+// lookupStreamKind implements fsync.LookupFunc.
+func (b *Broker) lookupStreamKind(name string) (fsync.StreamKind, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), b.cfg.PublishTimeout)
 	defer cancel()
 	s, err := b.JS.Stream(ctx, name)
@@ -71,28 +71,29 @@ func (b *Broker) lookupStream(name string) (fsync.StreamKind, error) {
 // which files to sync.
 var errUnknownPubAck = errors.New("the PubAck names no stream, so the message cannot be synced")
 
-// holdPubAck delays the PubAck m until the acknowledged message is on disk, and then calls release. An error response
-// is delayed too. Some errors mean that an earlier attempt has stored the message, and callers treat them as success.
-func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
+// holdPubAckUntilSynced delays the PubAck m until the acknowledged message is on disk, and then calls releasePubAck. An
+// error response is delayed too. Some errors mean that an earlier attempt has stored the message, and callers treat
+// them as success.
+func (b *Broker) holdPubAckUntilSynced(m *nats.Msg, releasePubAck func(error)) {
 	// An empty response is a server status such as "no responders". No message was stored, so no sync is needed.
 	if len(m.Data) == 0 {
-		release(nil)
+		releasePubAck(nil)
 		return
 	}
-	name := pubAckStream(m.Data)
+	name := parsePubAckStreamName(m.Data)
 	if len(name) == 0 {
-		release(errUnknownPubAck)
+		releasePubAck(errUnknownPubAck)
 		return
 	}
-	b.syncer.Wait(string(name), release)
+	b.syncer.Wait(string(name), releasePubAck)
 }
 
 // pubAckPrefix is how nats-server starts every successful PubAck.
 var pubAckPrefix = []byte(`{"stream":"`)
 
-// pubAckStream returns the stream name in a PubAck, or an empty slice if there is none. It ignores all other fields,
-// and does not allocate for an ordinary PubAck.
-func pubAckStream(data []byte) []byte {
+// parsePubAckStreamName returns the stream name in a PubAck, or an empty slice if there is none. It ignores all other
+// fields, and does not allocate for an ordinary PubAck.
+func parsePubAckStreamName(data []byte) []byte {
 	if afterPrefix, ok := bytes.CutPrefix(data, pubAckPrefix); ok {
 		if name, _, ok := bytes.Cut(afterPrefix, []byte{'"'}); ok && bytes.IndexByte(name, '\\') < 0 {
 			return name
@@ -138,7 +139,7 @@ func toStoreError(err error) error {
 // AwaitDurable waits until a stream's configuration, messages and consumer configurations are on disk. It only waits if
 // natstomp syncs the store itself with durability "fsync". Otherwise it returns immediately.
 func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
-	if b.Data.holdResponse == nil {
+	if b.Data.holdResponseUntilSynced == nil {
 		return nil
 	}
 	done := make(chan error, 1)

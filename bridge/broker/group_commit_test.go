@@ -58,14 +58,14 @@ func TestFailedSyncIsReported(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			var reported error
+			var reportedErr error
 			b.WatchStore(ctx, 0, func(err error) {
-				if reported = err; err != nil {
+				if reportedErr = err; err != nil {
 					cancel()
 				}
 			})
-			if !errors.Is(reported, fsync.ErrFailed) {
-				t.Errorf("the state of the store: got %v, want %v", reported, fsync.ErrFailed)
+			if !errors.Is(reportedErr, fsync.ErrFailed) {
+				t.Errorf("the state of the store: got %v, want %v", reportedErr, fsync.ErrFailed)
 			}
 			if err := b.ReserveDiskSpace(1); !errors.Is(err, broker.ErrStore) {
 				t.Errorf("reserving disk space: got %v, want %v", err, broker.ErrStore)
@@ -106,7 +106,7 @@ func TestStoreInMemory(t *testing.T) {
 		t.Skip("/dev/shm is not available")
 	}
 	defer os.RemoveAll(dir)
-	if memory, err := fsync.InMemory(dir); err != nil || !memory {
+	if isInMemory, err := fsync.InMemory(dir); err != nil || !isInMemory {
 		t.Skipf("%s is not in memory: %v", dir, err)
 	}
 	cfg.Embedded.StoreDir = dir

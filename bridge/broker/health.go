@@ -19,20 +19,21 @@ const (
 	// healthCheckInterval is how often WatchStore checks that streams can store messages. It inspects the streams of an
 	// embedded server, or stores a probe message on an external server.
 	healthCheckInterval = 5 * time.Second
-	// healthStream holds the probe message that shows whether an external NATS server can store messages.
-	healthStream  = "natstomp_health"
-	healthSubject = "_natstomp.health"
+	// healthStreamName names the stream for the probe message that shows whether an external NATS server can store
+	// messages.
+	healthStreamName = "natstomp_health"
+	healthSubject    = "_natstomp.health"
 	// probeTimeout limits one attempt to store the probe message. probeRetryDelay is the delay before the next attempt.
 	probeTimeout    = 5 * time.Second
 	probeRetryDelay = 250 * time.Millisecond
 )
 
 // WatchStore periodically checks whether messages can be stored, even if no client is sending. It runs until ctx is
-// done. After each check it calls report with nil or with an error that wraps ErrStore.
+// done. After each check it calls reportHealth with nil or with an error that wraps ErrStore.
 //
 // A failed check of an external server is retried for up to timeout, as a SEND would be. A busy server or a leader
 // election is therefore not reported as an error.
-func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report func(error)) {
+func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, reportHealth func(error)) {
 	interval, checkStore := diskCheckInterval, b.newEmbeddedStoreCheck()
 	if b.External() {
 		interval, checkStore = healthCheckInterval, func() error { return b.checkExternalStore(ctx, timeout) }
@@ -47,7 +48,7 @@ func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report f
 		// ErrNotReady means that NATS is unreachable, so the state of the store is unknown. Do not report it as a store
 		// error; Broker.Ready already reports the outage.
 		if !errors.Is(err, ErrNotReady) {
-			report(err)
+			reportHealth(err)
 		}
 		select {
 		case <-tick.C:
@@ -129,17 +130,17 @@ func (b *Broker) publishHealthProbe(ctx context.Context) error {
 	publishProbe := func() error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout/3)
 		defer cancel()
-		_, err := b.JS.Publish(ctx, healthSubject, nil, jetstream.WithExpectStream(healthStream))
+		_, err := b.JS.Publish(ctx, healthSubject, nil, jetstream.WithExpectStream(healthStreamName))
 		return err
 	}
 	if publishProbe() == nil {
 		return nil
 	}
-	if err := b.JS.DeleteStream(ctx, healthStream); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if err := b.JS.DeleteStream(ctx, healthStreamName); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
 	_, err := b.JS.CreateStream(ctx, jetstream.StreamConfig{
-		Name:        healthStream,
+		Name:        healthStreamName,
 		Description: "by which natstomp knows that messages can be stored",
 		Subjects:    []string{healthSubject},
 		MaxMsgs:     1,

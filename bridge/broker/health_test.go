@@ -31,27 +31,27 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	reports, watchDone := make(chan error), make(chan struct{})
+	healthReports, watchDone := make(chan error), make(chan struct{})
 	go func() {
 		defer close(watchDone)
-		b.WatchStore(ctx, time.Second, func(err error) { reports <- err })
+		b.WatchStore(ctx, time.Second, func(err error) { healthReports <- err })
 	}()
-	if err := <-reports; err != nil {
+	if err := <-healthReports; err != nil {
 		t.Errorf("a healthy store: got %v, want nil", err)
 	}
-	found, err := filepath.Glob(filepath.Join(cfg.Embedded.StoreDir, "jetstream", "*", "streams", "A", "msgs"))
-	if err != nil || len(found) != 1 {
-		t.Fatalf("the directories of A's messages: got %q (%v), want one", found, err)
+	messageDirs, err := filepath.Glob(filepath.Join(cfg.Embedded.StoreDir, "jetstream", "*", "streams", "A", "msgs"))
+	if err != nil || len(messageDirs) != 1 {
+		t.Fatalf("the directories of A's messages: got %q (%v), want one", messageDirs, err)
 	}
-	if err := os.Rename(found[0], found[0]+".away"); err != nil {
+	if err := os.Rename(messageDirs[0], messageDirs[0]+".away"); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(found[0], nil, 0o600); err != nil {
+	if err := os.WriteFile(messageDirs[0], nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	// Simulate a deleted stream whose files are still being removed. The server renames the directory of such a stream
 	// to a name with a leading dot. WatchStore must not report it.
-	if err := os.Mkdir(filepath.Join(found[0], "..", "..", ".GONE"), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(messageDirs[0], "..", "..", ".GONE"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	body := make([]byte, 1<<20)
@@ -69,15 +69,15 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		t.Fatal("a stream without a directory accepted all messages")
 	}
 	for deadline := time.Now().Add(30 * time.Second); ; {
-		report := <-reports
-		if report != nil && strings.Contains(report.Error(), "GONE") {
-			t.Fatalf("got %v, want no error about a stream that was deleted", report)
+		reportedErr := <-healthReports
+		if reportedErr != nil && strings.Contains(reportedErr.Error(), "GONE") {
+			t.Fatalf("got %v, want no error about a stream that was deleted", reportedErr)
 		}
-		if errors.Is(report, broker.ErrStore) && strings.Contains(report.Error(), "A' write error") {
+		if errors.Is(reportedErr, broker.ErrStore) && strings.Contains(reportedErr.Error(), "A' write error") {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("got %v, want the write error of A", report)
+			t.Fatalf("got %v, want the write error of A", reportedErr)
 		}
 		// Keep publishing until the write error is reported. The earlier publishes may have timed out on a slow server
 		// before the block file was full, in which case no write has failed yet.
@@ -86,14 +86,14 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		}
 	}
 	cancel()
-	for watching := true; watching; {
+	for isWatching := true; isWatching; {
 		select {
-		case report := <-reports:
-			if report == nil {
+		case reportedErr := <-healthReports:
+			if reportedErr == nil {
 				t.Error("stream A was reported as healthy again")
 			}
 		case <-watchDone:
-			watching = false
+			isWatching = false
 		}
 	}
 	if _, err := b.JS.Publish(t.Context(), "B", body); err != nil {

@@ -26,13 +26,13 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 		// lostBlockWasConsumed simulates a batch that was stored completely. Its last messages are missing only because
 		// they were consumed and JetStream deleted their block file.
 		lostBlockWasConsumed bool
-		wantMessages         uint64
+		wantMessageCount     uint64
 	}{
-		{name: "complete batch remains", wantMessages: 6},
-		{name: "batch without its last message is removed", firstLostBody: "second-3", wantMessages: 3},
-		{name: "previous batch remains", firstLostBody: "second-1", wantMessages: 3},
-		{name: "messages with deduplication ids remain", firstLostBody: "second-3", withMsgIDs: true, wantMessages: 5},
-		{name: "possibly confirmed batch remains", firstLostBody: "second-3", lostBlockWasConsumed: true, wantMessages: 5},
+		{name: "complete batch remains", wantMessageCount: 6},
+		{name: "batch without its last message is removed", firstLostBody: "second-3", wantMessageCount: 3},
+		{name: "previous batch remains", firstLostBody: "second-1", wantMessageCount: 3},
+		{name: "messages with deduplication ids remain", firstLostBody: "second-3", withMsgIDs: true, wantMessageCount: 5},
+		{name: "possibly confirmed batch remains", firstLostBody: "second-3", lostBlockWasConsumed: true, wantMessageCount: 5},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := testConfig(t)
@@ -44,9 +44,9 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 				t.Fatal(err)
 			}
 			dir := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs")
-			block, err := os.ReadFile(filepath.Join(dir, "1.blk"))
+			blockFileData, err := os.ReadFile(filepath.Join(dir, "1.blk"))
 			if tt.firstLostBody != "" {
-				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(block, []byte(tt.firstLostBody)))))
+				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(blockFileData, []byte(tt.firstLostBody)))))
 			}
 			if tt.lostBlockWasConsumed {
 				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "3.blk"), nil, 0o600))
@@ -60,8 +60,8 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := s.CachedInfo().State.Msgs; got != tt.wantMessages {
-				t.Errorf("got %d messages, want %d", got, tt.wantMessages)
+			if got := s.CachedInfo().State.Msgs; got != tt.wantMessageCount {
+				t.Errorf("got %d messages, want %d", got, tt.wantMessageCount)
 			}
 		})
 	}

@@ -15,16 +15,16 @@ import (
 type lockedJetStream struct {
 	jetstream.JetStream
 	awaitDurable func(ctx context.Context, stream string) error
-	seed         maphash.Seed
-	locks        [64]sync.RWMutex // each stream uses the lock selected by a hash of its name
+	hashSeed     maphash.Seed
+	streamLocks  [64]sync.RWMutex // each stream uses the lock selected by a hash of its name
 }
 
 func newLockedJetStream(js jetstream.JetStream, awaitDurable func(context.Context, string) error) *lockedJetStream {
-	return &lockedJetStream{JetStream: js, awaitDurable: awaitDurable, seed: maphash.MakeSeed()}
+	return &lockedJetStream{JetStream: js, awaitDurable: awaitDurable, hashSeed: maphash.MakeSeed()}
 }
 
 func (s *lockedJetStream) lockFor(stream string) *sync.RWMutex {
-	return &s.locks[maphash.String(s.seed, stream)%uint64(len(s.locks))]
+	return &s.streamLocks[maphash.String(s.hashSeed, stream)%uint64(len(s.streamLocks))]
 }
 
 // CreateStream implements jetstream.JetStream.

@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// minVersion is the oldest nats-server that supports atomic batches, the newest feature that natstomp uses.
-	minVersion = "2.12.0"
-	// placementTimeout is how long `nats.replicas: auto` waits for a cluster that may still be forming.
-	placementTimeout = 5 * time.Second
+	// minServerVersion is the oldest nats-server that supports atomic batches, the newest feature that natstomp uses.
+	minServerVersion = "2.12.0"
+	// replicaPlacementTimeout is how long `nats.replicas: auto` waits for a cluster that may still be forming.
+	replicaPlacementTimeout = 5 * time.Second
 )
 
 // JetStream error codes which mean that the requested number of replicas cannot be placed.
 const (
-	codeNoPeers               = 10005
-	codeReplicasNotSupported  = 10074
-	codeInsufficientResources = 10023
+	errCodeNoPeers               = 10005
+	errCodeReplicasNotSupported  = 10074
+	errCodeInsufficientResources = 10023
 )
 
 // Replicas returns the replica count of the streams that natstomp creates. It is 0 until ProbeJetStream has succeeded,
 // and always 0 for the embedded server.
-func (b *Broker) Replicas() int { return int(b.replicas.Load()) }
+func (b *Broker) Replicas() int { return int(b.replicaCount.Load()) }
 
 // ProbeJetStream checks that JetStream is available to natstomp's user on the external NATS server, and chooses the
 // replica count. natstomp cannot work until it has succeeded, so the caller must retry after an error. For the embedded
@@ -45,19 +45,19 @@ func (b *Broker) ProbeJetStream(ctx context.Context) error {
 	}
 	if v := b.ServerVersion(); isServerTooOld(v) {
 		b.log.Warn("the NATS server is older than natstomp needs: transactions on queues will be refused by it",
-			"version", v, "needed", minVersion)
+			"version", v, "needed", minServerVersion)
 	}
-	replicas, err := b.chooseReplicas(ctx)
+	replicas, err := b.chooseReplicaCount(ctx)
 	if err != nil {
 		return err
 	}
-	b.replicas.Store(int32(replicas))
+	b.replicaCount.Store(int32(replicas))
 	return nil
 }
 
-// chooseReplicas returns the value of nats.replicas. For "auto" it returns 3 if three replicas can be placed, and
+// chooseReplicaCount returns the value of nats.replicas. For "auto" it returns 3 if three replicas can be placed, and
 // otherwise 1.
-func (b *Broker) chooseReplicas(ctx context.Context) (int, error) {
+func (b *Broker) chooseReplicaCount(ctx context.Context) (int, error) {
 	if b.cfg.Replicas != "auto" {
 		return strconv.Atoi(b.cfg.Replicas)
 	}
@@ -66,12 +66,12 @@ func (b *Broker) chooseReplicas(ctx context.Context) (int, error) {
 	}
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(placementTimeout); ; {
-		err := b.tryReplicas(ctx, 3)
+	for deadline := time.Now().Add(replicaPlacementTimeout); ; {
+		err := b.probeReplicaCount(ctx, 3)
 		if err == nil {
 			return 3, nil
 		}
-		if !isPlacementError(err) {
+		if !isReplicaPlacementError(err) {
 			return 0, fmt.Errorf("%w: nats.replicas: %s", ErrNotReady, err.Error())
 		}
 		if time.Now().After(deadline) {
@@ -86,8 +86,8 @@ func (b *Broker) chooseReplicas(ctx context.Context) (int, error) {
 	}
 }
 
-// tryReplicas creates and deletes a stream with the given replica count.
-func (b *Broker) tryReplicas(ctx context.Context, replicas int) error {
+// probeReplicaCount creates and deletes a stream with the given replica count.
+func (b *Broker) probeReplicaCount(ctx context.Context, replicas int) error {
 	name := "natstomp_probe_" + rand.Text()
 	_, err := b.JS.CreateStream(ctx, jetstream.StreamConfig{
 		Name:     name,
@@ -102,18 +102,18 @@ func (b *Broker) tryReplicas(ctx context.Context, replicas int) error {
 	return b.JS.DeleteStream(ctx, name)
 }
 
-func isPlacementError(err error) bool {
+func isReplicaPlacementError(err error) bool {
 	var apiErr *jetstream.APIError
 	return errors.As(err, &apiErr) &&
-		(apiErr.ErrorCode == codeNoPeers || apiErr.ErrorCode == codeReplicasNotSupported || apiErr.ErrorCode == codeInsufficientResources)
+		(apiErr.ErrorCode == errCodeNoPeers || apiErr.ErrorCode == errCodeReplicasNotSupported || apiErr.ErrorCode == errCodeInsufficientResources)
 }
 
-// isServerTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minVersion. It returns false if the
-// version cannot be parsed.
+// isServerTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minServerVersion. It returns false if
+// the version cannot be parsed.
 func isServerTooOld(version string) bool {
-	var actualParts, minimumParts [3]int
-	n, _ := fmt.Sscanf(version, "%d.%d.%d", &actualParts[0], &actualParts[1], &actualParts[2])
-	// Parsing cannot fail, because minVersion is a well-formed constant.
-	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &minimumParts[0], &minimumParts[1], &minimumParts[2])
-	return n > 1 && slices.Compare(actualParts[:], minimumParts[:]) < 0
+	var actualVersionParts, minVersionParts [3]int
+	n, _ := fmt.Sscanf(version, "%d.%d.%d", &actualVersionParts[0], &actualVersionParts[1], &actualVersionParts[2])
+	// Parsing cannot fail, because minServerVersion is a well-formed constant.
+	_, _ = fmt.Sscanf(minServerVersion, "%d.%d.%d", &minVersionParts[0], &minVersionParts[1], &minVersionParts[2])
+	return n > 1 && slices.Compare(actualVersionParts[:], minVersionParts[:]) < 0
 }

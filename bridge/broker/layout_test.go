@@ -76,8 +76,8 @@ func TestUnknownLayoutGetsNoReceipt(t *testing.T) {
 	})
 	client := rig.Connect(t, s.ListenerAddr("tcp"))
 	client.SendFrameWithReceipt(rig.Send("/queue/orders", "first"))
-	msgs := filepath.Join(streamDir(cfg, rig.QueueStream("orders")), "msgs")
-	if err := os.Rename(msgs, msgs+"-v2"); err != nil {
+	messagesDir := filepath.Join(streamDir(cfg, rig.QueueStream("orders")), "msgs")
+	if err := os.Rename(messagesDir, messagesDir+"-v2"); err != nil {
 		t.Fatal(err)
 	}
 	client.SendFrame(rig.Send("/queue/orders", "second", "receipt", "2"))
@@ -167,7 +167,7 @@ func TestPubAckFormats(t *testing.T) {
 	cfg := fsyncConfig(t)
 	b := startWithStream(t, cfg)
 	nextRequest := subscribe(t, b, "fake")
-	check := func(stream, pubAck string, want error) {
+	checkPubAckResult := func(stream, pubAck string, want error) {
 		t.Helper()
 		result := sendRequest(b, stream, "fake")
 		respond(t, nextRequest(), pubAck)
@@ -176,18 +176,18 @@ func TestPubAckFormats(t *testing.T) {
 		}
 	}
 	for _, pubAck := range []string{`{"name":"S","seq":1}`, `{"stream":"","seq":1}`, `{"stream":7}`, `{"stream":"S`, "+OK"} {
-		check("", pubAck, broker.ErrStore)
+		checkPubAckResult("", pubAck, broker.ErrStore)
 	}
-	valid := []string{
+	validPubAcks := []string{
 		`{"stream":"S","seq":1,"new":true}`,
 		`{"origin":{"stream":"OTHER"},"stream":"S","seq":1}`,
 		`{ "seq": 1, "stream": "S" }`,
 	}
-	for _, pubAck := range valid {
-		check("S", pubAck, nil)
+	for _, pubAck := range validPubAcks {
+		checkPubAckResult("S", pubAck, nil)
 	}
 	makeSyncsFail(t, cfg)
-	for _, pubAck := range valid {
-		check("S", pubAck, fsync.ErrFailed)
+	for _, pubAck := range validPubAcks {
+		checkPubAckResult("S", pubAck, fsync.ErrFailed)
 	}
 }

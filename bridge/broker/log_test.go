@@ -18,7 +18,7 @@ func TestServerSyncErrorFailsSyncer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := &serverLog{log: slog.New(slog.DiscardHandler)}
+	log := &serverLogAdapter{log: slog.New(slog.DiscardHandler)}
 	log.syncer.Store(s)
 	log.Errorf("Critical write error: %v", &fs.PathError{Op: "write", Path: "1.blk", Err: syscall.ENOSPC})
 	if err := s.Err(); err != nil {

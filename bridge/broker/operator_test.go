@@ -24,25 +24,25 @@ func newOperatorSetup(t *testing.T) (config string, creds []byte) {
 		}
 		return p, publicKey
 	}
-	op, opKey := withPublicKey(nkeys.CreateOperator())
-	acc, accKey := withPublicKey(nkeys.CreateAccount())
-	systemAccount, systemKey := withPublicKey(nkeys.CreateAccount())
+	operator, operatorPublicKey := withPublicKey(nkeys.CreateOperator())
+	account, accountPublicKey := withPublicKey(nkeys.CreateAccount())
+	systemAccount, systemPublicKey := withPublicKey(nkeys.CreateAccount())
 	_ = systemAccount
-	user, userKey := withPublicKey(nkeys.CreateUser())
+	user, userPublicKey := withPublicKey(nkeys.CreateUser())
 	limits := map[string]any{
 		"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1,
 		"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1, "max_ack_pending": -1,
 	}
-	operatorToken := signJWT(t, op, opKey, opKey, map[string]any{"type": "operator", "version": 2, "system_account": systemKey})
-	accountToken := signJWT(t, op, opKey, accKey, map[string]any{"type": "account", "version": 2, "limits": limits})
-	systemToken := signJWT(t, op, opKey, systemKey, map[string]any{"type": "account", "version": 2, "limits": map[string]any{"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1}})
-	userToken := signJWT(t, acc, accKey, userKey, map[string]any{"type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1, "pub": map[string]any{}, "sub": map[string]any{}})
+	operatorToken := signJWT(t, operator, operatorPublicKey, operatorPublicKey, map[string]any{"type": "operator", "version": 2, "system_account": systemPublicKey})
+	accountToken := signJWT(t, operator, operatorPublicKey, accountPublicKey, map[string]any{"type": "account", "version": 2, "limits": limits})
+	systemToken := signJWT(t, operator, operatorPublicKey, systemPublicKey, map[string]any{"type": "account", "version": 2, "limits": map[string]any{"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1}})
+	userToken := signJWT(t, account, accountPublicKey, userPublicKey, map[string]any{"type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1, "pub": map[string]any{}, "sub": map[string]any{}})
 	seed, err := user.Seed()
 	if err != nil {
 		t.Fatal(err)
 	}
 	config = fmt.Sprintf("operator: %s\nsystem_account: %s\nresolver: MEMORY\nresolver_preload: { %s: %s, %s: %s }\n",
-		operatorToken, systemKey, accKey, accountToken, systemKey, systemToken)
+		operatorToken, systemPublicKey, accountPublicKey, accountToken, systemPublicKey, systemToken)
 	return config, fmt.Appendf(nil, "-----BEGIN NATS USER JWT-----\n%s\n------END NATS USER JWT------\n\n"+
 		"-----BEGIN USER NKEY SEED-----\n%s\n------END USER NKEY SEED------\n", userToken, seed)
 }
@@ -50,15 +50,15 @@ func newOperatorSetup(t *testing.T) (config string, creds []byte) {
 // signJWT returns a NATS JWT with the given claims about the public key subject.
 func signJWT(t *testing.T, issuer nkeys.KeyPair, issuerKey, subject string, claims map[string]any) string {
 	t.Helper()
-	encodePart := func(v any) string {
+	encodeJWTSegment := func(v any) string {
 		data, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return base64.RawURLEncoding.EncodeToString(data)
 	}
-	unsignedToken := encodePart(map[string]string{"typ": "JWT", "alg": "ed25519-nkey"}) + "." +
-		encodePart(map[string]any{"jti": subject, "iat": 1_700_000_000, "iss": issuerKey, "sub": subject, "name": "test", "nats": claims})
+	unsignedToken := encodeJWTSegment(map[string]string{"typ": "JWT", "alg": "ed25519-nkey"}) + "." +
+		encodeJWTSegment(map[string]any{"jti": subject, "iat": 1_700_000_000, "iss": issuerKey, "sub": subject, "name": "test", "nats": claims})
 	signature, err := issuer.Sign([]byte(unsignedToken))
 	if err != nil {
 		t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 const (
 	// maxDeniedSubjects limits how many denied subjects are remembered.
 	maxDeniedSubjects = 4_096
-	// denialRecordTimeout limits how long waitForDenials waits for nats.go to report a permission error. nats.go calls
-	// the error handler on another goroutine, some time after it has received the error.
+	// denialRecordTimeout limits how long waitUntilDenialsRecorded waits for nats.go to report a permission error.
+	// nats.go calls the error handler on another goroutine, some time after it has received the error.
 	denialRecordTimeout = time.Second
 	// denialLogInterval is the minimum time between two log records about the same subject.
 	denialLogInterval = time.Minute
@@ -26,7 +26,7 @@ type denialTracker struct {
 	mu                 sync.Mutex
 	deniedSubjects     map[string]denialTimes // guarded by mu; the keys come from denialKey
 	lastErr            error                  // guarded by mu; the most recently recorded error
-	awaitedErr         error                  // guarded by mu; the error that waitForDenials is waiting for
+	awaitedErr         error                  // guarded by mu; the error that waitUntilDenialsRecorded is waiting for
 	awaitedErrRecorded chan struct{}          // guarded by mu; closed when awaitedErr is recorded
 }
 
@@ -35,8 +35,8 @@ type denialTimes struct{ deniedAt, loggedAt time.Time }
 // denialPattern extracts the operation and the subject from the text of a permission error.
 var denialPattern = regexp.MustCompile(`(?i)(publish|subscription) to "([^"]+)"`)
 
-// record stores a permission error and reports whether it should be logged.
-func (d *denialTracker) record(err error) (shouldLog bool) {
+// recordDenial stores a permission error and reports whether it should be logged.
+func (d *denialTracker) recordDenial(err error) (shouldLog bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lastErr = err
@@ -67,9 +67,9 @@ func denialKey(isPublish bool, subject string) string {
 	return "subscribe " + subject
 }
 
-// waitForDenials returns when all permission errors received so far have been recorded. nats.go reports them on another
-// goroutine, nearly always without delay. Only one goroutine may call waitForDenials.
-func (c *Conn) waitForDenials() {
+// waitUntilDenialsRecorded returns when all permission errors received so far have been recorded. nats.go reports them
+// on another goroutine, nearly always without delay. Only one goroutine may call waitUntilDenialsRecorded.
+func (c *Conn) waitUntilDenialsRecorded() {
 	lastErr := c.LastError()
 	if c.denials == nil || !errors.Is(lastErr, nats.ErrPermissionViolation) {
 		return
@@ -90,12 +90,12 @@ func (c *Conn) waitForDenials() {
 	}
 }
 
-// SubscribeConfirmed subscribes to subject. If group is not empty, the subscription joins that queue group.
+// SubscribeConfirmed subscribes to subject. If queueGroup is not empty, the subscription joins that queue group.
 // SubscribeConfirmed does not block. It calls onReady once, with nil when the server has registered the subscription,
 // or with an error. Messages may arrive before that call. onReady must not block.
-func (c *Conn) SubscribeConfirmed(subject, group string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
+func (c *Conn) SubscribeConfirmed(subject, queueGroup string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	subscribedAt := time.Now()
-	sub, err := c.QueueSubscribe(subject, group, handler)
+	sub, err := c.QueueSubscribe(subject, queueGroup, handler)
 	if err != nil {
 		onReady(err)
 		return nil
@@ -119,7 +119,7 @@ func (c *Conn) CheckDenied(isPublish bool, subject string, notBefore time.Time) 
 	}
 	c.denials.mu.Lock()
 	defer c.denials.mu.Unlock()
-	if times, wasDenied := c.denials.deniedSubjects[denialKey(isPublish, subject)]; !wasDenied || times.deniedAt.Before(notBefore) {
+	if lastDenial, wasDenied := c.denials.deniedSubjects[denialKey(isPublish, subject)]; !wasDenied || lastDenial.deniedAt.Before(notBefore) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s", ErrDenied, subject)

@@ -19,8 +19,8 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 200 {
-		startedAt, denied := time.Now(), "secret."+strconv.Itoa(i)
-		for _, subject := range []string{"open." + strconv.Itoa(i), denied} {
+		startedAt, deniedSubject := time.Now(), "secret."+strconv.Itoa(i)
+		for _, subject := range []string{"open." + strconv.Itoa(i), deniedSubject} {
 			if err := b.Data.Publish(subject, nil); err != nil {
 				t.Fatal(err)
 			}
@@ -28,13 +28,13 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 		results := make(chan error, 2)
 		b.Data.FlushAsync(func(err error) {
 			results <- errors.Join(err, b.Data.CheckDenied(true, "open."+strconv.Itoa(i), startedAt))
-			results <- b.Data.CheckDenied(true, denied, startedAt)
+			results <- b.Data.CheckDenied(true, deniedSubject, startedAt)
 		})
 		if err := <-results; err != nil {
 			t.Fatalf("a permitted subject: %v", err)
 		}
 		if err := <-results; !errors.Is(err, broker.ErrDenied) {
-			t.Fatalf("%s: got %v, want %v", denied, err, broker.ErrDenied)
+			t.Fatalf("%s: got %v, want %v", deniedSubject, err, broker.ErrDenied)
 		}
 	}
 	if err := b.Control.CheckDenied(true, "secret.1", time.Time{}); err != nil {

@@ -15,15 +15,15 @@ const (
 	PolicyKey    = "policy.csv"
 )
 
-// policyHistory is how many revisions of the policy the bucket retains.
-const policyHistory = 10
+// maxPolicyRevisions is how many revisions of the policy the bucket retains.
+const maxPolicyRevisions = 10
 
 // openPolicyBucket returns the policy bucket, and creates it if it does not exist.
 func openPolicyBucket(ctx context.Context, js jetstream.JetStream, replicas int) (jetstream.KeyValue, error) {
 	kv, err := js.KeyValue(ctx, PolicyBucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
-			Bucket: PolicyBucket, Description: "natstomp: the policy of all nodes", History: policyHistory,
+			Bucket: PolicyBucket, Description: "natstomp: the policy of all nodes", History: maxPolicyRevisions,
 			Storage: jetstream.FileStorage, Replicas: replicas,
 		})
 	}
@@ -34,12 +34,12 @@ func openPolicyBucket(ctx context.Context, js jetstream.JetStream, replicas int)
 }
 
 // PutPolicy stores the policy text for all nodes and returns its revision. It does not validate the text.
-func PutPolicy(ctx context.Context, js jetstream.JetStream, replicas int, text []byte) (revision uint64, err error) {
+func PutPolicy(ctx context.Context, js jetstream.JetStream, replicas int, policyText []byte) (revision uint64, err error) {
 	kv, err := openPolicyBucket(ctx, js, replicas)
 	if err != nil {
 		return 0, err
 	}
-	if revision, err = kv.Put(ctx, PolicyKey, text); err != nil {
+	if revision, err = kv.Put(ctx, PolicyKey, policyText); err != nil {
 		return 0, fmt.Errorf("bucket %s: %w", PolicyBucket, err)
 	}
 	return revision, nil

@@ -9,8 +9,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// maxReadAhead limits the unread bytes in a readAheadConn. Beyond that, the server's writes block as on a full socket.
-const maxReadAhead = 128 << 10
+// maxReadAheadBytes limits the unread bytes in a readAheadConn. Beyond that, the server's writes block as on a full
+// socket.
+const maxReadAheadBytes = 128 << 10
 
 // readAheadProvider creates in-process connections to the embedded server that buffer the incoming data. A plain
 // in-process connection is an unbuffered pipe, to which the server writes 512 bytes at a time. Without the buffer, the
@@ -43,7 +44,7 @@ type readAheadConn struct {
 	mu           sync.Mutex
 	stateChanged sync.Cond
 	buf          []byte // guarded by mu
-	offset       int    // guarded by mu; start of the unread bytes in buf
+	readOffset   int    // guarded by mu; start of the unread bytes in buf
 	err          error  // guarded by mu
 }
 
@@ -62,12 +63,12 @@ func (c *readAheadConn) readLoop() {
 func (c *readAheadConn) appendChunk(chunk []byte, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.buf)-c.offset > maxReadAhead && c.err == nil {
+	for len(c.buf)-c.readOffset > maxReadAheadBytes && c.err == nil {
 		c.stateChanged.Wait()
 	}
-	if c.offset > maxReadAhead || c.offset == len(c.buf) {
-		c.buf = c.buf[:copy(c.buf, c.buf[c.offset:])]
-		c.offset = 0
+	if c.readOffset > maxReadAheadBytes || c.readOffset == len(c.buf) {
+		c.buf = c.buf[:copy(c.buf, c.buf[c.readOffset:])]
+		c.readOffset = 0
 	}
 	c.buf = append(c.buf, chunk...)
 	if c.err == nil {
@@ -81,8 +82,8 @@ func (c *readAheadConn) appendChunk(chunk []byte, err error) bool {
 func (c *readAheadConn) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.offset == len(c.buf) {
-		for c.offset == len(c.buf) && c.err == nil {
+	if c.readOffset == len(c.buf) {
+		for c.readOffset == len(c.buf) && c.err == nil {
 			c.stateChanged.Wait()
 		}
 		// Let the server's goroutine run and write more, so that this Read returns a larger chunk.
@@ -90,11 +91,11 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	if c.offset == len(c.buf) {
+	if c.readOffset == len(c.buf) {
 		return 0, c.err
 	}
-	n := copy(p, c.buf[c.offset:])
-	c.offset += n
+	n := copy(p, c.buf[c.readOffset:])
+	c.readOffset += n
 	c.stateChanged.Broadcast()
 	return n, nil
 }

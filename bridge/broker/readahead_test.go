@@ -40,24 +40,24 @@ func TestReadAheadBufferIsBounded(t *testing.T) {
 	t.Parallel()
 	clientEnd, serverEnd := net.Pipe()
 	c := newReadAheadConn(clientEnd).(*readAheadConn)
-	written := 0
+	bytesWritten := 0
 	for {
 		if err := serverEnd.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
 			t.Fatal(err)
 		}
 		n, err := serverEnd.Write(make([]byte, 16<<10))
-		written += n
+		bytesWritten += n
 		if err != nil {
 			break
 		}
 	}
-	if maxWritten := maxReadAhead + 3*32<<10; written > maxWritten {
-		t.Errorf("%d bytes were accepted from the writer, want at most %d", written, maxWritten)
+	if maxBytesWritten := maxReadAheadBytes + 3*32<<10; bytesWritten > maxBytesWritten {
+		t.Errorf("%d bytes were accepted from the writer, want at most %d", bytesWritten, maxBytesWritten)
 	}
-	if _, err := io.ReadFull(c, make([]byte, written)); err != nil {
+	if _, err := io.ReadFull(c, make([]byte, bytesWritten)); err != nil {
 		t.Error(err)
 	}
-	if maxCapacity := 4 * maxReadAhead; cap(c.buf) > maxCapacity {
+	if maxCapacity := 4 * maxReadAheadBytes; cap(c.buf) > maxCapacity {
 		t.Errorf("the buffer has %d bytes, want at most %d", cap(c.buf), maxCapacity)
 	}
 	_ = c.Close() // Closing a pipe cannot fail.

@@ -25,8 +25,8 @@ type reconnectGuard struct {
 	isDialed          atomic.Bool // true from a successful dial until that connection breaks
 }
 
-// currentGeneration implements Conn.Generation.
-func (g *reconnectGuard) currentGeneration() uint64 {
+// connGeneration implements Conn.Generation.
+func (g *reconnectGuard) connGeneration() uint64 {
 	if g == nil {
 		return 0
 	}
@@ -34,28 +34,28 @@ func (g *reconnectGuard) currentGeneration() uint64 {
 }
 
 // tryBeginPublish implements Conn.TryBeginPublish.
-func (g *reconnectGuard) tryBeginPublish(generation uint64) bool {
+func (g *reconnectGuard) tryBeginPublish(connGeneration uint64) bool {
 	if g == nil {
 		return true
 	}
-	g.publishesInFlight[generation%2].Add(1)
-	if g.generation.Load() == generation {
+	g.publishesInFlight[connGeneration%2].Add(1)
+	if g.generation.Load() == connGeneration {
 		return true
 	}
-	g.publishesInFlight[generation%2].Add(-1)
+	g.publishesInFlight[connGeneration%2].Add(-1)
 	return false
 }
 
 // endPublish implements Conn.EndPublish.
-func (g *reconnectGuard) endPublish(generation uint64) {
+func (g *reconnectGuard) endPublish(connGeneration uint64) {
 	if g != nil {
-		g.publishesInFlight[generation%2].Add(-1)
+		g.publishesInFlight[connGeneration%2].Add(-1)
 	}
 }
 
-// markBroken records that the connection broke by incrementing the generation counter. Repeated calls have no effect
-// until a new connection has been established.
-func (g *reconnectGuard) markBroken() {
+// markConnectionBroken records that the connection broke by incrementing the generation counter. Repeated calls have no
+// effect until a new connection has been established.
+func (g *reconnectGuard) markConnectionBroken() {
 	if g.isDialed.CompareAndSwap(true, false) {
 		g.generation.Add(1)
 	}
@@ -75,7 +75,7 @@ type guardedDialer struct {
 func (d guardedDialer) Dial(network, address string) (net.Conn, error) {
 	// Check for publishes still in progress on the previous connection. Its generation is really the current generation
 	// minus 1, but adding 1 gives the same index modulo 2.
-	if previousGeneration := d.guard.generation.Load() + 1; d.guard.publishesInFlight[previousGeneration%2].Load() > 0 {
+	if previousConnGeneration := d.guard.generation.Load() + 1; d.guard.publishesInFlight[previousConnGeneration%2].Load() > 0 {
 		// Waiting here for the publish to finish would deadlock: the publish needs the connection lock, which nats.go
 		// holds during Dial. Dial fails instead, and nats.go retries shortly.
 		return nil, errPublishInFlight

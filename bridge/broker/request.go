@@ -12,8 +12,8 @@ import (
 const (
 	// timeoutCheckInterval is how often pending requests are checked for timeouts.
 	timeoutCheckInterval = 250 * time.Millisecond
-	// maxIdleSlots is the largest number of request slots that stay allocated while no request is pending.
-	maxIdleSlots = 1_024
+	// maxIdleRequestSlots is the largest number of request slots that stay allocated while no request is pending.
+	maxIdleRequestSlots = 1_024
 )
 
 // requestTable matches the responses in one shared inbox to pending requests. Each pending request occupies a slot in
@@ -24,16 +24,16 @@ const (
 // responses that do not name the stream are ignored.
 type requestTable struct {
 	inboxPrefix string
-	// reuseSubjects allows a reply subject to be used again after its PubAck has arrived. It must be false if another
-	// server or account may have a stream of the same name. A second PubAck from that stream would complete the wrong
-	// request.
-	reuseSubjects bool
+	// canReuseReplySubjects allows a reply subject to be used again after its PubAck has arrived. It must be false if
+	// another server or account may have a stream of the same name. A second PubAck from that stream would complete the
+	// wrong request.
+	canReuseReplySubjects bool
 
-	mu                sync.Mutex
-	slots             []requestSlot // guarded by mu
-	freeSlots         []int         // guarded by mu; indexes into slots
-	lastSubjectNumber uint64        // guarded by mu; the last number used in a reply subject
-	stopped           bool          // guarded by mu; new requests fail immediately
+	mu                     sync.Mutex
+	slots                  []requestSlot // guarded by mu
+	freeSlotIndexes        []int         // guarded by mu; indexes into slots
+	lastReplySubjectNumber uint64        // guarded by mu; the last number used in a reply subject
+	stopped                bool          // guarded by mu; new requests fail immediately
 }
 
 type requestSlot struct {
@@ -58,12 +58,12 @@ func (c *Conn) StoreAsync(stream string, m *nats.Msg, done func(*nats.Msg, error
 	request := *m
 	request.Reply = c.requests.add(stream, done)
 	if err := c.PublishMsg(&request); err != nil {
-		c.requests.complete(request.Reply, nil, err)
+		c.requests.completeRequest(request.Reply, nil, err)
 	}
 }
 
 // add registers a request and returns its reply subject.
-func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply string) {
+func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (replySubject string) {
 	r.mu.Lock()
 	if r.stopped {
 		r.mu.Unlock()
@@ -73,56 +73,56 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 		return r.inboxPrefix + "-"
 	}
 	defer r.mu.Unlock()
-	if len(r.freeSlots) == 0 {
-		r.slots, r.freeSlots = append(r.slots, requestSlot{}), append(r.freeSlots, len(r.slots))
+	if len(r.freeSlotIndexes) == 0 {
+		r.slots, r.freeSlotIndexes = append(r.slots, requestSlot{}), append(r.freeSlotIndexes, len(r.slots))
 	}
-	slot := r.freeSlots[len(r.freeSlots)-1]
-	r.freeSlots = r.freeSlots[:len(r.freeSlots)-1]
-	if reply = r.slots[slot].replySubject; reply == "" || r.slots[slot].stream != stream {
-		r.lastSubjectNumber++
+	slotIndex := r.freeSlotIndexes[len(r.freeSlotIndexes)-1]
+	r.freeSlotIndexes = r.freeSlotIndexes[:len(r.freeSlotIndexes)-1]
+	if replySubject = r.slots[slotIndex].replySubject; replySubject == "" || r.slots[slotIndex].stream != stream {
+		r.lastReplySubjectNumber++
 		var buf [64]byte
-		token := strconv.AppendInt(append(buf[:0], r.inboxPrefix...), int64(slot), 36)
-		reply = string(strconv.AppendUint(append(token, '-'), r.lastSubjectNumber, 36))
+		subjectPrefix := strconv.AppendInt(append(buf[:0], r.inboxPrefix...), int64(slotIndex), 36)
+		replySubject = string(strconv.AppendUint(append(subjectPrefix, '-'), r.lastReplySubjectNumber, 36))
 	}
-	r.slots[slot] = requestSlot{replySubject: reply, stream: stream, done: done}
-	return reply
+	r.slots[slotIndex] = requestSlot{replySubject: replySubject, stream: stream, done: done}
+	return replySubject
 }
 
 func (c *Conn) handleResponse(m *nats.Msg) {
 	if c.IsResponse != nil && !c.IsResponse(m) {
 		return
 	}
-	if c.holdResponse == nil {
-		c.requests.complete(m.Subject, m, nil)
+	if c.holdResponseUntilSynced == nil {
+		c.requests.completeRequest(m.Subject, m, nil)
 		return
 	}
 	c.heldResponseCount.Add(1)
-	c.holdResponse(m, func(err error) {
+	c.holdResponseUntilSynced(m, func(err error) {
 		c.heldResponseCount.Add(-1)
-		c.requests.complete(m.Subject, m, toStoreError(err))
+		c.requests.completeRequest(m.Subject, m, toStoreError(err))
 	})
 }
 
-// expectsResponses reports whether some request is still waiting for the server's response. It ignores requests whose
-// response has arrived and is only waiting for a disk sync.
-func (c *Conn) expectsResponses() bool {
+// isAwaitingResponses reports whether some request is still waiting for the server's response. It ignores requests
+// whose response has arrived and is only waiting for a disk sync.
+func (c *Conn) isAwaitingResponses() bool {
 	c.requests.mu.Lock()
 	defer c.requests.mu.Unlock()
-	return int64(len(c.requests.slots)-len(c.requests.freeSlots)) > c.heldResponseCount.Load()
+	return int64(len(c.requests.slots)-len(c.requests.freeSlotIndexes)) > c.heldResponseCount.Load()
 }
 
-// complete finishes a request with a response or an error, unless the request is already finished.
-func (r *requestTable) complete(reply string, response *nats.Msg, err error) {
-	slotText, _, _ := strings.Cut(reply[len(r.inboxPrefix):], "-")
+// completeRequest finishes a request with a response or an error, unless the request is already finished.
+func (r *requestTable) completeRequest(replySubject string, response *nats.Msg, err error) {
+	slotIndexText, _, _ := strings.Cut(replySubject[len(r.inboxPrefix):], "-")
 	// A parse error can be ignored. A malformed subject cannot equal the slot's replySubject, so it completes no
 	// request.
-	slot, _ := strconv.ParseUint(slotText, 36, 64)
+	slotIndex, _ := strconv.ParseUint(slotIndexText, 36, 64)
 	r.mu.Lock()
-	if slot >= uint64(len(r.slots)) || r.slots[slot].done == nil || r.slots[slot].replySubject != reply || !isFromStream(response, r.slots[slot].stream) {
+	if slotIndex >= uint64(len(r.slots)) || r.slots[slotIndex].done == nil || r.slots[slotIndex].replySubject != replySubject || !isFromStream(response, r.slots[slotIndex].stream) {
 		r.mu.Unlock()
 		return
 	}
-	done := r.freeSlot(int(slot), err == nil && len(response.Data) > 0)
+	done := r.releaseRequestSlot(int(slotIndex), err == nil && len(response.Data) > 0)
 	r.mu.Unlock()
 	if err != nil {
 		response = nil
@@ -137,29 +137,29 @@ func isFromStream(response *nats.Msg, stream string) bool {
 	if response == nil || stream == "" || len(response.Data) == 0 {
 		return true
 	}
-	return string(pubAckStream(response.Data)) == stream
+	return string(parsePubAckStreamName(response.Data)) == stream
 }
 
-// freeSlot releases the slot of a request and returns the request's callback. The caller must hold r.mu.
-func (r *requestTable) freeSlot(slot int, gotPubAck bool) (done func(*nats.Msg, error)) {
-	request := &r.slots[slot]
-	if !gotPubAck || !r.reuseSubjects || request.stream == "" {
+// releaseRequestSlot releases the slot of a request and returns the request's callback. The caller must hold r.mu.
+func (r *requestTable) releaseRequestSlot(slotIndex int, gotPubAck bool) (done func(*nats.Msg, error)) {
+	request := &r.slots[slotIndex]
+	if !gotPubAck || !r.canReuseReplySubjects || request.stream == "" {
 		request.replySubject = ""
 	}
 	done, request.done = request.done, nil
-	r.freeSlots = append(r.freeSlots, slot)
+	r.freeSlotIndexes = append(r.freeSlotIndexes, slotIndex)
 	return done
 }
 
-// runTimeouts fails requests that get no response in time. It measures their age in ticks instead of reading the clock.
-// A process pause then counts as a single tick and does not make all pending requests time out.
-func (c *Conn) runTimeouts() {
+// runRequestTimeoutLoop fails requests that get no response in time. It measures their age in ticks instead of reading
+// the clock. A process pause then counts as a single tick and does not make all pending requests time out.
+func (c *Conn) runRequestTimeoutLoop() {
 	tick := time.NewTicker(timeoutCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			c.requests.expireRequests(int((c.timeout+timeoutCheckInterval-1)/timeoutCheckInterval), ErrTimeout)
+			c.requests.expireRequests(int((c.responseTimeout+timeoutCheckInterval-1)/timeoutCheckInterval), ErrTimeout)
 		case <-c.aborted:
 			return
 		}
@@ -174,20 +174,20 @@ func (c *Conn) failRequests() {
 	c.requests.expireRequests(0, ErrStopped)
 }
 
-// expireRequests adds one tick to the age of every pending request. Requests that are then older than maxTicks are
+// expireRequests adds one tick to the age of every pending request. Requests that are then older than maxAgeInTicks are
 // completed with err.
-func (r *requestTable) expireRequests(maxTicks int, err error) {
+func (r *requestTable) expireRequests(maxAgeInTicks int, err error) {
 	var expiredCallbacks []func(*nats.Msg, error)
 	r.mu.Lock()
-	for slot := range r.slots {
-		if request := &r.slots[slot]; request.done != nil {
-			if request.ageInTicks++; request.ageInTicks > maxTicks {
-				expiredCallbacks = append(expiredCallbacks, r.freeSlot(slot, false))
+	for slotIndex := range r.slots {
+		if request := &r.slots[slotIndex]; request.done != nil {
+			if request.ageInTicks++; request.ageInTicks > maxAgeInTicks {
+				expiredCallbacks = append(expiredCallbacks, r.releaseRequestSlot(slotIndex, false))
 			}
 		}
 	}
-	if len(r.slots) > maxIdleSlots && len(r.freeSlots) == len(r.slots) {
-		r.slots, r.freeSlots = nil, nil
+	if len(r.slots) > maxIdleRequestSlots && len(r.freeSlotIndexes) == len(r.slots) {
+		r.slots, r.freeSlotIndexes = nil, nil
 	}
 	r.mu.Unlock()
 	for _, done := range expiredCallbacks {

@@ -81,10 +81,10 @@ func TestReplySubjectIsReusedForSameStream(t *testing.T) {
 		cfg := testConfig(t)
 		cfg.Embedded.ConfigFile = tt.configFile
 		b := startWithStream(t, cfg)
-		first := <-sendRequest(b, tt.firstStream, "s")
-		second := <-sendRequest(b, tt.secondStream, "s")
-		if first.err != nil || second.data == first.data || (second.reply == first.reply) != tt.wantSameSubject {
-			t.Errorf("%s: got %+v, then %+v; want two PubAcks, on one subject: %v", name, first, second, tt.wantSameSubject)
+		firstResult := <-sendRequest(b, tt.firstStream, "s")
+		secondResult := <-sendRequest(b, tt.secondStream, "s")
+		if firstResult.err != nil || secondResult.data == firstResult.data || (secondResult.reply == firstResult.reply) != tt.wantSameSubject {
+			t.Errorf("%s: got %+v, then %+v; want two PubAcks, on one subject: %v", name, firstResult, secondResult, tt.wantSameSubject)
 		}
 	}
 }
@@ -135,9 +135,9 @@ func TestStrayInboxMessagesAreIgnored(t *testing.T) {
 	nextServiceRequest := subscribe(t, b, "service")
 	result := sendRequest(b, "", "service")
 	m := nextServiceRequest()
-	inbox := m.Reply[:len(m.Reply)-len("0-1")]
+	inboxPrefix := m.Reply[:len(m.Reply)-len("0-1")]
 	for _, token := range []string{"0", "0-", "0-2", "-", "1-1", "zzzzzzzzzzzzzzzzzzzz-1", "-1-1", "é"} {
-		if err := b.Control.Publish(inbox+token, []byte("stray")); err != nil {
+		if err := b.Control.Publish(inboxPrefix+token, []byte("stray")); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -62,7 +62,7 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 			if got := b.srv.JetStreamConfig().SyncAlways; got != tt.wantSyncAlways {
 				t.Errorf("SyncAlways: got %v, want %v", got, tt.wantSyncAlways)
 			}
-			if tt.wantWarning && (b.syncer != nil || b.Data.holdResponse != nil) {
+			if tt.wantWarning && (b.syncer != nil || b.Data.holdResponseUntilSynced != nil) {
 				t.Error("natstomp syncs the files of an unverified server")
 			}
 			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: b.Storage()}); err != nil {

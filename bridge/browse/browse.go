@@ -28,10 +28,10 @@ import (
 type Receiver interface {
 	// Room returns how many bytes the receiver can accept now. If it returns 0, the Reader waits for a call to Wake.
 	Room() int
-	// DeliverBrowsed delivers a message. tail is the encoded MESSAGE frame from the destination header onward.
-	// DeliverBrowsed must not block, and must not retain or modify tail. It returns false if the receiver accepts no
-	// more messages.
-	DeliverBrowsed(tail []byte) bool
+	// DeliverBrowsed delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverBrowsed must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
+	// no more messages.
+	DeliverBrowsed(frameTail []byte) bool
 	// Lost reports the error that ended browsing early.
 	Lost(err error)
 }
@@ -46,10 +46,10 @@ type Reader struct {
 	done     chan struct{}
 
 	// Only the goroutine that executes Reader.run uses the following fields.
-	nextSeq      uint64 // the next stream sequence to read
-	lastSeq      uint64 // the stream's last sequence when browsing started
-	numDelivered int    // number of messages delivered
-	allowDirect  bool   // the stream supports Direct Get, which can read in batches
+	nextSeq           uint64 // the next stream sequence to read
+	lastSeq           uint64 // the stream's last sequence when browsing started
+	numDelivered      int    // number of messages delivered
+	supportsDirectGet bool   // the stream supports Direct Get, which can read in batches
 }
 
 // Config configures a Reader. All fields are required except FirstSequence and Limit.
@@ -80,9 +80,9 @@ func Start(cfg Config) (*Reader, error) {
 	return r, nil
 }
 
-// requestSubject returns the subject filter to send to JetStream. A request can have only one filter. If the Reader has
-// several filters, it requests all subjects and selects the messages itself with matchesFilters.
-func (r *Reader) requestSubject() string {
+// subjectFilterForRequest returns the subject filter to send to JetStream. A request can have only one filter. If the
+// Reader has several filters, it requests all subjects and selects the messages itself with matchesFilters.
+func (r *Reader) subjectFilterForRequest() string {
 	if len(r.Filters) == 1 {
 		return r.Filters[0]
 	}
@@ -125,41 +125,41 @@ func (r *Reader) run() {
 func (r *Reader) browse() error {
 	st, err := r.Client.FindStream(r.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return r.deliverEnd()
+		return r.deliverEndFrame()
 	}
 	if err != nil {
 		return err
 	}
 	state := st.CachedInfo().State
-	r.allowDirect = st.CachedInfo().Config.AllowDirect
+	r.supportsDirectGet = st.CachedInfo().Config.AllowDirect
 	// Make GetMsg use the regular JetStream API instead of Direct Get. A Direct Get response carries the server's
 	// metadata in headers, and nats.go could confuse them with headers that the publisher set.
 	st.CachedInfo().Config.AllowDirect = false
 	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
-	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
-		if err := r.waitForRoom(); err != nil {
+	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtMessageLimit(); {
+		if err := r.waitForReceiverSpace(); err != nil {
 			return err
 		}
 		if hasMore, err = r.readPage(st); err != nil {
 			return err
 		}
 	}
-	return r.deliverEnd()
+	return r.deliverEndFrame()
 }
 
-func (r *Reader) isAtLimit() bool { return r.Limit > 0 && r.numDelivered >= r.Limit }
+func (r *Reader) isAtMessageLimit() bool { return r.Limit > 0 && r.numDelivered >= r.Limit }
 
-// deliverEnd delivers the final MESSAGE frame, which has the header browser:end.
-func (r *Reader) deliverEnd() error {
-	if err := r.waitForRoom(); err != nil {
+// deliverEndFrame delivers the final MESSAGE frame, which has the header browser:end.
+func (r *Reader) deliverEndFrame() error {
+	if err := r.waitForReceiverSpace(); err != nil {
 		return err
 	}
 	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination))
 	return nil
 }
 
-// waitForRoom blocks until the receiver has room. It returns stream.ErrStopped if the Reader is stopped first.
-func (r *Reader) waitForRoom() error {
+// waitForReceiverSpace blocks until the receiver has room. It returns stream.ErrStopped if the Reader is stopped first.
+func (r *Reader) waitForReceiverSpace() error {
 	for r.Receiver.Room() <= 0 {
 		select {
 		case <-r.wake:
@@ -173,14 +173,14 @@ func (r *Reader) waitForRoom() error {
 // readPage delivers the next batch of messages, and reports whether more messages may follow. Only a limited number of
 // readers on a node may fetch stored messages at the same time, so readPage first waits for its turn.
 func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
-	endTurn := r.Client.AwaitTurn(r.stop)
-	if endTurn == nil {
+	releaseReadPermit := r.Client.AwaitTurn(r.stop)
+	if releaseReadPermit == nil {
 		return true, stream.ErrStopped
 	}
-	defer endTurn()
+	defer releaseReadPermit()
 	// If an outage makes Retry call this function again, reading resumes after the last delivered message.
 	err = r.Client.Retry(func(ctx context.Context) error {
-		if r.allowDirect {
+		if r.supportsDirectGet {
 			if hasMore, err = r.readBatch(ctx); err != nil || hasMore {
 				return err
 			}
@@ -188,7 +188,7 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 		// Fetch messages one by one from the stream's leader. This is necessary even after Direct Get has found no more
 		// messages, because a replica that lacks the newest messages may have responded.
 		hasMore = true
-		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtLimit(); numRequests++ {
+		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtMessageLimit(); numRequests++ {
 			hasMore, err = r.readNextMessage(ctx, st)
 		}
 		return err
@@ -199,7 +199,7 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 // readNextMessage fetches the next message from the stream's leader and delivers it. It reports whether more messages
 // may follow.
 func (r *Reader) readNextMessage(ctx context.Context, st jetstream.Stream) (hasMore bool, err error) {
-	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.requestSubject()))
+	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.subjectFilterForRequest()))
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
 		// A missing stream is not an error, because natstomp may delete the stream of an empty queue at any time.
@@ -225,7 +225,7 @@ func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) erro
 func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
-	if expires := meta.Expires(m.Header); expires > 0 && expires <= now {
+	if expiresAtMillis := meta.Expires(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
 		return true // Skip the expired message, which JetStream is about to remove.
 	}
 	if due := message.DueTime(m.Header); due > now {

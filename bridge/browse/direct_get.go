@@ -16,10 +16,10 @@ import (
 // batchRequest is the body of a batched Direct Get request (NATS ADR-31). The server sends the messages to the reply
 // inbox one by one.
 type batchRequest struct {
-	Sequence uint64 `json:"seq"`
-	Subject  string `json:"next_by_subj"`
-	Batch    int    `json:"batch"`
-	MaxBytes int    `json:"max_bytes"`
+	Sequence    uint64 `json:"seq"`
+	Subject     string `json:"next_by_subj"`
+	MaxMessages int    `json:"batch"`
+	MaxBytes    int    `json:"max_bytes"`
 }
 
 // readBatch fetches the next messages with one Direct Get request and delivers them. hasMore is false if the responding
@@ -31,9 +31,9 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 		return false, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
-	params := batchRequest{Sequence: r.nextSeq, Subject: r.requestSubject(), Batch: stream.MaxPageMessages, MaxBytes: min(r.Receiver.Room(), stream.MaxPageBytes)}
+	params := batchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.Room(), stream.MaxPageBytes)}
 	if r.Limit > 0 {
-		params.Batch = min(params.Batch, r.Limit-r.numDelivered)
+		params.MaxMessages = min(params.MaxMessages, r.Limit-r.numDelivered)
 	}
 	request, err := json.Marshal(params)
 	if err != nil {
@@ -42,7 +42,7 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 	if err := nc.PublishRequest(r.Client.APIPrefix+"DIRECT.GET."+r.Stream, sub.Subject, request); err != nil {
 		return false, err
 	}
-	for range params.Batch {
+	for range params.MaxMessages {
 		m, err := sub.NextMsgWithContext(ctx)
 		if errors.Is(err, nats.ErrNoResponders) {
 			return false, nil
@@ -50,7 +50,7 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		seq, storedAt, ok := parsePosition(m)
+		seq, storedAt, ok := parseSequenceAndTime(m)
 		if !ok {
 			numPending := m.Header.Get("Nats-Num-Pending")
 			return numPending != "" && numPending != "0", nil
@@ -65,9 +65,9 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 	return true, nil
 }
 
-// parsePosition returns the stream sequence and storage time of a message in a Direct Get response. It returns false
-// for the status message that ends the batch.
-func parsePosition(m *nats.Msg) (seq uint64, storedAt time.Time, ok bool) {
+// parseSequenceAndTime returns the stream sequence and storage time of a message in a Direct Get response. It returns
+// false for the status message that ends the batch.
+func parseSequenceAndTime(m *nats.Msg) (seq uint64, storedAt time.Time, ok bool) {
 	seq, err := strconv.ParseUint(message.LastHeader(m.Header, "Nats-Sequence"), 10, 64)
 	if err != nil {
 		return 0, storedAt, false

@@ -30,9 +30,9 @@ const (
 	// topicHeader is the name of the optional header that carries Message.Topic. If the header is set, the addressed
 	// user also gets the message on subscriptions to that topic.
 	topicHeader = "Nats-Stomp-Topic"
-	// nodeHeader holds the ID of the sending node. That node ignores the message when it comes back from NATS, because
-	// it delivers to its own clients directly.
-	nodeHeader = "Nats-Stomp-Node"
+	// senderNodeHeader holds the ID of the sending node. That node ignores the message when it comes back from NATS,
+	// because it delivers to its own clients directly.
+	senderNodeHeader = "Nats-Stomp-Node"
 )
 
 // Config holds the dependencies of a Relay. All fields are required.
@@ -95,15 +95,15 @@ type Message struct {
 	cachedFrameTail []byte
 }
 
-// NewMessage returns a message for the user with the given name or, if toSession is set, for the session with that ID.
+// NewMessage returns a message for the user named by recipient or, if toSession is set, for the session with that ID.
 // route is a /user/ route, and topic becomes Message.Topic. The body is not copied. An error means that the router
-// rejected the name.
-func (r *Relay) NewMessage(name string, toSession bool, route router.Route, topic string, headers []frame.Header, body []byte) (*Message, error) {
-	route, err := route.ForUser(name)
+// rejected the recipient.
+func (r *Relay) NewMessage(recipient string, toSession bool, route router.Route, topic string, headers []frame.Header, body []byte) (*Message, error) {
+	route, err := route.ForUser(recipient)
 	if err != nil {
 		return nil, err
 	}
-	m := &Message{Name: name, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
+	m := &Message{Name: recipient, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
 	m.msg = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}
 	if toSession {
 		m.msg.Subject = sessionSubjectPrefix + strings.TrimPrefix(route.Subject, router.UserRoot)
@@ -114,7 +114,7 @@ func (r *Relay) NewMessage(name string, toSession bool, route router.Route, topi
 // Send publishes m to the other nodes and waits until the NATS server has received it. If ctx ends first, Send returns
 // its error, and the message may or may not have been delivered.
 func (r *Relay) Send(ctx context.Context, m *Message) error {
-	message.SetHeader(&m.msg, nodeHeader, r.nodeID)
+	message.SetHeader(&m.msg, senderNodeHeader, r.nodeID)
 	if m.Topic != "" {
 		message.SetHeader(&m.msg, topicHeader, m.Topic)
 	}
@@ -140,7 +140,7 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 			r.cfg.Logger.Error("panic in a dispatcher", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if natsMsg.Header.Get(nodeHeader) == r.nodeID {
+	if natsMsg.Header.Get(senderNodeHeader) == r.nodeID {
 		return
 	}
 	m := &Message{router: r.cfg.Router, Topic: natsMsg.Header.Get(topicHeader), Origin: natsMsg.Header.Get(message.OriginHeader)}
@@ -157,22 +157,22 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	r.cfg.Deliver(m)
 }
 
-// Tail encodes m for a subscription whose selector and encoding options are in v. The result is the MESSAGE frame from
-// the destination header onward, or nil if the subscription should not receive the message. The caller must not modify
-// the result.
+// Tail encodes m for a subscription whose selector and encoding options are in opts. The result is the MESSAGE frame
+// from the destination header onward, or nil if the subscription should not receive the message. The caller must not
+// modify the result.
 //
-// Set viaTopic for a subscription to m.Topic, and clear it for a subscription to a /user/ destination.
+// Set isTopicSubscription for a subscription to m.Topic, and clear it for a subscription to a /user/ destination.
 //
-// shareBuffer is true if the body is large. The caller should then keep a reference to the result instead of copying
+// isBufferShared is true if the body is large. The caller should then keep a reference to the result instead of copying
 // it.
-func (m *Message) Tail(opts message.DeliveryOptions, viaTopic bool) (tail []byte, shareBuffer bool) {
+func (m *Message) Tail(opts message.DeliveryOptions, isTopicSubscription bool) (frameTail []byte, isBufferShared bool) {
 	if !opts.Matches(&m.msg, nil) {
 		return nil, false
 	}
 	opts.Selector = nil
 	if m.cachedFrameTail == nil || m.cachedOpts != opts {
 		subject := m.Topic
-		if !viaTopic {
+		if !isTopicSubscription {
 			subject = m.subject
 		}
 		destination, ok := opts.DestinationFor(m.router, subject)

@@ -43,7 +43,7 @@ type Status struct {
 // closed.
 type Authorizer struct {
 	// Immutable.
-	engine   *engine
+	engine   *casbinEngine
 	model    *modelDefinition
 	onChange func(Status)
 	log      *slog.Logger
@@ -70,7 +70,7 @@ func (snap *snapshot) resolveSubjects(identity string, roles []string) *subjectS
 	return snap.policy.resolveSubjects(identity, roles)
 }
 
-func (snap *snapshot) decide(r request) bool {
+func (snap *snapshot) decide(r accessRequest) bool {
 	if snap.policy == nil {
 		return false
 	}
@@ -99,13 +99,14 @@ func New(c Config) (*Authorizer, error) {
 	return a, nil
 }
 
-// Load parses text and makes it the active policy. If the policy is invalid, Load returns a *[PolicyError] that lists
-// its errors, and the previous policy stays active. origin names the source of the text in errors and in [Status].
+// Load parses policyText and makes it the active policy. If the policy is invalid, Load returns a *[PolicyError] that
+// lists its errors, and the previous policy stays active. policyOrigin names the source of the text in errors and in
+// [Status].
 //
 // After Load succeeds, no further decision is based on the previous policy. Concurrent calls are serialized. Load does
-// not retain text.
-func (a *Authorizer) Load(origin string, text []byte) error {
-	status, err := a.loadWithoutNotify(origin, text)
+// not retain policyText.
+func (a *Authorizer) Load(policyOrigin string, policyText []byte) error {
+	status, err := a.loadWithoutNotify(policyOrigin, policyText)
 	a.notifyChanged(status)
 	return err
 }
@@ -139,7 +140,7 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 	}
 	a.status.Epoch++
 	a.status.Origin, a.status.LoadedAt = origin, time.Now()
-	a.status.Rules, a.status.RoleBindings = len(p.rules), p.bindingCount
+	a.status.Rules, a.status.RoleBindings = len(p.rules), p.roleBindingCount
 	a.status.Err, a.status.FailedAt = nil, time.Time{}
 	a.activeSnapshot.Store(&snapshot{epoch: a.status.Epoch, policy: p, log: a.log})
 	return nil

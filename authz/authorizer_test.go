@@ -15,12 +15,12 @@ import (
 func TestChangedReportsEachAttempt(t *testing.T) {
 	t.Parallel()
 	const loadsPerPolicy = 2_000
-	var accepted, rejected atomic.Int64
+	var acceptedLoads, rejectedLoads atomic.Int64
 	a, err := authz.New(authz.Config{Changed: func(st authz.Status) {
 		if st.Err != nil {
-			rejected.Add(1)
+			rejectedLoads.Add(1)
 		} else {
-			accepted.Add(1)
+			acceptedLoads.Add(1)
 		}
 	}})
 	if err != nil {
@@ -35,7 +35,7 @@ func TestChangedReportsEachAttempt(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if got, want := fmt.Sprint(accepted.Load(), rejected.Load()), fmt.Sprint(loadsPerPolicy, loadsPerPolicy); got != want {
+	if got, want := fmt.Sprint(acceptedLoads.Load(), rejectedLoads.Load()), fmt.Sprint(loadsPerPolicy, loadsPerPolicy); got != want {
 		t.Errorf("got %s policies accepted and rejected, want %s", got, want)
 	}
 }

@@ -108,15 +108,15 @@ func BenchmarkLogins(b *testing.B) {
 // BenchmarkRecheck measures how long it takes to authorize 5,000 subscriptions again after a policy reload. Each
 // subscription has its own session, and the policy has 1,000 rules.
 func BenchmarkRecheck(b *testing.B) {
-	text := []byte(manyRolesPolicy(1000))
-	a := newAuthorizer(b, string(text))
+	policyText := []byte(manyRolesPolicy(1000))
+	a := newAuthorizer(b, string(policyText))
 	sessions := make([]*authz.Session, 5000)
 	for i := range sessions {
 		sessions[i] = newSession(b, a, fmt.Sprintf("user%d", i%100))
 	}
 	for b.Loop() {
 		b.StopTimer()
-		if err := a.Load("policy.csv", text); err != nil {
+		if err := a.Load("policy.csv", policyText); err != nil {
 			b.Fatal(err)
 		}
 		b.StartTimer()
@@ -150,8 +150,8 @@ func BenchmarkDecideDuringLoads(b *testing.B) {
 	a := newAuthorizer(b, string(text))
 	s := newSession(b, a, "user0")
 	var done atomic.Bool
-	var loads sync.WaitGroup
-	loads.Go(func() {
+	var loaderGroup sync.WaitGroup
+	loaderGroup.Go(func() {
 		for !done.Load() {
 			if err := a.Load("policy.csv", text); err != nil {
 				b.Error(err)
@@ -166,6 +166,6 @@ func BenchmarkDecideDuringLoads(b *testing.B) {
 		maxLatency = max(maxLatency, time.Since(start))
 	}
 	done.Store(true)
-	loads.Wait()
+	loaderGroup.Wait()
 	b.ReportMetric(float64(maxLatency.Microseconds()), "worst-µs")
 }

@@ -121,9 +121,9 @@ func TestConfusableIdentities(t *testing.T) {
 	}
 	// Casbin's own cache joins the fields of a request with "$$" to form a key. A cache like that could mistake the
 	// identity "alice$$events" for "alice". Our cache must keep the two apart.
-	alice, forged := newSession(t, a, "alice"), newSession(t, a, "alice$$events")
-	checkAccess(t, alice, authz.Write, "allowed", "/topic/a")
-	checkAccess(t, forged, authz.Write, "denied", "/topic/a")
+	aliceSession, lookalikeSession := newSession(t, a, "alice"), newSession(t, a, "alice$$events")
+	checkAccess(t, aliceSession, authz.Write, "allowed", "/topic/a")
+	checkAccess(t, lookalikeSession, authz.Write, "denied", "/topic/a")
 	// A login role must not gain the permissions of a user with the same name, or of a role with a similar name.
 	for _, role := range []string{"alice", "*", "", "role:admin", "Admin"} {
 		checkAccess(t, newSession(t, a, "bob", role), authz.Write, "denied", "/topic/a", "/queue/a")
@@ -190,9 +190,9 @@ func TestWildcardSubscriptions(t *testing.T) {
 		"/topic/b/*", "/topic/*/b", "/topic/a/secret/*", "/events/a.**")
 	// A single allow rule must cover the whole wildcard subscription. The rules for "*" and "*.>" together match every
 	// channel, but a subscription to ">" is still denied.
-	twoRules := newSession(t, newAuthorizer(t, "p, alice, events, *, read, allow\np, alice, events, *.>, read, allow"), "alice")
-	checkAccess(t, twoRules, authz.Read, "allowed", "/topic/*", "/topic/*/>")
-	checkAccess(t, twoRules, authz.Read, "denied", "/topic/>")
+	twoRuleSession := newSession(t, newAuthorizer(t, "p, alice, events, *, read, allow\np, alice, events, *.>, read, allow"), "alice")
+	checkAccess(t, twoRuleSession, authz.Read, "allowed", "/topic/*", "/topic/*/>")
+	checkAccess(t, twoRuleSession, authz.Read, "denied", "/topic/>")
 }
 
 // TestStoredReadsNeedReadPermission checks the read permission on stored topics and queues. Replay, browsing and

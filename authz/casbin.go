@@ -8,34 +8,35 @@ import (
 	"github.com/casbin/casbin/v2/model"
 )
 
-// request holds the inputs of one authorization decision.
-type request struct {
+// accessRequest holds the inputs of one authorization decision.
+type accessRequest struct {
 	subjects          *subjectSet
 	resource, channel string
 	action            Action
 }
 
-// engine evaluates requests with the Casbin library. No other file of the package imports Casbin.
+// casbinEngine evaluates requests with the Casbin library. No other file of the package imports Casbin.
 //
-// An engine keeps a pool of Casbin enforcers for one model. Each decision takes an enforcer from the pool and loads it
-// with only the rules that could match the request. An enforcer can therefore handle only one request at a time.
-type engine struct {
+// A casbinEngine keeps a pool of Casbin enforcers for one model. Each decision takes an enforcer from the pool and
+// loads it with only the rules that could match the request. An enforcer can therefore handle only one request at a
+// time.
+type casbinEngine struct {
 	modelText  string
-	evaluators sync.Pool // Holds idle *evaluator values.
+	evaluators sync.Pool // Holds idle *casbinEvaluator values.
 }
 
-// evaluator is a Casbin enforcer together with the rules, the identity and the roles for the request that it is
+// casbinEvaluator is a Casbin enforcer together with the rules, the identity and the roles for the request that it is
 // evaluating.
 //
 // An evaluator looks up roles itself, because Casbin's role manager has three drawbacks. It does not know the roles
 // from a session's login, it stops at ten levels of inheritance, and it caches every name without limit.
-type evaluator struct {
-	enforcer *casbin.Enforcer
-	rules    *model.Assertion
-	subjects *subjectSet
+type casbinEvaluator struct {
+	enforcer        *casbin.Enforcer
+	policyAssertion *model.Assertion
+	subjects        *subjectSet
 }
 
-func newEvaluator(modelText string) (*evaluator, error) {
+func newEvaluator(modelText string) (*casbinEvaluator, error) {
 	m, err := model.NewModelFromString(modelText)
 	if err != nil {
 		return nil, err
@@ -43,7 +44,7 @@ func newEvaluator(modelText string) (*evaluator, error) {
 	// The matcher calls the function g to check roles, and ev.hasRole implements that function. If the model kept its
 	// role definition "g", Casbin would replace ev.hasRole with its own implementation.
 	delete(m, "g")
-	ev := &evaluator{rules: m["p"]["p"]}
+	ev := &casbinEvaluator{policyAssertion: m["p"]["p"]}
 	if ev.enforcer, err = casbin.NewEnforcer(m); err != nil {
 		return nil, err
 	}
@@ -57,20 +58,20 @@ func newEvaluator(modelText string) (*evaluator, error) {
 
 // hasRole implements g(r.sub, p.sub) in the model's matcher. It reports whether the rule's subject is the requesting
 // identity or one of its roles.
-func (ev *evaluator) hasRole(args ...any) (any, error) {
+func (ev *casbinEvaluator) hasRole(args ...any) (any, error) {
 	values, err := stringArgs("g", 2, args)
 	return err == nil && (values[0] == ev.subjects.identity && ev.subjects.has(values[1])), err
 }
 
-// stringArgs checks that the matcher function called name received n string arguments, and returns them.
-func stringArgs(name string, n int, args []any) (values [3]string, err error) {
+// stringArgs checks that the matcher function called funcName received n string arguments, and returns them.
+func stringArgs(funcName string, n int, args []any) (values [3]string, err error) {
 	if len(args) != n {
-		return values, fmt.Errorf("%s takes %d values", name, n)
+		return values, fmt.Errorf("%s takes %d values", funcName, n)
 	}
 	for i, arg := range args {
 		text, ok := arg.(string)
 		if !ok {
-			return values, fmt.Errorf("%s takes texts", name)
+			return values, fmt.Errorf("%s takes texts", funcName)
 		}
 		values[i] = text
 	}
@@ -78,7 +79,7 @@ func stringArgs(name string, n int, args []any) (values [3]string, err error) {
 }
 
 // newEngine parses and validates a model. It returns an engine for the model and the model's definition.
-func newEngine(modelText string) (*engine, *modelDefinition, error) {
+func newEngine(modelText string) (*casbinEngine, *modelDefinition, error) {
 	def, err := parseModel(modelText)
 	if err == nil {
 		err = def.validate()
@@ -86,7 +87,7 @@ func newEngine(modelText string) (*engine, *modelDefinition, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	e := &engine{modelText: modelText}
+	e := &casbinEngine{modelText: modelText}
 	return e, def, e.selfTest()
 }
 
@@ -107,9 +108,9 @@ func parseModel(text string) (*modelDefinition, error) {
 			case "g":
 				def.roleDefinitions = append(def.roleDefinitions, assertion.Value)
 			case "e":
-				def.effect = assertion.Value
+				def.policyEffect = assertion.Value
 			case "m":
-				def.matcher = assertion.Value
+				def.matcherExpression = assertion.Value
 			case "logger":
 			default:
 				def.unsupportedDefinitions = append(def.unsupportedDefinitions, section+" "+name)
@@ -121,13 +122,13 @@ func parseModel(text string) (*modelDefinition, error) {
 
 // selfTest evaluates a few sample requests against sample allow and deny rules. An error in the model then shows up at
 // startup instead of at a client's first request.
-func (e *engine) selfTest() error {
+func (e *casbinEngine) selfTest() error {
 	sampleSubjects := &subjectSet{identity: "a", names: []string{"a"}, nameSet: map[string]struct{}{"a": {}}}
 	allowRule, denyRule := Rule{0, "a", "events", "a", "write", effectAllow}, Rule{0, "a", "events", "a", "write", effectDeny}
 	unrelatedRule := Rule{0, "role:b", "queues", "b.>", "read", effectAllow}
 	for _, channel := range []string{"a", "b.c"} {
 		for _, rows := range [][][]string{nil, {allowRule.casbinRow()}, {unrelatedRule.casbinRow(), denyRule.casbinRow()}, {allowRule.casbinRow(), denyRule.casbinRow(), unrelatedRule.casbinRow()}} {
-			if _, _, err := e.decide(request{sampleSubjects, "events", channel, Write}, rows); err != nil {
+			if _, _, err := e.decide(accessRequest{sampleSubjects, "events", channel, Write}, rows); err != nil {
 				return err
 			}
 		}
@@ -135,44 +136,45 @@ func (e *engine) selfTest() error {
 	return nil
 }
 
-// decide evaluates the request r against rows. Each row is one rule in Casbin's format, and the rows must be in the
-// order of the policy. rowIndex is the index of the row that decided the request, or -1 if none did. decide is safe for
-// concurrent use.
-func (e *engine) decide(r request, rows [][]string) (allowed bool, rowIndex int, err error) {
-	ev, _ := e.evaluators.Get().(*evaluator)
+// decide evaluates the request r against ruleRows. Each row is one rule in Casbin's format, and the rows must be in the
+// order of the policy. decidingRowIndex is the index of the row that decided the request, or -1 if none did. decide is
+// safe for concurrent use.
+func (e *casbinEngine) decide(r accessRequest, ruleRows [][]string) (allowed bool, decidingRowIndex int, err error) {
+	ev, _ := e.evaluators.Get().(*casbinEvaluator)
 	if ev == nil {
 		if ev, err = newEvaluator(e.modelText); err != nil {
 			return false, -1, err
 		}
 	}
-	ev.subjects, ev.rules.Policy = r.subjects, rows
+	ev.subjects, ev.policyAssertion.Policy = r.subjects, ruleRows
 	allowed, rule, err := ev.enforcer.EnforceEx(r.subjects.identity, r.resource, r.channel, r.action.String())
-	ev.subjects, ev.rules.Policy = nil, nil
+	ev.subjects, ev.policyAssertion.Policy = nil, nil
 	e.evaluators.Put(ev)
 	if err != nil {
 		return false, -1, err
 	}
-	rowIndex = -1
-	for i := range rows {
+	decidingRowIndex = -1
+	for i := range ruleRows {
 		// Find the index of the deciding rule. Casbin returns the same slice that it was given, so the addresses can be
 		// compared.
-		if len(rule) > 0 && &rule[0] == &rows[i][0] {
-			rowIndex = i
+		if len(rule) > 0 && &rule[0] == &ruleRows[i][0] {
+			decidingRowIndex = i
 		}
 	}
-	return allowed, rowIndex, nil
+	return allowed, decidingRowIndex, nil
 }
 
-// sortBySubjectPriority sorts the rules in rows in place, as Casbin's subjectPriority effect requires. The rules for a
-// member of a role then come before the rules for the role itself. bindings holds the policy's role assignments.
-func (e *engine) sortBySubjectPriority(rows, bindings [][]string) error {
+// sortBySubjectPriority sorts the rules in ruleRows in place, as Casbin's subjectPriority effect requires. The rules
+// for a member of a role then come before the rules for the role itself. roleBindingRows holds the policy's role
+// assignments.
+func (e *casbinEngine) sortBySubjectPriority(ruleRows, roleBindingRows [][]string) error {
 	m, err := model.NewModelFromString(e.modelText)
 	if err != nil {
 		return err
 	}
-	m["p"]["p"].Policy = rows
+	m["p"]["p"].Policy = ruleRows
 	if g := m["g"]["g"]; g != nil {
-		g.Policy = bindings
+		g.Policy = roleBindingRows
 	}
 	return m.SortPoliciesBySubjectHierarchy()
 }

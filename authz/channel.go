@@ -12,31 +12,31 @@ import (
 // These constants limit the size of a channel. Package router enforces the same limits.
 const (
 	maxChannelLength = 512
-	maxTokens        = 32
+	maxChannelTokens = 32
 )
 
 // identityPlaceholder is the token in a rule's channel that stands for the session's identity.
 const identityPlaceholder = "{sub}"
 
-// denyMarker is prepended to the channel of each deny rule that is passed to Casbin. chanMatch treats allow and deny
-// rules differently, but receives only the rule's channel, so it recognizes deny rules by this prefix. No valid channel
-// starts with this byte.
-const denyMarker = "\x00"
+// denyChannelPrefix is prepended to the channel of each deny rule that is passed to Casbin. chanMatch treats allow and
+// deny rules differently, but receives only the rule's channel, so it recognizes deny rules by this prefix. No valid
+// channel starts with this byte.
+const denyChannelPrefix = "\x00"
 
 // chanMatch reports whether the channel of a rule matches the requested channel, which may contain wildcards. An allow
 // rule matches only if it includes every channel that the request could reach. A deny rule matches if it includes at
-// least one of those channels. ruleChannel starts with denyMarker if it belongs to a deny rule.
+// least one of those channels. ruleChannel starts with denyChannelPrefix if it belongs to a deny rule.
 func chanMatch(channel, ruleChannel, identity string) bool {
-	if pattern, ok := strings.CutPrefix(ruleChannel, denyMarker); ok {
+	if pattern, ok := strings.CutPrefix(ruleChannel, denyChannelPrefix); ok {
 		return matchChannel(pattern, channel, identity, true)
 	}
 	return matchChannel(ruleChannel, channel, identity, false)
 }
 
 // matchChannel reports whether pattern matches channel. If channel contains wildcards, it stands for a set of concrete
-// channels, and pattern must match all of them. If overlapSuffices is true, matching one channel of the set is enough.
+// channels, and pattern must match all of them. If matchOnOverlap is true, matching one channel of the set is enough.
 // matchChannel does not allocate.
-func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool {
+func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
 	for {
 		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
 		channelToken, channelRest, channelHasMore := strings.Cut(channel, ".")
@@ -46,17 +46,17 @@ func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool 
 		case channelToken == ">":
 			// The requested channel has ">" here and the rule's pattern has a narrower token. The pattern therefore
 			// matches some of the requested channels, but not all of them.
-			return overlapSuffices
+			return matchOnOverlap
 		case patternToken == "*":
 		case patternToken == identityPlaceholder && !isToken(identity):
 			// An identity such as "a.b" is not a single token, so it cannot replace the placeholder {sub}. To err on
 			// the side of denial, the placeholder then matches nothing in an allow rule and any token in a deny rule.
-			if !overlapSuffices {
+			if !matchOnOverlap {
 				return false
 			}
 		case patternToken == identityPlaceholder && channelToken == identity,
 			patternToken != identityPlaceholder && channelToken == patternToken:
-		case channelToken != "*" || !overlapSuffices:
+		case channelToken != "*" || !matchOnOverlap:
 			return false
 		}
 		if !patternHasMore || !channelHasMore {
@@ -83,7 +83,7 @@ func isChannel(s string) bool {
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
 		var token string
 		token, s, hasMoreTokens = strings.Cut(s, ".")
-		if token == "" || n > maxTokens || hasOuterSpace(token) || strings.IndexByte(token, '/') >= 0 || checkWildcard(token, hasMoreTokens) != nil {
+		if token == "" || n > maxChannelTokens || hasOuterSpace(token) || strings.IndexByte(token, '/') >= 0 || checkWildcard(token, hasMoreTokens) != nil {
 			return false
 		}
 	}
@@ -121,12 +121,12 @@ func checkPattern(pattern string) error {
 	if err := checkCharacters(pattern); err != nil {
 		return err
 	}
-	for n, more, rest := 1, true, pattern; more; n++ {
+	for n, hasMoreTokens, rest := 1, true, pattern; hasMoreTokens; n++ {
 		var token string
-		token, rest, more = strings.Cut(rest, ".")
+		token, rest, hasMoreTokens = strings.Cut(rest, ".")
 		switch {
-		case n > maxTokens:
-			return fmt.Errorf("has more than %d tokens", maxTokens)
+		case n > maxChannelTokens:
+			return fmt.Errorf("has more than %d tokens", maxChannelTokens)
 		case token == "":
 			return errors.New("has an empty token (two dots together, or one at an edge)")
 		case hasOuterSpace(token):
@@ -139,17 +139,18 @@ func checkPattern(pattern string) error {
 		case token[0] == '{' && token[len(token)-1] == '}':
 			return fmt.Errorf("has %s: the only placeholder is %s", token, identityPlaceholder)
 		}
-		if err := checkWildcard(token, more); err != nil {
+		if err := checkWildcard(token, hasMoreTokens); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkWildcard returns an error if token contains a misplaced wildcard. hasNext reports whether another token follows.
-func checkWildcard(token string, hasNext bool) error {
+// checkWildcard returns an error if token contains a misplaced wildcard. hasNextToken reports whether another token
+// follows.
+func checkWildcard(token string, hasNextToken bool) error {
 	switch {
-	case token == "*", token == ">" && !hasNext:
+	case token == "*", token == ">" && !hasNextToken:
 		return nil
 	case token == ">":
 		return errors.New("has > elsewhere than at its end")

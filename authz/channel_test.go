@@ -10,13 +10,13 @@ import (
 
 // TestChannelMatching checks which channels a single rule matches for the identity alice. Each case tests the rule
 // twice:
-//   - As an allow rule, it must allow only the channels listed in covers.
-//   - As a deny rule, it must deny the channels listed in overlaps, but not those listed in disjoint.
+//   - As an allow rule, it must allow only the channels listed in coveredChannels.
+//   - As a deny rule, it must deny the channels listed in overlappingChannels, but not those in disjointChannels.
 //
 // In particular, a rule for "a" does not match "a.b", and the tokens after a "*" must still match. The test covers
 // reports FR-117 and FR-119 (see test/field/reports_test.go).
 func TestChannelMatching(t *testing.T) {
-	for _, tt := range []struct{ rule, covers, overlaps, disjoint string }{
+	for _, tt := range []struct{ ruleChannel, coveredChannels, overlappingChannels, disjointChannels string }{
 		{"a", "a", "a * >", "b a.a A aa a.> *.> a.*"},
 		{"a.b", "a.b", "a.b a.* *.b *.* a.> *.> >", "a b a.c b.b a.b.c a.b.> a.*.c * *.a"},
 		{"*", "a *", "a * >", "a.b *.* a.> *.>"},
@@ -30,19 +30,19 @@ func TestChannelMatching(t *testing.T) {
 		{"{sub}.>", "alice.x alice.x.y alice.>", "alice.x alice.x.y alice.> *.x > *.>", "bob.x alice"},
 		{"{sub}", "alice", "alice * >", "bob {sub}"},
 	} {
-		allowSession := newSession(t, newAuthorizer(t, "p, alice, events, "+tt.rule+", read, allow"), "alice")
-		denySession := newSession(t, newAuthorizer(t, "p, alice, events, >, read, allow\np, alice, events, "+tt.rule+", read, deny"), "alice")
-		check := func(channels string, wantCovers func(string) bool, wantOverlap bool) {
+		allowSession := newSession(t, newAuthorizer(t, "p, alice, events, "+tt.ruleChannel+", read, allow"), "alice")
+		denySession := newSession(t, newAuthorizer(t, "p, alice, events, >, read, allow\np, alice, events, "+tt.ruleChannel+", read, deny"), "alice")
+		checkChannels := func(channels string, wantCovers func(string) bool, wantOverlap bool) {
 			for channel := range strings.FieldsSeq(channels) {
 				if got, want := allowSession.Allowed(authz.Read, "events", channel), wantCovers(channel); got != want {
-					t.Errorf("allow %s: %s: got %t, want %t", tt.rule, channel, got, want)
+					t.Errorf("allow %s: %s: got %t, want %t", tt.ruleChannel, channel, got, want)
 				}
 				if got := denySession.Allowed(authz.Read, "events", channel); got != !wantOverlap {
-					t.Errorf("deny %s: %s: got %t, want %t", tt.rule, channel, got, !wantOverlap)
+					t.Errorf("deny %s: %s: got %t, want %t", tt.ruleChannel, channel, got, !wantOverlap)
 				}
 			}
 		}
-		covers := strings.Fields(tt.covers)
+		covers := strings.Fields(tt.coveredChannels)
 		isCovered := func(channel string) bool {
 			for _, c := range covers {
 				if c == channel {
@@ -51,9 +51,9 @@ func TestChannelMatching(t *testing.T) {
 			}
 			return false
 		}
-		check(tt.covers, isCovered, true)
-		check(tt.overlaps, isCovered, true)
-		check(tt.disjoint, func(string) bool { return false }, false)
+		checkChannels(tt.coveredChannels, isCovered, true)
+		checkChannels(tt.overlappingChannels, isCovered, true)
+		checkChannels(tt.disjointChannels, func(string) bool { return false }, false)
 	}
 }
 

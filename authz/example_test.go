@@ -21,14 +21,14 @@ g, anna, role:sales
 		fmt.Println(err)
 		return
 	}
-	anna, err := a.Session("anna", nil)
+	annaSession, err := a.Session("anna", nil)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	fmt.Println(anna.Allowed(authz.Write, "queues", "orders.new"))
-	fmt.Println(anna.Allowed(authz.Read, "queues", "orders.new"))
-	fmt.Println(anna.Explain(authz.Write, "queues", "orders.internal").Reason)
+	fmt.Println(annaSession.Allowed(authz.Write, "queues", "orders.new"))
+	fmt.Println(annaSession.Allowed(authz.Read, "queues", "orders.new"))
+	fmt.Println(annaSession.Explain(authz.Write, "queues", "orders.internal").Reason)
 
 	fmt.Println(a.Load("policy.csv", []byte("p, role:sales, queue, orders.*, write, alow")))
 	// Output:

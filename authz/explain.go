@@ -38,7 +38,7 @@ func (s *Session) Explain(a Action, resource, channel string) Explanation {
 		result.Reason = "there is no such resource or action"
 		return result
 	}
-	r := request{v.subjects, resource, channel, a}
+	r := accessRequest{v.subjects, resource, channel, a}
 	allowed, ruleIndex, err := p.decide(r)
 	result.Allowed = allowed && err == nil
 	if ruleIndex >= 0 {
@@ -47,16 +47,16 @@ func (s *Session) Explain(a Action, resource, channel string) Explanation {
 	result.Reason = p.decisionReason(r, result, err)
 	for i := range p.rules {
 		if i != ruleIndex {
-			other := OtherRule{Rule: p.rules[i]}
-			other.Matched, other.Reason = p.explainRule(r, i, result)
-			result.Others = append(result.Others, other)
+			otherRule := OtherRule{Rule: p.rules[i]}
+			otherRule.Matched, otherRule.Reason = p.explainRule(r, i, result)
+			result.Others = append(result.Others, otherRule)
 		}
 	}
 	return result
 }
 
 // decisionReason returns the value of Explanation.Reason.
-func (p *compiledPolicy) decisionReason(r request, result Explanation, err error) string {
+func (p *compiledPolicy) decisionReason(r accessRequest, result Explanation, err error) string {
 	switch {
 	case err != nil:
 		return "the model failed: " + err.Error()
@@ -74,16 +74,16 @@ func (p *compiledPolicy) decisionReason(r request, result Explanation, err error
 
 // explainRule explains why the rule at ruleIndex did not decide the request r. It reports whether the rule matches the
 // request, and returns a short reason for Explanation.Others.
-func (p *compiledPolicy) explainRule(r request, ruleIndex int, result Explanation) (matched bool, reason string) {
+func (p *compiledPolicy) explainRule(r accessRequest, ruleIndex int, result Explanation) (matched bool, reason string) {
 	rule := &p.rules[ruleIndex]
 	if !p.hasDefaultMatcher {
 		return p.explainRuleMatch(r, ruleIndex, result)
 	}
 	switch {
-	case rule.Subject != matchAny && !r.subjects.has(rule.Subject):
+	case rule.Subject != anyValueWildcard && !r.subjects.has(rule.Subject):
 		return false, "is for " + rule.Subject
 	case rule.matchesResourceAndAction(r):
-	case rule.Resource != matchAny && rule.Resource != r.resource:
+	case rule.Resource != anyValueWildcard && rule.Resource != r.resource:
 		return false, "is about " + rule.Resource
 	default:
 		return false, "is about " + rule.Action
@@ -92,7 +92,7 @@ func (p *compiledPolicy) explainRule(r request, ruleIndex int, result Explanatio
 }
 
 // explainRuleMatch is the part of explainRule that compares the channels and evaluates the model's matcher.
-func (p *compiledPolicy) explainRuleMatch(r request, ruleIndex int, result Explanation) (matched bool, reason string) {
+func (p *compiledPolicy) explainRuleMatch(r accessRequest, ruleIndex int, result Explanation) (matched bool, reason string) {
 	rule := &p.rules[ruleIndex]
 	if !rule.matchesChannel(r.channel, r.subjects.identity) {
 		return false, channelMismatchReason(rule, r)
@@ -108,7 +108,7 @@ func (p *compiledPolicy) explainRuleMatch(r request, ruleIndex int, result Expla
 }
 
 // channelMismatchReason describes why the channel of rule does not match the channel of r.
-func channelMismatchReason(rule *Rule, r request) string {
+func channelMismatchReason(rule *Rule, r accessRequest) string {
 	hasWildcard := slices.ContainsFunc(strings.Split(r.channel, "."), func(token string) bool { return token == "*" || token == ">" })
 	switch {
 	case rule.hasPlaceholder() && !isToken(r.subjects.identity):

@@ -33,10 +33,10 @@ type File struct {
 	path         string
 	pollInterval time.Duration
 
-	// mu guards lastRead and lastInfo.
-	mu       sync.Mutex
-	lastRead readResult
-	lastInfo fs.FileInfo // The file's metadata at the last read, or nil if Stat failed.
+	// mu guards lastReadResult and lastFileInfo.
+	mu             sync.Mutex
+	lastReadResult readResult
+	lastFileInfo   fs.FileInfo // The file's metadata at the last read, or nil if Stat failed.
 }
 
 // readResult summarizes one read of the policy file. If two consecutive reads have equal results, the second is
@@ -58,7 +58,7 @@ func (f *File) Reload() error { return f.load(true) }
 // poll reloads the file if it has been replaced, or if its size or modification time has changed since the last read.
 func (f *File) poll() {
 	f.mu.Lock()
-	previousInfo := f.lastInfo
+	previousInfo := f.lastFileInfo
 	f.mu.Unlock()
 	currentInfo, err := os.Stat(f.path)
 	if err != nil || previousInfo == nil || !os.SameFile(previousInfo, currentInfo) || previousInfo.Size() != currentInfo.Size() || !previousInfo.ModTime().Equal(currentInfo.ModTime()) {
@@ -70,11 +70,11 @@ func (f *File) poll() {
 func (f *File) load(force bool) error {
 	f.mu.Lock()
 	text, result, err := f.read()
-	if result == f.lastRead && !force {
+	if result == f.lastReadResult && !force {
 		f.mu.Unlock()
 		return nil
 	}
-	f.lastRead = result
+	f.lastReadResult = result
 	if err != nil {
 		f.mu.Unlock()
 		f.authorizer.ReportLoadError(f.path, err)
@@ -91,7 +91,7 @@ func (f *File) load(force bool) error {
 func (f *File) read() (text []byte, result readResult, err error) {
 	// Stat runs before the file is read. If the file changes during the read, the next poll then sees different
 	// metadata and reads the file again.
-	f.lastInfo, _ = os.Stat(f.path)
+	f.lastFileInfo, _ = os.Stat(f.path)
 	text, err = readFile(f.path)
 	if err != nil {
 		return nil, readResult{errText: err.Error()}, err
@@ -104,7 +104,7 @@ func readFile(path string) ([]byte, error) {
 	if err == nil {
 		defer func() { _ = file.Close() }()
 		var text []byte
-		if text, err = io.ReadAll(io.LimitReader(file, maxPolicySize+1)); err == nil {
+		if text, err = io.ReadAll(io.LimitReader(file, maxPolicyBytes+1)); err == nil {
 			return text, nil
 		}
 	}
@@ -137,8 +137,8 @@ func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchError
 	pollTicker := time.NewTicker(f.pollInterval)
 	defer pollTicker.Stop()
 	// Start the timer now, without waiting for an event. The file may have changed before the watch was set up.
-	debounce := time.NewTimer(debounceDelay)
-	defer debounce.Stop()
+	debounceTimer := time.NewTimer(debounceDelay)
+	defer debounceTimer.Stop()
 	var firstEventAt time.Time // The time of the first unhandled event, or zero if there is none.
 	updateWatches()
 	for {
@@ -148,14 +148,14 @@ func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchError
 		case err := <-watchErrors:
 			// A watcher error can mean that change events were lost, so schedule a read of the file.
 			if err != nil {
-				debounce.Reset(debounceDelay)
+				debounceTimer.Reset(debounceDelay)
 			}
 		case <-events:
 			if firstEventAt.IsZero() {
 				firstEventAt = time.Now()
 			}
 			if time.Since(firstEventAt) < maxDebounceDelay {
-				debounce.Reset(debounceDelay)
+				debounceTimer.Reset(debounceDelay)
 			}
 			continue
 		case <-pollTicker.C:
@@ -163,7 +163,7 @@ func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchError
 				updateWatches()
 				f.poll()
 			}
-		case <-debounce.C:
+		case <-debounceTimer.C:
 			firstEventAt = time.Time{}
 			updateWatches()
 			_ = f.load(false) // The error can be ignored here, because Authorizer.Status reports it.

@@ -85,15 +85,15 @@ func (w *watchFixture) waitForError(reason string) {
 
 func (w *watchFixture) waitForStatus(description string, isExpected func(authz.Status) bool) authz.Status {
 	w.t.Helper()
-	var last authz.Status
+	var lastStatus authz.Status
 	for {
 		select {
-		case last = <-w.statuses:
-			if isExpected(last) {
-				return last
+		case lastStatus = <-w.statuses:
+			if isExpected(lastStatus) {
+				return lastStatus
 			}
 		case <-time.After(poll.Timeout):
-			w.t.Fatalf("timed out with status %+v, want %s", last, description)
+			w.t.Fatalf("timed out with status %+v, want %s", lastStatus, description)
 		}
 	}
 }
@@ -213,22 +213,22 @@ func TestFileDebounce(t *testing.T) {
 func TestFileSymlinks(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	publish := func(name, text string) {
+	publishPolicy := func(name, text string) {
 		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 		writeFile(t, filepath.Join(dir, name, "policy.csv"), text)
 		must(t, os.Symlink(name, filepath.Join(dir, "..data_tmp")))
 		must(t, os.Rename(filepath.Join(dir, "..data_tmp"), filepath.Join(dir, "..data")))
 	}
-	publish("..1", policyAllowingA)
+	publishPolicy("..1", policyAllowingA)
 	path := filepath.Join(dir, "policy.csv")
 	must(t, os.Symlink(filepath.Join("..data", "policy.csv"), path))
 	w := startWatching(t, path, time.Hour)
 	w.checkOnlyAllowed("a")
-	publish("..2", policyAllowingB)
+	publishPolicy("..2", policyAllowingB)
 	must(t, os.RemoveAll(filepath.Join(dir, "..1")))
 	w.waitForLoad(true)
 	w.checkOnlyAllowed("b")
-	publish("..3", policyAllowingA)
+	publishPolicy("..3", policyAllowingA)
 	w.waitForLoad(true)
 	w.checkOnlyAllowed("a")
 
@@ -266,12 +266,12 @@ func TestFileUnchanged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "policy.csv")
 	writeFile(t, path, policyAllowingA)
 	w := startWatching(t, path, 50*time.Millisecond)
-	replace := func(text string) {
+	replaceFile := func(text string) {
 		writeFile(t, path+".new", text)
 		must(t, os.Rename(path+".new", path))
 	}
 	for range 3 {
-		replace(policyAllowingA)
+		replaceFile(policyAllowingA)
 		must(t, os.Chtimes(path, time.Now(), time.Now()))
 		writeFile(t, path+".other", policyAllowingB)
 	}
@@ -280,7 +280,7 @@ func TestFileUnchanged(t *testing.T) {
 		t.Errorf("got status %+v, want no notification", st)
 	case <-time.After(500 * time.Millisecond):
 	}
-	replace(policyAllowingB)
+	replaceFile(policyAllowingB)
 	if st := w.waitForLoad(true); st.Epoch != 2 {
 		t.Errorf("got epoch %d, want 2: the contents changed only once", st.Epoch)
 	}

@@ -31,9 +31,9 @@ var (
 	ruleFields    = []string{"p_sub", "p_res", "p_chan", "p_act", "p_eft"}
 )
 
-// chanCondition is the channel check that the matcher of every model must contain. It is spelled as Casbin stores it
-// (r_chan for r.chan), and without spaces.
-const chanCondition = "chanMatch(r_chan,p_chan,r_sub)"
+// requiredChannelCondition is the channel check that the matcher of every model must contain. It is spelled as Casbin
+// stores it (r_chan for r.chan), and without spaces.
+const requiredChannelCondition = "chanMatch(r_chan,p_chan,r_sub)"
 
 // subjectPriorityEffect is the Casbin policy effect under which a rule for a member of a role overrides a rule for the
 // role itself.
@@ -50,8 +50,8 @@ var supportedEffects = []string{
 type modelDefinition struct {
 	requestFields, ruleFields []string
 	roleDefinitions           []string // The values of the model's role definitions ("g = ...").
-	effect                    string
-	matcher                   string
+	policyEffect              string
+	matcherExpression         string
 	// The names of the definitions that are not supported, such as a second role definition "g2".
 	unsupportedDefinitions []string
 }
@@ -68,7 +68,7 @@ func (d *modelDefinition) validate() error {
 		return errors.New("policy_definition: must be p = sub, res, chan, act, eft")
 	case len(d.roleDefinitions) > 0 && removeSpaces(d.roleDefinitions[0]) != "_,_":
 		return errors.New("role_definition: must be g = _, _")
-	case !slices.Contains(supportedEffects, removeSpaces(d.effect)):
+	case !slices.Contains(supportedEffects, removeSpaces(d.policyEffect)):
 		return errors.New("policy_effect: is none of those that Casbin knows")
 	case d.usesSubjectPriority() && len(d.roleDefinitions) == 0:
 		return errors.New("policy_effect: subjectPriority needs a role_definition")
@@ -84,16 +84,16 @@ var (
 )
 
 func (d *modelDefinition) checkMatcher() error {
-	for _, call := range functionCallPattern.FindAllStringSubmatch(d.matcher, -1) {
+	for _, call := range functionCallPattern.FindAllStringSubmatch(d.matcherExpression, -1) {
 		if name := call[1]; name != "chanMatch" && name != "in" && (name != "g" || len(d.roleDefinitions) == 0) {
 			return fmt.Errorf("matchers: %s is not offered, only chanMatch and, with a role_definition, g", name)
 		}
 	}
-	if regexpOperatorPattern.MatchString(d.matcher) {
+	if regexpOperatorPattern.MatchString(d.matcherExpression) {
 		return errors.New("matchers: regular expressions are not offered")
 	}
-	conditions, ok := splitConjunction(removeSpaces(d.matcher))
-	if !ok || !slices.Contains(conditions, chanCondition) {
+	conditions, ok := splitConjunction(removeSpaces(d.matcherExpression))
+	if !ok || !slices.Contains(conditions, requiredChannelCondition) {
 		return errors.New("matchers: chanMatch(r.chan, p.chan, r.sub) must be one of the conditions that && joins, outside of any parentheses")
 	}
 	return nil
@@ -102,7 +102,7 @@ func (d *modelDefinition) checkMatcher() error {
 // usesSubjectPriority reports whether the model's policy effect is subjectPriority, which ranks rules by the role
 // hierarchy.
 func (d *modelDefinition) usesSubjectPriority() bool {
-	return removeSpaces(d.effect) == subjectPriorityEffect
+	return removeSpaces(d.policyEffect) == subjectPriorityEffect
 }
 
 // hasDefaultMatcher reports whether the model uses the matcher of DefaultModel. With that matcher a rule applies only
@@ -110,38 +110,38 @@ func (d *modelDefinition) usesSubjectPriority() bool {
 func (d *modelDefinition) hasDefaultMatcher() bool {
 	_, matcher, _ := strings.Cut(DefaultModel, "\nm = ")
 	matcher = strings.NewReplacer("r.", "r_", "p.", "p_").Replace(matcher)
-	return removeSpaces(d.matcher) == removeSpaces(matcher)
+	return removeSpaces(d.matcherExpression) == removeSpaces(matcher)
 }
 
 // splitConjunction splits expression at the && operators outside of parentheses. It returns false if parentheses or
 // quotes are unbalanced. It also returns false if an operator with lower precedence, such as ||, appears outside of
 // parentheses.
 func splitConjunction(expression string) ([]string, bool) {
-	var parts []string
-	depth, begin, quote := 0, 0, byte(0)
+	var conditions []string
+	parenDepth, conditionStart, openQuote := 0, 0, byte(0)
 	for i := 0; i < len(expression); i++ {
 		c := expression[i]
 		switch {
-		case quote != 0:
-			if c == quote {
-				quote = 0
+		case openQuote != 0:
+			if c == openQuote {
+				openQuote = 0
 			}
 		case c == '"' || c == '\'':
-			quote = c
+			openQuote = c
 		case c == '(':
-			depth++
+			parenDepth++
 		case c == ')':
-			depth--
-		case depth > 0:
+			parenDepth--
+		case parenDepth > 0:
 		case strings.HasPrefix(expression[i:], "&&"):
-			parts = append(parts, expression[begin:i])
+			conditions = append(conditions, expression[conditionStart:i])
 			i++
-			begin = i + 1
+			conditionStart = i + 1
 		case strings.IndexByte("|?:,\\", c) >= 0:
 			return nil, false
 		}
 	}
-	return append(parts, expression[begin:]), depth == 0 && quote == 0
+	return append(conditions, expression[conditionStart:]), parenDepth == 0 && openQuote == 0
 }
 
 // removeSpaces removes all whitespace, even inside quotes. The result is only suitable for comparisons.

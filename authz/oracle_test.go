@@ -17,10 +17,10 @@ import (
 // scenario is a generated policy together with the identity and roles of one client. The rules use only a few distinct
 // tokens, so a test can try every possible channel.
 type scenario struct {
-	rules      []authz.Rule
-	bindings   [][2]string
-	identity   string
-	loginRoles []string
+	rules        []authz.Rule
+	roleBindings [][2]string
+	identity     string
+	loginRoles   []string
 }
 
 // channelAlphabet holds the tokens from which test channels are built. No rule names the last token, "z", so only a
@@ -43,10 +43,10 @@ func randomScenario(r *rand.Rand) scenario {
 		})
 	}
 	for range r.IntN(3) {
-		from := r.IntN(3)
-		s.bindings = append(s.bindings, [2]string{pick("al", "b", "x.y", roles[from]), roles[min(from+1+r.IntN(2), 2)]})
+		memberRoleIndex := r.IntN(3)
+		s.roleBindings = append(s.roleBindings, [2]string{pick("al", "b", "x.y", roles[memberRoleIndex]), roles[min(memberRoleIndex+1+r.IntN(2), 2)]})
 	}
-	s.bindings = slices.DeleteFunc(s.bindings, func(l [2]string) bool { return l[0] == l[1] })
+	s.roleBindings = slices.DeleteFunc(s.roleBindings, func(l [2]string) bool { return l[0] == l[1] })
 	for range r.IntN(2) {
 		s.loginRoles = append(s.loginRoles, pick("1", "2", "3"))
 	}
@@ -80,7 +80,7 @@ func (s scenario) policy() string {
 	for _, r := range s.rules {
 		b.WriteString(r.String() + "\n")
 	}
-	for _, l := range s.bindings {
+	for _, l := range s.roleBindings {
 		fmt.Fprintf(&b, "g, %s, %s\n", l[0], l[1])
 	}
 	return b.String()
@@ -88,18 +88,18 @@ func (s scenario) policy() string {
 
 // allChannels lists every channel without wildcards that can be built from channelAlphabet.
 var allChannels = func() (all []string) {
-	level := []string{""}
+	prefixes := []string{""}
 	for range maxPatternTokens + 1 {
-		var next []string
-		for _, head := range level {
+		var longerPrefixes []string
+		for _, head := range prefixes {
 			for _, t := range channelAlphabet {
-				next = append(next, head+t+".")
+				longerPrefixes = append(longerPrefixes, head+t+".")
 			}
 		}
-		for _, channel := range next {
+		for _, channel := range longerPrefixes {
 			all = append(all, strings.TrimSuffix(channel, "."))
 		}
-		level = next
+		prefixes = longerPrefixes
 	}
 	return all
 }()
@@ -119,8 +119,8 @@ type channelSet [6]uint64
 var matchingChannelsCache = make(map[string]channelSet)
 
 func matchingChannels(pattern string) channelSet {
-	set, cached := matchingChannelsCache[pattern]
-	if !cached {
+	set, isCached := matchingChannelsCache[pattern]
+	if !isCached {
 		for i, channel := range allChannels {
 			if subjectMatches(pattern, channel) {
 				set[i/64] |= 1 << (i % 64)
@@ -160,8 +160,8 @@ func (s scenario) subjects() map[string]bool {
 	}
 	// Each pass adds at least one more level of inherited roles. There cannot be more levels than role bindings, so one
 	// pass per binding is enough.
-	for range s.bindings {
-		for _, l := range s.bindings {
+	for range s.roleBindings {
+		for _, l := range s.roleBindings {
 			if all[l[0]] {
 				all[l[1]] = true
 			}
@@ -213,14 +213,14 @@ func allowedChannels(rules []authz.Rule) (allowed channelSet) {
 // isSubscriptionAllowed reports whether rules allow a wildcard subscription to pattern. It enumerates the channels that
 // pattern matches. A single allow rule must match all of them, and no deny rule may match any of them.
 func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
-	covered := false
+	isCovered := false
 	for _, r := range rules {
 		if r.Effect == "deny" && matchingChannels(pattern).intersects(matchingChannels(r.Channel)) {
 			return false
 		}
-		covered = covered || r.Effect == "allow" && matchingChannels(pattern).isSubsetOf(matchingChannels(r.Channel))
+		isCovered = isCovered || r.Effect == "allow" && matchingChannels(pattern).isSubsetOf(matchingChannels(r.Channel))
 	}
-	return covered
+	return isCovered
 }
 
 // TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
@@ -232,7 +232,7 @@ func TestOracle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var counts struct{ denyAll, wildcardAllowed, wildcardDenied, exactAllowed, exactDenied int }
+	var outcomeCounts struct{ denyAll, wildcardAllowed, wildcardDenied, exactAllowed, exactDenied int }
 	for remainingChecks > 0 {
 		sc := randomScenario(r)
 		if len(sc.rules) == 0 {
@@ -246,7 +246,7 @@ func TestOracle(t *testing.T) {
 			t.Fatalf("%+v: got session error %v, want refused %t", sc, err, denyAll)
 		}
 		if denyAll {
-			counts.denyAll++
+			outcomeCounts.denyAll++
 			remainingChecks--
 			continue
 		}
@@ -258,12 +258,12 @@ func TestOracle(t *testing.T) {
 				t.Fatalf("SUBSCRIBE %s by %q with %v: got %t, want %t\n%s", pattern, sc.identity, sc.loginRoles, got, want, sc.policy())
 			}
 			if got {
-				counts.wildcardAllowed++
-				if denied := matchingChannels(pattern).subtract(allowedChannels(rules)); denied != (channelSet{}) {
-					t.Fatalf("SUBSCRIBE %s by %q with %v: got %v delivered, want none of them\n%s", pattern, sc.identity, sc.loginRoles, denied, sc.policy())
+				outcomeCounts.wildcardAllowed++
+				if deniedChannels := matchingChannels(pattern).subtract(allowedChannels(rules)); deniedChannels != (channelSet{}) {
+					t.Fatalf("SUBSCRIBE %s by %q with %v: got %v delivered, want none of them\n%s", pattern, sc.identity, sc.loginRoles, deniedChannels, sc.policy())
 				}
 			} else {
-				counts.wildcardDenied++
+				outcomeCounts.wildcardDenied++
 			}
 			index := r.IntN(len(allChannels))
 			channel := allChannels[index]
@@ -272,15 +272,15 @@ func TestOracle(t *testing.T) {
 				t.Fatalf("%s by %q with %v: got %t, want %t\n%s", channel, sc.identity, sc.loginRoles, got, want, sc.policy())
 			}
 			if got {
-				counts.exactAllowed++
+				outcomeCounts.exactAllowed++
 			} else {
-				counts.exactDenied++
+				outcomeCounts.exactDenied++
 			}
 		}
 	}
-	t.Logf("%+v", counts)
-	if min(counts.denyAll, counts.wildcardAllowed, counts.wildcardDenied, counts.exactAllowed, counts.exactDenied) < 100 {
-		t.Errorf("got %+v, want a hundred of each", counts)
+	t.Logf("%+v", outcomeCounts)
+	if min(outcomeCounts.denyAll, outcomeCounts.wildcardAllowed, outcomeCounts.wildcardDenied, outcomeCounts.exactAllowed, outcomeCounts.exactDenied) < 100 {
+		t.Errorf("got %+v, want a hundred of each", outcomeCounts)
 	}
 }
 
@@ -319,7 +319,7 @@ func TestMatchesPlainCasbin(t *testing.T) {
 				}
 				sc.loginRoles = nil // An unmodified Casbin enforcer knows only the roles that the policy assigns.
 				if name == "no roles" {
-					sc.bindings = nil
+					sc.roleBindings = nil
 				}
 				mustLoad(t, a, sc.policy())
 				s, err := a.Session(sc.identity, nil)
@@ -363,7 +363,7 @@ func newPlainEnforcer(t *testing.T, text string, sc scenario) *casbin.Enforcer {
 			t.Fatal(err)
 		}
 	}
-	for _, l := range sc.bindings {
+	for _, l := range sc.roleBindings {
 		if _, err := e.AddGroupingPolicy(l[0], l[1]); err != nil {
 			t.Fatal(err)
 		}

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxPolicySize is the maximum size of a policy in bytes. For comparison, 100,000 rules take about 5 MiB.
-const maxPolicySize = 64 << 20
+// maxPolicyBytes is the maximum size of a policy in bytes. For comparison, 100,000 rules take about 5 MiB.
+const maxPolicyBytes = 64 << 20
 
 // maxReportedErrors is the maximum number of errors listed for one policy.
 const maxReportedErrors = 100
@@ -29,8 +29,8 @@ type parsedPolicy struct {
 // parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
 func parsePolicy(policy []byte, modelHasRoles bool) *parsedPolicy {
 	p := &parsedPolicy{modelHasRoles: modelHasRoles}
-	if len(policy) > maxPolicySize {
-		p.addError(0, "has %d octets, the limit is %d", len(policy), maxPolicySize)
+	if len(policy) > maxPolicyBytes {
+		p.addError(0, "has %d octets, the limit is %d", len(policy), maxPolicyBytes)
 		return p
 	}
 	text := string(bytes.TrimPrefix(policy, []byte("\ufeff"))) // Some editors add a byte order mark.
@@ -73,28 +73,28 @@ func (p *parsedPolicy) parseLine(lineNumber int, line string) {
 		p.addError(lineNumber, "%v", err)
 		return
 	}
-	switch kind := f.values[0]; kind {
+	switch lineType := f.values[0]; lineType {
 	case "p":
 		p.parseRule(lineNumber, f)
 	case "g":
 		p.parseRoleBinding(lineNumber, f)
 	default:
-		p.addError(lineNumber, "begins with %s: a line is a rule (p) or gives a role (g)", quoteValue(kind))
+		p.addError(lineNumber, "begins with %s: a line is a rule (p) or gives a role (g)", quoteValue(lineType))
 	}
 }
 
 // lineFields holds the comma-separated fields of a policy line. count is the number of fields in the line, and can
 // exceed the length of values.
 type lineFields struct {
-	values [6]string
-	count  int
+	values     [6]string
+	fieldCount int
 }
 
 func (f *lineFields) add(field string) {
-	if f.count < len(f.values) {
-		f.values[f.count] = field
+	if f.fieldCount < len(f.values) {
+		f.values[f.fieldCount] = field
 	}
-	f.count++
+	f.fieldCount++
 }
 
 // splitFields splits a line into its CSV fields. It trims the whitespace around unquoted fields.
@@ -120,13 +120,13 @@ func splitFields(line string) (f lineFields, err error) {
 
 // parseRule parses a policy line that starts with "p", which defines a rule.
 func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
-	if f.count != 6 {
-		p.addError(lineNumber, "a rule has 6 fields (p, subject, resource, channel, action, effect), this one has %d", f.count)
+	if f.fieldCount != 6 {
+		p.addError(lineNumber, "a rule has 6 fields (p, subject, resource, channel, action, effect), this one has %d", f.fieldCount)
 		return
 	}
 	r := Rule{lineNumber, f.values[1], f.values[2], f.values[3], f.values[4], f.values[5]}
 	errorCountBefore := len(p.errors) + p.omittedErrorCount
-	if r.Subject != matchAny {
+	if r.Subject != anyValueWildcard {
 		p.validateName(lineNumber, "subject", r.Subject)
 	}
 	p.checkOneOf(lineNumber, "resource", r.Resource, resources, resourceHints)
@@ -158,7 +158,7 @@ var (
 )
 
 func (p *parsedPolicy) checkOneOf(lineNumber int, field, value string, validValues []string, hints map[string]string) {
-	if value == matchAny || slices.Contains(validValues, value) {
+	if value == anyValueWildcard || slices.Contains(validValues, value) {
 		return
 	}
 	reason := fmt.Sprintf("%s %s is not one of %s, *", field, quoteValue(value), strings.Join(validValues, ", "))
@@ -176,13 +176,13 @@ func (p *parsedPolicy) parseRoleBinding(lineNumber int, f lineFields) {
 		p.addError(lineNumber, "gives a role, and the model has none (role_definition)")
 		return
 	}
-	if f.count != 3 {
-		p.addError(lineNumber, "a role is given by 3 fields (g, member, role), here are %d", f.count)
+	if f.fieldCount != 3 {
+		p.addError(lineNumber, "a role is given by 3 fields (g, member, role), here are %d", f.fieldCount)
 		return
 	}
 	member, role := f.values[1], f.values[2]
 	switch {
-	case member == matchAny:
+	case member == anyValueWildcard:
 		p.addError(lineNumber, "gives a role to everybody: write rules for the subject * instead")
 	case !strings.HasPrefix(role, rolePrefix):
 		p.addError(lineNumber, "role %s does not begin with %s", quoteValue(role), rolePrefix)

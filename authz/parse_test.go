@@ -63,14 +63,14 @@ func TestPolicyErrors(t *testing.T) {
 		{"role cycle", validPolicy + "g, role:a, role:b\ng, x, role:a\ng, role:b, role:c\ng, role:c, role:a", "policy.csv:5: makes a circle of roles: role:a > role:b > role:c > role:a"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			before := a.Status()
+			statusBefore := a.Status()
 			err := a.Load("policy.csv", []byte(tt.policy))
 			var policyErr *authz.PolicyError
 			if !errors.As(err, &policyErr) || err.Error() != tt.want {
 				t.Errorf("got %v, want %s", err, tt.want)
 			}
 			st := a.Status()
-			if st.Epoch != before.Epoch || st.Rules != 1 || !errors.Is(st.Err, err) || st.FailedAt.IsZero() || st.FailedLoads != before.FailedLoads+1 {
+			if st.Epoch != statusBefore.Epoch || st.Rules != 1 || !errors.Is(st.Err, err) || st.FailedAt.IsZero() || st.FailedLoads != statusBefore.FailedLoads+1 {
 				t.Errorf("got status %+v, want the previous policy and the load error", st)
 			}
 			if !s.Allowed(authz.Read, "events", "a") || s.Allowed(authz.Write, "events", "a") {
@@ -124,39 +124,39 @@ func TestPolicyFormatting(t *testing.T) {
 			t.Errorf("%s: got wrong decisions, want only alice to be allowed", name)
 		}
 	}
-	quoted := newAuthorizer(t, `p, "doe, john ""j""", events, a, read, allow`)
-	if !newSession(t, quoted, `doe, john "j"`).Allowed(authz.Read, "events", "a") {
+	quotedNameAuthorizer := newAuthorizer(t, `p, "doe, john ""j""", events, a, read, allow`)
+	if !newSession(t, quotedNameAuthorizer, `doe, john "j"`).Allowed(authz.Read, "events", "a") {
 		t.Error("quoted identity: got denied, want allowed")
 	}
 }
 
 // TestModelErrors checks that New rejects invalid and unsupported Casbin models.
 func TestModelErrors(t *testing.T) {
-	edit := func(old, replacement string) string { return strings.Replace(authz.DefaultModel, old, replacement, 1) }
+	editDefaultModel := func(old, replacement string) string { return strings.Replace(authz.DefaultModel, old, replacement, 1) }
 	for _, tt := range []struct{ name, model, want string }{
 		{"no model", "# nothing", "missing required sections"},
 		{"not a model", "p, alice, events, a, read, allow", "parse the content error"},
-		{"other request", edit("r = sub, res, chan, act", "r = sub, obj, act"), "request_definition: must be"},
-		{"other rule", edit("act, eft", "act"), "policy_definition: must be"},
-		{"roles with domains", edit("g = _, _", "g = _, _, _"), "role_definition: must be"},
-		{"two kinds of roles", edit("g = _, _", "g = _, _\ng2 = _, _"), "g g2: only one definition each"},
-		{"bad effect", edit("e = some", "e = any"), "policy_effect: is none"},
-		{"no channels", edit(" && chanMatch(r.chan, p.chan, r.sub)", ""), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"other channels", edit("chanMatch(r.chan, p.chan, r.sub)", "keyMatch(r.chan, p.chan)"), "matchers: keyMatch is not offered"},
-		{"arguments swapped", edit("chanMatch(r.chan, p.chan, r.sub)", "chanMatch(p.chan, r.chan, r.sub)"), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"chanMatch bypassed by ||", edit("m = ", `m = r.sub == "root" || `), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"chanMatch bypassed in parentheses", edit("chanMatch(r.chan, p.chan, r.sub)", `(chanMatch(r.chan, p.chan, r.sub) || r.sub == "root")`), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"conditional operator", edit("chanMatch(r.chan, p.chan, r.sub)", `chanMatch(r.chan, p.chan, r.sub) ? true : true`), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"chanMatch negated", edit("chanMatch", "!chanMatch"), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"chanMatch in a string", edit("chanMatch(r.chan, p.chan, r.sub)", `r.sub != " && chanMatch(r.chan, p.chan, r.sub) && "`), "chanMatch(r.chan, p.chan, r.sub) must be"},
-		{"regular expression", edit("p.res == r.res", "p.res =~ r.res"), "regular expressions are not offered"},
-		{"regexMatch", edit("p.res == r.res", "regexMatch(r.res, p.res)"), "matchers: regexMatch is not offered"},
-		{"eval", edit("p.res == r.res", "eval(p.res)"), "matchers: eval is not offered"},
-		{"g without roles", edit("[role_definition]\ng = _, _\n", ""), "matchers: g is not offered"},
-		{"g with one name", edit("g(r.sub, p.sub)", "g(r.sub)"), "g takes 2 values"},
-		{"unknown name", edit("p.res == r.res", "p.resource == r.res"), "p_resource"},
-		{"not a condition", edit("p.res == r.res", "p.res + r.res"), ""},
-		{"broken matcher", edit("(p.res == ", "((p.res == "), ""},
+		{"other request", editDefaultModel("r = sub, res, chan, act", "r = sub, obj, act"), "request_definition: must be"},
+		{"other rule", editDefaultModel("act, eft", "act"), "policy_definition: must be"},
+		{"roles with domains", editDefaultModel("g = _, _", "g = _, _, _"), "role_definition: must be"},
+		{"two kinds of roles", editDefaultModel("g = _, _", "g = _, _\ng2 = _, _"), "g g2: only one definition each"},
+		{"bad effect", editDefaultModel("e = some", "e = any"), "policy_effect: is none"},
+		{"no channels", editDefaultModel(" && chanMatch(r.chan, p.chan, r.sub)", ""), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"other channels", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", "keyMatch(r.chan, p.chan)"), "matchers: keyMatch is not offered"},
+		{"arguments swapped", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", "chanMatch(p.chan, r.chan, r.sub)"), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"chanMatch bypassed by ||", editDefaultModel("m = ", `m = r.sub == "root" || `), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"chanMatch bypassed in parentheses", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", `(chanMatch(r.chan, p.chan, r.sub) || r.sub == "root")`), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"conditional operator", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", `chanMatch(r.chan, p.chan, r.sub) ? true : true`), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"chanMatch negated", editDefaultModel("chanMatch", "!chanMatch"), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"chanMatch in a string", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", `r.sub != " && chanMatch(r.chan, p.chan, r.sub) && "`), "chanMatch(r.chan, p.chan, r.sub) must be"},
+		{"regular expression", editDefaultModel("p.res == r.res", "p.res =~ r.res"), "regular expressions are not offered"},
+		{"regexMatch", editDefaultModel("p.res == r.res", "regexMatch(r.res, p.res)"), "matchers: regexMatch is not offered"},
+		{"eval", editDefaultModel("p.res == r.res", "eval(p.res)"), "matchers: eval is not offered"},
+		{"g without roles", editDefaultModel("[role_definition]\ng = _, _\n", ""), "matchers: g is not offered"},
+		{"g with one name", editDefaultModel("g(r.sub, p.sub)", "g(r.sub)"), "g takes 2 values"},
+		{"unknown name", editDefaultModel("p.res == r.res", "p.resource == r.res"), "p_resource"},
+		{"not a condition", editDefaultModel("p.res == r.res", "p.res + r.res"), ""},
+		{"broken matcher", editDefaultModel("(p.res == ", "((p.res == "), ""},
 		{"subjectPriority without roles", strings.NewReplacer("[role_definition]\ng = _, _\n", "", `p.sub == "*" || g(r.sub, p.sub)`, `p.sub == r.sub`,
 			"some(where (p.eft == allow)) && !some(where (p.eft == deny))", "subjectPriority(p.eft) || deny").Replace(authz.DefaultModel), "subjectPriority needs a role_definition"},
 	} {

@@ -4,22 +4,23 @@ import "slices"
 
 // compiledPolicy is a policy that has been indexed for evaluation. It is immutable and safe for concurrent use.
 type compiledPolicy struct {
-	engine            *engine
+	engine            *casbinEngine
 	hasDefaultMatcher bool // Whether the model uses the matcher of DefaultModel.
 	rules             []Rule
 	// rulesBySubject maps a rule's subject (an identity, a role or "*") to the positions of its rules in the rules
 	// slice. If the model has a custom matcher, all rules are listed under "*".
-	rulesBySubject     map[string][]int32
-	rolesByMember      map[string][]string
-	bindingCount       int
-	hasPlaceholderDeny map[string]bool // The identities and roles that have a deny rule with the placeholder {sub}.
+	rulesBySubject   map[string][]int32
+	rolesByMember    map[string][]string
+	roleBindingCount int
+	// subjectsWithPlaceholderDeny holds the identities and roles that have a deny rule with the placeholder {sub}.
+	subjectsWithPlaceholderDeny map[string]bool
 }
 
 // compile indexes a policy that was parsed without errors.
-func compile(e *engine, def *modelDefinition, parsed *parsedPolicy) (*compiledPolicy, error) {
+func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) (*compiledPolicy, error) {
 	p := &compiledPolicy{
-		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules, bindingCount: len(parsed.bindings),
-		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32), hasPlaceholderDeny: make(map[string]bool),
+		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules, roleBindingCount: len(parsed.bindings),
+		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32), subjectsWithPlaceholderDeny: make(map[string]bool),
 	}
 	for _, binding := range parsed.bindings {
 		p.rolesByMember[binding.member] = append(p.rolesByMember[binding.member], binding.role)
@@ -35,11 +36,11 @@ func compile(e *engine, def *modelDefinition, parsed *parsedPolicy) (*compiledPo
 		if !p.hasDefaultMatcher {
 			// A custom matcher may apply a rule to clients other than the one that the rule names. Index the rule under
 			// "*", so that it is considered for every client.
-			subject = matchAny
+			subject = anyValueWildcard
 		}
 		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
 		if r.Effect == effectDeny && r.hasPlaceholder() {
-			p.hasPlaceholderDeny[subject] = true
+			p.subjectsWithPlaceholderDeny[subject] = true
 		}
 	}
 	return p, nil
@@ -71,24 +72,24 @@ func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 
 // decide reports whether the policy allows the request r. A request is denied if its channel is invalid or its
 // evaluation fails. ruleIndex is the index of the deciding rule, or -1 if no rule decided.
-func (p *compiledPolicy) decide(r request) (allowed bool, ruleIndex int, err error) {
+func (p *compiledPolicy) decide(r accessRequest) (allowed bool, ruleIndex int, err error) {
 	if r.subjects.denyAll || !isChannel(r.channel) {
 		return false, -1, nil
 	}
-	indexes := p.candidateRules(r)
-	rows := make([][]string, len(indexes))
-	for i, index := range indexes {
+	candidateIndexes := p.candidateRules(r)
+	rows := make([][]string, len(candidateIndexes))
+	for i, index := range candidateIndexes {
 		rows[i] = p.rules[index].casbinRow()
 	}
 	allowed, ruleIndex, err = p.engine.decide(r, rows)
 	if ruleIndex >= 0 {
-		ruleIndex = int(indexes[ruleIndex])
+		ruleIndex = int(candidateIndexes[ruleIndex])
 	}
 	return allowed, ruleIndex, err
 }
 
 // candidateRules returns the indexes of the rules that could match r, in ascending order.
-func (p *compiledPolicy) candidateRules(r request) (indexes []int32) {
+func (p *compiledPolicy) candidateRules(r accessRequest) (indexes []int32) {
 	addRulesOf := func(subject string) {
 		for _, i := range p.rulesBySubject[subject] {
 			if rule := &p.rules[i]; (!p.hasDefaultMatcher || rule.matchesResourceAndAction(r)) && rule.matchesChannel(r.channel, r.subjects.identity) {
@@ -96,7 +97,7 @@ func (p *compiledPolicy) candidateRules(r request) (indexes []int32) {
 			}
 		}
 	}
-	addRulesOf(matchAny)
+	addRulesOf(anyValueWildcard)
 	for _, name := range r.subjects.names {
 		addRulesOf(name)
 	}

@@ -44,7 +44,7 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 	resourceByPrefix := map[string]string{"stomp.store.": "events_store", "stomp.queue.": "queues", "stomp.command.": "commands", "stomp.query.": "queries"}
 	routeBySubject := make(map[string]router.Route) // Used to detect two different routes with the same NATS subject.
 	random := rand.New(rand.NewPCG(3, 6))
-	var parsed, allowed, denied int
+	var parsedCount, allowedCount, deniedCount int
 	for range destinationCount {
 		var b strings.Builder
 		b.WriteString(destinationPrefixes[random.IntN(len(destinationPrefixes))])
@@ -60,7 +60,7 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 		if err != nil || route.Subject == "" {
 			continue
 		}
-		parsed++
+		parsedCount++
 		got := s.Allowed(action, route.Pattern.String(), route.Channel)
 		resource, channel := "events", route.Subject
 		for prefix, name := range resourceByPrefix {
@@ -72,21 +72,21 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 			t.Fatalf("%q is subject %q: got %t, want %t", destination, route.Subject, got, want)
 		}
 		if got {
-			allowed++
+			allowedCount++
 		} else {
-			denied++
+			deniedCount++
 		}
-		owner := router.Route{Pattern: route.Pattern, Channel: route.Channel}
-		if other, seen := routeBySubject[route.Subject]; seen && other != owner {
-			t.Fatalf("subject %q: got %+v and %+v, want one owner", route.Subject, other, owner)
+		subjectRoute := router.Route{Pattern: route.Pattern, Channel: route.Channel}
+		if other, seen := routeBySubject[route.Subject]; seen && other != subjectRoute {
+			t.Fatalf("subject %q: got %+v and %+v, want one owner", route.Subject, other, subjectRoute)
 		}
 		if len(routeBySubject) < 100_000 {
-			routeBySubject[route.Subject] = owner
+			routeBySubject[route.Subject] = subjectRoute
 		}
 	}
-	t.Logf("%d destinations, %d parsed, %d allowed, %d denied", destinationCount, parsed, allowed, denied)
-	if min(allowed, denied) < destinationCount/100 {
-		t.Errorf("got %d allowed and %d denied, want a hundredth of %d each", allowed, denied, destinationCount)
+	t.Logf("%d destinations, %d parsed, %d allowed, %d denied", destinationCount, parsedCount, allowedCount, deniedCount)
+	if min(allowedCount, deniedCount) < destinationCount/100 {
+		t.Errorf("got %d allowed and %d denied, want a hundredth of %d each", allowedCount, deniedCount, destinationCount)
 	}
 }
 

@@ -18,28 +18,28 @@ func (p *parsedPolicy) checkRoleCycles() {
 // cycleFinder finds cycles in the role bindings with a depth-first search.
 type cycleFinder struct {
 	bindingsByMember map[string][]roleBinding
-	visitStates      map[string]uint8 // 0 for an unvisited name, otherwise stateOnPath or stateDone.
+	visitStates      map[string]uint8 // 0 for an unvisited name, otherwise visitInProgress or visitDone.
 	path             []string
 }
 
 const (
-	stateOnPath uint8 = iota + 1
-	stateDone
+	visitInProgress uint8 = iota + 1
+	visitDone
 )
 
 func (f *cycleFinder) visit(policy *parsedPolicy, name string) {
-	f.visitStates[name] = stateOnPath
+	f.visitStates[name] = visitInProgress
 	f.path = append(f.path, name)
 	for _, binding := range f.bindingsByMember[name] {
 		switch f.visitStates[binding.role] {
 		case 0:
 			f.visit(policy, binding.role)
-		case stateOnPath:
+		case visitInProgress:
 			policy.addError(binding.line, "makes a circle of roles: %s", f.formatCycle(binding.role))
 		}
 	}
 	f.path = f.path[:len(f.path)-1]
-	f.visitStates[name] = stateDone
+	f.visitStates[name] = visitDone
 }
 
 // formatCycle formats the cycle that starts and ends at name, which must be on the current path.

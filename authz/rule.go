@@ -45,8 +45,8 @@ func Resources() []string { return slices.Clone(resources) }
 
 var resources = []string{"events", "events_store", "queues", "commands", "queries", "user"}
 
-// matchAny is the value of a rule's subject, resource or action that matches every request.
-const matchAny = "*"
+// anyValueWildcard is the value of a rule's subject, resource or action that matches every request.
+const anyValueWildcard = "*"
 
 // The effects of rules.
 const (
@@ -75,8 +75,8 @@ func (r *Rule) matchesChannel(channel, identity string) bool {
 }
 
 // matchesResourceAndAction reports whether the rule applies to the resource and action of req.
-func (r *Rule) matchesResourceAndAction(req request) bool {
-	return (r.Resource == matchAny || r.Resource == req.resource) && (r.Action == matchAny || r.Action == req.action.String())
+func (r *Rule) matchesResourceAndAction(req accessRequest) bool {
+	return (r.Resource == anyValueWildcard || r.Resource == req.resource) && (r.Action == anyValueWildcard || r.Action == req.action.String())
 }
 
 // hasPlaceholder reports whether the rule's channel contains {sub}.
@@ -93,7 +93,7 @@ func (r *Rule) hasPlaceholder() bool {
 func (r *Rule) casbinRow() []string {
 	channel := r.Channel
 	if r.Effect == effectDeny {
-		channel = denyMarker + channel
+		channel = denyChannelPrefix + channel
 	}
 	return []string{r.Subject, r.Resource, channel, r.Action, r.Effect}
 }

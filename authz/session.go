@@ -27,8 +27,8 @@ type sessionPermissions struct {
 // cacheKey identifies a request in the decision cache. It is a struct rather than a concatenated string, so two
 // different requests can never have the same key.
 type cacheKey struct {
-	channel        string
-	resourceAction uint8 // The result of encodeResourceAction.
+	channel                 string
+	packedResourceAndAction uint8 // The result of encodeResourceAction.
 }
 
 // encodeResourceAction packs a resource and an action into one byte. It returns false if either is unknown.
@@ -63,11 +63,11 @@ func encodeResourceAction(a Action, resource string) (uint8, bool) {
 // The policy may change between the first call and the registration. A [Config.Changed] callback that rechecks the
 // registered objects would then miss the new one.
 func (s *Session) Allowed(a Action, resource, channel string) bool {
-	resourceAction, ok := encodeResourceAction(a, resource)
+	packedResourceAndAction, ok := encodeResourceAction(a, resource)
 	if !ok {
 		return false
 	}
-	key := cacheKey{channel, resourceAction}
+	key := cacheKey{channel, packedResourceAndAction}
 	s.mu.Lock()
 	v := s.permissions
 	allowed, isCached := v.cachedDecisions[key]
@@ -84,7 +84,7 @@ func (s *Session) Allowed(a Action, resource, channel string) bool {
 func (s *Session) decide(key cacheKey, a Action, resource string) bool {
 	for {
 		v := s.currentPermissions()
-		allowed := v.snapshot.decide(request{v.subjects, resource, key.channel, a})
+		allowed := v.snapshot.decide(accessRequest{v.subjects, resource, key.channel, a})
 		if v.snapshot != s.authorizer.activeSnapshot.Load() {
 			continue
 		}

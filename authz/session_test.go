@@ -59,13 +59,13 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 	// The first decision allocates a Casbin enforcer. Do that before measuring, so that the enforcer does not count as
 	// memory of the session.
 	s.Allowed(authz.Write, "events", "a")
-	before := heapInUse()
-	tail := strings.Repeat("x", 500)
+	heapBytesBefore := heapInUse()
+	channelSuffix := strings.Repeat("x", 500)
 	for i := range channelCount {
-		s.Allowed(authz.Write, "events", fmt.Sprintf("x.%09d%s", i, tail))
+		s.Allowed(authz.Write, "events", fmt.Sprintf("x.%09d%s", i, channelSuffix))
 	}
-	if after := heapInUse(); after > before+1<<20 {
-		t.Errorf("got %d bytes for a session, want at most 1 MiB", after-before)
+	if heapBytesAfter := heapInUse(); heapBytesAfter > heapBytesBefore+1<<20 {
+		t.Errorf("got %d bytes for a session, want at most 1 MiB", heapBytesAfter-heapBytesBefore)
 	}
 	runtime.KeepAlive(s)
 }
@@ -82,8 +82,8 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	var loadSeq atomic.Int64       // Incremented before and after each load, so it is odd during a load.
 	var done atomic.Bool
 	var wg sync.WaitGroup
-	var checkedDecisions atomic.Int64 // The number of decisions that did not overlap with a load.
-	var decisions, staleDecisions [8]int
+	var checkedDecisionCount atomic.Int64 // The number of decisions that did not overlap with a load.
+	var decisionCounts, staleDecisionCounts [8]int
 	for g := range 8 {
 		wg.Go(func() {
 			for i := 0; !done.Load(); i++ {
@@ -92,13 +92,13 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 					// is preempted.
 					runtime.Gosched()
 				}
-				before := loadSeq.Load()
+				loadSeqBefore := loadSeq.Load()
 				got := s.Allowed(authz.Action(1+i%2), "events", fmt.Sprintf("c%d", (i+g)%20))
-				decisions[g]++
-				if before%2 == 0 && loadSeq.Load() == before {
-					checkedDecisions.Add(1)
-					if got != (before/2%2 == 0) {
-						staleDecisions[g]++
+				decisionCounts[g]++
+				if loadSeqBefore%2 == 0 && loadSeq.Load() == loadSeqBefore {
+					checkedDecisionCount.Add(1)
+					if got != (loadSeqBefore/2%2 == 0) {
+						staleDecisionCounts[g]++
 					}
 				}
 			}
@@ -107,11 +107,11 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	for i := range int64(policyChanges) {
 		loadSeq.Store(2*i + 1)
 		mustLoad(t, a, []string{denyPolicy, allowPolicy}[i%2])
-		checkedBefore := checkedDecisions.Load()
+		checkedCountBefore := checkedDecisionCount.Load()
 		loadSeq.Store(2*i + 2)
 		// Keep this policy active for at least 200 microseconds. Also wait until a goroutine has checked a decision, so
 		// that every policy change is tested.
-		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checkedDecisions.Load() == checkedBefore; {
+		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checkedDecisionCount.Load() == checkedCountBefore; {
 			runtime.Gosched()
 		}
 	}
@@ -123,10 +123,10 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 		}
 		return n
 	}
-	if sum(staleDecisions) != 0 || checkedDecisions.Load() < int64(policyChanges) {
-		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(staleDecisions), checkedDecisions.Load(), policyChanges)
+	if sum(staleDecisionCounts) != 0 || checkedDecisionCount.Load() < int64(policyChanges) {
+		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(staleDecisionCounts), checkedDecisionCount.Load(), policyChanges)
 	}
-	t.Logf("%d decisions, %d of them between changes", sum(decisions), checkedDecisions.Load())
+	t.Logf("%d decisions, %d of them between changes", sum(decisionCounts), checkedDecisionCount.Load())
 }
 
 // TestDecisionsDoNotWaitForLoad checks that authorization continues while a Load is blocked. It tries cached and
@@ -136,23 +136,23 @@ func TestDecisionsDoNotWaitForLoad(t *testing.T) {
 	a := newAuthorizer(t, manyRolesPolicy(100))
 	s := newSession(t, a, "user0")
 	s.Allowed(authz.Write, "events", "dept0.team0.x")
-	release := authz.BlockLoads(a)
-	loaded, decided := make(chan error, 1), make(chan bool, 1)
-	go func() { loaded <- a.Load("policy.csv", []byte(policyAllowingB)) }()
+	unblockLoads := authz.BlockLoads(a)
+	loadResult, decisionResult := make(chan error, 1), make(chan bool, 1)
+	go func() { loadResult <- a.Load("policy.csv", []byte(policyAllowingB)) }()
 	go func() {
-		decided <- s.Allowed(authz.Write, "events", "dept0.team0.x") && s.Allowed(authz.Write, "events", "dept0.team0.y") &&
+		decisionResult <- s.Allowed(authz.Write, "events", "dept0.team0.x") && s.Allowed(authz.Write, "events", "dept0.team0.y") &&
 			newSession(t, a, "user1").Allowed(authz.Write, "events", "dept1.team0.x")
 	}()
 	select {
-	case allowed := <-decided:
+	case allowed := <-decisionResult:
 		if !allowed {
 			t.Error("got a denial, want the previous policy to allow the requests")
 		}
 	case <-time.After(poll.Timeout):
 		t.Error("decisions wait for a Load")
 	}
-	release()
-	if err := <-loaded; err != nil {
+	unblockLoads()
+	if err := <-loadResult; err != nil {
 		t.Fatal(err)
 	}
 	if s.Allowed(authz.Write, "events", "dept0.team0.x") {

@@ -31,8 +31,8 @@ func checkIdentity(identity string) error {
 		return fmt.Errorf("%w: it has a control character", ErrIdentity)
 	case strings.HasPrefix(identity, rolePrefix):
 		return fmt.Errorf("%w: it begins with %q, as roles do", ErrIdentity, rolePrefix)
-	case identity == matchAny:
-		return fmt.Errorf("%w: it is %q, which stands for anybody", ErrIdentity, matchAny)
+	case identity == anyValueWildcard:
+		return fmt.Errorf("%w: it is %q, which stands for anybody", ErrIdentity, anyValueWildcard)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subje
 		}
 	}
 	if !isToken(identity) {
-		s.denyAll = p.hasPlaceholderDeny[matchAny] || slices.ContainsFunc(s.names, func(name string) bool { return p.hasPlaceholderDeny[name] })
+		s.denyAll = p.subjectsWithPlaceholderDeny[anyValueWildcard] || slices.ContainsFunc(s.names, func(name string) bool { return p.subjectsWithPlaceholderDeny[name] })
 	}
 	return s
 }

@@ -25,9 +25,9 @@ type Binding struct {
 // parsedBinding is a Binding whose destination has been parsed.
 type parsedBinding struct {
 	*Binding
-	pattern  Pattern
-	channel  string
-	isPrefix bool
+	pattern         Pattern
+	channel         string
+	matchesByPrefix bool
 }
 
 // matches reports whether the binding applies to the pattern and channel.
@@ -36,7 +36,7 @@ func (b *parsedBinding) matches(p Pattern, channel string) bool {
 		return false
 	}
 	rest, ok := strings.CutPrefix(channel, b.channel)
-	if b.isPrefix {
+	if b.matchesByPrefix {
 		return ok && rest != "" && rest[0] == '.'
 	}
 	return ok && rest == ""
@@ -48,9 +48,9 @@ func (r *Router) applyBinding(route *Route) bool {
 	var bestMatch *parsedBinding
 	for i := range r.bindings {
 		b := &r.bindings[i]
-		if b.matches(route.Pattern, route.Channel) && (bestMatch == nil || !b.isPrefix || len(b.channel) > len(bestMatch.channel)) {
+		if b.matches(route.Pattern, route.Channel) && (bestMatch == nil || !b.matchesByPrefix || len(b.channel) > len(bestMatch.channel)) {
 			bestMatch = b
-			if !b.isPrefix {
+			if !b.matchesByPrefix {
 				break
 			}
 		}
@@ -60,7 +60,7 @@ func (r *Router) applyBinding(route *Route) bool {
 	}
 	route.Binding = bestMatch.Binding
 	route.Subject = bestMatch.Subject
-	if bestMatch.isPrefix {
+	if bestMatch.matchesByPrefix {
 		route.Subject += escapeSpaces(route.Channel[len(bestMatch.channel):])
 	}
 	return true
@@ -97,7 +97,7 @@ func (r *Router) setBindings(configuredBindings []Binding) error {
 
 func isDuplicateBinding(bindings []parsedBinding, b parsedBinding) bool {
 	for _, earlier := range bindings {
-		if earlier.pattern == b.pattern && earlier.channel == b.channel && earlier.isPrefix == b.isPrefix {
+		if earlier.pattern == b.pattern && earlier.channel == b.channel && earlier.matchesByPrefix == b.matchesByPrefix {
 			return true
 		}
 	}
@@ -110,7 +110,7 @@ func (r *Router) parseBinding(b Binding) (parsedBinding, error) {
 	if err != nil {
 		return parsedBinding{}, err
 	}
-	parsed := parsedBinding{Binding: &b, pattern: route.Pattern, channel: route.Channel, isPrefix: isPrefix}
+	parsed := parsedBinding{Binding: &b, pattern: route.Pattern, channel: route.Channel, matchesByPrefix: isPrefix}
 	return parsed, parsed.validate(r)
 }
 
@@ -125,16 +125,16 @@ func (b *parsedBinding) validate(r *Router) error {
 		return fmt.Errorf("%q has no stream", b.Destination)
 	case b.Consumer != "" && b.Stream == "":
 		return fmt.Errorf("consumer %q has no stream", b.Consumer)
-	case b.Consumer != "" && b.isPrefix:
+	case b.Consumer != "" && b.matchesByPrefix:
 		return fmt.Errorf("consumer %q cannot stand for every destination below %q", b.Consumer, b.Destination)
 	case b.pattern == Store && b.Stream == "":
 		return fmt.Errorf("%q needs a stream", b.Destination)
-	case b.Subject == "" && (b.isPrefix || b.Stream == ""):
+	case b.Subject == "" && (b.matchesByPrefix || b.Stream == ""):
 		return fmt.Errorf("%q needs a subject", b.Destination)
 	case b.Subject == "":
 		return nil
 	}
-	return r.checkBoundSubject(b.Subject, b.isPrefix)
+	return r.checkBoundSubject(b.Subject, b.matchesByPrefix)
 }
 
 // checkBoundSubject returns an error if the subject of a binding is invalid or reserved.

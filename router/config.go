@@ -52,15 +52,15 @@ func DefaultConfig() Config {
 	}
 }
 
-// prefixSetting is the NATS subject prefix for one kind of destination, together with its configuration key.
-type prefixSetting struct {
+// subjectPrefixSetting is the NATS subject prefix for one kind of destination, together with its configuration key.
+type subjectPrefixSetting struct {
 	pattern Pattern
 	key     string
 	prefix  string
 }
 
-func (s Subjects) prefixSettings() [5]prefixSetting {
-	return [5]prefixSetting{
+func (s Subjects) prefixSettings() [5]subjectPrefixSetting {
+	return [5]subjectPrefixSetting{
 		{Events, "destinations.subjects.topic", s.Topic},
 		{Store, "destinations.subjects.store", s.Store},
 		{Queues, "destinations.subjects.queue", s.Queue},
@@ -76,7 +76,7 @@ func (c Config) validate() error {
 		{"destinations.bare_names", c.BareNames},
 		{"destinations.default_pattern", c.DefaultPattern},
 	} {
-		if _, ok := patternBySetting[s.value]; !ok {
+		if _, ok := patternBySettingValue[s.value]; !ok {
 			errs = append(errs, fmt.Errorf("%s: %q is none of events, queues, store, none", s.key, s.value))
 		}
 	}
@@ -98,9 +98,9 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// patternBySetting maps the valid values of BareNames and DefaultPattern to patterns. The zero Pattern means that the
-// destination is rejected.
-var patternBySetting = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
+// patternBySettingValue maps the valid values of BareNames and DefaultPattern to patterns. The zero Pattern means that
+// the destination is rejected.
+var patternBySettingValue = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
 
 // prefixesOverlap reports whether one subject prefix starts with the other, so that a subject could belong to both. It
 // returns false if either is empty. Only the topic prefix can be empty, and Parse then rejects the individual topics
@@ -109,7 +109,7 @@ func prefixesOverlap(a, b string) bool {
 	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }
 
-func checkPrefix(s prefixSetting) error {
+func checkPrefix(s subjectPrefixSetting) error {
 	if s.prefix == "" {
 		if s.pattern == Events {
 			return nil

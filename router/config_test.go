@@ -10,9 +10,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// quoteLikeError quotes s in the same way as the text of a router.Error. Colons, backslashes and unprintable characters
-// are replaced by "?".
-func quoteLikeError(s string) string {
+// quoteAsInErrorMessage quotes s in the same way as the text of a router.Error. Colons, backslashes and unprintable
+// characters are replaced by "?".
+func quoteAsInErrorMessage(s string) string {
 	q := goEscapePattern.ReplaceAllString(strconv.Quote(s), "?")
 	return strings.NewReplacer(":", "?", "\ufffd", "?").Replace(q)
 }
@@ -31,52 +31,52 @@ func TestDefaultConfig(t *testing.T) {
 // TestConfigErrors makes one invalid change to the default configuration and checks the resulting error.
 func TestConfigErrors(t *testing.T) {
 	const (
-		queueKey        = "destinations.subjects.queue: "
-		topicKey        = "destinations.subjects.topic: "
-		reservedMessage = ` begins with "$" or "_", which NATS and natstomp keep for themselves`
+		queueErrorPrefix        = "destinations.subjects.queue: "
+		topicErrorPrefix        = "destinations.subjects.topic: "
+		reservedPrefixErrorText = ` begins with "$" or "_", which NATS and natstomp keep for themselves`
 	)
-	setQueue := func(prefix string) func(*router.Config) {
+	withQueuePrefix := func(prefix string) func(*router.Config) {
 		return func(c *router.Config) { c.Subjects.Queue = prefix }
 	}
-	setTopic := func(prefix string) func(*router.Config) {
+	withTopicPrefix := func(prefix string) func(*router.Config) {
 		return func(c *router.Config) { c.Subjects.Topic = prefix }
 	}
 	longToken := strings.Repeat("a", 512)
 	for _, tt := range []struct {
-		name string
-		edit func(*router.Config)
-		want string
+		name       string
+		editConfig func(*router.Config)
+		want       string
 	}{
 		{"default pattern unknown", withDefaultPattern("topic"), `destinations.default_pattern: "topic" is none of events, queues, store, none`},
 		{"default pattern empty", withDefaultPattern(""), `destinations.default_pattern: "" is none of events, queues, store, none`},
 		{"bare names unknown", withBareNames("queue"), `destinations.bare_names: "queue" is none of events, queues, store, none`},
 		{"bare names empty", withBareNames(""), `destinations.bare_names: "" is none of events, queues, store, none`},
-		{"empty", setQueue(""), queueKey + "must not be empty"},
-		{"no dot at the end", setQueue("q"), queueKey + `"q" does not end with a dot`},
-		{"only a dot", setQueue("."), queueKey + `".": it has an empty token (two dots together, or one at an edge)`},
-		{"leading dot", setQueue(".q."), queueKey + `".q.": it has an empty token (two dots together, or one at an edge)`},
-		{"two dots", setQueue("a..q."), queueKey + `"a..q.": it has an empty token (two dots together, or one at an edge)`},
-		{"star", setQueue("a.*."), queueKey + `"a.*." holds "*", ">" or "/"`},
-		{"tail", setTopic("a>."), topicKey + `"a>." holds "*", ">" or "/"`},
-		{"slash", setTopic("a/b."), topicKey + `"a/b." holds "*", ">" or "/"`},
-		{"space", setTopic("a b."), topicKey + `"a b.": it holds a space`},
-		{"line feed", setTopic("a\n."), topicKey + `"a\n.": it holds the control character U+000A`},
-		{"UTF-8", setTopic("\xff."), topicKey + `"\xff.": it is not valid UTF-8`},
-		{"JetStream", setQueue("$JS."), queueKey + `"$JS."` + reservedMessage},
-		{"internal", setTopic("_natstomp."), topicKey + `"_natstomp."` + reservedMessage},
-		{"too long", setQueue(longToken + "."), queueKey + "has 513 octets, the limit is 512"},
-		{"same", setQueue("stomp.store."), queueKey + `"stomp.store." overlaps "stomp.store." of destinations.subjects.store`},
-		{"inside another", setQueue("stomp.store.q."), queueKey + `"stomp.store.q." overlaps "stomp.store." of destinations.subjects.store`},
+		{"empty", withQueuePrefix(""), queueErrorPrefix + "must not be empty"},
+		{"no dot at the end", withQueuePrefix("q"), queueErrorPrefix + `"q" does not end with a dot`},
+		{"only a dot", withQueuePrefix("."), queueErrorPrefix + `".": it has an empty token (two dots together, or one at an edge)`},
+		{"leading dot", withQueuePrefix(".q."), queueErrorPrefix + `".q.": it has an empty token (two dots together, or one at an edge)`},
+		{"two dots", withQueuePrefix("a..q."), queueErrorPrefix + `"a..q.": it has an empty token (two dots together, or one at an edge)`},
+		{"star", withQueuePrefix("a.*."), queueErrorPrefix + `"a.*." holds "*", ">" or "/"`},
+		{"tail", withTopicPrefix("a>."), topicErrorPrefix + `"a>." holds "*", ">" or "/"`},
+		{"slash", withTopicPrefix("a/b."), topicErrorPrefix + `"a/b." holds "*", ">" or "/"`},
+		{"space", withTopicPrefix("a b."), topicErrorPrefix + `"a b.": it holds a space`},
+		{"line feed", withTopicPrefix("a\n."), topicErrorPrefix + `"a\n.": it holds the control character U+000A`},
+		{"UTF-8", withTopicPrefix("\xff."), topicErrorPrefix + `"\xff.": it is not valid UTF-8`},
+		{"JetStream", withQueuePrefix("$JS."), queueErrorPrefix + `"$JS."` + reservedPrefixErrorText},
+		{"internal", withTopicPrefix("_natstomp."), topicErrorPrefix + `"_natstomp."` + reservedPrefixErrorText},
+		{"too long", withQueuePrefix(longToken + "."), queueErrorPrefix + "has 513 octets, the limit is 512"},
+		{"same", withQueuePrefix("stomp.store."), queueErrorPrefix + `"stomp.store." overlaps "stomp.store." of destinations.subjects.store`},
+		{"inside another", withQueuePrefix("stomp.store.q."), queueErrorPrefix + `"stomp.store.q." overlaps "stomp.store." of destinations.subjects.store`},
 		{"around another", func(c *router.Config) {
 			c.Subjects = router.Subjects{Store: "s.", Queue: "q.c.", Command: "c.", Query: "q."}
 		}, `destinations.subjects.query: "q." overlaps "q.c." of destinations.subjects.queue`},
 		{"topic around a queue", func(c *router.Config) {
 			c.Subjects = router.Subjects{Topic: "t.", Store: "s.", Queue: "t.q.", Command: "c.", Query: "y."}
-		}, queueKey + `"t.q." overlaps "t." of destinations.subjects.topic`},
+		}, queueErrorPrefix + `"t.q." overlaps "t." of destinations.subjects.topic`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := router.DefaultConfig()
-			tt.edit(&c)
+			tt.editConfig(&c)
 			r, err := router.New(c)
 			if r != nil || err == nil || err.Error() != tt.want {
 				t.Errorf("got %v, %v, want no router and the error %s", r, err, tt.want)
@@ -110,11 +110,11 @@ func TestReservedFollowsSubjects(t *testing.T) {
 	})
 	for destination, wantReason := range map[string]string{
 		"/topic/a":       "",
-		"/topic/stomp/a": `topic channels with the first token "stomp" ` + reservedSuffix,
-		"/topic/keep/a":  `topic channels with the first token "keep" ` + reservedSuffix,
-		"/topic/jobs":    `topic channels with the first token "jobs" ` + reservedSuffix,
-		"/topic/ask.a":   `topic channels with the first token "ask" ` + reservedSuffix,
-		"/topic/$a":      `topic channels beginning with "$" ` + reservedSuffix,
+		"/topic/stomp/a": `topic channels with the first token "stomp" ` + reservedErrorSuffix,
+		"/topic/keep/a":  `topic channels with the first token "keep" ` + reservedErrorSuffix,
+		"/topic/jobs":    `topic channels with the first token "jobs" ` + reservedErrorSuffix,
+		"/topic/ask.a":   `topic channels with the first token "ask" ` + reservedErrorSuffix,
+		"/topic/$a":      `topic channels beginning with "$" ` + reservedErrorSuffix,
 	} {
 		_, err := customRouter.Parse(destination, send)
 		if wantReason == "" {
@@ -123,7 +123,7 @@ func TestReservedFollowsSubjects(t *testing.T) {
 			}
 			continue
 		}
-		checkParseError(t, err, quoteLikeError(destination), wantReason)
+		checkParseError(t, err, quoteAsInErrorMessage(destination), wantReason)
 	}
 
 	// If topics have their own subject prefix, they cannot collide with other subjects, so no topic name is reserved.

@@ -6,49 +6,50 @@ import "strings"
 // subjects of the form stomp.exchange.<name>.<key>. The configured subject prefix for topics is not added. The exchange
 // amq.topic is an exception: /exchange/amq.topic/ is an alias of /topic/.
 const (
-	exchangePath          = "exchange/"
-	topicExchangePath     = "exchange/amq.topic/"
-	directExchangePath    = "exchange/amq.direct/"
-	exchangeChannelPrefix = "stomp.exchange."
+	exchangePathPrefix       = "exchange/"
+	topicExchangePathPrefix  = "exchange/amq.topic/"
+	directExchangePathPrefix = "exchange/amq.direct/"
+	exchangeSubjectPrefix    = "stomp.exchange."
 )
 
 // parseExchange parses a path that starts with "exchange/" and names an exchange other than amq.topic.
 func (r *Router) parseExchange(path string, use Use) (Route, error) {
-	name, key, ok := strings.Cut(path[len(exchangePath):], "/")
-	isDirect := strings.HasPrefix(path, directExchangePath)
+	name, key, ok := strings.Cut(path[len(exchangePathPrefix):], "/")
+	isDirect := strings.HasPrefix(path, directExchangePathPrefix)
 	if !ok || strings.HasPrefix(name, "amq.") && !isDirect {
 		return Route{}, errInvalidExchange
 	}
-	filter := ""
+	keyFilter := ""
 	if use == Subscribe && !isDirect {
-		key, filter = splitKeyPattern(key)
+		key, keyFilter = splitKeyPattern(key)
 	}
-	channel, wildcard, err := normalizeChannel(exchangeChannelPrefix+EscapeToken(name)+".", Events, key, use)
+	channel, hasWildcard, err := normalizeChannel(exchangeSubjectPrefix+EscapeToken(name)+".", Events, key, use)
 	switch {
 	case err != nil:
 		return Route{}, err
-	case wildcard && isDirect:
+	case hasWildcard && isDirect:
 		return Route{}, errWildcardInDirectExchange
-	case len(channel) > maxDestinationLength || strings.Count(channel, ".") >= maxTokens:
+	case len(channel) > maxDestinationLength || strings.Count(channel, ".") >= maxChannelTokens:
 		return Route{}, errRoutingKeyTooLong
 	}
-	return r.exchangeRoute(channel, filter, wildcard), nil
+	return r.exchangeRoute(channel, keyFilter, hasWildcard), nil
 }
 
-// exchangeRoute returns the route for a channel that starts with exchangeChannelPrefix.
-func (r *Router) exchangeRoute(channel, filter string, wildcard bool) Route {
-	route := Route{Pattern: Events, Channel: channel, Subject: escapeSpaces(channel), Filter: filter, Wildcard: wildcard}
+// exchangeRoute returns the route for the channel of an exchange. That channel is also the NATS subject, apart from the
+// escaping of spaces, so it starts with exchangeSubjectPrefix.
+func (r *Router) exchangeRoute(channel, keyFilter string, hasWildcard bool) Route {
+	route := Route{Pattern: Events, Channel: channel, Subject: escapeSpaces(channel), Filter: keyFilter, Wildcard: hasWildcard}
 	r.applyBinding(&route)
 	return route
 }
 
 // splitKeyPattern converts an AMQP key pattern such as "a.#.b" into a NATS subscription and a filter. NATS allows a
-// multi-token wildcard only at the end, so it cannot express such a pattern directly. natsKey is the part to subscribe
-// to, which ends at the first "#" ("a.#"). filter is the whole pattern with dots, and the caller must apply it to the
-// received messages.
+// multi-token wildcard only at the end, so it cannot express such a pattern directly. subscriptionKey is the part to
+// subscribe to, which ends at the first "#" ("a.#"). keyFilter is the whole pattern with dots, and the caller must
+// apply it to the received messages.
 //
 // If NATS can express the pattern, splitKeyPattern returns key and an empty filter.
-func splitKeyPattern(key string) (natsKey, filter string) {
+func splitKeyPattern(key string) (subscriptionKey, keyFilter string) {
 	pattern := strings.ReplaceAll(key, "/", ".")
 	beforeHash, afterHash, found := strings.Cut("."+pattern, ".#.")
 	if !found || strings.Trim(afterHash, ".#") == "" {
@@ -62,20 +63,20 @@ func splitKeyPattern(key string) (natsKey, filter string) {
 func MatchesKey(pattern, key string) bool {
 	patternTokens, keyTokens := strings.Split(pattern, "."), strings.Split(key, ".")
 	// These variables record the positions just after the most recent "#" in the pattern. After a mismatch, matching
-	// backtracks to them. retryPatternPos is -1 until a "#" is seen.
-	retryPatternPos, retryKeyPos := -1, 0
+	// backtracks to them. backtrackPatternPos is -1 until a "#" is seen.
+	backtrackPatternPos, backtrackKeyPos := -1, 0
 	patternPos, keyPos := 0, 0
 	for keyPos < len(keyTokens) {
 		switch {
 		case patternPos < len(patternTokens) && patternTokens[patternPos] == "#":
 			patternPos++
-			retryPatternPos, retryKeyPos = patternPos, keyPos
+			backtrackPatternPos, backtrackKeyPos = patternPos, keyPos
 		case patternPos < len(patternTokens) && (patternTokens[patternPos] == "*" || patternTokens[patternPos] == keyTokens[keyPos]):
 			patternPos++
 			keyPos++
-		case retryPatternPos >= 0: // Backtrack and let the "#" consume one more token.
-			retryKeyPos++
-			patternPos, keyPos = retryPatternPos, retryKeyPos
+		case backtrackPatternPos >= 0: // Backtrack and let the "#" consume one more token.
+			backtrackKeyPos++
+			patternPos, keyPos = backtrackPatternPos, backtrackKeyPos
 		default:
 			return false
 		}
@@ -88,7 +89,7 @@ func MatchesKey(pattern, key string) bool {
 
 // ExchangeOf returns the exchange name and routing key of route. It returns false if route is not an exchange route.
 func ExchangeOf(route Route) (name, key string, ok bool) {
-	rest, ok := strings.CutPrefix(route.Channel, exchangeChannelPrefix)
+	rest, ok := strings.CutPrefix(route.Channel, exchangeSubjectPrefix)
 	if !ok || route.Pattern != Events {
 		return "", "", false
 	}
@@ -108,5 +109,5 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 	if _, ok := formatDestination(Events, key, true); !ok {
 		return "", false
 	}
-	return "/" + exchangePath + name + "/" + key, true
+	return "/" + exchangePathPrefix + name + "/" + key, true
 }

@@ -21,8 +21,8 @@ func TestMatchesKey(t *testing.T) {
 		return strings.Join(pickedTokens, ".")
 	}
 	matchCount := 0
-	rounds := tier.Pick(5_000, 5_000, 20_000)
-	for range rounds {
+	iterations := tier.Pick(5_000, 5_000, 20_000)
+	for range iterations {
 		pattern, key := randomKey("a", "b", "*", "#"), randomKey("a", "b")
 		expression := "." + strings.ReplaceAll(strings.ReplaceAll("."+pattern, ".*", `\.[^.]+`), ".#", `(\.[^.]+)*`) + "$"
 		expression = "^" + strings.TrimPrefix(strings.ReplaceAll(strings.ReplaceAll(expression, ".a", `\.a`), ".b", `\.b`), ".")
@@ -34,7 +34,7 @@ func TestMatchesKey(t *testing.T) {
 			matchCount++
 		}
 	}
-	if matchCount < rounds/20 {
+	if matchCount < iterations/20 {
 		t.Errorf("only %d matched", matchCount)
 	}
 }

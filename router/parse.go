@@ -9,7 +9,7 @@ import (
 // protocol.
 const (
 	maxDestinationLength = 512 // In bytes.
-	maxTokens            = 32  // The maximum number of tokens in a channel.
+	maxChannelTokens     = 32  // The maximum number of tokens in a channel.
 
 	stackBufferSize  = 128   // The size in bytes of the stack buffers in which names are built.
 	maxSubjectLength = 1_024 // In bytes. A subject can reach this length because each space is escaped as "%20".
@@ -44,13 +44,13 @@ func (r *Router) parse(route *Route, destination string, use Use) error {
 		return err
 	}
 	if len(path) == len(destination) && strings.IndexByte(path, '/') < 0 {
-		if r.barePattern == 0 {
+		if r.bareNamePattern == 0 {
 			return errNoPrefix
 		}
-		return r.parseChannel(route, r.barePattern, path, use)
+		return r.parseChannel(route, r.bareNamePattern, path, use)
 	}
-	if strings.HasPrefix(path, exchangePath) {
-		if key, ok := strings.CutPrefix(path, topicExchangePath); ok {
+	if strings.HasPrefix(path, exchangePathPrefix) {
+		if key, ok := strings.CutPrefix(path, topicExchangePathPrefix); ok {
 			return r.parseChannel(route, Events, key, use)
 		}
 		var err error
@@ -68,10 +68,10 @@ func (r *Router) parse(route *Route, destination string, use Use) error {
 // would be accepted as an ordinary name, and its messages would silently miss the intended recipients.
 func checkUnsupported(path string) error {
 	if strings.IndexByte(path, ',') >= 0 {
-		return errComposite
+		return errCompositeDestination
 	}
 	if strings.IndexByte(path, '?') >= 0 {
-		return errOptions
+		return errDestinationOptions
 	}
 	firstSegment, rest, hasSlash := strings.Cut(path, "/")
 	if !hasSlash {
@@ -80,12 +80,12 @@ func checkUnsupported(path string) error {
 	switch firstSegment {
 	case "amq":
 		if strings.HasPrefix(rest, "queue/") {
-			return errAMQQueue
+			return errUnsupportedAMQQueuePrefix
 		}
 	case "reply-queue":
-		return errReplyQueue
+		return errUnsupportedReplyQueuePrefix
 	case "dsub":
-		return errDsubPrefix
+		return errUnsupportedDsubPrefix
 	}
 	return nil
 }
@@ -93,15 +93,15 @@ func checkUnsupported(path string) error {
 // selectPattern returns the pattern named by the first segment of path, and the remaining segments. If the first
 // segment is not a known prefix, it returns the default pattern and the whole path.
 func (r *Router) selectPattern(path string) (Pattern, string, error) {
-	first, rest, _ := strings.Cut(path, "/")
-	pattern := patternForPrefix(first)
+	firstSegment, rest, _ := strings.Cut(path, "/")
+	pattern := patternForPrefix(firstSegment)
 	switch {
 	case pattern == 0 && r.defaultPattern == 0:
-		return 0, "", fmt.Errorf("%s is no known prefix such as /topic/ or /queue/ (setting destinations.default_pattern)", quote(first))
+		return 0, "", fmt.Errorf("%s is no known prefix such as /topic/ or /queue/ (setting destinations.default_pattern)", quote(firstSegment))
 	case pattern == 0:
 		return r.defaultPattern, path, nil
 	case rest == "":
-		return 0, "", fmt.Errorf("no channel follows /%s", first)
+		return 0, "", fmt.Errorf("no channel follows /%s", firstSegment)
 	}
 	return pattern, rest, nil
 }
@@ -142,11 +142,11 @@ func (r *Router) UsesDefaultPattern(destination string) bool {
 
 // parseChannel fills in route for the channel in path, whose tokens are separated by slashes or dots.
 func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Use) error {
-	subject, wildcard, err := normalizeChannel(r.subjectPrefixes[pattern], pattern, path, use)
+	subject, hasWildcard, err := normalizeChannel(r.subjectPrefixes[pattern], pattern, path, use)
 	if err != nil {
 		return err
 	}
-	err = r.fillRoute(route, pattern, subject, wildcard)
+	err = r.fillRoute(route, pattern, subject, hasWildcard)
 	if err == nil && use == Send && pattern == Queues && route.isVirtualQueue() {
 		err = errSendToVirtualQueue
 	}
@@ -154,14 +154,14 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 }
 
 // normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It converts wildcards to
-// NATS syntax, and the result wildcard reports whether there were any.
-func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, wildcard bool, err error) {
+// NATS syntax, and the result hasWildcard reports whether there were any.
+func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, hasWildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
 	// The prefix and the channel are built as one string, so that Route.Subject and Route.Channel share one allocation.
 	b := append(stackBuf[:0], prefix...)
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
-		if n > maxTokens {
+		if n > maxChannelTokens {
 			return "", false, errTooManyTokens
 		}
 		var token string
@@ -176,7 +176,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 			if err := checkWildcard(pattern, use, natsToken, hasMoreTokens); err != nil {
 				return "", false, err
 			}
-			token, wildcard = natsToken, true
+			token, hasWildcard = natsToken, true
 		} else if hasWildcardChar && (strings.IndexByte(token, '*') >= 0 || strings.IndexByte(token, '>') >= 0) {
 			return "", false, errWildcardInToken
 		}
@@ -185,14 +185,14 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 			b = append(b, '.')
 		}
 	}
-	return string(b), wildcard, nil
+	return string(b), hasWildcard, nil
 }
 
 // fillRoute sets all fields of route. subject must be the NATS subject prefix for pattern followed by the channel,
 // whose spaces are not yet escaped.
-func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildcard bool) error {
+func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWildcard bool) error {
 	prefix := r.subjectPrefixes[pattern]
-	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: wildcard}
+	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: hasWildcard}
 	if escapedChannel := escapeSpaces(route.Channel); escapedChannel != route.Channel {
 		route.Subject = prefix + escapedChannel
 	}
@@ -223,7 +223,7 @@ func (r *Router) ParentRoute(route Route) (Route, bool) {
 		return Route{}, false
 	}
 	wildcard := strings.Contains("."+channel+".", ".*.")
-	if rest, isExchange := strings.CutPrefix(channel, exchangeChannelPrefix); isExchange && route.Pattern == Events {
+	if rest, isExchange := strings.CutPrefix(channel, exchangeSubjectPrefix); isExchange && route.Pattern == Events {
 		// For an exchange, the parent must still have a routing key after the exchange name. A route with a Filter has
 		// no parent, because its key pattern does not end at the wildcard.
 		return r.exchangeRoute(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".")
@@ -254,16 +254,16 @@ func natsWildcard(token string) string {
 	return ""
 }
 
-// checkWildcard returns an error if a wildcard token is not allowed here. hasNext reports whether another token
+// checkWildcard returns an error if a wildcard token is not allowed here. hasNextToken reports whether another token
 // follows.
-func checkWildcard(pattern Pattern, use Use, wildcard string, hasNext bool) error {
+func checkWildcard(pattern Pattern, use Use, wildcard string, hasNextToken bool) error {
 	switch {
 	case use != Subscribe:
 		return errWildcardInSend
 	case !pattern.allowsWildcards():
 		return fmt.Errorf("wildcards are not supported on %s, only on /topic/ and /topic-store/", patternNames[pattern].prefix)
-	case wildcard == ">" && hasNext:
-		return errTailWildcardNotLast
+	case wildcard == ">" && hasNextToken:
+		return errMultiTokenWildcardNotLast
 	}
 	return nil
 }

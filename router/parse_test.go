@@ -13,12 +13,12 @@ const (
 	subscribe = router.Subscribe
 )
 
-// newRouter returns a router for the default configuration, modified by edit if edit is not nil.
-func newRouter(t testing.TB, edit func(*router.Config)) *router.Router {
+// newRouter returns a router for the default configuration, modified by editConfig if that is not nil.
+func newRouter(t testing.TB, editConfig func(*router.Config)) *router.Router {
 	t.Helper()
 	c := router.DefaultConfig()
-	if edit != nil {
-		edit(&c)
+	if editConfig != nil {
+		editConfig(&c)
 	}
 	r, err := router.New(c)
 	if err != nil {
@@ -51,8 +51,8 @@ func checkParseError(t *testing.T, err error, quotedDestination, reason string) 
 }
 
 func directExchangeRoute(key, escapedKey string) router.Route {
-	const root = "stomp.exchange.amq%2Edirect."
-	return router.Route{Pattern: router.Events, Channel: root + key, Subject: root + escapedKey}
+	const subjectPrefix = "stomp.exchange.amq%2Edirect."
+	return router.Route{Pattern: router.Events, Channel: subjectPrefix + key, Subject: subjectPrefix + escapedKey}
 }
 
 func TestPatterns(t *testing.T) {
@@ -188,11 +188,11 @@ const (
 	reasonEmptySegment    = "it has an empty segment (two slashes together, or one at the end)"
 	reasonEmptyToken      = "it has an empty token (two dots together, or one at an edge)"
 	reasonWildcardInToken = `"*" and ">" must stand alone as a token and cannot be part of one`
-	reasonTailNotLast     = `">", "**" and "#" stand for the rest of a channel and must be its last token`
+	reasonWildcardNotLast = `">", "**" and "#" stand for the rest of a channel and must be its last token`
 	reasonWildcardInSend  = "wildcards are for SUBSCRIBE only, a SEND names one channel"
 	reasonSpaceAtEdge     = "a word of it begins or ends with a blank"
 	reasonInvalidExchange = "/exchange/ needs a name and a routing key, and of RabbitMQ's own exchanges only amq.topic, which is /topic/, and amq.direct are here"
-	reservedSuffix        = "are reserved (setting destinations.subjects)"
+	reservedErrorSuffix   = "are reserved (setting destinations.subjects)"
 )
 
 // TestInvalidDestinations checks the errors that are the same for SEND and SUBSCRIBE.
@@ -250,9 +250,9 @@ func TestInvalidDestinations(t *testing.T) {
 		{"exchange without slash", "exchange/a", reasonInvalidExchange},
 		{"exchange without key", "/exchange/amq.topic", reasonInvalidExchange},
 		{"wildcard inside a key", "/exchange/amq.direct/a*", reasonWildcardInToken},
-		{"reserved by exchange", "/exchange/amq.topic/$JS.API.INFO", `topic channels beginning with "$" ` + reservedSuffix},
-		{"exchange by topic", "/topic/stomp/exchange/amq%2Edirect/k", `topic channels with the first token "stomp" ` + reservedSuffix},
-		{"exchange by topic of an exchange", "/exchange/amq.topic/stomp.exchange.amq%2Edirect.k", `topic channels with the first token "stomp" ` + reservedSuffix},
+		{"reserved by exchange", "/exchange/amq.topic/$JS.API.INFO", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"exchange by topic", "/topic/stomp/exchange/amq%2Edirect/k", `topic channels with the first token "stomp" ` + reservedErrorSuffix},
+		{"exchange by topic of an exchange", "/exchange/amq.topic/stomp.exchange.amq%2Edirect.k", `topic channels with the first token "stomp" ` + reservedErrorSuffix},
 		{"key of many tokens", "/exchange/amq.direct/a" + strings.Repeat(".a", 29), "its routing key is too long"},
 		{"amq queue", "/amq/queue/a", "/amq/queue/ is not supported, use /queue/<channel>"},
 		{"reply-queue", "/reply-queue/a", "/reply-queue/ is not supported, use /temp-queue/<name>"},
@@ -274,23 +274,23 @@ func TestInvalidDestinations(t *testing.T) {
 		{"star in a reply name", "/reply/a*", reasonWildcardInToken},
 		{"star in a later token", "/topic-store/a/b.c*", reasonWildcardInToken},
 
-		{"root", "/topic/stomp", `topic channels with the first token "stomp" ` + reservedSuffix},
-		{"root of a queue", "/topic/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedSuffix},
-		{"root in dot form", "/events/stomp.queue.a", `topic channels with the first token "stomp" ` + reservedSuffix},
-		{"root as unknown prefix", "/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedSuffix},
-		{"JetStream API", "/topic/$JS/API/STREAM/LIST", `topic channels beginning with "$" ` + reservedSuffix},
-		{"JetStream API as unknown prefix", "/$JS.API.STREAM.LIST", `topic channels beginning with "$" ` + reservedSuffix},
-		{"ack subject", "/topic/$JS.ACK.a", `topic channels beginning with "$" ` + reservedSuffix},
-		{"system", "/topic/$SYS/REQ", `topic channels beginning with "$" ` + reservedSuffix},
-		{"key-value", "/topic/$KV", `topic channels beginning with "$" ` + reservedSuffix},
-		{"object store", "/topic/$O.x", `topic channels beginning with "$" ` + reservedSuffix},
-		{"micro", "/topic/$SRV.PING", `topic channels beginning with "$" ` + reservedSuffix},
-		{"dollar alone", "/topic/$", `topic channels beginning with "$" ` + reservedSuffix},
-		{"token refresh, when the connector lets it through", "/$auth/refresh", `topic channels beginning with "$" ` + reservedSuffix},
-		{"inbox", "/topic/_INBOX.x.y", `topic channels beginning with "_" ` + reservedSuffix},
-		{"service reply", "/topic/_R_.x", `topic channels beginning with "_" ` + reservedSuffix},
-		{"internal subject", "/topic/_natstomp/once", `topic channels beginning with "_" ` + reservedSuffix},
-		{"underscore", "/_a", `topic channels beginning with "_" ` + reservedSuffix},
+		{"root", "/topic/stomp", `topic channels with the first token "stomp" ` + reservedErrorSuffix},
+		{"root of a queue", "/topic/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedErrorSuffix},
+		{"root in dot form", "/events/stomp.queue.a", `topic channels with the first token "stomp" ` + reservedErrorSuffix},
+		{"root as unknown prefix", "/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedErrorSuffix},
+		{"JetStream API", "/topic/$JS/API/STREAM/LIST", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"JetStream API as unknown prefix", "/$JS.API.STREAM.LIST", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"ack subject", "/topic/$JS.ACK.a", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"system", "/topic/$SYS/REQ", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"key-value", "/topic/$KV", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"object store", "/topic/$O.x", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"micro", "/topic/$SRV.PING", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"dollar alone", "/topic/$", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"token refresh, when the connector lets it through", "/$auth/refresh", `topic channels beginning with "$" ` + reservedErrorSuffix},
+		{"inbox", "/topic/_INBOX.x.y", `topic channels beginning with "_" ` + reservedErrorSuffix},
+		{"service reply", "/topic/_R_.x", `topic channels beginning with "_" ` + reservedErrorSuffix},
+		{"internal subject", "/topic/_natstomp/once", `topic channels beginning with "_" ` + reservedErrorSuffix},
+		{"underscore", "/_a", `topic channels beginning with "_" ` + reservedErrorSuffix},
 	} {
 		for _, use := range []router.Use{send, subscribe} {
 			t.Run(tt.name, func(t *testing.T) {
@@ -298,7 +298,7 @@ func TestInvalidDestinations(t *testing.T) {
 				if got != (router.Route{}) {
 					t.Errorf("got route %+v, want none", got)
 				}
-				checkParseError(t, err, quoteLikeError(tt.destination), tt.reason)
+				checkParseError(t, err, quoteAsInErrorMessage(tt.destination), tt.reason)
 			})
 		}
 	}
@@ -317,14 +317,14 @@ func TestInvalidUTF8(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := r.Parse(tt.destination, subscribe)
-			checkParseError(t, err, quoteLikeError(tt.destination), "it is not valid UTF-8")
+			checkParseError(t, err, quoteAsInErrorMessage(tt.destination), "it is not valid UTF-8")
 		})
 	}
 }
 
 func TestInvalidWildcards(t *testing.T) {
 	r := newRouter(t, nil)
-	unsupported := func(prefix string) string {
+	unsupportedWildcardReason := func(prefix string) string {
 		return "wildcards are not supported on " + prefix + ", only on /topic/ and /topic-store/"
 	}
 	for _, tt := range []struct {
@@ -345,34 +345,34 @@ func TestInvalidWildcards(t *testing.T) {
 		{"/temp-queue/#", send, reasonWildcardInSend},
 		{"/>", send, reasonWildcardInSend},
 
-		{"/topic/>/a", subscribe, reasonTailNotLast},
-		{"/topic/a/**/b", subscribe, reasonTailNotLast},
-		{"/topic/#.a", subscribe, reasonTailNotLast},
-		{"/topic/>/>", subscribe, reasonTailNotLast},
-		{"/topic-store/a/#/*", subscribe, reasonTailNotLast},
+		{"/topic/>/a", subscribe, reasonWildcardNotLast},
+		{"/topic/a/**/b", subscribe, reasonWildcardNotLast},
+		{"/topic/#.a", subscribe, reasonWildcardNotLast},
+		{"/topic/>/>", subscribe, reasonWildcardNotLast},
+		{"/topic-store/a/#/*", subscribe, reasonWildcardNotLast},
 
-		{"/queue/*", subscribe, unsupported("/queue/")},
-		{"/queues/a/>", subscribe, unsupported("/queue/")},
-		{"/queue/#", subscribe, unsupported("/queue/")},
-		{"/queue/**/a", subscribe, unsupported("/queue/")},
-		{"/command/*", subscribe, unsupported("/command/")},
-		{"/queries/a/#", subscribe, unsupported("/query/")},
-		{"/reply/*", subscribe, unsupported("/reply/")},
-		{"/temp-queue/>", subscribe, unsupported("/temp-queue/")},
-		{"/temp-topic/a/*", subscribe, unsupported("/temp-topic/")},
+		{"/queue/*", subscribe, unsupportedWildcardReason("/queue/")},
+		{"/queues/a/>", subscribe, unsupportedWildcardReason("/queue/")},
+		{"/queue/#", subscribe, unsupportedWildcardReason("/queue/")},
+		{"/queue/**/a", subscribe, unsupportedWildcardReason("/queue/")},
+		{"/command/*", subscribe, unsupportedWildcardReason("/command/")},
+		{"/queries/a/#", subscribe, unsupportedWildcardReason("/query/")},
+		{"/reply/*", subscribe, unsupportedWildcardReason("/reply/")},
+		{"/temp-queue/>", subscribe, unsupportedWildcardReason("/temp-queue/")},
+		{"/temp-topic/a/*", subscribe, unsupportedWildcardReason("/temp-topic/")},
 	} {
 		_, err := r.Parse(tt.destination, tt.use)
-		checkParseError(t, err, quoteLikeError(tt.destination), tt.reason)
+		checkParseError(t, err, quoteAsInErrorMessage(tt.destination), tt.reason)
 	}
 }
 
 func TestLengths(t *testing.T) {
 	r := newRouter(t, nil)
-	atLimit := "/topic/" + strings.Repeat("a", 512-len("/topic/"))
-	if _, err := r.Parse(atLimit, send); err != nil {
+	maxLengthDestination := "/topic/" + strings.Repeat("a", 512-len("/topic/"))
+	if _, err := r.Parse(maxLengthDestination, send); err != nil {
 		t.Errorf("512 bytes: got %v, want no error", err)
 	}
-	_, err := r.Parse(atLimit+"a", send)
+	_, err := r.Parse(maxLengthDestination+"a", send)
 	checkParseError(t, err, `"/topic/`+strings.Repeat("a", 57)+`"...`, "it has 513 octets, the limit is 512")
 
 	// The length limit counts bytes, not characters. The error quotes the start of the destination and must not cut a
@@ -385,18 +385,18 @@ func TestLengths(t *testing.T) {
 	_, err = r.Parse(strings.Repeat("\xbf", 600), send)
 	checkParseError(t, err, `"`+strings.Repeat("?", 60)+`"...`, "it has 600 octets, the limit is 512")
 
-	tokens := "/topic/a" + strings.Repeat(".a", 31)
-	route, err := r.Parse(tokens, send)
+	maxTokensDestination := "/topic/a" + strings.Repeat(".a", 31)
+	route, err := r.Parse(maxTokensDestination, send)
 	if err != nil || strings.Count(route.Channel, ".") != 31 {
 		t.Errorf("32 tokens: got %+v, %v, want a channel of 32 tokens", route, err)
 	}
-	_, err = r.Parse(tokens+"/b", send)
-	checkParseError(t, err, quoteLikeError(tokens+"/b"), "it has more than 32 tokens")
+	_, err = r.Parse(maxTokensDestination+"/b", send)
+	checkParseError(t, err, quoteAsInErrorMessage(maxTokensDestination+"/b"), "it has more than 32 tokens")
 	_, err = r.Parse("/reply/a"+strings.Repeat("/a", 32), subscribe)
-	checkParseError(t, err, quoteLikeError("/reply/a"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
+	checkParseError(t, err, quoteAsInErrorMessage("/reply/a"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
 	// An unknown prefix is part of the channel, so it counts toward the limit of 32 tokens.
 	_, err = r.Parse("x"+strings.Repeat("/a", 32), send)
-	checkParseError(t, err, quoteLikeError("x"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
+	checkParseError(t, err, quoteAsInErrorMessage("x"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
 }
 
 // TestParentRoute checks that ParentRoute removes a final ">", "**" or "#" from a route, and rejects other routes.

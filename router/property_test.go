@@ -160,7 +160,7 @@ func TestExhaustive(t *testing.T) {
 		}
 		keyBySubject := map[string]key{}
 		parsedCount := 0
-		check := func(destination string) {
+		checkDestination := func(destination string) {
 			route, ok := checkParse(t, r, c, destination, router.Subscribe)
 			if sendRoute, sendOK := checkParse(t, r, c, destination, router.Send); sendOK && sendRoute != route || sendOK != (ok && !route.Wildcard) {
 				t.Fatalf("%q: got %+v to SEND and %+v to SUBSCRIBE, want the same", destination, sendRoute, route)
@@ -175,16 +175,16 @@ func TestExhaustive(t *testing.T) {
 			}
 			keyBySubject[route.Subject] = routeKey
 		}
-		var walk func(pathSuffix string, remaining int)
-		walk = func(tail string, remaining int) {
+		var walk func(pathSuffix string, remainingDepth int)
+		walk = func(pathSuffix string, remainingDepth int) {
 			for _, prefix := range prefixes {
-				check(prefix + tail)
+				checkDestination(prefix + pathSuffix)
 			}
-			if remaining == 0 {
+			if remainingDepth == 0 {
 				return
 			}
 			for i := range len(alphabet) {
-				walk(tail+alphabet[i:i+1], remaining-1)
+				walk(pathSuffix+alphabet[i:i+1], remainingDepth-1)
 			}
 		}
 		walk("", tier.Pick(3, 3, 4))
@@ -201,14 +201,14 @@ func TestSpaceEscaping(t *testing.T) {
 	c := router.DefaultConfig()
 	r := newRouter(t, nil)
 	pieces := []string{" ", "%", "2", "0", "5", "a", "."}
-	validChannels, validSubjects := 0, 0
-	var walk func(text string, remaining int)
+	validChannelCount, validSubjectCount := 0, 0
+	var walk func(text string, remainingDepth int)
 	walk = func(text string, remaining int) {
 		if route, ok := checkParse(t, r, c, "/queue/"+text, router.Send); ok && route.Channel == text {
-			validChannels++
+			validChannelCount++
 		}
 		if destination, ok := r.Destination(router.Queues, "stomp.queue."+text, false); ok {
-			validSubjects++
+			validSubjectCount++
 			route, err := r.Parse(destination, router.Send)
 			if err != nil || route.Subject != "stomp.queue."+text {
 				t.Fatalf("subject %q has destination %q, which parses to %+v, %v", text, destination, route, err)
@@ -223,8 +223,8 @@ func TestSpaceEscaping(t *testing.T) {
 		}
 	}
 	walk("a", 6)
-	if validChannels < 10_000 || validSubjects < 10_000 {
-		t.Errorf("got %d channels and %d subjects, want at least 10000 of each", validChannels, validSubjects)
+	if validChannelCount < 10_000 || validSubjectCount < 10_000 {
+		t.Errorf("got %d channels and %d subjects, want at least 10000 of each", validChannelCount, validSubjectCount)
 	}
 }
 
@@ -254,27 +254,27 @@ func TestSeparators(t *testing.T) {
 		return b.String()
 	}
 	parsedCount := 0
-	rounds := tier.Pick(25_000, 25_000, 500_000)
-	for range rounds {
+	iterations := tier.Pick(25_000, 25_000, 500_000)
+	for range iterations {
 		tokens := make([]string, 1+rnd.IntN(4))
 		for i := range tokens {
 			tokens[i] = words[rnd.IntN(len(words))]
 		}
 		prefixes := spellings[rnd.IntN(len(spellings))]
 		use := router.Use(rnd.IntN(2))
-		first := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
-		second := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
-		a, okA := checkParse(t, r, c, first, use)
-		b, okB := checkParse(t, r, c, second, use)
+		firstDestination := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
+		secondDestination := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
+		a, okA := checkParse(t, r, c, firstDestination, use)
+		b, okB := checkParse(t, r, c, secondDestination, use)
 		if okA != okB || a != b {
-			t.Fatalf("got %+v for %q and %+v for %q, want the same", a, first, b, second)
+			t.Fatalf("got %+v for %q and %+v for %q, want the same", a, firstDestination, b, secondDestination)
 		}
 		if okA {
 			parsedCount++
 		}
 	}
-	if parsedCount < rounds/50 {
-		t.Errorf("got %d routes, want at least %d", parsedCount, rounds/50)
+	if parsedCount < iterations/50 {
+		t.Errorf("got %d routes, want at least %d", parsedCount, iterations/50)
 	}
 }
 
@@ -298,9 +298,9 @@ func FuzzParse(f *testing.F) {
 		}
 		routers[i] = r
 	}
-	f.Fuzz(func(t *testing.T, text string, subscribe bool) {
+	f.Fuzz(func(t *testing.T, text string, isSubscribe bool) {
 		use := router.Send
-		if subscribe {
+		if isSubscribe {
 			use = router.Subscribe
 		}
 		for i, r := range routers {

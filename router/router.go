@@ -21,12 +21,12 @@ const (
 	TempQueue                    // /temp-queue/: a private reply address, as in RabbitMQ and ActiveMQ.
 	TempTopic                    // /temp-topic/: behaves like TempQueue.
 	User                         // /user/: delivered at most once to each connection of one user.
-	patternEnd
+	patternTableSize
 )
 
 // patternNames holds two names for each pattern. resource is its name in authorization policies. prefix is its primary
 // destination prefix, which MESSAGE frames use even if the client used an alias such as /events/.
-var patternNames = [patternEnd]struct{ resource, prefix string }{
+var patternNames = [patternTableSize]struct{ resource, prefix string }{
 	Events:    {"events", "/topic/"},
 	Store:     {"events_store", "/topic-store/"},
 	Queues:    {"queues", "/queue/"},
@@ -40,7 +40,7 @@ var patternNames = [patternEnd]struct{ resource, prefix string }{
 
 // String returns the pattern's resource name in a policy, such as "events_store", or "unknown" if p is invalid.
 func (p Pattern) String() string {
-	if p == 0 || p >= patternEnd {
+	if p == 0 || p >= patternTableSize {
 		return "unknown"
 	}
 	return patternNames[p].resource
@@ -84,37 +84,40 @@ type Route struct {
 // destination used the alias "/events/".
 func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
 
-// EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards. original
-// is the destination that r was parsed from. The result keeps the subscriber's spelling of the channel, but replaces a
-// prefix alias such as /events/ with the standard prefix.
-func (r Route) EchoDestination(original string) string {
-	original = strings.TrimPrefix(strings.Trim(original, " "), "/")
-	if key, ok := strings.CutPrefix(original, topicExchangePath); ok {
+// EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards.
+// originalDestination is the destination that r was parsed from. The result keeps the subscriber's spelling of the
+// channel, but replaces a prefix alias such as /events/ with the standard prefix.
+func (r Route) EchoDestination(originalDestination string) string {
+	originalDestination = strings.TrimPrefix(strings.Trim(originalDestination, " "), "/")
+	if key, ok := strings.CutPrefix(originalDestination, topicExchangePathPrefix); ok {
 		return r.Prefix() + key
 	}
-	if strings.HasPrefix(original, exchangePath) {
-		return "/" + original
+	if strings.HasPrefix(originalDestination, exchangePathPrefix) {
+		return "/" + originalDestination
 	}
-	if first, channel, hasSlash := strings.Cut(original, "/"); hasSlash && patternForPrefix(first) != 0 {
-		original = channel
+	if firstSegment, channel, hasSlash := strings.Cut(originalDestination, "/"); hasSlash && patternForPrefix(firstSegment) != 0 {
+		originalDestination = channel
 	}
-	return r.Prefix() + original
+	return r.Prefix() + originalDestination
 }
 
 // UsesDots reports whether a destination separates its tokens with dots (/topic/a.b) rather than slashes (/topic/a/b).
-// original is the destination that r was parsed from.
-func (r Route) UsesDots(original string) bool {
-	channel := r.EchoDestination(original)[len(r.Prefix()):]
+// originalDestination is the destination that r was parsed from.
+func (r Route) UsesDots(originalDestination string) bool {
+	channel := r.EchoDestination(originalDestination)[len(r.Prefix()):]
 	return strings.IndexByte(channel, '.') >= 0 && strings.IndexByte(channel, '/') < 0
 }
 
 // Router parses destinations. It is immutable and safe for concurrent use.
 type Router struct {
-	subjectPrefixes [patternEnd]string // The NATS subject prefix for each kind of destination.
-	reservedTokens  []string           // Tokens that a topic must not start with, unless topics have a subject prefix.
-	barePattern     Pattern            // The pattern for destinations without a slash, or 0 to reject them.
-	defaultPattern  Pattern            // The pattern for destinations with an unknown prefix, or 0 to reject them.
-	bindings        []parsedBinding
+	subjectPrefixes [patternTableSize]string // The NATS subject prefix for each kind of destination.
+	// reservedFirstTokens lists the tokens that a topic must not start with, unless topics have a subject prefix.
+	reservedFirstTokens []string
+	// bareNamePattern is the pattern for destinations without a slash, or 0 to reject them.
+	bareNamePattern Pattern
+	// defaultPattern is the pattern for destinations with an unknown prefix, or 0 to reject them.
+	defaultPattern Pattern
+	bindings       []parsedBinding
 }
 
 // New returns a Router for c. If c is invalid, it returns all errors joined. Each error starts with the path of the
@@ -123,11 +126,11 @@ func New(c Config) (*Router, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	r := &Router{barePattern: patternBySetting[c.BareNames], defaultPattern: patternBySetting[c.DefaultPattern], reservedTokens: []string{firstToken(UserRoot)}}
+	r := &Router{bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern], reservedFirstTokens: []string{firstToken(UserRoot)}}
 	for _, s := range c.Subjects.prefixSettings() {
 		r.subjectPrefixes[s.pattern] = s.prefix
-		if token := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.reservedTokens, token) {
-			r.reservedTokens = append(r.reservedTokens, token)
+		if token := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.reservedFirstTokens, token) {
+			r.reservedFirstTokens = append(r.reservedFirstTokens, token)
 		}
 	}
 	if err := r.setBindings(c.Bindings); err != nil {

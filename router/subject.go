@@ -17,7 +17,7 @@ func (r *Router) IsReserved(subject string) bool {
 	if topicPrefix := r.subjectPrefixes[Events]; topicPrefix != "" && strings.HasPrefix(subject, topicPrefix) {
 		return false
 	}
-	return subject != "" && (subject[0] == '$' || subject[0] == '_') || slices.Contains(r.reservedTokens, firstToken(subject))
+	return subject != "" && (subject[0] == '$' || subject[0] == '_') || slices.Contains(r.reservedFirstTokens, firstToken(subject))
 }
 
 // checkReserved returns an error if the subject of a topic channel is reserved.
@@ -73,7 +73,7 @@ func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) 
 		}
 		return formatDestination(User, channel, useDots)
 	}
-	if strings.HasPrefix(route.Channel, exchangeChannelPrefix) {
+	if strings.HasPrefix(route.Channel, exchangeSubjectPrefix) {
 		return exchangeDestination(route, subject)
 	}
 	if route.Binding == nil {

@@ -33,11 +33,11 @@ func ParseUserSubject(subject string) (name, channel string, ok bool) {
 // and "_". An unescaped dot would split the name into two tokens, and the user "ann" could then receive the messages
 // for "ann.lee".
 func EscapeToken(name string) string {
-	allSafe := true
+	areAllBytesSafe := true
 	for i := range len(name) {
-		allSafe = allSafe && isSafeTokenByte(name[i])
+		areAllBytesSafe = areAllBytesSafe && isSafeTokenByte(name[i])
 	}
-	if allSafe {
+	if areAllBytesSafe {
 		return name
 	}
 	var b strings.Builder

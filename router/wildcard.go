@@ -31,8 +31,8 @@ func Covers(pattern, narrower string) bool {
 
 // cutPattern splits off the first token of pattern and reports whether it is the last token.
 func cutPattern(pattern string) (token, rest string, isLast bool) {
-	token, rest, more := strings.Cut(pattern, ".")
-	return token, rest, !more
+	token, rest, hasMoreTokens := strings.Cut(pattern, ".")
+	return token, rest, !hasMoreTokens
 }
 
 // Overlap reports whether at least one subject matches both patterns.

@@ -39,8 +39,8 @@ func allChannels(words []string, maxTokens int) []string {
 	return channels
 }
 
-// smallPatterns returns every pattern of one to three tokens.
-func smallPatterns() (patterns []string) {
+// allShortPatterns returns every pattern of one to three tokens.
+func allShortPatterns() (patterns []string) {
 	for _, p := range allChannels([]string{"a", "b", "*", ">"}, 3) {
 		if i := strings.IndexByte(p, '>'); i < 0 || i == len(p)-1 {
 			patterns = append(patterns, p)
@@ -53,7 +53,7 @@ func smallPatterns() (patterns []string) {
 // match.
 func TestSmallPatterns(t *testing.T) {
 	channels := allChannels([]string{"a", "b", "c"}, 4)
-	patterns := smallPatterns()
+	patterns := allShortPatterns()
 	matches := map[string][]bool{}
 	for _, p := range patterns {
 		matches[p] = referenceMatches(p, channels)
@@ -65,16 +65,16 @@ func TestSmallPatterns(t *testing.T) {
 			}
 		}
 		for _, q := range patterns {
-			covers, overlap := true, false
+			wantCovers, wantOverlap := true, false
 			for i := range channels {
-				covers = covers && (matches[p][i] || !matches[q][i])
-				overlap = overlap || matches[p][i] && matches[q][i]
+				wantCovers = wantCovers && (matches[p][i] || !matches[q][i])
+				wantOverlap = wantOverlap || matches[p][i] && matches[q][i]
 			}
-			if got := router.Covers(p, q); got != covers {
-				t.Fatalf("%s covers %s: got %t, want %t", p, q, got, covers)
+			if got := router.Covers(p, q); got != wantCovers {
+				t.Fatalf("%s covers %s: got %t, want %t", p, q, got, wantCovers)
 			}
-			if got := router.Overlap(p, q); got != overlap {
-				t.Fatalf("%s and %s overlap: got %t, want %t", p, q, got, overlap)
+			if got := router.Overlap(p, q); got != wantOverlap {
+				t.Fatalf("%s and %s overlap: got %t, want %t", p, q, got, wantOverlap)
 			}
 		}
 	}
@@ -83,24 +83,24 @@ func TestSmallPatterns(t *testing.T) {
 // TestMerge checks Merge for every combination of three small patterns. The results must not overlap and must cover
 // each input. Inputs that do not overlap must be returned unchanged.
 func TestMerge(t *testing.T) {
-	patterns := smallPatterns()
+	patterns := allShortPatterns()
 	for i, p := range patterns {
 		for j, q := range patterns[i:] {
 			for _, r := range patterns[i+j:] {
-				inputs := []string{p, q, r}
-				merged := router.Merge(inputs)
+				inputPatterns := []string{p, q, r}
+				merged := router.Merge(inputPatterns)
 				for k, m := range merged {
 					if slices.ContainsFunc(merged[:k], func(earlier string) bool { return router.Overlap(earlier, m) }) {
-						t.Fatalf("%q: got %q, which overlap", inputs, merged)
+						t.Fatalf("%q: got %q, which overlap", inputPatterns, merged)
 					}
 				}
-				for _, input := range inputs {
+				for _, input := range inputPatterns {
 					if !slices.ContainsFunc(merged, func(m string) bool { return router.Covers(m, input) }) {
-						t.Fatalf("%q: got %q, which does not cover %s", inputs, merged, input)
+						t.Fatalf("%q: got %q, which does not cover %s", inputPatterns, merged, input)
 					}
 				}
-				if !router.Overlap(p, q) && !router.Overlap(q, r) && !router.Overlap(p, r) && !slices.Equal(merged, inputs) {
-					t.Fatalf("%q: got %q, want no change", inputs, merged)
+				if !router.Overlap(p, q) && !router.Overlap(q, r) && !router.Overlap(p, r) && !slices.Equal(merged, inputPatterns) {
+					t.Fatalf("%q: got %q, want no change", inputPatterns, merged)
 				}
 			}
 		}

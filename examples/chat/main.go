@@ -22,15 +22,15 @@ import (
 )
 
 //go:embed index.html chat.css chat.js
-var files embed.FS
+var staticFiles embed.FS
 
 var (
 	namePattern = regexp.MustCompile(`^[\pL\pN_-]{1,24}$`)
 	roomPattern = regexp.MustCompile(`^/topic-store/rooms/[\pL\pN_-]{1,24}$`)
 )
 
-// chat is one node of the application.
-type chat struct{ *connector.Server }
+// chatServer is one node of the application.
+type chatServer struct{ *connector.Server }
 
 func main() {
 	httpAddress := flag.String("http", "127.0.0.1:8080", "`address` of the page")
@@ -50,8 +50,8 @@ func main() {
 }
 
 func run(ctx context.Context, config connector.Config, httpAddress string) (err error) {
-	c := &chat{}
-	config.Hooks = connector.Hooks{Login: c.login, Allow: c.allow, Send: c.send}
+	c := &chatServer{}
+	config.Hooks = connector.Hooks{Login: c.login, Allow: c.checkPermission, Send: c.handleSend}
 	if c.Server, err = connector.New(config); err != nil {
 		return err
 	}
@@ -64,18 +64,18 @@ func run(ctx context.Context, config connector.Config, httpAddress string) (err 
 	}
 	go c.broadcastPresence(ctx)
 	mux := http.NewServeMux()
-	mux.Handle("/", page.Handler(files))
+	mux.Handle("/", page.Handler(staticFiles))
 	mux.Handle("/stomp", c.WebSocket())
 	return page.Serve(ctx, httpAddress, mux)
 }
 
 // login accepts any valid name that is not currently in use.
-func (c *chat) login(ctx context.Context, l *connector.Login) (*connector.User, error) {
+func (c *chatServer) login(ctx context.Context, l *connector.Login) (*connector.User, error) {
 	if !namePattern.MatchString(l.Name) {
 		return nil, connector.Refuse("a name has 1 to 24 letters, digits, - and _")
 	}
-	nodes, err := c.Presence(ctx)
-	for _, people := range nodes {
+	usersByNode, err := c.Presence(ctx)
+	for _, people := range usersByNode {
 		if slices.Contains(people, l.Name) {
 			return nil, connector.Refuse(l.Name + " is here already")
 		}
@@ -83,8 +83,8 @@ func (c *chat) login(ctx context.Context, l *connector.Login) (*connector.User, 
 	return &connector.User{Name: l.Name}, err
 }
 
-// allow permits only the destinations that the web page needs.
-func (c *chat) allow(_ context.Context, _ *connector.Session, a authz.Action, destination string) error {
+// checkPermission permits only the destinations that the web page needs.
+func (c *chatServer) checkPermission(_ context.Context, _ *connector.Session, a authz.Action, destination string) error {
 	switch {
 	case roomPattern.MatchString(destination),
 		a == authz.Read && destination == "/topic/people",
@@ -95,9 +95,9 @@ func (c *chat) allow(_ context.Context, _ *connector.Session, a authz.Action, de
 	return connector.Refuse("this chat has no " + destination)
 }
 
-// send is called for each message that a client sends. It sets the "from" header, so that clients cannot forge it. A
-// private message is delivered only to its sender and its recipient.
-func (c *chat) send(ctx context.Context, s *connector.Session, m *connector.Message) error {
+// handleSend is called for each message that a client sends. It sets the "from" header, so that clients cannot forge
+// it. A private message is delivered only to its sender and its recipient.
+func (c *chatServer) handleSend(ctx context.Context, s *connector.Session, m *connector.Message) error {
 	from, to := s.User().Name, m.Headers["to"]
 	m.Headers = map[string]string{"from": from}
 	if m.Destination != "/topic/private" {
@@ -116,10 +116,10 @@ func (c *chat) send(ctx context.Context, s *connector.Session, m *connector.Mess
 }
 
 // broadcastPresence publishes the list of users who are online on any node, once per second.
-func (c *chat) broadcastPresence(ctx context.Context) {
+func (c *chatServer) broadcastPresence(ctx context.Context) {
 	for ctx.Err() == nil {
-		if nodes, err := c.Presence(ctx); err == nil {
-			_ = c.PublishJSON(ctx, "/topic/people", nil, nodes) // On failure, the next iteration tries again.
+		if usersByNode, err := c.Presence(ctx); err == nil {
+			_ = c.PublishJSON(ctx, "/topic/people", nil, usersByNode) // On failure, the next iteration tries again.
 		}
 		select {
 		case <-time.After(time.Second):

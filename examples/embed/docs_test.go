@@ -29,16 +29,16 @@ func TestDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := regexp.MustCompile("(?s)```sh\n(.*?)\n```").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) < 3 || blocks[0][1] != "go run ./examples/embed" {
-		t.Fatalf("unexpected commands in the docs: %q", blocks)
+	shellBlocks := regexp.MustCompile("(?s)```sh\n(.*?)\n```").FindAllStringSubmatch(string(page), -1)
+	if len(shellBlocks) < 3 || shellBlocks[0][1] != "go run ./examples/embed" {
+		t.Fatalf("unexpected commands in the docs: %q", shellBlocks)
 	}
 	httpAddress, stompAddress := startExample(t)
 	natstompBinary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	shell := func(script string) *exec.Cmd {
+	shellCommand := func(script string) *exec.Cmd {
 		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		t.Cleanup(cancel)
 		script = strings.ReplaceAll(script, "127.0.0.1:8080", httpAddress)
@@ -47,7 +47,7 @@ func TestDocs(t *testing.T) {
 		return cmd
 	}
 	var out bytes.Buffer
-	sub := shell("exec " + blocks[1][1] + " --count 2")
+	sub := shellCommand("exec " + shellBlocks[1][1] + " --count 2")
 	sub.Stdout = &out
 	stderr, err := sub.StderrPipe()
 	if err != nil {
@@ -59,7 +59,7 @@ func TestDocs(t *testing.T) {
 	if _, err := stderr.Read(make([]byte, 100)); err != nil { // Wait until the command reports its subscription.
 		t.Fatal(err)
 	}
-	lines := strings.Split(blocks[2][1], "\n")
+	lines := strings.Split(shellBlocks[2][1], "\n")
 	if len(lines) != 2 || lines[0] != "curl --data 'two teas' http://127.0.0.1:8080/orders" {
 		t.Fatalf("unexpected commands in the docs: %q", lines)
 	}
@@ -72,7 +72,7 @@ func TestDocs(t *testing.T) {
 		lines = lines[1:]
 	}
 	for _, line := range lines {
-		if out, err := shell(line).Output(); err != nil || len(out) > 0 {
+		if out, err := shellCommand(line).Output(); err != nil || len(out) > 0 {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}

@@ -34,32 +34,32 @@ func run(ctx context.Context, httpAddress, stompAddress, storeDir string) (err e
 	config.Listeners.TCP.Address = stompAddress
 	config.Listeners.WS.Address, config.Listeners.Admin.Address = "off", "off" // The mux below serves both.
 	config.NATS.Embedded.StoreDir, config.NATS.Embedded.Listen = storeDir, "off"
-	stomp, err := connector.New(config)
+	broker, err := connector.New(config)
 	if err != nil {
 		return err
 	}
-	if err := stomp.Start(ctx); err != nil {
+	if err := broker.Start(ctx); err != nil {
 		return err
 	}
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		err = errors.Join(err, stomp.Shutdown(ctx))
+		err = errors.Join(err, broker.Shutdown(ctx))
 	}()
 	// Consume the queue in the application. Returning nil acks the message, and an error causes a redelivery.
-	_, err = stomp.Subscribe(ctx, "/queue/orders", nil, func(ctx context.Context, m connector.Message) error {
-		return stomp.Publish(ctx, "/topic/orders", nil, append([]byte("accepted: "), m.Body...))
+	_, err = broker.Subscribe(ctx, "/queue/orders", nil, func(ctx context.Context, m connector.Message) error {
+		return broker.Publish(ctx, "/topic/orders", nil, append([]byte("accepted: "), m.Body...))
 	})
 	if err != nil {
 		return err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/stomp", stomp.WebSocket())
-	mux.Handle("/ops/", http.StripPrefix("/ops", stomp.Admin()))
+	mux.Handle("/stomp", broker.WebSocket())
+	mux.Handle("/ops/", http.StripPrefix("/ops", broker.Admin()))
 	mux.HandleFunc("POST /orders", func(w http.ResponseWriter, r *http.Request) {
 		order, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
 		if err == nil { // Publish returns once the order is stored.
-			err = stomp.Publish(r.Context(), "/queue/orders", map[string]string{"via": "http"}, order)
+			err = broker.Publish(r.Context(), "/queue/orders", map[string]string{"via": "http"}, order)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -69,7 +69,7 @@ func run(ctx context.Context, httpAddress, stompAddress, storeDir string) (err e
 	if err != nil {
 		return err
 	}
-	fmt.Printf("http://%s stomp://%s\n", l.Addr(), stomp.Status().Listeners[0].Address)
+	fmt.Printf("http://%s stomp://%s\n", l.Addr(), broker.Status().Listeners[0].Address)
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err = server.Serve(l); errors.Is(err, http.ErrServerClosed) {

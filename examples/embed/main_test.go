@@ -21,11 +21,11 @@ import (
 // startExample builds and starts the example and returns its listen addresses.
 func startExample(t *testing.T) (httpAddress, stompAddress string) {
 	t.Helper()
-	program, err := testserver.Build("embed", "github.com/natstomp/natstomp/examples/embed")
+	binaryPath, err := testserver.Build("embed", "github.com/natstomp/natstomp/examples/embed")
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(context.Background(), program, "-http", "127.0.0.1:0", "-stomp", "127.0.0.1:0", "-store", t.TempDir())
+	cmd := exec.CommandContext(context.Background(), binaryPath, "-http", "127.0.0.1:0", "-stomp", "127.0.0.1:0", "-store", t.TempDir())
 	cmd.Stderr = os.Stderr
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 )
 
 //go:embed index.html notify.css notify.js
-var files embed.FS
+var staticFiles embed.FS
 
 type note struct {
 	From, Text string
@@ -34,9 +34,9 @@ type note struct {
 // app holds the application state. A real application would use a database and hashed passwords.
 type app struct {
 	*connector.Server
-	mu       sync.Mutex
-	sessions map[string]string // The session cookie of each logged-in user, by user name.
-	notes    map[string][]note // The notes of each user, newest first.
+	mu                  sync.Mutex
+	sessionCookieByUser map[string]string // The session cookie of each logged-in user, by user name.
+	notesByUser         map[string][]note // The notes of each user, newest first.
 }
 
 func main() {
@@ -53,8 +53,8 @@ func main() {
 }
 
 func run(ctx context.Context, config connector.Config, httpAddress string) (err error) {
-	a := &app{sessions: map[string]string{}, notes: map[string][]note{"ann": {}, "bob": {}, "eve": {}}}
-	config.Hooks = connector.Hooks{Login: a.connect, Allow: a.allow}
+	a := &app{sessionCookieByUser: map[string]string{}, notesByUser: map[string][]note{"ann": {}, "bob": {}, "eve": {}}}
+	config.Hooks = connector.Hooks{Login: a.authenticateSTOMPClient, Allow: a.checkPermission}
 	if a.Server, err = connector.New(config); err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func run(ctx context.Context, config connector.Config, httpAddress string) (err 
 	}
 	defer func() { err = errors.Join(err, a.Shutdown(context.Background())) }()
 	mux := http.NewServeMux()
-	mux.Handle("/", page.Handler(files))
+	mux.Handle("/", page.Handler(staticFiles))
 	mux.Handle("/stomp", a.WebSocket())
 	mux.HandleFunc("POST /login", a.login)
 	mux.HandleFunc("POST /logout", a.logout)
@@ -76,7 +76,7 @@ func run(ctx context.Context, config connector.Config, httpAddress string) (err 
 func (a *app) userName(r *http.Request) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for name, session := range a.sessions {
+	for name, session := range a.sessionCookieByUser {
 		if cookie, err := r.Cookie("session"); err == nil && cookie.Value == session {
 			return name
 		}
@@ -84,15 +84,15 @@ func (a *app) userName(r *http.Request) string {
 	return ""
 }
 
-// connect authenticates a STOMP client by the session cookie of its WebSocket request.
-func (a *app) connect(_ context.Context, l *connector.Login) (*connector.User, error) {
+// authenticateSTOMPClient authenticates a STOMP client by the session cookie of its WebSocket request.
+func (a *app) authenticateSTOMPClient(_ context.Context, l *connector.Login) (*connector.User, error) {
 	if name := a.userName(l.Request); name != "" {
 		return &connector.User{Name: name}, nil
 	}
 	return nil, connector.Refuse("log in first")
 }
 
-func (a *app) allow(_ context.Context, _ *connector.Session, action authz.Action, destination string) error {
+func (a *app) checkPermission(_ context.Context, _ *connector.Session, action authz.Action, destination string) error {
 	if action != authz.Read || destination != "/user/queue/notes" {
 		return connector.Refuse("pages listen to their notes, and no more")
 	}
@@ -102,9 +102,9 @@ func (a *app) allow(_ context.Context, _ *connector.Session, action authz.Action
 func (a *app) login(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if name := r.PostFormValue("name"); a.notes[name] != nil && r.PostFormValue("password") == "tea" {
-		a.sessions[name] = cmp.Or(a.sessions[name], rand.Text())
-		http.SetCookie(w, &http.Cookie{Name: "session", Value: a.sessions[name], HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	if name := r.PostFormValue("name"); a.notesByUser[name] != nil && r.PostFormValue("password") == "tea" {
+		a.sessionCookieByUser[name] = cmp.Or(a.sessionCookieByUser[name], rand.Text())
+		http.SetCookie(w, &http.Cookie{Name: "session", Value: a.sessionCookieByUser[name], HttpOnly: true, SameSite: http.SameSiteStrictMode})
 	}
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
@@ -113,7 +113,7 @@ func (a *app) login(w http.ResponseWriter, r *http.Request) {
 func (a *app) logout(w http.ResponseWriter, r *http.Request) {
 	name := a.userName(r)
 	a.mu.Lock()
-	delete(a.sessions, name)
+	delete(a.sessionCookieByUser, name)
 	a.mu.Unlock()
 	for _, c := range a.Connections() {
 		if c.Login == name {
@@ -128,16 +128,16 @@ func (a *app) listNotes(w http.ResponseWriter, r *http.Request) {
 	name := a.userName(r)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_ = json.NewEncoder(w).Encode(map[string]any{"Name": name, "Users": slices.Sorted(maps.Keys(a.notes)), "Notes": a.notes[name]})
+	_ = json.NewEncoder(w).Encode(map[string]any{"Name": name, "Users": slices.Sorted(maps.Keys(a.notesByUser)), "Notes": a.notesByUser[name]})
 }
 
 // addNote stores a note for a user and notifies that user's open pages, which then fetch it.
 func (a *app) addNote(w http.ResponseWriter, r *http.Request) {
 	from, to, text := a.userName(r), r.PostFormValue("to"), r.PostFormValue("text")
 	a.mu.Lock()
-	isValid := from != "" && a.notes[to] != nil && len(text) <= 1000
+	isValid := from != "" && a.notesByUser[to] != nil && len(text) <= 1000
 	if isValid {
-		a.notes[to] = append([]note{{from, text, time.Now()}}, a.notes[to][:min(len(a.notes[to]), 99)]...)
+		a.notesByUser[to] = append([]note{{from, text, time.Now()}}, a.notesByUser[to][:min(len(a.notesByUser[to]), 99)]...)
 	}
 	a.mu.Unlock()
 	if !isValid {

@@ -50,8 +50,8 @@ type Binding struct {
 // Exchange is a compiled Spec.
 type Exchange struct {
 	Spec
-	keys    []string   // the key of each binding, as returned by normalizeKey
-	targets [][]Target // destinations of each binding
+	bindingKeys      []string   // the key of each binding, as returned by normalizeKey
+	targetsByBinding [][]Target // destinations of each binding
 	// roundRobinCounters holds one counter for each binding. A message is distributed with the counter of the first
 	// binding that matches its routing key.
 	roundRobinCounters []atomic.Uint32
@@ -66,15 +66,15 @@ type Set map[string]*Exchange
 func Compile(r *router.Router, specs []Spec) (Set, error) {
 	set := make(Set)
 	for _, spec := range specs {
-		compiled := &Exchange{Spec: spec, targets: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
+		compiled := &Exchange{Spec: spec, targetsByBinding: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
 		for i, b := range spec.Bindings {
-			compiled.keys = append(compiled.keys, normalizeKey(b.Key))
+			compiled.bindingKeys = append(compiled.bindingKeys, normalizeKey(b.Key))
 			for _, to := range b.To {
 				route, err := r.Parse(to, router.Send)
 				if err != nil {
 					return nil, err
 				}
-				compiled.targets[i] = append(compiled.targets[i], Target{to, route})
+				compiled.targetsByBinding[i] = append(compiled.targetsByBinding[i], Target{to, route})
 			}
 		}
 		set[spec.Name] = compiled
@@ -107,9 +107,9 @@ func (e *Exchange) AcceptsSubscribers() bool { return !e.Dynamic && e.Type != "d
 // matchingTargets returns the destinations of all bindings that match a routing key. For a distribution exchange these
 // are the candidates, from which the caller picks one.
 func (e *Exchange) matchingTargets(key string) (targets []Target) {
-	for i, bindingKey := range e.keys {
+	for i, bindingKey := range e.bindingKeys {
 		if e.matchesBinding(bindingKey, key) {
-			targets = append(targets, e.targets[i]...)
+			targets = append(targets, e.targetsByBinding[i]...)
 		}
 	}
 	return targets
@@ -129,8 +129,8 @@ type Expansion struct {
 	// Intermediates are the exchanges that forwarded the message but do not deliver it to subscribers of their own. The
 	// list has no duplicates.
 	Intermediates []Target
-	// depth is the length of the chain of exchanges that Add is currently following.
-	depth int
+	// forwardDepth is the length of the chain of exchanges that Add is currently following.
+	forwardDepth int
 }
 
 // Add adds a destination and, if it is an exchange, the destinations that it forwards to. The caller must have checked
@@ -152,7 +152,7 @@ func (x *Expansion) Add(t Target) error {
 	if err != nil {
 		return err
 	}
-	if x.depth++; x.depth > maxForwardDepth {
+	if x.forwardDepth++; x.forwardDepth > maxForwardDepth {
 		return fmt.Errorf("the exchange %s passes a message on without end", name)
 	}
 	for _, t := range nextTargets {
@@ -163,7 +163,7 @@ func (x *Expansion) Add(t Target) error {
 			return err
 		}
 	}
-	x.depth--
+	x.forwardDepth--
 	if !e.AcceptsSubscribers() {
 		// Record the exchange only now, after following its destinations. Add skips destinations that are already
 		// recorded, so recording it earlier would hide a forwarding loop instead of reporting it as an error.
@@ -186,8 +186,8 @@ func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target,
 	}
 	chosenIndex := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
 	if e.Choose == "round-robin" {
-		firstMatch := slices.IndexFunc(e.keys, func(bindingKey string) bool { return e.matchesBinding(bindingKey, key) })
-		chosenIndex = int((e.roundRobinCounters[firstMatch].Add(1) - 1) % uint32(len(targets)))
+		firstMatchIndex := slices.IndexFunc(e.bindingKeys, func(bindingKey string) bool { return e.matchesBinding(bindingKey, key) })
+		chosenIndex = int((e.roundRobinCounters[firstMatchIndex].Add(1) - 1) % uint32(len(targets)))
 	}
 	return targets[chosenIndex : chosenIndex+1], nil
 }
@@ -221,7 +221,7 @@ func (s Set) checkCycles() error {
 	}
 	var errs []error
 	for _, e := range s {
-		for _, targets := range e.targets {
+		for _, targets := range e.targetsByBinding {
 			for _, t := range targets {
 				errs = append(errs, visit(t))
 			}

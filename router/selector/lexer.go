@@ -14,8 +14,8 @@ const whitespace = " \t\n\r\f"
 
 // A selector may start with these prefixes, which are an extension of the ActiveMQ brokers.
 const (
-	convertPrefix = "convert_string_expressions:"
-	hyphenPrefix  = "hyphenated_props:"
+	convertStringsOptionPrefix = "convert_string_expressions:"
+	allowHyphensOptionPrefix   = "hyphenated_props:"
 )
 
 // tokenKind classifies a token.
@@ -72,10 +72,10 @@ func (l *lexer) consumePrefixes() {
 		rest := strings.TrimLeft(l.text[l.offset:], whitespace)
 		l.offset = len(l.text) - len(rest)
 		switch {
-		case strings.HasPrefix(rest, convertPrefix):
-			l.offset += len(convertPrefix)
-		case strings.HasPrefix(rest, hyphenPrefix):
-			l.offset += len(hyphenPrefix)
+		case strings.HasPrefix(rest, convertStringsOptionPrefix):
+			l.offset += len(convertStringsOptionPrefix)
+		case strings.HasPrefix(rest, allowHyphensOptionPrefix):
+			l.offset += len(allowHyphensOptionPrefix)
 			l.allowHyphens = true
 		default:
 			return
@@ -95,13 +95,13 @@ func (l *lexer) nextToken() (token, error) {
 			return token{}, l.errorAt(l.offset, "%s", hint)
 		}
 	}
-	first, _ := utf8.DecodeRuneInString(rest)
+	firstRune, _ := utf8.DecodeRuneInString(rest)
 	switch {
-	case first == '\'':
+	case firstRune == '\'':
 		return l.scanString()
 	case isDigit(rest[0]) || rest[0] == '.' && len(rest) > 1 && isDigit(rest[1]):
 		return l.scanNumber()
-	case isIdentifierStart(first):
+	case isIdentifierStart(firstRune):
 		return l.scanWord(), nil
 	}
 	for _, s := range symbols {
@@ -110,7 +110,7 @@ func (l *lexer) nextToken() (token, error) {
 			return token{kind: tokenSymbol, offset: l.offset - len(s), text: s}, nil
 		}
 	}
-	return token{}, l.errorAt(l.offset, "%c means nothing here", first)
+	return token{}, l.errorAt(l.offset, "%c means nothing here", firstRune)
 }
 
 // scanString scans a string literal, in which two single quotes stand for one.

@@ -15,23 +15,23 @@ func (s *stateSet) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 // likePattern is a compiled LIKE pattern. It is a nondeterministic automaton, simulated with the Shift-And algorithm of
 // Baeza-Yates and Gonnet.
 //
-// The pattern is a sequence of steps, one for each literal byte and each "_" wildcard. State i is active if the input
-// read so far matches the first i steps. Matching never backtracks, so it reads each input byte only once.
+// The pattern is a sequence of positions, one for each literal byte and each "_" wildcard. State i is active if the
+// input read so far matches the first i positions. Matching never backtracks, so it reads each input byte only once.
 type likePattern struct {
-	stepCount int        // The number of literal bytes and _ wildcards in the pattern.
-	byteClass [256]uint8 // Maps a byte to its index in stepsByClass.
-	// stepsByClass holds the pattern positions that each input byte matches, indexed through byteClass. Entry 0 is
-	// shared by all bytes that do not occur in the pattern.
-	stepsByClass    []stateSet
-	anyCharSteps    stateSet // The pattern positions of the "_" wildcards, which match any character.
-	anyStringStates stateSet // The states that a "%" wildcard follows. They stay active on any input.
+	positionCount int        // The number of literal bytes and _ wildcards in the pattern.
+	byteClass     [256]uint8 // Maps a byte to its index in positionsByByteClass.
+	// positionsByByteClass holds the pattern positions that each input byte matches, indexed through byteClass. Entry 0
+	// is shared by all bytes that do not occur in the pattern.
+	positionsByByteClass []stateSet
+	underscorePositions  stateSet // The pattern positions of the "_" wildcards, which match any character.
+	statesBeforePercent  stateSet // The states that a "%" wildcard follows. They stay active on any input.
 }
 
 // compileLikePattern compiles a LIKE pattern. It returns false if the pattern is too long. escape is the character from
 // the ESCAPE clause, or 0 if there is none. It makes the next character literal if that character is "%", "_" or escape
 // itself.
 func compileLikePattern(text string, escape rune) (*likePattern, bool) {
-	p := &likePattern{stepsByClass: make([]stateSet, 1)}
+	p := &likePattern{positionsByByteClass: make([]stateSet, 1)}
 	for text != "" {
 		c, size := utf8.DecodeRuneInString(text)
 		nextChar, _ := utf8.DecodeRuneInString(text[size:])
@@ -41,16 +41,16 @@ func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 			text = text[size:]
 			size = utf8.RuneLen(nextChar)
 		case c == '%':
-			p.anyStringStates.add(p.stepCount)
+			p.statesBeforePercent.add(p.positionCount)
 			text = text[1:]
 			continue
 		}
-		if p.stepCount+size > maxPatternLength {
+		if p.positionCount+size > maxPatternLength {
 			return nil, false
 		}
 		if c == '_' && !isEscaped {
-			p.stepCount++
-			p.anyCharSteps.add(p.stepCount)
+			p.positionCount++
+			p.underscorePositions.add(p.positionCount)
 		} else {
 			p.addLiteral(text[:size])
 		}
@@ -59,47 +59,47 @@ func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 	return p, true
 }
 
-// addLiteral appends text to the pattern as literal bytes, each of which is one step of the automaton.
+// addLiteral appends text to the pattern as literal bytes. Each byte takes one position in the pattern.
 func (p *likePattern) addLiteral(text string) {
 	for i := range len(text) {
-		class := &p.byteClass[text[i]]
-		if *class == 0 {
-			*class = uint8(len(p.stepsByClass))
-			p.stepsByClass = append(p.stepsByClass, stateSet{})
+		byteClass := &p.byteClass[text[i]]
+		if *byteClass == 0 {
+			*byteClass = uint8(len(p.positionsByByteClass))
+			p.positionsByByteClass = append(p.positionsByByteClass, stateSet{})
 		}
-		p.stepCount++
-		p.stepsByClass[*class].add(p.stepCount)
+		p.positionCount++
+		p.positionsByByteClass[*byteClass].add(p.positionCount)
 	}
 }
 
 // match reports whether the pattern matches the whole of text.
 func (p *likePattern) match(text string) bool {
-	states := stateSet{1}
-	wordCount, endsWithPercent := p.stepCount/64+1, p.anyStringStates.has(p.stepCount)
+	activeStates := stateSet{1}
+	wordCount, endsWithPercent := p.positionCount/64+1, p.statesBeforePercent.has(p.positionCount)
 	for i := range len(text) {
-		if endsWithPercent && states.has(p.stepCount) {
+		if endsWithPercent && activeStates.has(p.positionCount) {
 			return true
 		}
-		steps := &p.stepsByClass[p.byteClass[text[i]]]
+		matchingPositions := &p.positionsByByteClass[p.byteClass[text[i]]]
 		isRuneStart := utf8.RuneStart(text[i])
-		carry, activeStates := uint64(0), uint64(0)
+		carry, activeStateBits := uint64(0), uint64(0)
 		for w := range wordCount {
-			advanceMask, stayMask := steps[w], p.anyStringStates[w]
+			advanceMask, stayMask := matchingPositions[w], p.statesBeforePercent[w]
 			if isRuneStart {
-				advanceMask |= p.anyCharSteps[w]
+				advanceMask |= p.underscorePositions[w]
 			} else {
 				// This byte continues a multi-byte UTF-8 character. The wildcard "_" matches a whole character, so a
 				// state that has just matched the character's first byte stays active.
-				stayMask |= p.anyCharSteps[w]
+				stayMask |= p.underscorePositions[w]
 			}
-			old := states[w]
-			states[w] = (old<<1|carry)&advanceMask | old&stayMask
+			old := activeStates[w]
+			activeStates[w] = (old<<1|carry)&advanceMask | old&stayMask
 			carry = old >> 63
-			activeStates |= states[w]
+			activeStateBits |= activeStates[w]
 		}
-		if activeStates == 0 {
+		if activeStateBits == 0 {
 			return false
 		}
 	}
-	return states.has(p.stepCount)
+	return activeStates.has(p.positionCount)
 }

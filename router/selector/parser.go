@@ -4,19 +4,19 @@ package selector
 // the resulting tree is discarded.
 type parser struct {
 	lexer
-	token        token // The next token to be parsed.
-	nestingDepth int
-	err          error
+	lookaheadToken token // The next token to be parsed.
+	nestingDepth   int
+	err            error
 }
 
 // parseSelector parses the whole input.
 func (p *parser) parseSelector() (expr, error) {
 	p.consumePrefixes()
 	p.advance()
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.parseOr()
-	if p.token.kind != tokenEOF {
-		p.fail(p.token.offset, "%s is not expected here", p.token)
+	if p.lookaheadToken.kind != tokenEOF {
+		p.fail(p.lookaheadToken.offset, "%s is not expected here", p.lookaheadToken)
 	}
 	return p.requireCondition(offset, e), p.err
 }
@@ -30,7 +30,7 @@ func (p *parser) advance() {
 	if err != nil {
 		p.err, t = err, token{offset: len(p.text)}
 	}
-	p.token = t
+	p.lookaheadToken = t
 }
 
 // fail records an error, unless there already is one, and skips to the end of the input.
@@ -38,12 +38,12 @@ func (p *parser) fail(offset int, format string, args ...any) {
 	if p.err == nil {
 		p.err = p.errorAt(offset, format, args...)
 	}
-	p.token = token{offset: len(p.text)}
+	p.lookaheadToken = token{offset: len(p.text)}
 }
 
 // accept consumes the next token if it is the given keyword or symbol, and reports whether it did.
 func (p *parser) accept(text string) bool {
-	if !p.isNext(text) {
+	if !p.isNextToken(text) {
 		return false
 	}
 	p.advance()
@@ -52,14 +52,14 @@ func (p *parser) accept(text string) bool {
 
 // expect consumes the given keyword or symbol, and records an error if the next token is different.
 func (p *parser) expect(text string) {
-	if offset := p.token.offset; !p.accept(text) {
-		p.fail(offset, "%s is expected, not %s", text, p.token)
+	if offset := p.lookaheadToken.offset; !p.accept(text) {
+		p.fail(offset, "%s is expected, not %s", text, p.lookaheadToken)
 	}
 }
 
-// isNext reports whether the next token is the given keyword or symbol.
-func (p *parser) isNext(text string) bool {
-	return (p.token.kind == tokenSymbol || p.token.kind == tokenKeyword) && p.token.text == text
+// isNextToken reports whether the next token is the given keyword or symbol.
+func (p *parser) isNextToken(text string) bool {
+	return (p.lookaheadToken.kind == tokenSymbol || p.lookaheadToken.kind == tokenKeyword) && p.lookaheadToken.text == text
 }
 
 // parseNested calls parse for a nested expression, such as one in parentheses. It records an error if the nesting is
@@ -68,34 +68,34 @@ func (p *parser) parseNested(parse func() expr) expr {
 	p.nestingDepth++
 	defer func() { p.nestingDepth-- }()
 	if p.nestingDepth > MaxDepth {
-		p.fail(p.token.offset, "more than %d levels are nested", MaxDepth)
+		p.fail(p.lookaheadToken.offset, "more than %d levels are nested", MaxDepth)
 	}
 	return parse()
 }
 
 func (p *parser) parseOr() expr {
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.parseAnd()
-	if !p.isNext("OR") {
+	if !p.isNextToken("OR") {
 		return e
 	}
 	terms := orExpr{p.requireCondition(offset, e)}
 	for p.accept("OR") {
-		offset = p.token.offset
+		offset = p.lookaheadToken.offset
 		terms = append(terms, p.requireCondition(offset, p.parseAnd()))
 	}
 	return terms
 }
 
 func (p *parser) parseAnd() expr {
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.parseNot()
-	if !p.isNext("AND") {
+	if !p.isNextToken("AND") {
 		return e
 	}
 	terms := andExpr{p.requireCondition(offset, e)}
 	for p.accept("AND") {
-		offset = p.token.offset
+		offset = p.lookaheadToken.offset
 		terms = append(terms, p.requireCondition(offset, p.parseNot()))
 	}
 	return terms
@@ -106,32 +106,32 @@ func (p *parser) parseNot() expr {
 	if !p.accept("NOT") {
 		return p.parsePredicate()
 	}
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	return &notExpr{p.requireCondition(offset, p.parseNested(p.parseNot))}
 }
 
 // parsePredicate parses a value and the comparison, IS NULL, BETWEEN, LIKE or IN that may follow it.
 func (p *parser) parsePredicate() expr {
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.parseSum()
-	t := p.token
+	t := p.lookaheadToken
 	switch {
 	case t.kind == tokenSymbol && (t.text[0] == '=' || t.text[0] == '<' || t.text[0] == '>'):
 		p.advance()
 		return p.newComparison(t, e, p.parseSum())
 	case p.accept("IS"):
-		negated := p.accept("NOT")
+		isNegated := p.accept("NOT")
 		p.expect("NULL")
-		return negateIf(negated, &isNullExpr{e})
+		return negateIf(isNegated, &isNullExpr{e})
 	}
 	negated := p.accept("NOT")
 	switch {
 	case p.accept("BETWEEN"):
 		b := &betweenExpr{operand: p.requireNumber(offset, e)}
-		offset = p.token.offset
+		offset = p.lookaheadToken.offset
 		b.low = p.requireNumber(offset, p.parseSum())
 		p.expect("AND")
-		offset = p.token.offset
+		offset = p.lookaheadToken.offset
 		b.high = p.requireNumber(offset, p.parseSum())
 		return negateIf(negated, b)
 	case p.accept("LIKE"):
@@ -139,7 +139,7 @@ func (p *parser) parsePredicate() expr {
 	case p.accept("IN"):
 		return negateIf(negated, p.parseIn(t.offset, e))
 	case negated:
-		p.fail(p.token.offset, "BETWEEN, LIKE or IN is expected, not %s", p.token)
+		p.fail(p.lookaheadToken.offset, "BETWEEN, LIKE or IN is expected, not %s", p.lookaheadToken)
 	}
 	return e
 }

@@ -4,9 +4,9 @@ import "unicode/utf8"
 
 // parseSum parses an expression with the operators + and -.
 func (p *parser) parseSum() expr {
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.parseProduct()
-	for p.isNext("+") || p.isNext("-") {
+	for p.isNextToken("+") || p.isNextToken("-") {
 		e = p.parseArithmetic(offset, e, p.parseProduct)
 	}
 	return e
@@ -14,9 +14,9 @@ func (p *parser) parseSum() expr {
 
 // parseProduct parses an expression with the operators *, / and %.
 func (p *parser) parseProduct() expr {
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.parseUnary()
-	for p.isNext("*") || p.isNext("/") || p.isNext("%") {
+	for p.isNextToken("*") || p.isNextToken("/") || p.isNextToken("%") {
 		e = p.parseArithmetic(offset, e, p.parseUnary)
 	}
 	return e
@@ -25,20 +25,20 @@ func (p *parser) parseProduct() expr {
 // parseArithmetic parses a binary operator and its right operand. The caller has already parsed the left operand, which
 // starts at byte leftOffset of the selector.
 func (p *parser) parseArithmetic(leftOffset int, left expr, parseRight func() expr) expr {
-	operator := p.token.text[0]
+	operator := p.lookaheadToken.text[0]
 	p.advance()
-	rightOffset := p.token.offset
+	rightOffset := p.lookaheadToken.offset
 	return &arithmeticExpr{operator: operator, left: p.requireNumber(leftOffset, left), right: p.requireNumber(rightOffset, parseRight())}
 }
 
 // parseUnary parses a value with optional leading signs.
 func (p *parser) parseUnary() expr {
-	isNegative := p.isNext("-")
-	if !isNegative && !p.isNext("+") {
+	isNegative := p.isNextToken("-")
+	if !isNegative && !p.isNextToken("+") {
 		return p.parsePrimary()
 	}
 	p.advance()
-	offset := p.token.offset
+	offset := p.lookaheadToken.offset
 	e := p.requireNumber(offset, p.parseNested(p.parseUnary))
 	if isNegative {
 		return &unaryMinusExpr{e}
@@ -48,7 +48,7 @@ func (p *parser) parseUnary() expr {
 
 // parsePrimary parses a literal, a header name or a parenthesized expression.
 func (p *parser) parsePrimary() expr {
-	t := p.token
+	t := p.lookaheadToken
 	p.advance()
 	switch {
 	case t.kind == tokenLiteral:
@@ -79,8 +79,8 @@ var jmsHeaders = map[string]expr{
 	"JMSDeliveryMode":  deliveryModeExpr{},
 }
 
-// deliveryHeaders lists the headers that are only set at delivery and are therefore not available to selectors.
-var deliveryHeaders = map[string]bool{
+// deliveryOnlyHeaders lists the headers that are only set at delivery and are therefore not available to selectors.
+var deliveryOnlyHeaders = map[string]bool{
 	"JMSMessageID": true, "JMSDestination": true, "JMSReplyTo": true, "JMSRedelivered": true, "JMSXDeliveryCount": true,
 	"destination": true, "subscription": true, "redelivered": true, "ack": true,
 }
@@ -88,11 +88,11 @@ var deliveryHeaders = map[string]bool{
 // resolveIdentifier returns the expression for the identifier t.
 func (p *parser) resolveIdentifier(t token) expr {
 	switch {
-	case p.isNext("("):
+	case p.isNextToken("("):
 		p.fail(t.offset, "functions are not supported, such as %s", t.text)
-	case (t.text == "XPATH" || t.text == "XQUERY") && p.token.kind == tokenLiteral:
+	case (t.text == "XPATH" || t.text == "XQUERY") && p.lookaheadToken.kind == tokenLiteral:
 		p.fail(t.offset, "%s is not supported, a selector sees headers only", t.text)
-	case deliveryHeaders[t.text]:
+	case deliveryOnlyHeaders[t.text]:
 		p.fail(t.offset, "a selector does not see %s", t.text)
 	}
 	if e, ok := jmsHeaders[t.text]; ok {
@@ -120,10 +120,10 @@ func (p *parser) parseLike(offset int, operand expr) expr {
 	if typ := staticType(operand); typ != typeNull && typ != typeString {
 		p.fail(offset, "LIKE is about a text")
 	}
-	offset = p.token.offset
+	offset = p.lookaheadToken.offset
 	text, escape := p.parseString(), rune(0)
 	if p.accept("ESCAPE") {
-		escapeOffset := p.token.offset
+		escapeOffset := p.lookaheadToken.offset
 		escapeText := p.parseString()
 		if escape, _ = utf8.DecodeRuneInString(escapeText); utf8.RuneCountInString(escapeText) != 1 {
 			p.fail(escapeOffset, "ESCAPE takes one character")
@@ -138,7 +138,7 @@ func (p *parser) parseLike(offset int, operand expr) expr {
 
 // parseString parses a string literal.
 func (p *parser) parseString() string {
-	t := p.token
+	t := p.lookaheadToken
 	if t.kind != tokenLiteral || t.value.typ != typeString {
 		p.fail(t.offset, "a text in single quotes is expected, not %s", t)
 	}

@@ -154,7 +154,7 @@ func TestSyntaxErrors(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	nested := func(n int) string { return strings.Repeat("(", n) + "a" + strings.Repeat(")", n) }
+	nestedSelector := func(n int) string { return strings.Repeat("(", n) + "a" + strings.Repeat(")", n) }
 	selectorOfLength := func(n int) string { return "a = '" + strings.Repeat("x", n-6) + "'" }
 	for _, c := range []struct {
 		name, text string
@@ -162,8 +162,8 @@ func TestLimits(t *testing.T) {
 	}{
 		{"maximum length", selectorOfLength(selector.MaxLength), true},
 		{"too long", selectorOfLength(selector.MaxLength + 1), false},
-		{"maximum depth", nested(selector.MaxDepth), true},
-		{"too deep", nested(selector.MaxDepth + 1), false},
+		{"maximum depth", nestedSelector(selector.MaxDepth), true},
+		{"too deep", nestedSelector(selector.MaxDepth + 1), false},
 		{"only parentheses", strings.Repeat("(", selector.MaxLength), false},
 		{"only NOT", strings.Repeat("NOT ", selector.MaxLength/4), false},
 		{"only signs", strings.Repeat("-", selector.MaxLength), false},

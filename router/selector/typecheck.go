@@ -45,7 +45,7 @@ func (p *parser) newComparison(operator token, left, right expr) expr {
 		p.fail(operator.offset, "TRUE and FALSE are compared with headers and conditions only")
 	case isNumber(leftType) && isNonNumericString(right), isNumber(rightType) && isNonNumericString(left):
 		p.fail(operator.offset, "a number is compared with a text that is none (for names with a hyphen begin with %s)",
-			strings.TrimSuffix(hyphenPrefix, ":"))
+			strings.TrimSuffix(allowHyphensOptionPrefix, ":"))
 	}
 	return &comparisonExpr{operator: operator.text, left: left, right: right}
 }

@@ -129,9 +129,9 @@ func classifyDecimal(s string) (isInteger, ok bool) {
 	digitCount, rest := skipDigits(trimSign(s))
 	isInteger = rest == ""
 	if !isInteger && rest[0] == '.' {
-		fractionDigits := 0
-		fractionDigits, rest = skipDigits(rest[1:])
-		digitCount += fractionDigits
+		fractionDigitCount := 0
+		fractionDigitCount, rest = skipDigits(rest[1:])
+		digitCount += fractionDigitCount
 	}
 	if digitCount > 0 && rest != "" && rest[0]|0x20 == 'e' {
 		digitCount, rest = skipDigits(trimSign(rest[1:]))

@@ -68,8 +68,8 @@ type ConnectionQuery struct {
 	Limit  int
 }
 
-// maxConnectionPageEnd is the largest allowed sum of offset and limit in a connection query.
-const maxConnectionPageEnd = 10_000
+// maxOffsetPlusLimit is the largest allowed sum of offset and limit in a connection query.
+const maxOffsetPlusLimit = 10_000
 
 // connectionComparators maps each sort key to its comparison function.
 var connectionComparators = map[string]func(a, b *Connection) int{
@@ -90,8 +90,8 @@ func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.Sort)}
 	}
 	var err error
-	if q.Limit, err = intParam(values, "limit", 100, maxConnectionPageEnd); err == nil {
-		q.Offset, err = intParam(values, "offset", 0, maxConnectionPageEnd-q.Limit)
+	if q.Limit, err = intParam(values, "limit", 100, maxOffsetPlusLimit); err == nil {
+		q.Offset, err = intParam(values, "offset", 0, maxOffsetPlusLimit-q.Limit)
 	}
 	return q, err
 }
@@ -187,7 +187,7 @@ func handleConnections(s Server) http.Handler {
 
 func handleDisconnect(s Server) http.Handler {
 	type result struct {
-		Disconnected string `json:"disconnected"`
+		DisconnectedID string `json:"disconnected"`
 	}
 	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
 		id := r.PathValue("id")

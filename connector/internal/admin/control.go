@@ -59,7 +59,7 @@ func handleSetLogLevel(s Server) http.Handler {
 
 func handleDrain(s Server) http.Handler {
 	type result struct {
-		Connections int `json:"connections"` // Number of sessions closed.
+		ClosedConnectionCount int `json:"connections"` // Number of sessions closed.
 	}
 	return jsonHandler(func(ctx context.Context, _ *http.Request) (result, error) {
 		n, err := s.Drain(ctx)

@@ -9,7 +9,7 @@ import (
 // OpenAPISpec is the content of openapi.yaml.
 var OpenAPISpec = openAPISpec
 
-// Patterns returns the sorted ServeMux patterns that Handler serves.
-func Patterns(s Server) []string {
+// RoutePatterns returns the sorted ServeMux patterns that Handler serves.
+func RoutePatterns(s Server) []string {
 	return slices.Sorted(maps.Keys(routes(s, http.NotFoundHandler(), http.NotFoundHandler())))
 }

@@ -28,11 +28,11 @@ type Guard struct {
 
 // The error messages for refused requests.
 const (
-	msgForeignHost   = "this listener is asked by its address or as localhost, not by another name"
-	msgCrossSite     = "pages of other sites may not make changes here"
-	msgNoCredentials = "other machines need a token or a certificate here, see listeners.admin.tokens"
-	msgInvalidToken  = "there is no such token"
-	msgReadOnlyToken = "this token is for looking only"
+	msgUntrustedHostHeader = "this listener is asked by its address or as localhost, not by another name"
+	msgCrossSite           = "pages of other sites may not make changes here"
+	msgNoCredentials       = "other machines need a token or a certificate here, see listeners.admin.tokens"
+	msgInvalidToken        = "there is no such token"
+	msgReadOnlyToken       = "this token is for looking only"
 )
 
 // Caller identifies the sender of a request.
@@ -87,7 +87,7 @@ func (g Guard) Handler(next http.Handler) http.Handler {
 func (g Guard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r *http.Request) string {
 	listenerAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if (listenerAddr == nil || isLoopback(listenerAddr.String())) && !g.isTrustedHost(r.Host) {
-		return msgForeignHost
+		return msgUntrustedHostHeader
 	}
 	if !isMutating(r) {
 		return ""

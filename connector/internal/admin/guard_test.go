@@ -154,7 +154,7 @@ func TestGuardEveryRoute(t *testing.T) {
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	readOnlyGuard := admin.Guard{Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) { return "ann", false, nil }}
 	publicPaths := map[string]bool{"/livez": true, "/readyz": true, "/startupz": true, "/metrics": true}
-	for _, pattern := range admin.Patterns(stubServer{}) {
+	for _, pattern := range admin.RoutePatterns(stubServer{}) {
 		method, path, _ := strings.Cut(strings.NewReplacer("{$}", "", "{name}", "app.js", "{id}", "c1").Replace(pattern), " ")
 		req := requestCase{method: method, path: path, listenerAddr: "10.0.0.5:8161", clientAddr: "10.0.0.9:40000", host: "10.0.0.5:8161"}
 		if got, _ := req.send(admin.Guard{}.Handler(okHandler)); (got == 200) != publicPaths[path] {

@@ -72,7 +72,7 @@ func (populatedServer) Topics(context.Context, admin.TopicQuery) (admin.TopicPag
 }
 
 func (populatedServer) Tail(context.Context, admin.TailQuery, func(admin.Message)) (admin.Tail, error) {
-	return closedTail{}, nil
+	return closedTailSubscription{}, nil
 }
 func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
 func (populatedServer) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
@@ -92,28 +92,29 @@ func (populatedServer) LogLevel() (string, error)                 { return "info
 func (populatedServer) SetLogLevel(context.Context, string) error { return nil }
 func (populatedServer) Drain(context.Context) (int, error)        { return 1, nil }
 
-// closedTail is an admin.Tail that has already ended.
-type closedTail struct{}
+// closedTailSubscription is an admin.Tail that has already ended.
+type closedTailSubscription struct{}
 
-func (closedTail) Done() <-chan struct{} {
+func (closedTailSubscription) Done() <-chan struct{} {
 	done := make(chan struct{})
 	close(done)
 	return done
 }
-func (closedTail) Err() error   { return nil }
-func (closedTail) Close() error { return nil }
+func (closedTailSubscription) Err() error   { return nil }
+func (closedTailSubscription) Close() error { return nil }
 
 // specObject is a mapping in the OpenAPI document.
 type specObject = map[string]any
 
-// lookup returns the object at path below root. It resolves $ref references against spec, the whole OpenAPI document.
-func lookup(t *testing.T, spec specObject, root any, path ...string) specObject {
+// lookupSpecObject returns the object at path below root. It resolves $ref references against spec, the whole OpenAPI
+// document.
+func lookupSpecObject(t *testing.T, spec specObject, root any, path ...string) specObject {
 	t.Helper()
 	o, _ := root.(specObject)
 	for _, name := range path {
 		o, _ = o[name].(specObject)
 		if ref, ok := o["$ref"].(string); ok {
-			o = lookup(t, spec, spec, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
+			o = lookupSpecObject(t, spec, spec, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 		}
 	}
 	return o
@@ -142,7 +143,7 @@ func TestOpenAPI(t *testing.T) {
 				t.Errorf("%s %s: got %d %s", method, path, w.Code, w.Body)
 				continue
 			}
-			schema := lookup(t, spec, operation, "responses", "200", "content", "application/json", "schema")
+			schema := lookupSpecObject(t, spec, operation, "responses", "200", "content", "application/json", "schema")
 			if schema == nil {
 				continue // The response is not JSON.
 			}
@@ -154,7 +155,7 @@ func TestOpenAPI(t *testing.T) {
 		}
 	}
 	slices.Sort(documentedRoutes)
-	if servedRoutes := admin.Patterns(populatedServer{}); !slices.Equal(documentedRoutes, servedRoutes) {
+	if servedRoutes := admin.RoutePatterns(populatedServer{}); !slices.Equal(documentedRoutes, servedRoutes) {
 		t.Errorf("documented are\n%s\nserved are\n%s", strings.Join(documentedRoutes, "\n"), strings.Join(servedRoutes, "\n"))
 	}
 }
@@ -162,10 +163,10 @@ func TestOpenAPI(t *testing.T) {
 // schemaProperties returns the properties of a schema, including those inherited through allOf.
 func schemaProperties(t *testing.T, spec, schema specObject) specObject {
 	t.Helper()
-	all := maps.Clone(lookup(t, spec, schema, "properties"))
+	all := maps.Clone(lookupSpecObject(t, spec, schema, "properties"))
 	baseSchemas, _ := schema["allOf"].([]any)
 	for _, base := range baseSchemas {
-		maps.Copy(all, schemaProperties(t, spec, lookup(t, spec, specObject{"it": base}, "it")))
+		maps.Copy(all, schemaProperties(t, spec, lookupSpecObject(t, spec, specObject{"it": base}, "it")))
 	}
 	return all
 }
@@ -173,40 +174,40 @@ func schemaProperties(t *testing.T, spec, schema specObject) specObject {
 // checkSchema checks that a decoded JSON value matches its schema.
 func checkSchema(t *testing.T, spec specObject, location string, schema specObject, got any) {
 	t.Helper()
-	kind := fmt.Sprint(schema["type"])
+	schemaType := fmt.Sprint(schema["type"])
 	switch v := got.(type) {
 	case specObject:
 		if schema["additionalProperties"] != nil {
 			return
 		}
 		want := schemaProperties(t, spec, schema)
-		if a, b := slices.Sorted(maps.Keys(v)), slices.Sorted(maps.Keys(want)); kind != "object" || !slices.Equal(a, b) {
+		if a, b := slices.Sorted(maps.Keys(v)), slices.Sorted(maps.Keys(want)); schemaType != "object" || !slices.Equal(a, b) {
 			t.Errorf("%s: got %v, the file has %v", location, a, b)
 			return
 		}
 		for name, value := range v {
-			checkSchema(t, spec, location+" "+name, lookup(t, spec, want, name), value)
+			checkSchema(t, spec, location+" "+name, lookupSpecObject(t, spec, want, name), value)
 		}
 	case []any:
-		if kind != "array" || len(v) != 1 {
-			t.Errorf("%s: got %v, the file has type %s", location, v, kind)
+		if schemaType != "array" || len(v) != 1 {
+			t.Errorf("%s: got %v, the file has type %s", location, v, schemaType)
 			return
 		}
-		checkSchema(t, spec, location, lookup(t, spec, schema, "items"), v[0])
+		checkSchema(t, spec, location, lookupSpecObject(t, spec, schema, "items"), v[0])
 	case string:
-		if !strings.Contains(kind, "string") {
-			t.Errorf("%s: got %q, the file has type %s", location, v, kind)
+		if !strings.Contains(schemaType, "string") {
+			t.Errorf("%s: got %q, the file has type %s", location, v, schemaType)
 		}
 	case bool:
-		if kind != "boolean" {
-			t.Errorf("%s: got %v, the file has type %s", location, v, kind)
+		if schemaType != "boolean" {
+			t.Errorf("%s: got %v, the file has type %s", location, v, schemaType)
 		}
 	case float64:
-		if !strings.Contains(kind, "integer") && !strings.Contains(kind, "number") {
-			t.Errorf("%s: got %v, the file has type %s", location, v, kind)
+		if !strings.Contains(schemaType, "integer") && !strings.Contains(schemaType, "number") {
+			t.Errorf("%s: got %v, the file has type %s", location, v, schemaType)
 		}
 	default:
-		t.Errorf("%s: got %v, the file has type %s", location, v, kind)
+		t.Errorf("%s: got %v, the file has type %s", location, v, schemaType)
 	}
 }
 

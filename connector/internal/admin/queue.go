@@ -113,7 +113,7 @@ func handleMessages(s Server) http.Handler {
 // removed.
 func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64, error)) http.Handler {
 	type result struct {
-		Messages uint64 `json:"messages"`
+		RemovedCount uint64 `json:"messages"`
 	}
 	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
 		n, err := remove(ctx, r.PathValue("name"))

@@ -23,20 +23,20 @@ type Tail interface {
 }
 
 const (
-	// maxTails is the maximum number of concurrent requests to /api/v1/tail.
-	maxTails = 32
-	// tailBufferSize is the number of messages buffered for one client of /api/v1/tail. While the buffer is full, new
-	// messages are skipped and counted.
-	tailBufferSize = 256
-	// maxTailBodySize is the length in bytes at which /api/v1/tail truncates a message body.
-	maxTailBodySize = 16 << 10
+	// maxConcurrentTailRequests is the maximum number of concurrent requests to /api/v1/tail.
+	maxConcurrentTailRequests = 32
+	// maxBufferedTailMessages is the number of messages buffered for one client of /api/v1/tail. While the buffer is
+	// full, new messages are skipped and counted.
+	maxBufferedTailMessages = 256
+	// maxTailBodyBytes is the length in bytes at which /api/v1/tail truncates a message body.
+	maxTailBodyBytes = 16 << 10
 	// tailKeepAliveInterval is how often an empty line is written to detect a disconnected client. tailWriteTimeout
 	// bounds each write.
 	tailKeepAliveInterval, tailWriteTimeout = 15 * time.Second, 10 * time.Second
 )
 
-// tailLine is one JSON line in the response of /api/v1/tail. It describes one message.
-type tailLine struct {
+// tailResponseLine is one JSON line in the response of /api/v1/tail. It describes one message.
+type tailResponseLine struct {
 	At      time.Time `json:"at"`
 	Message           // The body may be truncated.
 	Size    int       `json:"size"`    // Size of the whole body, in bytes.
@@ -45,19 +45,19 @@ type tailLine struct {
 
 // handleTail streams a topic's messages as JSON lines until the client disconnects.
 func handleTail(s Server) http.Handler {
-	requestSlots := make(chan struct{}, maxTails)
+	requestSemaphore := make(chan struct{}, maxConcurrentTailRequests)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case requestSlots <- struct{}{}:
-			defer func() { <-requestSlots }()
+		case requestSemaphore <- struct{}{}:
+			defer func() { <-requestSemaphore }()
 		default:
 			writeError(w, r, &StatusError{http.StatusTooManyRequests, "too many look at topics already"})
 			return
 		}
-		lines := make(chan tailLine, tailBufferSize)
+		lines := make(chan tailResponseLine, maxBufferedTailMessages)
 		var skippedCount atomic.Uint64
 		t, err := s.Tail(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m Message) {
-			line := newTailLine(m)
+			line := newTailResponseLine(m)
 			line.Skipped = skippedCount.Swap(0)
 			select {
 			case lines <- line:
@@ -71,13 +71,13 @@ func handleTail(s Server) http.Handler {
 		}
 		defer t.Close() //nolint:errcheck // the response is complete, so the error cannot be reported
 		setResponseHeaders(w, "application/x-ndjson")
-		writeTail(w, r, t, lines)
+		writeTailResponse(w, r, t, lines)
 	})
 }
 
-// writeTail writes each message from lines to the HTTP response as a line of JSON. It returns when the client
+// writeTailResponse writes each message from lines to the HTTP response as a line of JSON. It returns when the client
 // disconnects or the subscription ends.
-func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tailLine) {
+func writeTailResponse(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tailResponseLine) {
 	c := http.NewResponseController(w)
 	keepAlive := time.NewTicker(tailKeepAliveInterval)
 	defer keepAlive.Stop()
@@ -112,16 +112,17 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 	}
 }
 
-// newTailLine converts a message to a tailLine, truncating its body.
-func newTailLine(m Message) tailLine {
-	l := tailLine{At: time.Now().UTC(), Message: m, Size: len(m.BinaryBody)}
+// newTailResponseLine converts a message to a tailResponseLine, truncating its body.
+func newTailResponseLine(m Message) tailResponseLine {
+	l := tailResponseLine{At: time.Now().UTC(), Message: m, Size: len(m.BinaryBody)}
 	if m.Body != nil {
 		l.Size = len(*m.Body)
-		if l.Size > maxTailBodySize {
-			truncatedBody := strings.ToValidUTF8((*m.Body)[:maxTailBodySize], "") // Drop a character that was cut in half.
+		if l.Size > maxTailBodyBytes {
+			// ToValidUTF8 drops a character that the truncation cut in half.
+			truncatedBody := strings.ToValidUTF8((*m.Body)[:maxTailBodyBytes], "")
 			l.Body = &truncatedBody
 		}
 	}
-	l.BinaryBody = m.BinaryBody[:min(len(m.BinaryBody), maxTailBodySize)]
+	l.BinaryBody = m.BinaryBody[:min(len(m.BinaryBody), maxTailBodyBytes)]
 	return l
 }

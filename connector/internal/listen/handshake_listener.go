@@ -12,9 +12,9 @@ import (
 const (
 	// handshakeTimeout is the maximum duration of a handshake.
 	handshakeTimeout = 5 * time.Second
-	// maxHandshakes limits the number of handshakes in progress. At the limit, a new connection aborts the oldest
-	// handshake. Real clients finish quickly, so the oldest handshake is the least likely to belong to one.
-	maxHandshakes = 512
+	// maxConcurrentHandshakes limits the number of handshakes in progress. At the limit, a new connection aborts the
+	// oldest handshake. Real clients finish quickly, so the oldest handshake is the least likely to belong to one.
+	maxConcurrentHandshakes = 512
 )
 
 // handshakeListener runs a handshake (TLS or PROXY protocol) on each new connection before Accept returns it. The
@@ -105,7 +105,7 @@ func (l *handshakeListener) trackHandshake(nc net.Conn) *list.Element {
 		_ = nc.Close()
 		return nil
 	}
-	if l.handshakingConns.Len() >= maxHandshakes {
+	if l.handshakingConns.Len() >= maxConcurrentHandshakes {
 		oldestHandshake := l.handshakingConns.Front()
 		_ = oldestHandshake.Value.(net.Conn).Close() // Closing the connection makes its handshake fail.
 		l.handshakingConns.Remove(oldestHandshake)

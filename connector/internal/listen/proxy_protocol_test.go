@@ -150,8 +150,8 @@ func TestSlowProxies(t *testing.T) {
 	}
 	defer nc.Close()
 	// This connection must be accepted well before the 5 s after which the slow proxies' handshakes time out.
-	if took := time.Since(start); tier.IsLong() && took > 4*time.Second {
-		t.Errorf("Accept took %v while slow proxies were connected", took)
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 4*time.Second {
+		t.Errorf("Accept took %v while slow proxies were connected", elapsed)
 	}
 	for _, nc := range slowConns {
 		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout))

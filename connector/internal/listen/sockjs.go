@@ -97,12 +97,12 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 		}
 	case "xhr_send":
 		if c, _ := s.findOrCreateSession(id, nil); c != nil {
-			c.serveSend(w, r)
+			c.serveSendingRequest(w, r)
 		} else {
 			http.NotFound(w, r)
 		}
 	default:
-		s.serveReceive(w, r, id, httpTransports[endpoint])
+		s.serveReceivingRequest(w, r, id, httpTransports[endpoint])
 	}
 	return nil
 }
@@ -133,8 +133,8 @@ func (s *SockJS) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	origin := r.Header.Get("Origin")
 	// A browser sends no Origin header when another site loads this URL as an image or links to it. Recognize such
 	// requests by their Sec-Fetch-Site header, so that they are refused too.
-	crossSite := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
-	if crossSite || !OriginAllowed(r, s.cfg.Origins) {
+	isCrossSite := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
+	if isCrossSite || !OriginAllowed(r, s.cfg.Origins) {
 		return false
 	}
 	h := w.Header()
@@ -175,16 +175,16 @@ func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 
 // checkAccepting reports whether new sessions may start. If not, it responds with 503.
 func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
-	accepting := s.cfg.IsAccepting()
-	if !accepting {
+	isAccepting := s.cfg.IsAccepting()
+	if !isAccepting {
 		http.Error(w, "server is not running", http.StatusServiceUnavailable)
 	}
-	return accepting
+	return isAccepting
 }
 
-// serveReceive handles a polling or streaming request, whose response carries frames to the client. The client's first
-// such request creates the session.
-func (s *SockJS) serveReceive(w http.ResponseWriter, r *http.Request, id string, transport *httpTransport) {
+// serveReceivingRequest handles a polling or streaming request, whose response carries frames to the client. The
+// client's first such request creates the session.
+func (s *SockJS) serveReceivingRequest(w http.ResponseWriter, r *http.Request, id string, transport *httpTransport) {
 	c, created := s.findOrCreateSession(id, nil)
 	if c == nil {
 		if !s.checkAccepting(w) {
@@ -195,7 +195,7 @@ func (s *SockJS) serveReceive(w http.ResponseWriter, r *http.Request, id string,
 	if created {
 		s.cfg.Admit(c, nil)
 	}
-	c.serveReceive(w, r, transport)
+	c.serveReceivingRequest(w, r, transport)
 }
 
 // findOrCreateSession returns the session with the given ID. If there is none and firstRequest is not nil, it creates

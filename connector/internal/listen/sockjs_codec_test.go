@@ -65,7 +65,7 @@ func TestDecodeJoinsSplitSurrogatePair(t *testing.T) {
 // FuzzEncodeMessages checks that encodeMessages produces one JSON string per STOMP frame, from which a client can
 // recover the body.
 func FuzzEncodeMessages(f *testing.F) {
-	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", chunkSize/4)} {
+	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", encodedChunkBytes/4)} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -78,7 +78,7 @@ func FuzzEncodeMessages(f *testing.F) {
 		}
 		var encodedFrame []byte
 		err := encodeMessages([]byte(frame+"\n"+frame), func(chunk []byte, _ bool) error {
-			if len(chunk) > chunkSize+16 || bytes.ContainsAny(chunk, "%\r\n\u2028\uffff") {
+			if len(chunk) > encodedChunkBytes+16 || bytes.ContainsAny(chunk, "%\r\n\u2028\uffff") {
 				t.Errorf("got a chunk of %d bytes, %.80q", len(chunk), chunk)
 			}
 			encodedFrame = append(encodedFrame, chunk...)

@@ -29,8 +29,9 @@ type payloadDecoder struct {
 	highSurrogate rune
 }
 
-// Write implements io.Writer. It passes decoded bytes on to d.out and records that it did so. Only the output buffer of
-// the decode method calls it.
+// Write implements io.Writer. It writes the decoded bytes p to d.out and sets d.wroteOutput. If the payload later turns
+// out to be invalid, that flag shows that a part of the payload has already been passed on. Write is called only by the
+// bufio.Writer that the decode method uses.
 func (d *payloadDecoder) Write(p []byte) (int, error) {
 	d.wroteOutput = true
 	return d.out.Write(p)

@@ -20,9 +20,9 @@ const (
 	// heartbeatInterval is the time between SockJS heartbeats. They keep proxies from closing an idle connection when
 	// the client does not use STOMP heart-beats.
 	heartbeatInterval = 25 * time.Second
-	// chunkSize is the approximate size of the chunks in which a frame is encoded. Chunking bounds memory use, because
-	// JSON escaping can turn one byte into six.
-	chunkSize = 32 << 10
+	// encodedChunkBytes is the approximate size of the chunks in which a frame is encoded. Chunking bounds memory use,
+	// because JSON escaping can turn one byte into six.
+	encodedChunkBytes = 32 << 10
 )
 
 // closeFrame returns the SockJS frame that closes a session.
@@ -35,13 +35,13 @@ func closeFrame(code int, reason string) string {
 // array with one string for each STOMP frame. encodeMessages passes the result to emit in chunks, which emit may
 // retain.
 func encodeMessages(frames []byte, emit func(chunk []byte, isLast bool) error) error {
-	b := append(make([]byte, 0, min(len(frames), chunkSize)+64), `a["`...)
+	b := append(make([]byte, 0, min(len(frames), encodedChunkBytes)+64), `a["`...)
 	for {
 		n := firstFrameLen(frames)
 		for text := toTextFrame(frames[:n]); len(text) > 0; {
 			r, size := utf8.DecodeRune(text)
 			b, text = appendQuoted(b, r), text[size:]
-			if len(b) >= chunkSize {
+			if len(b) >= encodedChunkBytes {
 				if err := emit(b, false); err != nil {
 					return err
 				}
@@ -74,18 +74,18 @@ func appendQuoted(b []byte, r rune) []byte {
 // as base64 and marked with a content-transfer-encoding header. Treating such a body as an error would let one
 // publisher disconnect all SockJS subscribers with a binary message.
 func toTextFrame(frame []byte) []byte {
-	const terminator, encoding = "\x00\n", "content-transfer-encoding:"
-	head, body, _ := bytes.Cut(frame, []byte("\n\n"))
+	const frameTerminator, encodingHeaderPrefix = "\x00\n", "content-transfer-encoding:"
+	commandAndHeaders, body, _ := bytes.Cut(frame, []byte("\n\n"))
 	if utf8.Valid(body) {
 		return frame
 	}
-	body = body[:len(body)-len(terminator)]
+	body = body[:len(body)-len(frameTerminator)]
 	var b []byte
-	for line := range bytes.Lines(frame[:len(head)+1]) {
-		if !bytes.HasPrefix(line, contentLengthPrefix[1:]) && !bytes.HasPrefix(line, []byte(encoding)) {
+	for line := range bytes.Lines(frame[:len(commandAndHeaders)+1]) {
+		if !bytes.HasPrefix(line, contentLengthPrefix[1:]) && !bytes.HasPrefix(line, []byte(encodingHeaderPrefix)) {
 			b = append(b, line...)
 		}
 	}
-	b = fmt.Appendf(b, "%sbase64%s%d\n\n", encoding, contentLengthPrefix, base64.StdEncoding.EncodedLen(len(body)))
-	return append(base64.StdEncoding.AppendEncode(b, body), terminator...)
+	b = fmt.Appendf(b, "%sbase64%s%d\n\n", encodingHeaderPrefix, contentLengthPrefix, base64.StdEncoding.EncodedLen(len(body)))
+	return append(base64.StdEncoding.AppendEncode(b, body), frameTerminator...)
 }

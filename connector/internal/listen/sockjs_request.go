@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// maxStreamSize is the number of bytes after which a streaming response ends and the client sends a new request. The
-// limit is needed because browsers keep the whole response in memory.
-const maxStreamSize = 128 << 10
+// maxStreamingResponseBytes is the number of bytes after which a streaming response ends and the client sends a new
+// request. The limit is needed because browsers keep the whole response in memory.
+const maxStreamingResponseBytes = 128 << 10
 
 // httpTransport describes how a SockJS transport writes frames into an HTTP response.
 type httpTransport struct {
 	contentType              string
-	prelude                  string
+	responsePrelude          string
 	framePrefix, frameSuffix string // written around each frame
 	// maxResponseSize is the number of bytes after which the response ends. A frame that crosses this limit is still
 	// written in full.
@@ -26,8 +26,8 @@ type httpTransport struct {
 // httpTransports maps the last element of a request path to its transport.
 var httpTransports = map[string]*httpTransport{
 	"xhr":           {"application/javascript; charset=UTF-8", "", "", "\n", 1},
-	"xhr_streaming": {"application/javascript; charset=UTF-8", strings.Repeat(heartbeatFrame, 2048) + "\n", "", "\n", maxStreamSize},
-	"eventsource":   {"text/event-stream; charset=UTF-8", "\r\n", "data: ", "\r\n\r\n", maxStreamSize},
+	"xhr_streaming": {"application/javascript; charset=UTF-8", strings.Repeat(heartbeatFrame, 2048) + "\n", "", "\n", maxStreamingResponseBytes},
+	"eventsource":   {"text/event-stream; charset=UTF-8", "\r\n", "data: ", "\r\n\r\n", maxStreamingResponseBytes},
 }
 
 // frameWriter writes SockJS frames into an HTTP response.
@@ -59,63 +59,64 @@ func (fw *frameWriter) write(p frameChunk) error {
 	return nil
 }
 
-func wholeFrame(frame string) frameChunk { return frameChunk{[]byte(frame), true} }
+func wholeFrameChunk(frame string) frameChunk { return frameChunk{[]byte(frame), true} }
 
-// serveReceive handles a polling or streaming request by writing the session's outgoing frames into the response.
-func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, transport *httpTransport) {
+// serveReceivingRequest handles a polling or streaming request by writing the session's outgoing frames into the
+// response.
+func (c *httpSession) serveReceivingRequest(w http.ResponseWriter, r *http.Request, transport *httpTransport) {
 	fw := &frameWriter{w: w, controller: http.NewResponseController(w), transport: transport, remainingBytes: transport.maxResponseSize}
 	w.Header().Set("Content-Type", transport.contentType)
 	w.Header().Set("X-Accel-Buffering", "no") // Disables response buffering in nginx.
-	isFirst, refusalFrame := c.attachReceiver(fw.controller)
-	_, _ = io.WriteString(w, transport.prelude) // If this fails, the next write fails too.
+	isFirstRequest, refusalFrame := c.attachReceivingRequest(fw.controller)
+	_, _ = io.WriteString(w, transport.responsePrelude) // If this fails, the next write fails too.
 	if refusalFrame != "" {
-		_ = fw.write(wholeFrame(refusalFrame)) // Fails only if the client is gone.
+		_ = fw.write(wholeFrameChunk(refusalFrame)) // Fails only if the client is gone.
 		return
 	}
 	keepSession := false
-	defer func() { c.detachReceiver(keepSession) }()
-	if !isFirst || fw.write(wholeFrame(openFrame)) == nil {
+	defer func() { c.detachReceivingRequest(keepSession) }()
+	if !isFirstRequest || fw.write(wholeFrameChunk(openFrame)) == nil {
 		keepSession = c.streamFrames(r.Context(), fw)
 	}
 }
 
-// attachReceiver registers a polling or streaming request, whose response will carry the session's frames to the
-// client. isFirst reports whether this is the session's first such request.
+// attachReceivingRequest registers a polling or streaming request, whose response will carry the session's frames to
+// the client. isFirstRequest reports whether this is the session's first such request.
 //
 // The request is refused if the session has ended or already has such a request open. refusalFrame is then the SockJS
 // close frame to respond with.
-func (c *httpSession) attachReceiver(controller *http.ResponseController) (isFirst bool, refusalFrame string) {
+func (c *httpSession) attachReceivingRequest(controller *http.ResponseController) (isFirstRequest bool, refusalFrame string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deadline := time.Now().Add(c.stallTimeout)
 	switch {
 	case c.hasEnded():
-		refusalFrame = c.finalFrame
-	case c.receiver != nil:
+		refusalFrame = c.queuedCloseFrame
+	case c.receivingRequest != nil:
 		refusalFrame = closeFrame(2010, "Another connection still open")
 	default:
 		// Clear the write deadline, so that the WriteTimeout of the host application's HTTP server does not cut off a
 		// streaming response.
-		isFirst, deadline = !c.hadReceiver, time.Time{}
-		c.receiver, c.hadReceiver = controller, true
+		isFirstRequest, deadline = !c.hadReceivingRequest, time.Time{}
+		c.receivingRequest, c.hadReceivingRequest = controller, true
 		c.setWaitingForClientLocked(true)
 	}
 	// The error is ignored, because not every HTTP server supports deadlines.
 	_ = controller.SetWriteDeadline(deadline)
-	return isFirst, refusalFrame
+	return isFirstRequest, refusalFrame
 }
 
-// detachReceiver unregisters the polling or streaming request that attachReceiver registered. It also aborts the
-// session unless keepSession is set.
+// detachReceivingRequest unregisters the polling or streaming request that attachReceivingRequest registered. It also
+// aborts the session unless keepSession is set.
 //
 // It must run before the response ends. The client sends its next request as soon as it sees that end, and the new
 // request would be refused if the old one were still registered.
-func (c *httpSession) detachReceiver(keepSession bool) {
+func (c *httpSession) detachReceivingRequest(keepSession bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// net/http still writes the end of the response after the handler returns. Limit the time for that write.
-	_ = c.receiver.SetWriteDeadline(time.Now().Add(c.stallTimeout))
-	c.receiver = nil
+	_ = c.receivingRequest.SetWriteDeadline(time.Now().Add(c.stallTimeout))
+	c.receivingRequest = nil
 	if !keepSession {
 		c.abortLocked()
 	}
@@ -129,26 +130,26 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 	defer ticker.Stop()
 	for fw.remainingBytes > 0 || fw.isMidFrame {
 		c.setWaitingForClient(false)
-		heartbeats, closing := ticker.C, c.closing
+		heartbeatTicks, closeSignal := ticker.C, c.closeFrameQueued
 		if fw.isMidFrame {
-			heartbeats, closing = nil, c.ended
+			heartbeatTicks, closeSignal = nil, c.sessionEnded
 		}
 		select {
-		case p := <-c.chunks:
+		case p := <-c.outgoingChunks:
 			if !c.writeChunk(fw, p) {
 				return false
 			}
 			if p.isLast {
 				c.frameFlushed <- struct{}{}
 			}
-		case <-heartbeats:
-			if !c.writeChunk(fw, wholeFrame(heartbeatFrame)) {
+		case <-heartbeatTicks:
+			if !c.writeChunk(fw, wholeFrameChunk(heartbeatFrame)) {
 				return false
 			}
-		case <-closing:
+		case <-closeSignal:
 			if !fw.isMidFrame {
-				// Reading finalFrame needs no lock, because it never changes once it is set.
-				c.writeChunk(fw, wholeFrame(c.finalFrame))
+				// Reading queuedCloseFrame needs no lock, because it never changes once it is set.
+				c.writeChunk(fw, wholeFrameChunk(c.queuedCloseFrame))
 			}
 			return false
 		case <-ctx.Done():
@@ -165,19 +166,19 @@ func (c *httpSession) writeChunk(fw *frameWriter, p frameChunk) bool {
 	return !c.hasEnded() && fw.write(p) == nil
 }
 
-// serveSend handles an xhr_send request, whose body carries the client's messages. It responds once the session has
-// read them.
+// serveSendingRequest handles an xhr_send request, whose body carries the client's messages. It responds once the
+// session has read them.
 //
-// If the session has ended, serveSend drops the messages but still responds with success. After an error response the
-// client would give up without reading the session's last frames.
-func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
+// If the session has ended, serveSendingRequest drops the messages but still responds with success. After an error
+// response the client would give up without reading the session's last frames.
+func (c *httpSession) serveSendingRequest(w http.ResponseWriter, r *http.Request) {
 	controller := http.NewResponseController(w)
 	var err error
 	select {
-	case c.sendSlot <- struct{}{}:
+	case c.sendRequestSemaphore <- struct{}{}:
 		err = c.forwardBody(r, controller)
-		<-c.sendSlot
-	case <-c.ended:
+		<-c.sendRequestSemaphore
+	case <-c.sessionEnded:
 	case <-r.Context().Done():
 		// The request was canceled, so the data in its body is lost. Abort the session, because later requests would
 		// continue the STOMP stream with bytes missing.
@@ -200,7 +201,7 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 }
 
 // forwardBody decodes the request body and passes the data to the session's Read method through a pipe. The caller must
-// hold the c.sendSlot semaphore. The body has no read deadline, because the STOMP session already limits how long a
+// hold c.sendRequestSemaphore. The body has no read deadline, because the STOMP session already limits how long a
 // frame may take.
 func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseController) error {
 	c.mu.Lock()
@@ -208,11 +209,11 @@ func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseCont
 		c.mu.Unlock()
 		return nil
 	}
-	if !c.hadSender {
-		c.hadSender, c.tlsState, c.firstSendRequest = true, r.TLS, r.WithContext(r.Context())
+	if !c.hadSendingRequest {
+		c.hadSendingRequest, c.tlsState, c.firstSendRequest = true, r.TLS, r.WithContext(r.Context())
 		c.firstSendRequest.Body = http.NoBody
 	}
-	c.sender = controller
+	c.sendingRequest = controller
 	// The error is ignored, because not every HTTP server supports deadlines.
 	_ = controller.SetReadDeadline(time.Time{})
 	c.mu.Unlock()
@@ -221,7 +222,7 @@ func (c *httpSession) forwardBody(r *http.Request, controller *http.ResponseCont
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.sender = nil
+	c.sendingRequest = nil
 	if err != nil {
 		// The rest of the request body will be read and discarded. Limit how long that may take.
 		_ = controller.SetReadDeadline(time.Now().Add(closeTimeout))

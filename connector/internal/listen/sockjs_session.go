@@ -25,33 +25,33 @@ type httpSession struct {
 	localAddr, remoteAddr net.Addr // taken from the HTTP request that created the session
 	// pipeWriter and pipeReader are the ends of the pipe that carries the client's data from its HTTP requests to Read.
 	pipeWriter, pipeReader net.Conn
-	// sendSlot is a semaphore that lets only one HTTP request at a time forward the client's data.
-	sendSlot chan struct{}
-	// chunks passes encoded output from Write to the HTTP request whose response delivers it to the client.
-	chunks       chan frameChunk
-	frameFlushed chan struct{} // signals to Write that its frame has been flushed to the client
-	closing      chan struct{} // closed once the SockJS close frame has been queued in finalFrame
-	ended        chan struct{} // closed when the session has ended and transfers no more data
-	markEnded    func()        // closes the ended channel; safe to call more than once
-	onClose      func()        // tells the SockJS server that the session is closed; runs only once
+	// sendRequestSemaphore lets only one HTTP request at a time forward the client's data.
+	sendRequestSemaphore chan struct{}
+	// outgoingChunks passes encoded output from Write to the HTTP request whose response delivers it to the client.
+	outgoingChunks   chan frameChunk
+	frameFlushed     chan struct{} // signals to Write that its frame has been flushed to the client
+	closeFrameQueued chan struct{} // closed once the SockJS close frame has been queued in queuedCloseFrame
+	sessionEnded     chan struct{} // closed when the session has ended and transfers no more data
+	markEnded        func()        // closes the sessionEnded channel; safe to call more than once
+	onClose          func()        // tells the SockJS server that the session is closed; runs only once
 
-	// decoder decodes the client's request bodies. A request must hold the sendSlot semaphore to use it.
+	// decoder decodes the client's request bodies. A request must hold sendRequestSemaphore to use it.
 	decoder      payloadDecoder
 	partialFrame []byte // an incomplete STOMP frame; used only by Write
 
-	mu               sync.Mutex
-	receiver         *http.ResponseController // guarded by mu; the open polling or streaming request, or nil
-	sender           *http.ResponseController // guarded by mu; the xhr_send request being read, or nil
-	hadReceiver      bool                     // guarded by mu
-	hadSender        bool                     // guarded by mu
-	firstSendRequest *http.Request            // guarded by mu; the first xhr_send request, until TakeRequest
-	tlsState         *tls.ConnectionState     // guarded by mu; TLS state of the first xhr_send request
-	finalFrame       string                   // guarded by mu; the SockJS close frame to send, or ""
-	stallTimeout     time.Duration            // guarded by mu
-	stallDeadline    time.Time                // guarded by mu; when to stop waiting for the client, or zero
-	stallTimer       *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
-	grace            DeadlineGrace            // guarded by mu
-	endedByStall     bool                     // guarded by mu; true if aborted because the client stopped reading
+	mu                  sync.Mutex
+	receivingRequest    *http.ResponseController // guarded by mu; the open polling or streaming request, or nil
+	sendingRequest      *http.ResponseController // guarded by mu; the xhr_send request being read, or nil
+	hadReceivingRequest bool                     // guarded by mu
+	hadSendingRequest   bool                     // guarded by mu
+	firstSendRequest    *http.Request            // guarded by mu; the first xhr_send request, until TakeRequest
+	tlsState            *tls.ConnectionState     // guarded by mu; TLS state of the first xhr_send request
+	queuedCloseFrame    string                   // guarded by mu; the SockJS close frame to send, or ""
+	stallTimeout        time.Duration            // guarded by mu
+	stallDeadline       time.Time                // guarded by mu; when to stop waiting for the client, or zero
+	stallTimer          *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
+	deadlineGrace       DeadlineGrace            // guarded by mu
+	endedByStall        bool                     // guarded by mu; true if aborted because the client stopped reading
 }
 
 // frameChunk is a part of an encoded SockJS frame.
@@ -67,13 +67,13 @@ func newHTTPSession(r *http.Request, stallTimeout time.Duration, onClose func())
 	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr)
 	c := &httpSession{
 		localAddr: &net.TCPAddr{}, remoteAddr: net.TCPAddrFromAddrPort(clientAddr), stallTimeout: stallTimeout, onClose: sync.OnceFunc(onClose),
-		sendSlot: make(chan struct{}, 1), chunks: make(chan frameChunk), frameFlushed: make(chan struct{}, 1),
-		closing: make(chan struct{}), ended: make(chan struct{}),
+		sendRequestSemaphore: make(chan struct{}, 1), outgoingChunks: make(chan frameChunk), frameFlushed: make(chan struct{}, 1),
+		closeFrameQueued: make(chan struct{}), sessionEnded: make(chan struct{}),
 	}
 	if localAddr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 		c.localAddr = localAddr
 	}
-	c.markEnded = sync.OnceFunc(func() { close(c.ended) })
+	c.markEnded = sync.OnceFunc(func() { close(c.sessionEnded) })
 	c.pipeWriter, c.pipeReader = net.Pipe()
 	c.decoder.out = c.pipeWriter
 	return c
@@ -86,21 +86,21 @@ func (c *httpSession) Read(p []byte) (int, error) { return c.pipeReader.Read(p) 
 // incomplete frame until the rest arrives. If the client stops reading for stallTimeout, Write returns
 // os.ErrDeadlineExceeded. It must not be called concurrently.
 func (c *httpSession) Write(p []byte) (int, error) {
-	data, completeLen := p, 0
+	data, completeFramesLen := p, 0
 	if len(c.partialFrame) > 0 {
 		c.partialFrame = append(c.partialFrame, p...)
 		data = c.partialFrame
 	}
-	for n := 1; n > 0 && completeLen < len(data); completeLen += n {
-		n = firstFrameLen(data[completeLen:])
+	for n := 1; n > 0 && completeFramesLen < len(data); completeFramesLen += n {
+		n = firstFrameLen(data[completeFramesLen:])
 	}
 	c.partialFrame = nil
-	if completeLen > 0 {
-		if err := encodeMessages(data[:completeLen], c.sendChunk); err != nil {
+	if completeFramesLen > 0 {
+		if err := encodeMessages(data[:completeFramesLen], c.sendChunk); err != nil {
 			return 0, err
 		}
 	}
-	c.partialFrame = append(c.partialFrame, data[completeLen:]...)
+	c.partialFrame = append(c.partialFrame, data[completeFramesLen:]...)
 	return len(p), nil
 }
 
@@ -108,16 +108,16 @@ func (c *httpSession) Write(p []byte) (int, error) {
 // frame, sendChunk also waits until the frame has been flushed.
 func (c *httpSession) sendChunk(data []byte, isLast bool) error {
 	select {
-	case c.chunks <- frameChunk{data, isLast}:
+	case c.outgoingChunks <- frameChunk{data, isLast}:
 		if !isLast {
 			return nil
 		}
-	case <-c.ended:
+	case <-c.sessionEnded:
 	}
 	select {
 	case <-c.frameFlushed:
 		return nil
-	case <-c.ended:
+	case <-c.sessionEnded:
 	}
 	select {
 	// The session has ended. If the frame was flushed just before that, the write still counts as successful.
@@ -141,7 +141,7 @@ func (c *httpSession) setWaitingForClient(isWaiting bool) {
 
 // setWaitingForClientLocked is setWaitingForClient for a caller that holds c.mu.
 func (c *httpSession) setWaitingForClientLocked(isWaiting bool) {
-	c.stallDeadline, c.grace = time.Time{}, DeadlineGrace{}
+	c.stallDeadline, c.deadlineGrace = time.Time{}, DeadlineGrace{}
 	if c.stallTimer != nil {
 		c.stallTimer.Stop()
 	}
@@ -158,12 +158,12 @@ func (c *httpSession) handleStallTimer() {
 	if c.stallDeadline.IsZero() || time.Now().Before(c.stallDeadline) {
 		return // The client made progress just as the timer fired.
 	}
-	if extension := c.grace.Extension(c.stallDeadline); extension > 0 {
+	if extension := c.deadlineGrace.Extension(c.stallDeadline); extension > 0 {
 		c.stallDeadline = time.Now().Add(extension)
 		c.stallTimer.Reset(extension)
 		return
 	}
-	c.endedByStall = c.receiver != nil
+	c.endedByStall = c.receivingRequest != nil
 	c.abortLocked()
 }
 
@@ -184,7 +184,7 @@ func (c *httpSession) hasStalled() bool {
 
 func (c *httpSession) hasEnded() bool {
 	select {
-	case <-c.ended:
+	case <-c.sessionEnded:
 		return true
 	default:
 		return false
@@ -195,14 +195,14 @@ func (c *httpSession) hasEnded() bool {
 func (c *httpSession) CloseReason(code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setFinalFrame(code, reason)
+	c.queueCloseFrame(code, reason)
 }
 
-// setFinalFrame sets the close frame, unless it is already set. The caller holds c.mu.
-func (c *httpSession) setFinalFrame(code int, reason string) {
-	if c.finalFrame == "" {
-		c.finalFrame = closeFrame(code, reason)
-		close(c.closing)
+// queueCloseFrame sets the close frame, unless it is already set. The caller holds c.mu.
+func (c *httpSession) queueCloseFrame(code int, reason string) {
+	if c.queuedCloseFrame == "" {
+		c.queuedCloseFrame = closeFrame(code, reason)
+		close(c.closeFrameQueued)
 	}
 }
 
@@ -214,13 +214,13 @@ func (c *httpSession) Close() error {
 	c.mu.Lock()
 	// Wait for the client to fetch the close frame in two cases. Either the client has a polling or streaming request
 	// open now. Or it had one earlier, and this call is the first to queue a close frame.
-	shouldWait := c.hadReceiver && c.finalFrame == ""
-	shouldWait = shouldWait || c.receiver != nil
-	c.setFinalFrame(int(websocket.StatusNormalClosure), "")
+	shouldWaitForClient := c.hadReceivingRequest && c.queuedCloseFrame == ""
+	shouldWaitForClient = shouldWaitForClient || c.receivingRequest != nil
+	c.queueCloseFrame(int(websocket.StatusNormalClosure), "")
 	c.mu.Unlock()
-	if shouldWait {
+	if shouldWaitForClient {
 		select {
-		case <-c.ended:
+		case <-c.sessionEnded:
 		case <-time.After(closeTimeout):
 		}
 	}
@@ -248,14 +248,14 @@ func (c *httpSession) abortLocked() {
 	if c.hasEnded() {
 		return
 	}
-	c.setFinalFrame(int(websocket.StatusProtocolError), "Connection interrupted")
+	c.queueCloseFrame(int(websocket.StatusProtocolError), "Connection interrupted")
 	c.markEnded()
 	_ = c.pipeWriter.Close() // Closing a pipe never fails.
-	if c.receiver != nil && !c.stallDeadline.IsZero() {
-		_ = c.receiver.SetWriteDeadline(time.Now())
+	if c.receivingRequest != nil && !c.stallDeadline.IsZero() {
+		_ = c.receivingRequest.SetWriteDeadline(time.Now())
 	}
-	if c.sender != nil {
-		_ = c.sender.SetReadDeadline(time.Now().Add(closeTimeout))
+	if c.sendingRequest != nil {
+		_ = c.sendingRequest.SetReadDeadline(time.Now().Add(closeTimeout))
 	}
 	c.setWaitingForClientLocked(false)
 }

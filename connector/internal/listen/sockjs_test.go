@@ -44,8 +44,8 @@ func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
 		synctest.Wait()
 		post("/1/a/xhr", "", `200 c[2010,"Another connection still open"]`)
 		_, err := latestSession().Read(make([]byte, 1))
-		if took := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || took != 35*time.Second || listen.Stalled(latestSession()) {
-			t.Errorf("got %v after %v, want EOF 10 s after the heartbeat at 25 s", err, took)
+		if elapsed := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || elapsed != 35*time.Second || listen.Stalled(latestSession()) {
+			t.Errorf("got %v after %v, want EOF 10 s after the heartbeat at 25 s", err, elapsed)
 		}
 		post("/0/a/xhr", "", `200 c[1002,"Connection interrupted"]`)
 	})

@@ -17,25 +17,25 @@ import (
 // for two reasons. A deadline also breaks the connection of a peer that reads slowly but steadily. And it does not
 // cover the writes that TLS makes on its own.
 func WithStallTimeout(l net.Listener, timeout time.Duration) net.Listener {
-	return &stallListener{l, timeout}
+	return &stallTimeoutListener{l, timeout}
 }
 
-type stallListener struct {
+type stallTimeoutListener struct {
 	net.Listener
 	timeout time.Duration
 }
 
 // Accept implements net.Listener.
-func (l *stallListener) Accept() (net.Conn, error) {
+func (l *stallTimeoutListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &stallConn{Conn: nc, timeout: l.timeout}, nil
+	return &stallTimeoutConn{Conn: nc, timeout: l.timeout}, nil
 }
 
-// stallConn is a connection that closes itself when a write makes no progress for timeout.
-type stallConn struct {
+// stallTimeoutConn is a connection that closes itself when a write makes no progress for timeout.
+type stallTimeoutConn struct {
 	net.Conn
 
 	mu            sync.Mutex
@@ -61,7 +61,7 @@ func Stalled(nc net.Conn) bool {
 	return c != nil && c.hasStalled()
 }
 
-func (c *stallConn) hasStalled() bool {
+func (c *stallTimeoutConn) hasStalled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.closedByStall
@@ -90,7 +90,7 @@ func findStallDetector(nc net.Conn) stallDetector {
 	}
 }
 
-func (c *stallConn) shortenStallTimeout(timeout time.Duration) {
+func (c *stallTimeoutConn) shortenStallTimeout(timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.timeout > timeout {
@@ -101,11 +101,11 @@ func (c *stallConn) shortenStallTimeout(timeout time.Duration) {
 
 // Write implements net.Conn. If the peer reads nothing for c.timeout, Write closes the connection and returns
 // os.ErrDeadlineExceeded.
-func (c *stallConn) Write(p []byte) (written int, err error) {
+func (c *stallTimeoutConn) Write(p []byte) (written int, err error) {
 	var grace DeadlineGrace
-	var extension time.Duration
+	var deadlineExtension time.Duration
 	for {
-		deadline, err := c.armDeadline(extension)
+		deadline, err := c.setNextWriteDeadline(deadlineExtension)
 		if err != nil {
 			return written, err
 		}
@@ -115,10 +115,10 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.isPastCallerDeadline():
 			return written, err
 		case n > 0:
-			grace, extension = DeadlineGrace{}, 0
+			grace, deadlineExtension = DeadlineGrace{}, 0
 			continue
 		}
-		if extension = grace.Extension(deadline); extension == 0 {
+		if deadlineExtension = grace.Extension(deadline); deadlineExtension == 0 {
 			c.mu.Lock()
 			c.closedByStall = true
 			c.mu.Unlock()
@@ -128,10 +128,10 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 	}
 }
 
-// armDeadline sets the socket's deadline for the next write, and returns it. The deadline is normally c.timeout from
-// now. If extension is not zero, it is used instead of c.timeout. If the caller has set an earlier deadline with
-// SetWriteDeadline, that deadline is used.
-func (c *stallConn) armDeadline(extension time.Duration) (deadline time.Time, err error) {
+// setNextWriteDeadline sets the socket's deadline for the next write, and returns it. The deadline is normally
+// c.timeout from now. If extension is not zero, it is used instead of c.timeout. If the caller has set an earlier
+// deadline with SetWriteDeadline, that deadline is used.
+func (c *stallTimeoutConn) setNextWriteDeadline(extension time.Duration) (deadline time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deadline = time.Now().Add(cmp.Or(extension, c.timeout))
@@ -142,19 +142,19 @@ func (c *stallConn) armDeadline(extension time.Duration) (deadline time.Time, er
 }
 
 // isPastCallerDeadline reports whether the deadline set with SetWriteDeadline has passed.
-func (c *stallConn) isPastCallerDeadline() bool {
+func (c *stallTimeoutConn) isPastCallerDeadline() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.writeDeadline.IsZero() && !time.Now().Before(c.writeDeadline)
 }
 
 // SetDeadline implements net.Conn.
-func (c *stallConn) SetDeadline(t time.Time) error {
+func (c *stallTimeoutConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
 // SetWriteDeadline implements net.Conn.
-func (c *stallConn) SetWriteDeadline(t time.Time) error {
+func (c *stallTimeoutConn) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.writeDeadline = t
@@ -167,7 +167,7 @@ func (c *stallConn) SetWriteDeadline(t time.Time) error {
 }
 
 // CloseWrite shuts down the writing side, if the underlying connection supports that.
-func (c *stallConn) CloseWrite() error {
+func (c *stallTimeoutConn) CloseWrite() error {
 	if halfCloser, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return halfCloser.CloseWrite()
 	}
@@ -175,4 +175,4 @@ func (c *stallConn) CloseWrite() error {
 }
 
 // NetConn returns the underlying connection. Use it only for socket options.
-func (c *stallConn) NetConn() net.Conn { return c.Conn }
+func (c *stallTimeoutConn) NetConn() net.Conn { return c.Conn }

@@ -20,8 +20,8 @@ type singleConnListener struct {
 
 func (l singleConnListener) Accept() (net.Conn, error) { return l.nc, nil }
 
-// newStallPipe returns a connection with a stall timeout of 10 s, and its peer.
-func newStallPipe(t *testing.T) (nc, peer net.Conn) {
+// newPipeWithStallTimeout returns a connection with a stall timeout of 10 s, and its peer.
+func newPipeWithStallTimeout(t *testing.T) (nc, peer net.Conn) {
 	t.Helper()
 	inner, peer := net.Pipe()
 	nc, err := listen.WithStallTimeout(singleConnListener{nc: inner}, 10*time.Second).Accept()
@@ -39,7 +39,7 @@ func newStallPipe(t *testing.T) (nc, peer net.Conn) {
 func TestStall(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		nc, peer := newStallPipe(t)
+		nc, peer := newPipeWithStallTimeout(t)
 		go func() {
 			for buf := make([]byte, 1); ; {
 				time.Sleep(9 * time.Second)
@@ -70,7 +70,7 @@ func TestStall(t *testing.T) {
 func TestStallAndDeadlines(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		nc, peer := newStallPipe(t)
+		nc, peer := newPipeWithStallTimeout(t)
 		defer peer.Close()
 		defer nc.Close()
 		expectWriteTimeout := func(name string, want time.Duration) {

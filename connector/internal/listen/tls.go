@@ -123,7 +123,7 @@ func (t *TLS) Config() *tls.Config {
 // certificate with one that is expired or not yet valid. After a rejection Reload logs the error, and the previous
 // configuration stays in use.
 func (t *TLS) Reload() error {
-	infos := t.statFiles()
+	fileInfos := t.statFiles()
 	config, leaf, err := t.files.load()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,7 +131,7 @@ func (t *TLS) Reload() error {
 	if err == nil && checkValidity(t.leafCert, now) == nil {
 		err = checkValidity(leaf, now)
 	}
-	t.loadedFileInfos = infos
+	t.loadedFileInfos = fileInfos
 	if err != nil {
 		t.log.Error("certificate not taken over; that from before is used", "err", err)
 		return err
@@ -151,17 +151,17 @@ func (t *TLS) watchFiles(done <-chan struct{}) {
 		case <-done:
 			return
 		case <-ticker.C:
-			if t.pollChanged() {
+			if t.pollForChangedFiles() {
 				_ = t.Reload() // Reload logs the error.
 			}
 		}
 	}
 }
 
-// pollChanged reports whether the certificate files should be reloaded. That is the case if they differ from the loaded
-// files and have not changed since the previous poll. The certificate and the key are not replaced at the same instant,
-// so waiting for one more poll avoids loading a mismatched pair.
-func (t *TLS) pollChanged() bool {
+// pollForChangedFiles reports whether the certificate files should be reloaded. That is the case if they differ from
+// the loaded files and have not changed since the previous poll. The certificate and the key are not replaced at the
+// same instant, so waiting for one more poll avoids loading a mismatched pair.
+func (t *TLS) pollForChangedFiles() bool {
 	infos := t.statFiles()
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -61,9 +61,9 @@ func sanitizeError(err error) string {
 
 // The responses to a client that connects without TLS: a STOMP ERROR frame or an HTTP response.
 const (
-	tlsRequiredText  = "this port speaks TLS: connect with TLS, or to another port"
-	tlsRequiredFrame = "ERROR\nmessage:" + tlsRequiredText + "\ncontent-type:text/plain;charset=utf-8\ncontent-length:58\n\n" + tlsRequiredText + "\x00\n"
-	tlsRequiredHTTP  = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n" + tlsRequiredText + "\n"
+	tlsRequiredText         = "this port speaks TLS: connect with TLS, or to another port"
+	tlsRequiredFrame        = "ERROR\nmessage:" + tlsRequiredText + "\ncontent-type:text/plain;charset=utf-8\ncontent-length:58\n\n" + tlsRequiredText + "\x00\n"
+	tlsRequiredHTTPResponse = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n" + tlsRequiredText + "\n"
 )
 
 // replyToPlaintext sends an error response if err shows that the client sent plaintext STOMP or HTTP. It then gives the
@@ -76,7 +76,7 @@ func replyToPlaintext(err error) {
 	response := ""
 	firstBytes := strings.TrimLeft(string(recordErr.RecordHeader[:]), "\r\n")
 	for _, protocol := range []struct{ prefix, response string }{
-		{"CONNECT", tlsRequiredFrame}, {"STOMP", tlsRequiredFrame}, {"GET /", tlsRequiredHTTP}, {"POST ", tlsRequiredHTTP}, {"HEAD ", tlsRequiredHTTP}, {"OPTIONS", tlsRequiredHTTP},
+		{"CONNECT", tlsRequiredFrame}, {"STOMP", tlsRequiredFrame}, {"GET /", tlsRequiredHTTPResponse}, {"POST ", tlsRequiredHTTPResponse}, {"HEAD ", tlsRequiredHTTPResponse}, {"OPTIONS", tlsRequiredHTTPResponse},
 	} {
 		if strings.HasPrefix(protocol.prefix, firstBytes) {
 			response = protocol.response

@@ -73,9 +73,9 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 	}
 	s.address = inner.Addr().String()
 	l := s.Listen(inner)
-	var acceptLoop, echoGoroutines sync.WaitGroup
+	var acceptGoroutine, echoGoroutines sync.WaitGroup
 	var acceptedConns []net.Conn
-	acceptLoop.Go(func() {
+	acceptGoroutine.Go(func() {
 		for {
 			nc, err := l.Accept()
 			if err != nil {
@@ -98,7 +98,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 	})
 	t.Cleanup(func() {
 		_ = l.Close()
-		acceptLoop.Wait()
+		acceptGoroutine.Wait()
 		for _, nc := range acceptedConns {
 			_ = nc.Close()
 		}

@@ -42,7 +42,7 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 			t.Errorf("TLS %s: got %v", tt.name, err)
 		}
 	}
-	acceptedSuites := 0
+	acceptedSuiteCount := 0
 	for _, suite := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
 		config := ca.ClientConfig()
 		config.MaxVersion, config.CipherSuites = tls.VersionTLS12, []uint16{suite.ID}
@@ -50,15 +50,15 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		acceptedSuites++
+		acceptedSuiteCount++
 		_ = nc.Close()
 		if !strings.HasPrefix(suite.Name, "TLS_ECDHE_") || strings.Contains(suite.Name, "CBC") {
 			t.Errorf("%s is accepted", suite.Name)
 		}
 	}
 	// The test certificate has an ECDSA key, and three of the server's cipher suites work with such a key.
-	if acceptedSuites != 3 {
-		t.Errorf("got %d suites, want 3", acceptedSuites)
+	if acceptedSuiteCount != 3 {
+		t.Errorf("got %d suites, want 3", acceptedSuiteCount)
 	}
 	if !strings.Contains(s.log.String(), "client offered only unsupported versions") {
 		t.Errorf("got the log %s", s.log)

@@ -38,11 +38,11 @@ func newWebSocketPair(t *testing.T, subprotocols ...string) (server net.Conn, cl
 
 // serveWebSocket starts a WebSocket server with the given maximum frame size. It returns the URL and a channel of
 // accepted connections.
-func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Conn) {
+func serveWebSocket(t *testing.T, maxFrameSize int) (url string, conns <-chan net.Conn) {
 	t.Helper()
 	upgradedConns := make(chan net.Conn, 1)
 	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		nc, err := listen.Upgrade(w, r, nil, maxFrame)
+		nc, err := listen.Upgrade(w, r, nil, maxFrameSize)
 		if err != nil {
 			t.Error(err)
 			return
@@ -83,27 +83,27 @@ func TestFragments(t *testing.T) {
 	for _, want := range []string{oversizedFrame, "\n", maxSizeFrame} {
 		message, frameCount := "", 0
 		for isFinalFragment := false; !isFinalFragment; frameCount++ {
-			var head [2]byte
-			if _, err := io.ReadFull(in, head[:]); err != nil {
+			var frameHeader [2]byte
+			if _, err := io.ReadFull(in, frameHeader[:]); err != nil {
 				t.Fatal(err)
 			}
-			size := int(head[1])
-			if size == 126 {
+			payloadLen := int(frameHeader[1])
+			if payloadLen == 126 {
 				var extendedLen [2]byte
 				if _, err := io.ReadFull(in, extendedLen[:]); err != nil {
 					t.Fatal(err)
 				}
-				size = int(binary.BigEndian.Uint16(extendedLen[:]))
+				payloadLen = int(binary.BigEndian.Uint16(extendedLen[:]))
 			}
-			if opcode := head[0] & 0xf; size > maxFrame || (opcode == 1) != (frameCount == 0) {
-				t.Errorf("frame %d: got %d bytes and opcode %d", frameCount, size, opcode)
+			if opcode := frameHeader[0] & 0xf; payloadLen > maxFrame || (opcode == 1) != (frameCount == 0) {
+				t.Errorf("frame %d: got %d bytes and opcode %d", frameCount, payloadLen, opcode)
 			}
-			fragment := make([]byte, size)
+			fragment := make([]byte, payloadLen)
 			if _, err := io.ReadFull(in, fragment); err != nil {
 				t.Fatal(err)
 			}
 			message += string(fragment)
-			isFinalFragment = head[0]&0x80 != 0
+			isFinalFragment = frameHeader[0]&0x80 != 0
 		}
 		if message != want || len(want) <= maxFrame && frameCount != 1 {
 			t.Errorf("got %d bytes in %d frames, want the %d that were sent", len(message), frameCount, len(want))
@@ -132,13 +132,13 @@ func TestMessagesFormOneByteStream(t *testing.T) {
 	server, client := newWebSocketPair(t)
 	want := ""
 	for i, m := range []string{"CONN", "", "ECTED\n\n\x00SEND\n", "\xff\x00", strings.Repeat("x", 100_000)} {
-		kind := websocket.MessageText
+		messageType := websocket.MessageText
 		if i%2 == 1 || strings.Contains(m, "\xff") {
-			kind = websocket.MessageBinary
+			messageType = websocket.MessageBinary
 		}
 		want += m
 		// The error is ignored, because a failed write also makes the server's read fail, which the test reports.
-		go func() { _ = client.Write(context.Background(), kind, []byte(m)) }()
+		go func() { _ = client.Write(context.Background(), messageType, []byte(m)) }()
 		got := make([]byte, len(m))
 		if _, err := io.ReadFull(server, got); err != nil || string(got) != m {
 			t.Fatalf("message %d: %q, %v", i, got, err)

@@ -31,7 +31,7 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		cfg.Limits.Heartbeat = 100 * time.Millisecond
 	})
 	addresses := map[string]string{"tcp": server.ListenerAddr("tcp"), "ws": server.ListenerAddr("ws")}
-	scenarios := []func(*stompclient.Conn) error{
+	clientBehaviors := []func(*stompclient.Conn) error{
 		func(*stompclient.Conn) error { return nil },
 		func(c *stompclient.Conn) error { return c.Write([]byte("CONNECT\nheart-beat:100,")) },
 		func(c *stompclient.Conn) error {
@@ -50,7 +50,7 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range count {
 			wg.Go(func() {
-				if err := connectAndDrop(addresses, i, scenarios[i/4%len(scenarios)]); err != nil {
+				if err := connectAndDrop(addresses, i, clientBehaviors[i/4%len(clientBehaviors)]); err != nil {
 					t.Errorf("connection %d: %v", i, err)
 				}
 			})
@@ -78,9 +78,9 @@ func checkConnectionCount(server *rig.Server, want int) error {
 	return nil
 }
 
-// connectAndDrop opens a connection, runs scenario on it, and closes it without DISCONNECT. An even i selects TCP and
-// an odd i WebSocket. If i%4 is 2 or 3, the connection is closed with a TCP reset.
-func connectAndDrop(addresses map[string]string, i int, scenario func(*stompclient.Conn) error) error {
+// connectAndDrop opens a connection, runs clientBehavior on it, and closes it without DISCONNECT. An even i selects TCP
+// and an odd i WebSocket. If i%4 is 2 or 3, the connection is closed with a TCP reset.
+func connectAndDrop(addresses map[string]string, i int, clientBehavior func(*stompclient.Conn) error) error {
 	var c *stompclient.Conn
 	var err error
 	if i%2 == 0 {
@@ -91,7 +91,7 @@ func connectAndDrop(addresses map[string]string, i int, scenario func(*stompclie
 	if err != nil {
 		return err
 	}
-	err = scenario(c)
+	err = clientBehavior(c)
 	if i%4 < 2 {
 		return errors.Join(err, c.Close())
 	}

@@ -26,29 +26,32 @@ var stompVersions = []string{"1.0", "1.1", "1.2"}
 // deliveryPath is one route that a message can take through NATS from a sender to a receiver.
 type deliveryPath struct {
 	name string
-	// subscribe connects a receiver with the given STOMP version.
-	subscribe func(r *headerTest, version string) *rig.Client
-	// destination returns the destination to which the test sends messages for one receiver. There is one receiver for
-	// each STOMP version. If several receivers have the same destination, each of them gets every message.
-	destination func(version string) string
-	// sendHeaders holds the extra SEND headers that make a message take this path, as alternating names and values.
-	sendHeaders []string
-	transacted  bool // If transacted is set, the test sends all messages in one transaction.
+	// connectReceiver connects a receiver with the given STOMP version.
+	connectReceiver func(r *headerTest, version string) *rig.Client
+	// destinationForVersion returns the destination to which the test sends messages for one receiver. There is one
+	// receiver for each STOMP version. If several receivers have the same destination, each of them gets every message.
+	destinationForVersion func(version string) string
+	// extraSendHeaders holds the extra SEND headers that make a message take this path, as alternating names and
+	// values.
+	extraSendHeaders []string
+	isTransacted     bool // If isTransacted is set, the test sends all messages in one transaction.
 }
 
-// sharedDest returns a function for deliveryPath.destination that gives all STOMP versions the same destination.
+// sharedDest returns a function for deliveryPath.destinationForVersion that gives all STOMP versions the same
+// destination.
 func sharedDest(destination string) func(string) string {
 	return func(string) string { return destination }
 }
 
-// perVersionDest returns a function for deliveryPath.destination that appends the STOMP version to destination.
+// perVersionDest returns a function for deliveryPath.destinationForVersion that appends the STOMP version to
+// destination.
 func perVersionDest(destination string) func(string) string {
 	return func(version string) string { return destination + "/v" + strings.ReplaceAll(version, ".", "") }
 }
 
-// subscriberFactory returns a function that connects a receiver and subscribes it to destination. headerPairs holds
+// newSubscriberFactory returns a function that connects a receiver and subscribes it to destination. headerPairs holds
 // extra SUBSCRIBE headers as alternating names and values.
-func subscriberFactory(destination func(string) string, headerPairs ...string) func(*headerTest, string) *rig.Client {
+func newSubscriberFactory(destination func(string) string, headerPairs ...string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version, "client-id", version)
 		c.SendWithReceipt("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, headerPairs...)...)
@@ -57,41 +60,41 @@ func subscriberFactory(destination func(string) string, headerPairs ...string) f
 }
 
 var deliveryPaths = []deliveryPath{
-	{name: "topic", destination: sharedDest("/topic/props/a"), subscribe: subscriberFactory(sharedDest("/topic/props/a"))},
-	{name: "wildcard", destination: sharedDest("/topic/props/b/c"), subscribe: subscriberFactory(sharedDest("/topic/props/b/*"))},
-	{name: "wide wildcard", destination: sharedDest("/topic/props/d"), subscribe: subscriberFactory(sharedDest("/topic/*/d"))},
-	{name: "group", destination: perVersionDest("/topic/props/g"), subscribe: subscriberFactory(perVersionDest("/topic/props/g"), "x-group", "g")},
-	{name: "stored topic", destination: sharedDest("/topic-store/props/a"), subscribe: subscriberFactory(sharedDest("/topic-store/props/a"))},
-	{name: "durable", destination: sharedDest("/topic-store/props/b"), subscribe: subscriberFactory(sharedDest("/topic-store/props/b"), "durable-subscription-name", "d")},
-	{name: "topic that is stored", destination: sharedDest("/topic/kept/a"), subscribe: subscriberFactory(sharedDest("/topic/kept/a"))},
-	{name: "queue", destination: perVersionDest("/queue/props/a"), subscribe: subscriberFactory(perVersionDest("/queue/props/a"))},
-	{name: "queue, delayed", destination: perVersionDest("/queue/props/b"), subscribe: subscriberFactory(perVersionDest("/queue/props/b")), sendHeaders: []string{"x-delay", "1"}},
-	{name: "queue, with an id", destination: perVersionDest("/queue/props/c"), subscribe: subscriberFactory(perVersionDest("/queue/props/c")), sendHeaders: []string{"x-dedup-id", ""}},
-	{name: "queue, expiring", destination: perVersionDest("/queue/props/d"), subscribe: subscriberFactory(perVersionDest("/queue/props/d")), sendHeaders: []string{"expiration", "600000"}},
-	{name: "queue, transaction", destination: perVersionDest("/queue/props/e"), subscribe: subscriberFactory(perVersionDest("/queue/props/e")), transacted: true},
-	{name: "stored topic, transaction", destination: sharedDest("/topic-store/props/c"), subscribe: subscriberFactory(sharedDest("/topic-store/props/c")), transacted: true},
-	{name: "topic, transaction", destination: sharedDest("/topic/props/t"), subscribe: subscriberFactory(sharedDest("/topic/props/t")), transacted: true},
+	{name: "topic", destinationForVersion: sharedDest("/topic/props/a"), connectReceiver: newSubscriberFactory(sharedDest("/topic/props/a"))},
+	{name: "wildcard", destinationForVersion: sharedDest("/topic/props/b/c"), connectReceiver: newSubscriberFactory(sharedDest("/topic/props/b/*"))},
+	{name: "wide wildcard", destinationForVersion: sharedDest("/topic/props/d"), connectReceiver: newSubscriberFactory(sharedDest("/topic/*/d"))},
+	{name: "group", destinationForVersion: perVersionDest("/topic/props/g"), connectReceiver: newSubscriberFactory(perVersionDest("/topic/props/g"), "x-group", "g")},
+	{name: "stored topic", destinationForVersion: sharedDest("/topic-store/props/a"), connectReceiver: newSubscriberFactory(sharedDest("/topic-store/props/a"))},
+	{name: "durable", destinationForVersion: sharedDest("/topic-store/props/b"), connectReceiver: newSubscriberFactory(sharedDest("/topic-store/props/b"), "durable-subscription-name", "d")},
+	{name: "topic that is stored", destinationForVersion: sharedDest("/topic/kept/a"), connectReceiver: newSubscriberFactory(sharedDest("/topic/kept/a"))},
+	{name: "queue", destinationForVersion: perVersionDest("/queue/props/a"), connectReceiver: newSubscriberFactory(perVersionDest("/queue/props/a"))},
+	{name: "queue, delayed", destinationForVersion: perVersionDest("/queue/props/b"), connectReceiver: newSubscriberFactory(perVersionDest("/queue/props/b")), extraSendHeaders: []string{"x-delay", "1"}},
+	{name: "queue, with an id", destinationForVersion: perVersionDest("/queue/props/c"), connectReceiver: newSubscriberFactory(perVersionDest("/queue/props/c")), extraSendHeaders: []string{"x-dedup-id", ""}},
+	{name: "queue, expiring", destinationForVersion: perVersionDest("/queue/props/d"), connectReceiver: newSubscriberFactory(perVersionDest("/queue/props/d")), extraSendHeaders: []string{"expiration", "600000"}},
+	{name: "queue, transaction", destinationForVersion: perVersionDest("/queue/props/e"), connectReceiver: newSubscriberFactory(perVersionDest("/queue/props/e")), isTransacted: true},
+	{name: "stored topic, transaction", destinationForVersion: sharedDest("/topic-store/props/c"), connectReceiver: newSubscriberFactory(sharedDest("/topic-store/props/c")), isTransacted: true},
+	{name: "topic, transaction", destinationForVersion: sharedDest("/topic/props/t"), connectReceiver: newSubscriberFactory(sharedDest("/topic/props/t")), isTransacted: true},
 	{
-		name: "browser", destination: perVersionDest("/queue/props/f"), sendHeaders: []string{"x-delay", "0"},
-		subscribe: func(r *headerTest, version string) *rig.Client {
+		name: "browser", destinationForVersion: perVersionDest("/queue/props/f"), extraSendHeaders: []string{"x-delay", "0"},
+		connectReceiver: func(r *headerTest, version string) *rig.Client {
 			return rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
 		},
 	},
 	{
-		name: "query", destination: perVersionDest("/query/props/a"), subscribe: subscriberFactory(perVersionDest("/query/props/a")),
-		sendHeaders: []string{"reply-to", "/reply/none"},
+		name: "query", destinationForVersion: perVersionDest("/query/props/a"), connectReceiver: newSubscriberFactory(perVersionDest("/query/props/a")),
+		extraSendHeaders: []string{"reply-to", "/reply/none"},
 	},
 	{
-		name: "command", destination: perVersionDest("/command/props/a"), subscribe: subscriberFactory(perVersionDest("/command/props/a")),
-		sendHeaders: []string{"reply-to", "/reply/none"},
+		name: "command", destinationForVersion: perVersionDest("/command/props/a"), connectReceiver: newSubscriberFactory(perVersionDest("/command/props/a")),
+		extraSendHeaders: []string{"reply-to", "/reply/none"},
 	},
-	{name: "reply to a query", destination: perVersionDest("/query/props/b"), subscribe: requesterFactory("/reply/mine", "/query/props/b")},
-	{name: "reply to a temporary queue", destination: perVersionDest("/queue/props/r"), subscribe: requesterFactory("/temp-queue/mine", "/queue/props/r")},
+	{name: "reply to a query", destinationForVersion: perVersionDest("/query/props/b"), connectReceiver: newRequesterFactory("/reply/mine", "/query/props/b")},
+	{name: "reply to a temporary queue", destinationForVersion: perVersionDest("/queue/props/r"), connectReceiver: newRequesterFactory("/temp-queue/mine", "/queue/props/r")},
 }
 
-// requesterFactory returns a function that connects a client and makes it send requests to requestDest. The test later
-// replies to these requests and checks the headers of the replies that the client receives.
-func requesterFactory(replyTo, requestDest string) func(*headerTest, string) *rig.Client {
+// newRequesterFactory returns a function that connects a client and makes it send requests to requestDest. The test
+// later replies to these requests and checks the headers of the replies that the client receives.
+func newRequesterFactory(replyTo, requestDest string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
 		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", replyTo)
@@ -139,19 +142,19 @@ func TestHeadersSurviveEveryPath(t *testing.T) {
 				t: t, srv: srv, rng: rand.New(rand.NewPCG(seed, uint64(i))), messageCount: *messagesPerPath,
 				sender: rig.Connect(t, srv.TCPAddr), replyAddresses: map[string][]string{},
 			}
-			ht.checkPath(route)
+			ht.checkDeliveryPath(route)
 		})
 	}
 }
 
-func (ht *headerTest) checkPath(route deliveryPath) {
+func (ht *headerTest) checkDeliveryPath(route deliveryPath) {
 	receivers, versionsByDestination := map[string]*rig.Client{}, map[string][]string{}
 	for _, version := range stompVersions {
-		receivers[version] = route.subscribe(ht, version)
-		destination := route.destination(version)
+		receivers[version] = route.connectReceiver(ht, version)
+		destination := route.destinationForVersion(version)
 		versionsByDestination[destination] = append(versionsByDestination[destination], version)
 	}
-	if slices.Contains(route.sendHeaders, "/reply/none") {
+	if slices.Contains(route.extraSendHeaders, "/reply/none") {
 		ht.sender.SendWithReceipt("SUBSCRIBE", "id", "none", "destination", "/reply/none")
 	}
 	sentHeaders := make([][]stompclient.Header, ht.messageCount)
@@ -163,7 +166,7 @@ func (ht *headerTest) checkPath(route deliveryPath) {
 	}
 	for version, c := range receivers {
 		if route.name == "browser" {
-			c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", route.destination(version), "browser", "true"))
+			c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", route.destinationForVersion(version), "browser", "true"))
 		}
 		receivedNumbers := map[int]bool{}
 		for range sentHeaders {
@@ -174,10 +177,10 @@ func (ht *headerTest) checkPath(route deliveryPath) {
 			}
 			receivedNumbers[n] = true
 			got, want := applicationHeaders(f), representableHeaders(version, sentHeaders[n])
-			for i := 0; i < len(route.sendHeaders); i += 2 {
-				// The test added route.sendHeaders only to choose the delivery path. The server need not forward these
-				// headers, so leave them out of the comparison.
-				delete(got, route.sendHeaders[i])
+			for i := 0; i < len(route.extraSendHeaders); i += 2 {
+				// The test added route.extraSendHeaders only to choose the delivery path. The server need not forward
+				// these headers, so leave them out of the comparison.
+				delete(got, route.extraSendHeaders[i])
 			}
 			if !maps.Equal(got, want) {
 				ht.t.Fatalf("%s, message %d: %s", version, n, describeDifference(got, want))
@@ -188,28 +191,28 @@ func (ht *headerTest) checkPath(route deliveryPath) {
 
 // send sends one message to destination for each element of headerLists.
 func (ht *headerTest) send(route deliveryPath, destination string, headerLists [][]stompclient.Header) {
-	if route.transacted {
+	if route.isTransacted {
 		ht.sender.SendWithReceipt("BEGIN", "transaction", "t")
 	}
 	for n, headers := range headerLists {
 		f := stompclient.New("SEND", "destination", destination)
 		f.Headers = append(f.Headers, headers...)
-		for i := 0; i < len(route.sendHeaders); i += 2 {
-			value := route.sendHeaders[i+1]
-			if route.sendHeaders[i] == "x-dedup-id" {
+		for i := 0; i < len(route.extraSendHeaders); i += 2 {
+			value := route.extraSendHeaders[i+1]
+			if route.extraSendHeaders[i] == "x-dedup-id" {
 				value = destination + strconv.Itoa(n)
 			}
-			f.Headers = append(f.Headers, stompclient.Header{Name: route.sendHeaders[i], Value: value})
+			f.Headers = append(f.Headers, stompclient.Header{Name: route.extraSendHeaders[i], Value: value})
 		}
 		if addresses, isReply := ht.replyAddresses[destination]; isReply {
 			f.Headers[0].Value = addresses[n]
 		}
-		if route.transacted {
+		if route.isTransacted {
 			f.Headers = append(f.Headers, stompclient.Header{Name: "transaction", Value: "t"})
 		}
 		ht.sender.SendFrame(f.WithBody([]byte(strconv.Itoa(n) + "\x00end")))
 	}
-	if route.transacted {
+	if route.isTransacted {
 		ht.sender.SendWithReceipt("COMMIT", "transaction", "t")
 	}
 	ht.sender.SendWithReceipt("SEND", "destination", "/topic/barrier")
@@ -223,7 +226,7 @@ func describeDifference(got, want map[string]string) string {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(got)) {
-		if _, sent := want[name]; !sent {
+		if _, wasSent := want[name]; !wasSent {
 			return fmt.Sprintf("header %q, which was not sent: %q", name, got[name])
 		}
 	}
@@ -321,8 +324,8 @@ func randomValue(r *rand.Rand) string {
 	case 0:
 		return ""
 	case 1: // Return a value that NATS could interpret, such as a status code or a duration.
-		natsValues := []string{"100", "204", "404", "409", "423", "503", "all", "sub", "1s", "1", "@at 2020-01-01T00:00:00Z", "0", "-1", "STORE"}
-		return natsValues[r.IntN(len(natsValues))]
+		natsControlValues := []string{"100", "204", "404", "409", "423", "503", "all", "sub", "1s", "1", "@at 2020-01-01T00:00:00Z", "0", "-1", "STORE"}
+		return natsControlValues[r.IntN(len(natsControlValues))]
 	case 2:
 		return randomText(r, 200+r.IntN(2000))
 	case 3:

@@ -20,8 +20,8 @@ import (
 // forgedValue is the value that the native publisher puts into headers that only the broker may set.
 const forgedValue = "forged"
 
-// brokerHeaders lists the headers that only the broker may set.
-var brokerHeaders = strings.Fields(`message-id subscription ack destination content-length receipt transaction redelivered session server
+// brokerSetHeaderNames lists the headers that only the broker may set.
+var brokerSetHeaderNames = strings.Fields(`message-id subscription ack destination content-length receipt transaction redelivered session server
 	heart-beat login passcode x-delivery-count x-seq x-dead-letter-reason x-dead-letter-from x-error x-error-code x-error-text x-executed x-deadline`)
 
 // affectsStorage reports whether JetStream may act on the header when it stores a message. Such a header can make
@@ -37,7 +37,7 @@ func affectsStorage(name string) bool {
 func randomNativeHeaders(r *rand.Rand) nats.Header {
 	h := nats.Header{}
 	for range r.IntN(10) {
-		name := brokerHeaders[r.IntN(len(brokerHeaders))]
+		name := brokerSetHeaderNames[r.IntN(len(brokerSetHeaderNames))]
 		value := forgedValue
 		if r.IntN(2) == 0 {
 			name, value = randomNativeHeaderName(r), randomText(r, r.IntN(40))
@@ -73,7 +73,7 @@ func randomPackedHeaders(r *rand.Rand) string {
 		name, value := randomText(r, r.IntN(6))+"\x00", randomText(r, r.IntN(20))+"\x00\n\n\x00ERROR\n"
 		switch r.IntN(4) {
 		case 0:
-			name, value = brokerHeaders[r.IntN(len(brokerHeaders))], forgedValue
+			name, value = brokerSetHeaderNames[r.IntN(len(brokerSetHeaderNames))], forgedValue
 		case 1:
 			name, value = "y"+randomText(r, 3), randomText(r, 10)
 		case 2:
@@ -85,8 +85,8 @@ func randomPackedHeaders(r *rand.Rand) string {
 	return strings.Join(encodedPairs, "&")
 }
 
-// nativePath is one route on which a message from a native client reaches a STOMP client.
-type nativePath struct {
+// nativeDeliveryPath is one route on which a message from a native client reaches a STOMP client.
+type nativeDeliveryPath struct {
 	name, destination, subject   string
 	isBrowse, isRequest, isReply bool
 }
@@ -102,7 +102,7 @@ func TestNativeHeadersAreHarmless(t *testing.T) {
 		seed = rand.Uint64()
 	}
 	t.Logf("-seed %d", seed)
-	for i, route := range []nativePath{
+	for i, route := range []nativeDeliveryPath{
 		{name: "topic", destination: "/topic/native/a", subject: "native.a"},
 		{name: "wildcard", destination: "/topic/native/b/*", subject: "native.b.c"},
 		{name: "stored topic", destination: "/topic-store/native/a", subject: "stomp.store.native.a"},
@@ -119,7 +119,7 @@ func TestNativeHeadersAreHarmless(t *testing.T) {
 	}
 }
 
-func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version string, r *rand.Rand) {
+func (p nativeDeliveryPath) checkDelivery(t *testing.T, srv *testserver.Server, version string, r *rand.Rand) {
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	versionToken := "v" + strings.ReplaceAll(version, ".", "")
 	destination, subject := p.destination, p.subject
@@ -175,7 +175,7 @@ func (p nativePath) checkDelivery(t *testing.T, srv *testserver.Server, version 
 		}
 		receivedBodies[string(f.Body)] = true
 		for _, h := range f.Headers {
-			if slices.Contains(brokerHeaders, h.Name) && h.Value == forgedValue {
+			if slices.Contains(brokerSetHeaderNames, h.Name) && h.Value == forgedValue {
 				t.Errorf("header %s has the forged value: %s", h.Name, f)
 			}
 		}
@@ -200,7 +200,7 @@ func consumeOnlyMessage(t *testing.T, c *rig.Client) {
 
 // replyWithHeaders sends one request from c for each element of headers, and replies to it from a native client with
 // those headers.
-func (p nativePath) replyWithHeaders(t *testing.T, nc *nats.Conn, c *rig.Client, subject string, headers []nats.Header) {
+func (p nativeDeliveryPath) replyWithHeaders(t *testing.T, nc *nats.Conn, c *rig.Client, subject string, headers []nats.Header) {
 	t.Helper()
 	sub, err := nc.QueueSubscribeSync(subject, t.Name())
 	if err != nil {

@@ -14,19 +14,19 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// chunk is the data of one write by a client: one write to a TCP socket, or one WebSocket message.
-type chunk struct {
-	kind string // "tcp", or the WebSocket message type "text" or "binary"
-	data []byte
+// recordedWrite is the data of one write by a client: one write to a TCP socket, or one WebSocket message.
+type recordedWrite struct {
+	transportKind string // "tcp", or the WebSocket message type "text" or "binary"
+	data          []byte
 }
 
-// recording is everything that a client wrote on one connection.
-type recording struct {
+// clientRecording is everything that a client wrote on one connection.
+type clientRecording struct {
 	name   string
-	chunks []chunk
+	chunks []recordedWrite
 }
 
-func (s *recording) allBytes() []byte {
+func (s *clientRecording) allBytes() []byte {
 	var all []byte
 	for _, c := range s.chunks {
 		all = append(all, c.data...)
@@ -37,18 +37,18 @@ func (s *recording) allBytes() []byte {
 // loadRecordings reads the recordings of real clients, which package connector/frame also uses to test its decoder. The
 // columns of the file are the capture's name, the time in seconds, the kind, the length, and the data as a Go string
 // literal. Each CONNECT or STOMP frame starts a new recording.
-func loadRecordings(t *testing.T) []*recording {
+func loadRecordings(t *testing.T) []*clientRecording {
 	t.Helper()
 	file, err := os.Open("../../connector/frame/testdata/c2s.tsv")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	var recordings []*recording
-	lines := bufio.NewScanner(file)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		fields := strings.Split(lines.Text(), "\t")
+	var recordings []*clientRecording
+	scanner := bufio.NewScanner(file)
+	scanner.Buffer(nil, 1<<20)
+	for scanner.Scan() {
+		fields := strings.Split(scanner.Text(), "\t")
 		if fields[0] == "capture" {
 			continue
 		}
@@ -58,20 +58,20 @@ func loadRecordings(t *testing.T) []*recording {
 		}
 		startsConnection := strings.HasPrefix(writtenData, "CONNECT\n") || strings.HasPrefix(writtenData, "STOMP\n")
 		if lastIndex := len(recordings) - 1; lastIndex < 0 || recordings[lastIndex].name != fields[0] || startsConnection {
-			recordings = append(recordings, &recording{name: fields[0]})
+			recordings = append(recordings, &clientRecording{name: fields[0]})
 		}
 		s := recordings[len(recordings)-1]
-		s.chunks = append(s.chunks, chunk{fields[2], []byte(writtenData)})
+		s.chunks = append(s.chunks, recordedWrite{fields[2], []byte(writtenData)})
 	}
-	if err := lines.Err(); err != nil {
+	if err := scanner.Err(); err != nil {
 		t.Fatal(err)
 	}
 	return recordings
 }
 
-// responseSummary describes a server frame other than MESSAGE. The detail is the version of a CONNECTED, the id of a
-// RECEIPT, or the text of an ERROR.
-type responseSummary struct{ command, detail string }
+// responseSummary describes a server frame other than MESSAGE. versionOrIDOrError is the version of a CONNECTED, the id
+// of a RECEIPT, or the text of an ERROR.
+type responseSummary struct{ command, versionOrIDOrError string }
 
 // expectedOutcome describes how the server must react to a recording.
 type expectedOutcome struct {
@@ -137,25 +137,25 @@ func deriveExpectation(t *testing.T, data []byte) expectedOutcome {
 // ackFramePattern matches an ACK or NACK frame.
 var ackFramePattern = regexp.MustCompile(`(?:^|\x00\n*)(N?ACK\n[^\x00]*\x00)`)
 
-// recordedIDPattern matches a header that holds m-1 or a-1. These are the message id and the ack id that the server
+// recordedAckIDPattern matches a header that holds m-1 or a-1. These are the message id and the ack id that the server
 // gave to the clients when their traffic was recorded.
-var recordedIDPattern = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
+var recordedAckIDPattern = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
 
-// segment is a part of a client's recorded traffic. Every segment except the first starts with an ACK or NACK frame.
-// Before the test can send such a segment, it must receive the message to be acked or nacked.
-type segment struct {
-	messageNumber int // 1-based number of the message that the segment acks or nacks; 0 for the first segment
-	chunks        []chunk
+// recordingSegment is a part of a client's recorded traffic. Every segment except the first starts with an ACK or NACK
+// frame. Before the test can send such a segment, it must receive the message to be acked or nacked.
+type recordingSegment struct {
+	ackedMessageNumber int // 1-based number of the message that the segment acks or nacks; 0 for the first segment
+	chunks             []recordedWrite
 }
 
 // splitAtAcks splits the recording before each ACK and NACK frame.
-func (s *recording) splitAtAcks() []segment {
+func (s *clientRecording) splitAtAcks() []recordingSegment {
 	data := s.allBytes()
 	splitOffsets := []int{0}
 	for _, m := range ackFramePattern.FindAllSubmatchIndex(data, -1) {
 		splitOffsets = append(splitOffsets, m[2])
 	}
-	segments := make([]segment, len(splitOffsets))
+	segments := make([]recordingSegment, len(splitOffsets))
 	offset := 0
 	for _, c := range s.chunks {
 		for len(c.data) > 0 {
@@ -167,8 +167,8 @@ func (s *recording) splitAtAcks() []segment {
 			if n+1 < len(splitOffsets) {
 				size = min(size, splitOffsets[n+1]-offset)
 			}
-			segments[n].messageNumber = n
-			segments[n].chunks = append(segments[n].chunks, chunk{c.kind, c.data[:size]})
+			segments[n].ackedMessageNumber = n
+			segments[n].chunks = append(segments[n].chunks, recordedWrite{c.transportKind, c.data[:size]})
 			c.data = c.data[size:]
 			offset += size
 		}
@@ -178,8 +178,8 @@ func (s *recording) splitAtAcks() []segment {
 
 // withMessageID returns a copy of the segment in which the leading ACK or NACK frame refers to id instead of the
 // recorded message id.
-func (s segment) withMessageID(id string) segment {
-	if s.messageNumber == 0 {
+func (s recordingSegment) withMessageID(id string) recordingSegment {
+	if s.ackedMessageNumber == 0 {
 		return s
 	}
 	// The ACK or NACK frame may span several chunks, so join the chunks before replacing the message id.
@@ -188,44 +188,44 @@ func (s segment) withMessageID(id string) segment {
 		all = append(all, c.data...)
 	}
 	end := bytes.IndexByte(all, 0) + 1
-	ackFrame := recordedIDPattern.ReplaceAll(all[:end], []byte("${1}"+id))
-	out := segment{messageNumber: s.messageNumber, chunks: []chunk{{s.chunks[0].kind, ackFrame}}}
+	ackFrame := recordedAckIDPattern.ReplaceAll(all[:end], []byte("${1}"+id))
+	out := recordingSegment{ackedMessageNumber: s.ackedMessageNumber, chunks: []recordedWrite{{s.chunks[0].transportKind, ackFrame}}}
 	for _, c := range s.chunks {
 		skipBytes := min(end, len(c.data))
 		end -= skipBytes
 		if dataAfterFrame := c.data[skipBytes:]; len(dataAfterFrame) > 0 {
-			out.chunks = append(out.chunks, chunk{c.kind, dataAfterFrame})
+			out.chunks = append(out.chunks, recordedWrite{c.transportKind, dataAfterFrame})
 		}
 	}
 	return out
 }
 
 // mergeChunks joins consecutive chunks of the same kind.
-func mergeChunks(chunks []chunk) []chunk {
-	var out []chunk
+func mergeChunks(chunks []recordedWrite) []recordedWrite {
+	var out []recordedWrite
 	for _, c := range chunks {
-		if lastIndex := len(out) - 1; lastIndex >= 0 && out[lastIndex].kind == c.kind {
+		if lastIndex := len(out) - 1; lastIndex >= 0 && out[lastIndex].transportKind == c.transportKind {
 			out[lastIndex].data = append(out[lastIndex].data, c.data...)
 		} else {
-			out = append(out, chunk{c.kind, bytes.Clone(c.data)})
+			out = append(out, recordedWrite{c.transportKind, bytes.Clone(c.data)})
 		}
 	}
 	return out
 }
 
 // splitIntoBytes returns one chunk for each byte.
-func splitIntoBytes(chunks []chunk) []chunk {
-	var out []chunk
+func splitIntoBytes(chunks []recordedWrite) []recordedWrite {
+	var out []recordedWrite
 	for _, c := range chunks {
 		for _, b := range c.data {
-			kind := c.kind
+			kind := c.transportKind
 			if kind == "text" && b >= 0x80 {
 				kind = "binary" // A single non-ASCII byte is not valid UTF-8, which WebSocket text messages require.
 			}
-			out = append(out, chunk{kind, []byte{b}})
+			out = append(out, recordedWrite{kind, []byte{b}})
 		}
 	}
 	return out
 }
 
-func unchangedChunks(chunks []chunk) []chunk { return chunks }
+func unchangedChunks(chunks []recordedWrite) []recordedWrite { return chunks }

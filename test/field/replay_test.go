@@ -44,7 +44,7 @@ func TestReplayAgainstTheServer(t *testing.T) {
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendWithReceipt("SEND", "destination", "/queue/"+replayedQueue) // The first SEND to a queue creates the queue.
-	queue := findStream(t, js, replayedStreamPrefix)
+	queueStream := findStream(t, js, replayedStreamPrefix)
 	recordings := loadRecordings(t)
 	if got, want := len(recordings), 69; got != want {
 		t.Errorf("got %d connections in the recordings, want %d", got, want)
@@ -57,10 +57,10 @@ func TestReplayAgainstTheServer(t *testing.T) {
 				rejectedCount++
 			}
 			for _, chunking := range []struct {
-				name    string
-				rechunk func([]chunk) []chunk
+				name          string
+				regroupChunks func([]recordedWrite) []recordedWrite
 			}{{"as recorded", unchangedChunks}, {"whole", mergeChunks}, {"byte by byte", splitIntoBytes}} {
-				if err := queue.Purge(t.Context()); err != nil {
+				if err := queueStream.Purge(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				for _, body := range initialMessages {
@@ -68,9 +68,9 @@ func TestReplayAgainstTheServer(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				r := &replay{t: t, srv: srv, nc: nc, want: want}
-				r.run(rec, chunking.rechunk)
-				r.checkOutcome(chunking.name, queue)
+				r := &recordingPlayer{t: t, srv: srv, nc: nc, want: want}
+				r.run(rec, chunking.regroupChunks)
+				r.checkOutcome(chunking.name, queueStream)
 			}
 		})
 	}
@@ -96,8 +96,8 @@ func findStream(t *testing.T, js jetstream.JetStream, prefix string) jetstream.S
 	return s
 }
 
-// replay sends one recording over one connection and collects the server's frames.
-type replay struct {
+// recordingPlayer sends one recording over one connection and collects the server's frames.
+type recordingPlayer struct {
 	t    *testing.T
 	srv  *testserver.Server
 	nc   *nats.Conn
@@ -109,9 +109,9 @@ type replay struct {
 	readErr   error // the error that stopped the read loop
 }
 
-// run sends the recording, split into writes by rechunk, and reads until the server closes the connection.
-func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
-	conn := r.dial(rec.chunks[0].kind)
+// run sends the recording, split into writes by regroupChunks, and reads until the server closes the connection.
+func (r *recordingPlayer) run(rec *clientRecording, regroupChunks func([]recordedWrite) []recordedWrite) {
+	conn := r.dial(rec.chunks[0].transportKind)
 	defer conn.Close()
 	readerDone := make(chan struct{})
 	go func() {
@@ -120,15 +120,15 @@ func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
 	}()
 	usesTopic := strings.Contains(string(rec.allBytes()), "\ndestination:/topic/"+replayedTopic+"\n")
 	for _, part := range rec.splitAtAcks() {
-		if part.messageNumber > 0 {
-			id, ok := r.waitForMessage(part.messageNumber, usesTopic)
+		if part.ackedMessageNumber > 0 {
+			id, ok := r.waitForMessage(part.ackedMessageNumber, usesTopic)
 			if !ok {
 				break // The server closed the connection. checkOutcome decides later whether that was expected.
 			}
 			part = part.withMessageID(id)
 		}
-		for _, c := range rechunk(part.chunks) {
-			if err := conn.WriteWebSocketMessage(c.kind == "binary", c.data); err != nil {
+		for _, c := range regroupChunks(part.chunks) {
+			if err := conn.WriteWebSocketMessage(c.transportKind == "binary", c.data); err != nil {
 				break // The server closed the connection. checkOutcome decides later whether that was expected.
 			}
 		}
@@ -149,10 +149,10 @@ func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
 	}
 }
 
-func (r *replay) dial(kind string) *stompclient.Conn {
+func (r *recordingPlayer) dial(transportKind string) *stompclient.Conn {
 	r.t.Helper()
 	conn, err := stompclient.Dial(r.srv.TCPAddr)
-	if kind != "tcp" {
+	if transportKind != "tcp" {
 		conn, err = stompclient.DialWebSocket(r.srv.WebSocketURL)
 	}
 	if err != nil {
@@ -161,7 +161,7 @@ func (r *replay) dial(kind string) *stompclient.Conn {
 	return conn
 }
 
-func (r *replay) readLoop(conn *stompclient.Conn) {
+func (r *recordingPlayer) readLoop(conn *stompclient.Conn) {
 	for {
 		f, err := conn.Read(poll.Timeout)
 		r.mu.Lock()
@@ -186,7 +186,7 @@ func (r *replay) readLoop(conn *stompclient.Conn) {
 
 // waitForMessage waits for the nth message and returns its id. It returns false if the connection closes first. If
 // usesTopic is set, waitForMessage publishes to the topic until the message arrives.
-func (r *replay) waitForMessage(n int, usesTopic bool) (id string, ok bool) {
+func (r *recordingPlayer) waitForMessage(n int, usesTopic bool) (id string, ok bool) {
 	r.t.Helper()
 	poll.Until(r.t, func() error {
 		r.mu.Lock()
@@ -208,7 +208,7 @@ func (r *replay) waitForMessage(n int, usesTopic bool) (id string, ok bool) {
 }
 
 // checkOutcome compares the received frames and the contents of the queue with the expectation.
-func (r *replay) checkOutcome(chunkingName string, queue jetstream.Stream) {
+func (r *recordingPlayer) checkOutcome(chunkingName string, queueStream jetstream.Stream) {
 	r.t.Helper()
 	if !errors.Is(r.readErr, io.EOF) {
 		r.t.Errorf("%s: reading ended with %v, want the end of the connection", chunkingName, r.readErr)
@@ -223,13 +223,13 @@ func (r *replay) checkOutcome(chunkingName string, queue jetstream.Stream) {
 			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", chunkingName, i, f, sentBodies)
 		}
 	}
-	receivedFromQueue := len(r.messages) > 0 && r.messages[0].Get("destination") == "/queue/"+replayedQueue
-	if !r.want.usesClientAcks || !receivedFromQueue {
+	hasQueueMessages := len(r.messages) > 0 && r.messages[0].Get("destination") == "/queue/"+replayedQueue
+	if !r.want.usesClientAcks || !hasQueueMessages {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.t.Context(), poll.Timeout)
 	defer cancel()
-	info, err := queue.Info(ctx)
+	info, err := queueStream.Info(ctx)
 	if err != nil {
 		r.t.Fatal(err)
 	}

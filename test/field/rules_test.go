@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// rule is one rule of natstomp's behavior, with the tests that check it.
-type rule struct {
+// behaviorRule is one rule of natstomp's behavior, with the tests that check it.
+type behaviorRule struct {
 	text string
-	// tests is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName"). Go
+	// testNames is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName"). Go
 	// tests cover the rules that a script cannot express, such as those about concurrency, several nodes or memory.
-	tests string
+	testNames string
 }
 
-var rulesByTopic = map[string][]rule{
+var rulesByTopic = map[string][]behaviorRule{
 	"destination syntax": {
 		{"A destination has at most 512 bytes.", "destination/length"},
 		{"A destination must be valid UTF-8.", "destination/invalid-utf8"},
@@ -281,10 +281,10 @@ func TestEveryRuleHasTests(t *testing.T) {
 	t.Parallel()
 	for topic, rules := range rulesByTopic {
 		for _, r := range rules {
-			if len(strings.Fields(r.tests)) == 0 {
+			if len(strings.Fields(r.testNames)) == 0 {
 				t.Errorf("%s: the rule %q has no test", topic, r.text)
 			}
-			for _, test := range strings.Fields(r.tests) {
+			for _, test := range strings.Fields(r.testNames) {
 				if _, err := readTestComment(test); err != nil {
 					t.Errorf("%s, %q: %v", topic, r.text, err)
 				}
@@ -296,12 +296,12 @@ func TestEveryRuleHasTests(t *testing.T) {
 // TestScriptsRunOverBothTransports checks that nearly all conformance scripts can run over WebSocket as well as TCP.
 func TestScriptsRunOverBothTransports(t *testing.T) {
 	t.Parallel()
-	total, tcpOnly := 0, 0
-	groups, err := os.ReadDir("../conformance/testdata")
+	scriptCount, tcpOnlyCount := 0, 0
+	scriptDirs, err := os.ReadDir("../conformance/testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, g := range groups {
+	for _, g := range scriptDirs {
 		scripts, err := os.ReadDir(path.Join("../conformance/testdata", g.Name()))
 		if err != nil {
 			t.Fatal(err)
@@ -311,13 +311,13 @@ func TestScriptsRunOverBothTransports(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			total++
+			scriptCount++
 			if strings.Contains(string(text), "\ntcp only\n") {
-				tcpOnly++
+				tcpOnlyCount++
 			}
 		}
 	}
-	if total-tcpOnly < 600 || tcpOnly > 10 {
-		t.Errorf("got %d scripts, %d of them for TCP only, want at least 600 for both and at most 10", total, tcpOnly)
+	if scriptCount-tcpOnlyCount < 600 || tcpOnlyCount > 10 {
+		t.Errorf("got %d scripts, %d of them for TCP only, want at least 600 for both and at most 10", scriptCount, tcpOnlyCount)
 	}
 }

@@ -52,7 +52,7 @@ func TestReportSlowSubscriber(t *testing.T) {
 		t.Fatalf("%d messages were dropped, %v: the test proves nothing", droppedCount, err)
 	}
 	for name, want := range map[string]int{"slow": droppedCount, "quick": 0} {
-		if got := listSessions(t, srv)[name].Subscriptions[0].Dropped; got != want {
+		if got := listSessions(t, srv)[name].Subscriptions[0].DroppedCount; got != want {
 			t.Errorf("the admin API reports %d dropped messages for the %s subscriber, want %d", got, name, want)
 		}
 	}
@@ -115,9 +115,9 @@ type sessionInfo struct {
 	Login         string `json:"username"`
 	PendingBytes  int    `json:"pending_bytes"`
 	Subscriptions []struct {
-		ID      string `json:"id"`
-		Unacked int    `json:"unacked"`
-		Dropped int    `json:"dropped"`
+		ID           string `json:"id"`
+		UnackedCount int    `json:"unacked"`
+		DroppedCount int    `json:"dropped"`
 	} `json:"subscriptions"`
 }
 

@@ -83,7 +83,7 @@ func TestReportSubprotocols(t *testing.T) {
 		{"FR-129", []string{"wss, ws, https, http"}, nil},
 		{"Q8", nil, nil},
 	} {
-		conn, resp := handshake(t, srv, tt.offeredProtocols)
+		conn, resp := doWebSocketHandshake(t, srv, tt.offeredProtocols)
 		if got := resp.Header.Values("Sec-WebSocket-Protocol"); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: offered %q: got %q, want %q", tt.reportID, tt.offeredProtocols, got, tt.want)
 		}
@@ -103,8 +103,9 @@ func TestReportSubprotocols(t *testing.T) {
 	}
 }
 
-// handshake performs a WebSocket handshake with one Sec-WebSocket-Protocol line for each element of offeredProtocols.
-func handshake(t *testing.T, srv *testserver.Server, offeredProtocols []string) (net.Conn, *http.Response) {
+// doWebSocketHandshake performs a WebSocket handshake with one Sec-WebSocket-Protocol line for each element of
+// offeredProtocols.
+func doWebSocketHandshake(t *testing.T, srv *testserver.Server, offeredProtocols []string) (net.Conn, *http.Response) {
 	t.Helper()
 	endpoint, err := url.Parse(srv.WebSocketURL)
 	if err != nil {

@@ -17,7 +17,7 @@ func TestAdminRejectsBrowserAttacks(t *testing.T) {
 	c := srv.login("passcode", newToken(t, nil))
 	id := srv.Connections()[0].ID
 	address := srv.ListenerAddr("admin")
-	request := func(method, path, host string, headers ...string) (int, string) {
+	sendRequest := func(method, path, host string, headers ...string) (int, string) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, nil)
 		if err != nil {
@@ -30,26 +30,26 @@ func TestAdminRejectsBrowserAttacks(t *testing.T) {
 		return doRequest(t, r)
 	}
 	_, port, _ := strings.Cut(address, ":")
-	kickPath := "/api/v1/connections/" + id
+	disconnectPath := "/api/v1/connections/" + id
 	for _, tt := range []struct {
 		name, method, path, host string
 		headers                  []string
 	}{
 		{"rebinding reads", http.MethodGet, "/api/stomp/connections", "evil.example:" + port, nil},
 		{"rebinding reads metrics", http.MethodGet, "/metrics", "evil.example:" + port, nil},
-		{"rebinding kicks", http.MethodDelete, kickPath, "evil.example:" + port, []string{"Origin", "http://evil.example:" + port}},
-		{"another site kicks", http.MethodDelete, kickPath, address, []string{"Origin", "https://evil.example", "Sec-Fetch-Site", "cross-site"}},
-		{"a sandboxed page kicks", http.MethodDelete, kickPath, address, []string{"Origin", "null"}},
+		{"rebinding kicks", http.MethodDelete, disconnectPath, "evil.example:" + port, []string{"Origin", "http://evil.example:" + port}},
+		{"another site kicks", http.MethodDelete, disconnectPath, address, []string{"Origin", "https://evil.example", "Sec-Fetch-Site", "cross-site"}},
+		{"a sandboxed page kicks", http.MethodDelete, disconnectPath, address, []string{"Origin", "null"}},
 	} {
-		if status, text := request(tt.method, tt.path, tt.host, tt.headers...); status != http.StatusForbidden {
+		if status, text := sendRequest(tt.method, tt.path, tt.host, tt.headers...); status != http.StatusForbidden {
 			t.Errorf("%s: got %d %s", tt.name, status, text)
 		}
 	}
 	c.ExpectIdle()
-	if status, text := request(http.MethodGet, "/readyz", "node.example"); status != http.StatusOK {
+	if status, text := sendRequest(http.MethodGet, "/readyz", "node.example"); status != http.StatusOK {
 		t.Errorf("a probe: got %d %s", status, text)
 	}
-	if status, text := request(http.MethodDelete, kickPath, address); status != http.StatusOK {
+	if status, text := sendRequest(http.MethodDelete, disconnectPath, address); status != http.StatusOK {
 		t.Errorf("an operator: got %d %s", status, text)
 	}
 	c.ExpectError("disconnected by an operator")

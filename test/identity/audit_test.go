@@ -20,10 +20,10 @@ import (
 // address.
 func TestAuditLog(t *testing.T) {
 	t.Parallel()
-	policy := rig.WriteFile(t, "policy.csv", "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\n")
+	policyFile := rig.WriteFile(t, "policy.csv", "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\n")
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWTWithoutLeeway(t, c)
-		c.Authz.Policy = policy
+		c.Authz.Policy = policyFile
 		c.Limits.Body, c.Limits.PendingBytes, c.Limits.Heartbeat = 256<<10, 256<<10, 200*time.Millisecond
 	})
 	loginAs := func(sub string, headerPairs ...string) *rig.Client {
@@ -32,7 +32,7 @@ func TestAuditLog(t *testing.T) {
 		return c
 	}
 	clientByLogMessage := map[string]*rig.Client{} // the client that caused each audit message
-	initialReloadCount := len(srv.auditRecords("policy.reloaded"))
+	initialPolicyReloadCount := len(srv.auditRecords("policy.reloaded"))
 
 	rejectedClient := srv.dial(rig.DialOptions{})
 	rejectedClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
@@ -53,7 +53,7 @@ func TestAuditLog(t *testing.T) {
 
 	kickedClient := loginAs("kicked")
 	for _, c := range srv.Connections() {
-		if c.Session == "kicked" && !kick(t, srv, c.ID) {
+		if c.Session == "kicked" && !disconnectAsOperator(t, srv, c.ID) {
 			t.Error("the session to disconnect was not found")
 		}
 	}
@@ -70,14 +70,14 @@ func TestAuditLog(t *testing.T) {
 	poll.True(t, "slow", func() bool { return len(srv.auditRecords("client.slow")) > 0 })
 	clientByLogMessage["client.slow"] = slowClient
 
-	rig.ReplaceFile(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
+	rig.ReplaceFile(t, policyFile, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
 	// Wait for the server's file watcher to reload the policy. The test does not call Reload, because the policy might
 	// then be reloaded and logged twice.
-	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialReloadCount })
-	if got := srv.auditRecords("policy.reloaded"); len(got) != initialReloadCount+1 || got[initialReloadCount]["rules"] != 3.0 {
+	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialPolicyReloadCount })
+	if got := srv.auditRecords("policy.reloaded"); len(got) != initialPolicyReloadCount+1 || got[initialPolicyReloadCount]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
 	}
-	rig.ReplaceFile(t, policy, "p, broken\n")
+	rig.ReplaceFile(t, policyFile, "p, broken\n")
 	poll.True(t, "refused", func() bool { return len(srv.auditRecords("policy.refused")) > 0 })
 	if got := srv.auditRecords("policy.refused"); len(got) != 1 {
 		t.Errorf("got the lines %v", got)
@@ -96,15 +96,15 @@ func TestAuditLog(t *testing.T) {
 			t.Errorf("%s: got %d lines: %v", message, len(records), records)
 			continue
 		}
-		if got, remote := records[0]["remote"], c.NetConn().LocalAddr().String(); got != remote {
-			t.Errorf("%s: got the remote %v, want %s", message, got, remote)
+		if got, remoteAddr := records[0]["remote"], c.NetConn().LocalAddr().String(); got != remoteAddr {
+			t.Errorf("%s: got the remote %v, want %s", message, got, remoteAddr)
 		}
 		if got, _ := records[0]["session"].(string); got != sessionByLogMessage[message] {
 			t.Errorf("%s: got the session %q, want %q", message, got, sessionByLogMessage[message])
 		}
 	}
 	for _, c := range []*rig.Client{deniedClient, silentClient, expiredClient, kickedClient, slowClient, publisher} {
-		records := filterByRemote(srv.auditRecords("client.connected"), c.NetConn().LocalAddr().String())
+		records := filterByRemoteAddr(srv.auditRecords("client.connected"), c.NetConn().LocalAddr().String())
 		if len(records) != 1 || records[0]["identity"] == "" || records[0]["transport"] != "tcp" {
 			t.Errorf("got the lines %v of one login", records)
 		}
@@ -203,8 +203,8 @@ func stripControlChars(text string) string {
 	}, text)
 }
 
-// collectOutputs returns the log and the responses of the admin listener's endpoints, by source.
-func (srv *server) collectOutputs() map[string]string {
+// collectServerOutputs returns the log and the responses of the admin listener's endpoints, by source.
+func (srv *server) collectServerOutputs() map[string]string {
 	srv.t.Helper()
 	outputs := map[string]string{"log": srv.Log.String()}
 	for _, path := range []string{"/metrics", "/livez", "/readyz", "/startupz", "/api/stomp/connections", "/api/v1/connections", "/api/v1/refusals", "/stomp", "/", "/debug/vars"} {

@@ -21,7 +21,7 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	srv := startServer(t, func(c *connector.Config) {
 		c.Limits.Heartbeat, c.Limits.WriteStall = 100*time.Millisecond, 200*time.Millisecond
 	})
-	disconnectByReason := map[string]func(c *rig.Client, login string){
+	disconnectFuncByReason := map[string]func(c *rig.Client, login string){
 		"disconnect": func(c *rig.Client, _ string) { c.SendWithReceipt("DISCONNECT") },
 		"closed":     func(c *rig.Client, _ string) { _ = c.Close() },
 		"request":    func(c *rig.Client, _ string) { c.SendCommand("SEND"); c.ExpectFrame("ERROR") },
@@ -31,18 +31,18 @@ func TestDisconnectsAreAudited(t *testing.T) {
 		"kicked": func(c *rig.Client, login string) {
 			for _, s := range srv.Connections() {
 				if s.Login == login {
-					kick(t, srv, s.ID)
+					disconnectAsOperator(t, srv, s.ID)
 				}
 			}
 			c.ExpectFrame("ERROR")
 		},
 		"stopping": func(*rig.Client, string) {},
 	}
-	want := map[string]string{} // the expected reason, by login
+	wantReasonBySession := map[string]string{} // the expected reason, by login
 	for _, transport := range []string{"tcp", "ws"} {
-		for reason, disconnect := range disconnectByReason {
+		for reason, disconnect := range disconnectFuncByReason {
 			login := transport + "-" + reason
-			want[login] = reason
+			wantReasonBySession[login] = reason
 			c := srv.dial(rig.DialOptions{Listener: transport})
 			heartbeat := "0,0"
 			if reason == "silent" {
@@ -52,9 +52,9 @@ func TestDisconnectsAreAudited(t *testing.T) {
 			disconnect(c, login)
 		}
 	}
-	want["tcp-cut"] = "cut"
+	wantReasonBySession["tcp-cut"] = "cut"
 	stalledClient, publisher := srv.dial(rig.DialOptions{}), srv.login("login", "tcp-stopping-publisher")
-	want["tcp-stopping-publisher"] = "stopping"
+	wantReasonBySession["tcp-stopping-publisher"] = "stopping"
 	if err := stalledClient.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	for range 12 {
 		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 	}
-	want["ws-1009"], want["ws-1009-midway"] = "closed", "closed"
+	wantReasonBySession["ws-1009"], wantReasonBySession["ws-1009-midway"] = "closed", "closed"
 	closeWithMessageTooBig(t, srv, "ws-1009", "")
 	closeWithMessageTooBig(t, srv, "ws-1009-midway", "SEND\ndestination:/topic/a\n\nhalf of what it was se")
 
@@ -74,27 +74,27 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	rejectedClient.SendCommand("SEND", "destination", "/topic/a")
 	rejectedClient.ExpectFrame("ERROR")
 
-	poll.True(t, "the disconnects before the shutdown", func() bool { return len(srv.auditRecords("client.disconnected")) == len(want)-3 })
+	poll.True(t, "the disconnects before the shutdown", func() bool { return len(srv.auditRecords("client.disconnected")) == len(wantReasonBySession)-3 })
 	srv.Stop()
-	if got := len(srv.auditRecords("client.connected")); got != len(want) {
-		t.Errorf("got %d logins, want %d", got, len(want))
+	if got := len(srv.auditRecords("client.connected")); got != len(wantReasonBySession) {
+		t.Errorf("got %d logins, want %d", got, len(wantReasonBySession))
 	}
 	for _, line := range srv.auditRecords("client.disconnected") {
-		session, _ := line["session"].(string)
-		if line["reason"] != want[session] || line["duration"] == "" || line["remote"] == "" || line["frames_in"] == 0.0 {
-			t.Errorf("got %v, want the reason %q", line, want[session])
+		sessionID, _ := line["session"].(string)
+		if line["reason"] != wantReasonBySession[sessionID] || line["duration"] == "" || line["remote"] == "" || line["frames_in"] == 0.0 {
+			t.Errorf("got %v, want the reason %q", line, wantReasonBySession[sessionID])
 		}
-		wantCloseTooBig := strings.HasPrefix(session, "ws-1009")
-		if code := line["close_code"]; wantCloseTooBig != (code == 1009.0) {
+		wantTooBigCloseCode := strings.HasPrefix(sessionID, "ws-1009")
+		if code := line["close_code"]; wantTooBigCloseCode != (code == 1009.0) {
 			t.Errorf("got the code %v: %v", code, line)
 		}
-		if wantCloseTooBig && line["close_text"] != "Max frame length of 65536 has been exceeded." {
+		if wantTooBigCloseCode && line["close_text"] != "Max frame length of 65536 has been exceeded." {
 			t.Errorf("got %v", line)
 		}
-		delete(want, session)
+		delete(wantReasonBySession, sessionID)
 	}
-	if len(want) > 0 {
-		t.Errorf("no client.disconnected record for %v", want)
+	if len(wantReasonBySession) > 0 {
+		t.Errorf("no client.disconnected record for %v", wantReasonBySession)
 	}
 }
 

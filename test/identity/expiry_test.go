@@ -38,7 +38,7 @@ func (srv *server) setUpExpiringSession(setup func(expiry time.Time, dial dialFu
 		}
 		srv.t.Logf("the credentials expired during the setup: %v", err)
 		srv.mu.Lock()
-		srv.abandonedAddrs = append(srv.abandonedAddrs, c.NetConn().LocalAddr().String())
+		srv.abandonedClientAddrs = append(srv.abandonedClientAddrs, c.NetConn().LocalAddr().String())
 		srv.mu.Unlock()
 		_ = c.Close()
 	}
@@ -95,12 +95,12 @@ func TestExpiry(t *testing.T) {
 		enableJWTWithoutLeeway(t, c)
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	})
-	sessions, expiries := map[string]*rig.Client{}, map[string]time.Time{}
+	clientsByName, expiryByName := map[string]*rig.Client{}, map[string]time.Time{}
 	for _, transport := range []string{"tcp", "ws", "wss"} {
 		name := "idle over " + transport
-		sessions[name], expiries[name] = srv.loginWithExpiringToken(transport, "alice")
+		clientsByName[name], expiryByName[name] = srv.loginWithExpiringToken(transport, "alice")
 	}
-	sessions["certificate"], expiries["certificate"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
+	clientsByName["certificate"], expiryByName["certificate"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		tlsConfig := rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", expiry))
 		// In TLS 1.3 the client finishes its handshake before the server checks the certificate. If the certificate has
 		// already expired, dial therefore succeeds and Connect returns the error.
@@ -109,7 +109,7 @@ func TestExpiry(t *testing.T) {
 	})
 	longLivedClient := srv.login("passcode", newToken(t, nil))
 	longLivedClient.SendFrameWithReceipt(rig.Send("/queue/held", "1"))
-	sessions["consumer"], expiries["consumer"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
+	clientsByName["consumer"], expiryByName["consumer"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
 		if err := connectWithToken(t, c, "alice", expiry); err != nil {
 			return err
@@ -122,9 +122,9 @@ func TestExpiry(t *testing.T) {
 	})
 	longLivedClient.Subscribe("1", "/queue/held", "ack", "client")
 
-	sessions["publisher"], expiries["publisher"] = srv.loginWithExpiringToken("tcp", "alice")
-	sessions["heart-beats"], expiries["heart-beats"] = srv.loginWithExpiringToken("tcp", "alice", "heart-beat", "100,0")
-	publisher, heartbeatClient := sessions["publisher"], sessions["heart-beats"]
+	clientsByName["publisher"], expiryByName["publisher"] = srv.loginWithExpiringToken("tcp", "alice")
+	clientsByName["heart-beats"], expiryByName["heart-beats"] = srv.loginWithExpiringToken("tcp", "alice", "heart-beat", "100,0")
+	publisher, heartbeatClient := clientsByName["publisher"], clientsByName["heart-beats"]
 	var busyWriters sync.WaitGroup
 	busyWriters.Go(func() { // Publish continuously, to check that a busy session expires too.
 		frame := stompclient.New("SEND", "destination", "/topic/busy").WithBody(make([]byte, 512)).Encode("1.2")
@@ -136,12 +136,12 @@ func TestExpiry(t *testing.T) {
 			<-time.After(50 * time.Millisecond)
 		}
 	})
-	for name, c := range sessions {
+	for name, c := range clientsByName {
 		want := "token expired"
 		if name == "certificate" {
 			want = "client certificate expired"
 		}
-		expectExpiry(t, c, expiries[name], want)
+		expectExpiry(t, c, expiryByName[name], want)
 		_ = c.Close()
 	}
 	busyWriters.Wait()
@@ -150,8 +150,8 @@ func TestExpiry(t *testing.T) {
 	if got := longLivedClient.ExpectFrame("MESSAGE"); string(got.Body) != "1" {
 		t.Errorf("got %s", got)
 	}
-	if got := srv.auditRecords("session.expired"); len(got) != len(sessions) {
-		t.Errorf("got %d audit lines for %d sessions: %v", len(got), len(sessions), got)
+	if got := srv.auditRecords("session.expired"); len(got) != len(clientsByName) {
+		t.Errorf("got %d audit lines for %d sessions: %v", len(got), len(clientsByName), got)
 	}
 }
 
@@ -189,20 +189,20 @@ func TestRefresh(t *testing.T) {
 		c.Destinations.DefaultPattern = "none"
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, events, a, read, allow\np, role:writer, events, a, write, allow\n")
 	})
-	tokenFor := func(expiry time.Time, sub string, roles ...string) string {
+	newTokenFor := func(expiry time.Time, sub string, roles ...string) string {
 		return newToken(t, tokens.Values{"sub": sub, "exp": expiry.Unix(), "roles": roles})
 	}
 	const refreshDest = "/$auth/refresh"
 	const lifetimeExtension = 2 * time.Second
 	c, firstExpiry := srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
-		if _, err := c.Connect("1.2", "passcode", tokenFor(expiry, "alice", "reader")); err != nil {
+		if _, err := c.Connect("1.2", "passcode", newTokenFor(expiry, "alice", "reader")); err != nil {
 			return err
 		}
 		if err := c.Confirm(rig.Subscribe("1", "/topic/a"), poll.Timeout); err != nil {
 			return err
 		}
-		renewedToken := tokenFor(expiry.Add(lifetimeExtension), "alice", "reader", "writer")
+		renewedToken := newTokenFor(expiry.Add(lifetimeExtension), "alice", "reader", "writer")
 		if err := c.Confirm(rig.Send(refreshDest, renewedToken, "content-type", "application/jwt"), poll.Timeout); err != nil {
 			return err
 		}
@@ -220,30 +220,30 @@ func TestRefresh(t *testing.T) {
 	expectExpiry(t, c, firstExpiry.Add(lifetimeExtension), "token expired")
 
 	distantExpiry := time.Now().Add(time.Hour)
-	demotedClient := srv.login("passcode", tokenFor(distantExpiry, "alice", "reader"))
+	demotedClient := srv.login("passcode", newTokenFor(distantExpiry, "alice", "reader"))
 	demotedClient.Subscribe("1", "/topic/a")
-	demotedClient.Publish(refreshDest, tokenFor(distantExpiry, "alice", "writer"))
+	demotedClient.Publish(refreshDest, newTokenFor(distantExpiry, "alice", "writer"))
 	demotedClient.ExpectError("access denied, no right to read /topic/a")
 
 	for name, body := range map[string]string{
-		"of another identity": tokenFor(distantExpiry, "bob", "reader"), "not a token": "x", "empty": "", "expired": tokenFor(time.Now().Add(-time.Second), "alice"),
+		"of another identity": newTokenFor(distantExpiry, "bob", "reader"), "not a token": "x", "empty": "", "expired": newTokenFor(time.Now().Add(-time.Second), "alice"),
 	} {
-		d := srv.login("passcode", tokenFor(distantExpiry, "alice", "reader"))
+		d := srv.login("passcode", newTokenFor(distantExpiry, "alice", "reader"))
 		d.Publish(refreshDest, body, "receipt", "r")
 		if got := d.ExpectError(auth.RefusedText); got.Get("receipt-id") != "r" {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
-	d := srv.login("passcode", tokenFor(distantExpiry, "alice"))
+	d := srv.login("passcode", newTokenFor(distantExpiry, "alice"))
 	d.SendCommand("BEGIN", "transaction", "t")
-	d.Publish(refreshDest, tokenFor(distantExpiry, "alice"), "transaction", "t")
+	d.Publish(refreshDest, newTokenFor(distantExpiry, "alice"), "transaction", "t")
 	d.ExpectError("a SEND to /$auth/refresh cannot be in a transaction")
-	d = srv.login("passcode", tokenFor(distantExpiry, "alice"))
+	d = srv.login("passcode", newTokenFor(distantExpiry, "alice"))
 	d.SendCommand("SUBSCRIBE", "id", "1", "destination", refreshDest)
 	d.ExpectError("takes a SEND with a new token, nothing comes from it")
 	for _, misspelled := range []string{"/$auth/refresh/", "/$AUTH/refresh", "$auth/refresh", "/topic/$auth/refresh", "/$auth"} {
-		d = srv.login("passcode", tokenFor(distantExpiry, "alice"))
-		d.Publish(misspelled, tokenFor(distantExpiry, "alice"))
+		d = srv.login("passcode", newTokenFor(distantExpiry, "alice"))
+		d.Publish(misspelled, newTokenFor(distantExpiry, "alice"))
 		d.ExpectError("destination")
 	}
 	if got := srv.auditRecords("session.renewed"); len(got) != 2 || got[0]["session"] != "alice" {

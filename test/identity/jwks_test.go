@@ -23,9 +23,9 @@ import (
 // jwksServer is an HTTPS server that serves a JSON Web Key Set and counts its requests.
 type jwksServer struct {
 	*httptest.Server
-	mu       sync.Mutex
-	keySet   []byte // guarded by mu; if nil, the server responds with status 500
-	requests int    // guarded by mu
+	mu             sync.Mutex
+	keySet         []byte // guarded by mu; if nil, the server responds with status 500
+	requestsServed int    // guarded by mu
 }
 
 func newJWKSServer(t *testing.T, keySet []byte) *jwksServer {
@@ -34,7 +34,7 @@ func newJWKSServer(t *testing.T, keySet []byte) *jwksServer {
 	k.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		k.requests++
+		k.requestsServed++
 		if k.keySet == nil {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
@@ -58,7 +58,7 @@ func (k *jwksServer) setKeys(keySet []byte) {
 func (k *jwksServer) requestCount() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.requests
+	return k.requestsServed
 }
 
 // TestUnknownKeyID floods the server with tokens whose key ids are unknown. The server may fetch the issuer's key set
@@ -69,18 +69,18 @@ func TestUnknownKeyID(t *testing.T) {
 	t.Parallel()
 	oldSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
 	newSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
-	issuer := newJWKSServer(t, tokens.KeySet(t, tokens.JWK("first", "ES256", oldSigner.Key)))
+	issuerServer := newJWKSServer(t, tokens.KeySet(t, tokens.JWK("first", "ES256", oldSigner.Key)))
 	attackerSite := newJWKSServer(t, nil)
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
-		c.Auth.JWT.HMACSecret, c.Auth.JWT.PublicKeyFiles, c.Auth.JWT.JWKS = "", nil, issuer.URL+"/keys"
+		c.Auth.JWT.HMACSecret, c.Auth.JWT.PublicKeyFiles, c.Auth.JWT.JWKS = "", nil, issuerServer.URL+"/keys"
 	})
 	firstToken := tokens.Sign(t, time.Now(), oldSigner, tokens.Values{"kid": "first"}, nil)
-	session := srv.login("passcode", firstToken)
-	if n := issuer.requestCount(); n != 1 {
+	connectedClient := srv.login("passcode", firstToken)
+	if n := issuerServer.requestCount(); n != 1 {
 		t.Errorf("the key set was fetched %d times by the first login", n)
 	}
-	issuer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", newSigner.Key)))
+	issuerServer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", newSigner.Key)))
 	unknownTokenCount := tier.Pick(100, 100, 1_000)
 	runConcurrently(unknownTokenCount, func(i int) {
 		header := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": attackerSite.URL, "x5u": attackerSite.URL}
@@ -88,7 +88,7 @@ func TestUnknownKeyID(t *testing.T) {
 		s.connect("passcode", s.token)
 		s.expectRejected(t, "unknown kid", "")
 	})
-	if n := issuer.requestCount(); n != 2 {
+	if n := issuerServer.requestCount(); n != 2 {
 		t.Errorf("%d tokens with unknown keys caused the key set to be fetched %d times, want once", unknownTokenCount, n-1)
 	}
 	if n := attackerSite.requestCount(); n != 0 {
@@ -99,12 +99,12 @@ func TestUnknownKeyID(t *testing.T) {
 	// The issuer has removed the key that signed firstToken, so this login must fail.
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", firstToken)
 	c.ExpectError(auth.RefusedText)
-	session.ExpectIdle() // An open session stays valid until its token expires.
-	issuer.setKeys(nil)
+	connectedClient.ExpectIdle() // An open session stays valid until its token expires.
+	issuerServer.setKeys(nil)
 	if err := srv.Reload(); err != nil {
 		t.Error(err)
 	}
-	poll.True(t, "another attempt", func() bool { return issuer.requestCount() == 3 })
+	poll.True(t, "another attempt", func() bool { return issuerServer.requestCount() == 3 })
 	srv.login("passcode", tokens.Sign(t, time.Now(), newSigner, tokens.Values{"kid": "second"}, nil))
 	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != unknownTokenCount+1 {
 		t.Errorf("got %d audit lines of refused logins, want %d", len(failureRecords), unknownTokenCount+1)

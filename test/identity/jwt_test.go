@@ -104,13 +104,13 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	for n, carrier := range carriers {
 		// The long test tier sends every invalid token by every method (passcode, cookie and so on). To save time, the
 		// other tiers send each token by only one method.
-		isSelected := func(i int) bool {
+		shouldSendAttack := func(i int) bool {
 			return carrier.canCarry(attacks[i].Token) && (tier.IsLong() || i%len(carriers) == n)
 		}
 		t.Run(carrier.name+" over "+carrier.transport, func(t *testing.T) {
-			sendableTokenCount, addrs := 0, make([]net.Addr, len(attacks))
+			sendableTokenCount, clientAddrs := 0, make([]net.Addr, len(attacks))
 			for i := range attacks {
-				addrs[i] = uniqueAddr()
+				clientAddrs[i] = newLoopbackAddr()
 				if carrier.canCarry(attacks[i].Token) {
 					sendableTokenCount++
 				}
@@ -119,18 +119,18 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 				t.Errorf("tried %d of %d", sendableTokenCount, len(attacks))
 			}
 			runConcurrently(len(attacks), func(i int) {
-				if a := attacks[i]; isSelected(i) {
-					attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport, LocalAddr: addrs[i]}, token: a.Token}
+				if a := attacks[i]; shouldSendAttack(i) {
+					attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport, LocalAddr: clientAddrs[i]}, token: a.Token}
 					carrier.sendToken(attempt)
 					attempt.expectRejected(t, a.Name, carrier.name)
 				}
 			})
 			failureRecords := srv.auditRecords("client.auth_failed")
 			for i, a := range attacks {
-				if !isSelected(i) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
+				if !shouldSendAttack(i) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
 					continue
 				}
-				records := filterByRemote(failureRecords, ipOf(addrs[i]))
+				records := filterByRemoteAddr(failureRecords, ipOf(clientAddrs[i]))
 				if len(records) != 1 {
 					t.Errorf("%s: got %d lines of the audit log", a.Name, len(records))
 				} else if a.Code != "" && carrier.name != "cookie" && records[0]["code"] != a.Code {
@@ -146,13 +146,13 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 // test. To prevent that, attackTokens creates those groups with a clock that is five minutes ahead.
 func attackTokens(t *testing.T) []tokens.Attack {
 	t.Helper()
-	attacks, laterAttacksByName := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
+	attacks, futureDatedAttacksByName := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
 	for _, a := range tokens.Attacks(t, time.Now().Add(5*time.Minute)) {
-		laterAttacksByName[a.Name] = a
+		futureDatedAttacksByName[a.Name] = a
 	}
 	for i, a := range attacks {
 		if strings.HasPrefix(a.Name, "J9 ") || strings.HasPrefix(a.Name, "J11 ") || strings.HasPrefix(a.Name, "J13 ") {
-			attacks[i] = laterAttacksByName[a.Name]
+			attacks[i] = futureDatedAttacksByName[a.Name]
 		}
 	}
 	return attacks
@@ -161,7 +161,7 @@ func attackTokens(t *testing.T) []tokens.Attack {
 func ipOf(a net.Addr) string { return a.(*net.TCPAddr).IP.String() }
 
 // expectRejected checks that the response is the expected ERROR and that the server closes the connection.
-func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrier string) {
+func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrierName string) {
 	t.Helper()
 	if attempt.conn == nil {
 		t.Errorf("%s: %v", name, attempt.err)
@@ -169,7 +169,7 @@ func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrier string) 
 	}
 	defer attempt.conn.Close()
 	want := auth.RefusedText
-	if carrier == "passcode" && len(attempt.token) > 16<<10 {
+	if carrierName == "passcode" && len(attempt.token) > 16<<10 {
 		want = "header line before CONNECTED too long, limits.passcode is 16384"
 	}
 	if got := attempt.response.Get("message"); attempt.response.Command != "ERROR" || got != want {

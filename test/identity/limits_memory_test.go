@@ -25,13 +25,13 @@ const (
 	// clientCount is the number of clients that reach a limit at the same time. The test divides the heap growth by
 	// this number, which reduces the effect of unrelated allocations.
 	clientCount = 96
-	// slackBytes is the amount by which a client's heap use may exceed a limit. noiseBytes is the allowance per client
-	// for unrelated allocations.
-	slackBytes, noiseBytes = 4 << 10, 512
+	// allowedExcessBytes is the amount by which a client's heap use may exceed a limit. unrelatedAllocBytes is the
+	// allowance per client for unrelated allocations.
+	allowedExcessBytes, unrelatedAllocBytes = 4 << 10, 512
 	// Each of these constants is the heap overhead, in bytes, that the server may have for one object of the named
-	// kind. The overhead does not depend on the object's content. bytesPerFrame applies to a frame that is buffered in
-	// a transaction.
-	bytesPerConnection, bytesPerSubscription, bytesPerTransaction, bytesPerFrame, bytesPerUnacked, bytesPerRequest = 16 << 10, 4 << 10, 256, 1 << 10, 1 << 10, 1 << 10
+	// kind. The overhead does not depend on the object's content. bytesPerBufferedFrame applies to a frame that is
+	// buffered in a transaction.
+	bytesPerConnection, bytesPerSubscription, bytesPerTransaction, bytesPerBufferedFrame, bytesPerUnackedMessage, bytesPerRequest = 16 << 10, 4 << 10, 256, 1 << 10, 1 << 10, 1 << 10
 	// bytesPerExitedGoroutine is the memory that the Go runtime keeps for reuse after a goroutine exits. The NATS
 	// client runs one goroutine per subscription, so each closed subscription may leave this many bytes behind.
 	bytesPerExitedGoroutine = 640
@@ -40,19 +40,19 @@ const (
 // memoryCase is the test case for one limit that bounds the server's memory per client. It describes how a client
 // reaches the limit, how much heap the client may then use, and how it exceeds the limit.
 type memoryCase struct {
-	limitKey  string
-	setLimits func(*connector.Limits)
-	preamble  string                 // If preamble is not empty, the client sends these bytes instead of logging in.
-	warmUp    func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
+	limitConfigKey      string
+	setLimits           func(*connector.Limits)
+	inputInsteadOfLogin string                 // If this is not empty, the client sends these bytes instead of logging in.
+	warmUp              func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
 	// reachLimit makes the client reach the limit, and returns when the server has processed the client's frames.
-	reachLimit     func(mc *memoryClient)
-	inputUpToLimit string // raw data that is sent after reachLimit
-	maxBytes       int    // maximum heap bytes per client
-	minBytes       int    // minimum heap bytes per client; a lower result means that the measurement is broken
-	inputOverLimit string // raw data that exceeds the limit; empty if the limit causes no ERROR
-	wantError      string
+	reachLimit            func(mc *memoryClient)
+	inputUpToLimit        string // raw data that is sent after reachLimit
+	maxHeapBytesPerClient int    // maximum heap bytes per client
+	minHeapBytesPerClient int    // minimum heap bytes per client; a lower result means that the measurement is broken
+	inputOverLimit        string // raw data that exceeds the limit; empty if the limit causes no ERROR
+	wantError             string
 	// maxRetainedBytes is the heap per client that may remain in use after the client has disconnected. The test allows
-	// slackBytes on top of it.
+	// allowedExcessBytes on top of it.
 	maxRetainedBytes int
 }
 
@@ -64,13 +64,13 @@ type memoryClient struct {
 	publisher *rig.Client // publishes the messages for this client
 }
 
-// subprocessEnv is the environment variable that runInSubprocess sets for the child process.
-const subprocessEnv = "NATSTOMP_TEST_ALONE"
+// subprocessEnvVar is the environment variable that runInSubprocess sets for the child process.
+const subprocessEnvVar = "NATSTOMP_TEST_ALONE"
 
 // runInSubprocess runs a subtest in a new process, so that other tests do not affect its heap measurements.
 func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
-		if os.Getenv(subprocessEnv) != "" {
+		if os.Getenv(subprocessEnvVar) != "" {
 			test(t)
 			return
 		}
@@ -80,7 +80,7 @@ func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 			runPatternParts = append(runPatternParts, "^"+part+"$")
 		}
 		cmd := exec.Command(os.Args[0], "-test.run", strings.Join(runPatternParts, "/"), "-test.count=1", "-test.v")
-		cmd.Env = append(os.Environ(), subprocessEnv+"=1")
+		cmd.Env = append(os.Environ(), subprocessEnvVar+"=1")
 		out, err := cmd.CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
 			t.Errorf("%v\n%s", err, out)
@@ -89,21 +89,21 @@ func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 }
 
 // TestLimitsMemory checks the limits that bound the server's memory. For a client that has reached a limit, the
-// server's heap may grow by the limit, plus slackBytes, plus a fixed overhead per object. Exceeding the limit must
-// cause an ERROR that names the limit, and the memory must then be released.
+// server's heap may grow by the limit, plus allowedExcessBytes, plus a fixed overhead per object. Exceeding the limit
+// must cause an ERROR that names the limit, and the memory must then be released.
 //
 // Every field of Limits must have a test case, or be listed in this test with the reason why it needs none.
 func TestLimitsMemory(t *testing.T) {
 	t.Parallel()
 	coveredLimits := map[string]bool{}
-	for _, tc := range append(sizeLimitCases(), countLimitCases()...) {
-		coveredLimits[tc.limitKey] = true
-		name := tc.limitKey
-		if tc.inputOverLimit == "" && tc.minBytes == 0 {
+	for _, tc := range append(sizeLimitCases(), objectCountLimitCases()...) {
+		coveredLimits[tc.limitConfigKey] = true
+		name := tc.limitConfigKey
+		if tc.inputOverLimit == "" && tc.minHeapBytesPerClient == 0 {
 			name += " stated"
 		}
 		// Most cases need seconds of CPU time, so only three cheap limits are measured outside the long tier.
-		if tier.IsLong() || slices.Contains([]string{"header_bytes", "frame_before_connect", "body"}, tc.limitKey) {
+		if tier.IsLong() || slices.Contains([]string{"header_bytes", "frame_before_connect", "body"}, tc.limitConfigKey) {
 			runInSubprocess(t, name, tc.run)
 		}
 	}
@@ -146,28 +146,28 @@ func (tc *memoryCase) run(t *testing.T) {
 	heapWithoutClients := liveHeapBytes()
 	for i := range clients {
 		clients[i] = &memoryClient{Client: srv.Dial(rig.DialOptions{}), server: srv, name: fmt.Sprint("h", i)}
-		if tc.preamble == "" {
+		if tc.inputInsteadOfLogin == "" {
 			clients[i].Login()
 		}
 	}
-	tc.sendFromAll(t, srv, clients, tc.preamble)
+	tc.sendFromAll(t, srv, clients, tc.inputInsteadOfLogin)
 	forEachClient(tc.warmUp)
 	// The first request for metrics allocates memory that is never freed. Make that request now, so that the memory is
 	// part of the baseline.
 	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes")
 	baselineHeapBytes := liveHeapBytes()
-	if tc.limitKey == "connections" {
+	if tc.limitConfigKey == "connections" {
 		baselineHeapBytes = heapWithoutClients
 	}
 	forEachClient(tc.reachLimit)
 	tc.sendFromAll(t, srv, clients, tc.inputUpToLimit)
 	bytesPerClient := (liveHeapBytes() - baselineHeapBytes) / clientCount
-	t.Logf("%d bytes, of at most %d", bytesPerClient, tc.maxBytes)
-	if bytesPerClient > tc.maxBytes+noiseBytes {
-		t.Errorf("a client at the limit takes %d bytes, want at most %d", bytesPerClient, tc.maxBytes)
+	t.Logf("%d bytes, of at most %d", bytesPerClient, tc.maxHeapBytesPerClient)
+	if bytesPerClient > tc.maxHeapBytesPerClient+unrelatedAllocBytes {
+		t.Errorf("a client at the limit takes %d bytes, want at most %d", bytesPerClient, tc.maxHeapBytesPerClient)
 	}
-	if tc.minBytes > 0 && bytesPerClient < tc.minBytes {
-		t.Errorf("a client at the limit takes only %d bytes, so its data was not measured; want at least %d", bytesPerClient, tc.minBytes)
+	if tc.minHeapBytesPerClient > 0 && bytesPerClient < tc.minHeapBytesPerClient {
+		t.Errorf("a client at the limit takes only %d bytes, so its data was not measured; want at least %d", bytesPerClient, tc.minHeapBytesPerClient)
 	}
 	if tc.inputOverLimit == "" {
 		return
@@ -180,7 +180,7 @@ func (tc *memoryCase) run(t *testing.T) {
 	poll.True(t, "all clients are disconnected", func() bool {
 		return rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
 	})
-	if retainedBytes := (liveHeapBytes() - baselineHeapBytes) / clientCount; retainedBytes > tc.maxRetainedBytes+slackBytes {
+	if retainedBytes := (liveHeapBytes() - baselineHeapBytes) / clientCount; retainedBytes > tc.maxRetainedBytes+allowedExcessBytes {
 		t.Errorf("%d bytes per client are still in use", retainedBytes)
 	}
 }
@@ -188,7 +188,7 @@ func (tc *memoryCase) run(t *testing.T) {
 // sendFromAll sends data from every client and waits until the server has read all of it.
 func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memoryClient, data string) {
 	t.Helper()
-	receivedBytes := func() int {
+	readReceivedBytes := func() int {
 		n, err := strconv.ParseFloat(rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_received_bytes_total{transport="tcp"}`), 64)
 		if err != nil {
 			t.Fatal(err)
@@ -198,11 +198,11 @@ func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memo
 	if data == "" {
 		return
 	}
-	receivedBytesBefore := receivedBytes()
+	receivedBytesBefore := readReceivedBytes()
 	for _, mc := range clients {
 		mc.SendRaw(data)
 	}
-	poll.True(t, "the server has read the data", func() bool { return receivedBytes() >= receivedBytesBefore+len(clients)*len(data) })
+	poll.True(t, "the server has read the data", func() bool { return readReceivedBytes() >= receivedBytesBefore+len(clients)*len(data) })
 }
 
 // liveHeapBytes returns the size of the reachable heap once it is stable.
@@ -212,8 +212,8 @@ func liveHeapBytes() int {
 		runtime.GC() // Collect garbage twice, because objects in a sync.Pool survive the first collection.
 		runtime.GC()
 		runtime.ReadMemStats(&m)
-		// The heap is stable when two consecutive measurements differ by less than slackBytes.
-		if currentBytes := int(m.HeapAlloc); currentBytes-previousBytes < slackBytes && previousBytes-currentBytes < slackBytes {
+		// The heap is stable when two consecutive measurements differ by less than allowedExcessBytes.
+		if currentBytes := int(m.HeapAlloc); currentBytes-previousBytes < allowedExcessBytes && previousBytes-currentBytes < allowedExcessBytes {
 			return currentBytes
 		}
 	}
@@ -228,7 +228,7 @@ func (mc *memoryClient) shrinkReadBuffer() {
 
 // sizeLimitCases returns the test cases for limits on a number of bytes.
 func sizeLimitCases() []memoryCase {
-	filler := func(n int) string { return strings.Repeat("x", n) }
+	makePadding := func(n int) string { return strings.Repeat("x", n) }
 	const sendPrefix = "SEND\ndestination:/topic/a\n"
 	setLargeLimits := func(l *connector.Limits) {
 		l.HeaderLine, l.HeaderBytes, l.Passcode, l.FrameBeforeConnect, l.Body = 64<<10, 128<<10, 64<<10, 64<<10, 256<<10
@@ -237,59 +237,59 @@ func sizeLimitCases() []memoryCase {
 	setHeaderLimits := func(l *connector.Limits) { l.Headers, l.HeaderLine, l.HeaderBytes = 16, 4<<10, 64<<10 }
 	setTotalHeaderLimits := func(l *connector.Limits) { setHeaderLimits(l); l.HeaderBytes = 48 << 10 }
 	setConnectLimits := func(l *connector.Limits) { setLargeLimits(l); setHeaderLimits(l); l.Passcode = 32 << 10 }
-	headerLine := "a:" + filler(4<<10-2) + "\n"
+	headerLine := "a:" + makePadding(4<<10-2) + "\n"
 	return []memoryCase{
-		{limitKey: "header_line", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "a:" + filler(64<<10-2), maxBytes: 64<<10 + slackBytes, minBytes: 64 << 10, inputOverLimit: "x", wantError: "limits.header_line is 65536"},
-		{limitKey: "headers", setLimits: setHeaderLimits, inputUpToLimit: sendPrefix + strings.Repeat(headerLine, 15), maxBytes: 16*len(headerLine) + slackBytes, minBytes: 15 * len(headerLine), inputOverLimit: "a:b\n", wantError: "limits.headers is 16"},
+		{limitConfigKey: "header_line", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "a:" + makePadding(64<<10-2), maxHeapBytesPerClient: 64<<10 + allowedExcessBytes, minHeapBytesPerClient: 64 << 10, inputOverLimit: "x", wantError: "limits.header_line is 65536"},
+		{limitConfigKey: "headers", setLimits: setHeaderLimits, inputUpToLimit: sendPrefix + strings.Repeat(headerLine, 15), maxHeapBytesPerClient: 16*len(headerLine) + allowedExcessBytes, minHeapBytesPerClient: 15 * len(headerLine), inputOverLimit: "a:b\n", wantError: "limits.headers is 16"},
 		{
-			limitKey: "header_bytes", setLimits: setTotalHeaderLimits, inputUpToLimit: sendPrefix + strings.Repeat(headerLine, 11) + "a:" + filler(4<<10-2-len("destination:/topic/a")), maxBytes: 48<<10 + bytesPerFrame + slackBytes, minBytes: 44 << 10,
+			limitConfigKey: "header_bytes", setLimits: setTotalHeaderLimits, inputUpToLimit: sendPrefix + strings.Repeat(headerLine, 11) + "a:" + makePadding(4<<10-2-len("destination:/topic/a")), maxHeapBytesPerClient: 48<<10 + bytesPerBufferedFrame + allowedExcessBytes, minHeapBytesPerClient: 44 << 10,
 			inputOverLimit: "x", wantError: "limits.header_bytes is 49152",
 		},
 		{
-			limitKey: "passcode", setLimits: setConnectLimits, preamble: "C", inputUpToLimit: "ONNECT\npasscode:" + filler(32<<10-len("passcode:")), maxBytes: 32<<10 + slackBytes, minBytes: 28 << 10,
+			limitConfigKey: "passcode", setLimits: setConnectLimits, inputInsteadOfLogin: "C", inputUpToLimit: "ONNECT\npasscode:" + makePadding(32<<10-len("passcode:")), maxHeapBytesPerClient: 32<<10 + allowedExcessBytes, minHeapBytesPerClient: 28 << 10,
 			inputOverLimit: "x", wantError: "limits.passcode is 32768",
 		},
 		{
-			limitKey: "frame_before_connect", setLimits: setConnectLimits, preamble: "C", inputUpToLimit: "ONNECT\n" + strings.Repeat(headerLine, 15) + "a:" + filler(64<<10-1-len("CONNECT\na:")-15*len(headerLine)),
-			maxBytes: 64<<10 + slackBytes, minBytes: 60 << 10, inputOverLimit: "x", wantError: "limits.frame_before_connect is 65536",
+			limitConfigKey: "frame_before_connect", setLimits: setConnectLimits, inputInsteadOfLogin: "C", inputUpToLimit: "ONNECT\n" + strings.Repeat(headerLine, 15) + "a:" + makePadding(64<<10-1-len("CONNECT\na:")-15*len(headerLine)),
+			maxHeapBytesPerClient: 64<<10 + allowedExcessBytes, minHeapBytesPerClient: 60 << 10, inputOverLimit: "x", wantError: "limits.frame_before_connect is 65536",
 		},
-		{limitKey: "body", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "\n" + filler(256<<10), maxBytes: 256<<10 + slackBytes, minBytes: 256 << 10, inputOverLimit: "x", wantError: "limits.body is 262144"},
-		{limitKey: "body", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "content-length:262144\n\n", maxBytes: slackBytes},
+		{limitConfigKey: "body", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "\n" + makePadding(256<<10), maxHeapBytesPerClient: 256<<10 + allowedExcessBytes, minHeapBytesPerClient: 256 << 10, inputOverLimit: "x", wantError: "limits.body is 262144"},
+		{limitConfigKey: "body", setLimits: setLargeLimits, inputUpToLimit: sendPrefix + "content-length:262144\n\n", maxHeapBytesPerClient: allowedExcessBytes},
 		{
-			limitKey: "destination", setLimits: setLargeLimits, maxBytes: bytesPerSubscription + 512 + slackBytes, minBytes: 512,
+			limitConfigKey: "destination", setLimits: setLargeLimits, maxHeapBytesPerClient: bytesPerSubscription + 512 + allowedExcessBytes, minHeapBytesPerClient: 512,
 			reachLimit: func(mc *memoryClient) {
-				mc.Subscribe("1", "/topic/"+mc.name+"/"+filler(512-len("/topic/"+mc.name+"/")))
+				mc.Subscribe("1", "/topic/"+mc.name+"/"+makePadding(512-len("/topic/"+mc.name+"/")))
 				mc.shrinkReadBuffer()
 			},
-			inputOverLimit: "SEND\ndestination:/topic/" + filler(512) + "\n\n\x00", wantError: "limits.destination is 512",
+			inputOverLimit: "SEND\ndestination:/topic/" + makePadding(512) + "\n\n\x00", wantError: "limits.destination is 512",
 		},
 		{
-			limitKey: "id", setLimits: setLargeLimits, maxBytes: bytesPerSubscription + 1<<10 + slackBytes, minBytes: 1 << 10,
-			reachLimit:     func(mc *memoryClient) { mc.Subscribe(filler(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
-			inputOverLimit: "UNSUBSCRIBE\nid:" + filler(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
+			limitConfigKey: "id", setLimits: setLargeLimits, maxHeapBytesPerClient: bytesPerSubscription + 1<<10 + allowedExcessBytes, minHeapBytesPerClient: 1 << 10,
+			reachLimit:     func(mc *memoryClient) { mc.Subscribe(makePadding(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
+			inputOverLimit: "UNSUBSCRIBE\nid:" + makePadding(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
 		},
 		{
-			limitKey: "transaction_bytes", setLimits: setLargeLimits, maxBytes: 256<<10 + slackBytes, minBytes: 240 << 10,
+			limitConfigKey: "transaction_bytes", setLimits: setLargeLimits, maxHeapBytesPerClient: 256<<10 + allowedExcessBytes, minHeapBytesPerClient: 240 << 10,
 			reachLimit: func(mc *memoryClient) {
 				mc.SendCommand("BEGIN", "transaction", "t")
 				for range 4 {
-					mc.Publish("/topic/a", filler(60<<10), "transaction", "t", "receipt", "r")
+					mc.Publish("/topic/a", makePadding(60<<10), "transaction", "t", "receipt", "r")
 					mc.ExpectReceipt("r")
 				}
 				mc.shrinkReadBuffer()
 			},
-			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + filler(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
+			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + makePadding(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
 		},
 		{
-			// maxBytes includes an allowance for two connections, because the server may still hold large read buffers
-			// for the subscriber and the publisher.
-			limitKey: "pending_bytes", minBytes: 180 << 10, maxBytes: 256<<10 + 2*bytesPerConnection + slackBytes,
+			// maxHeapBytesPerClient includes an allowance for two connections, because the server may still hold large
+			// read buffers for the subscriber and the publisher.
+			limitConfigKey: "pending_bytes", minHeapBytesPerClient: 180 << 10, maxHeapBytesPerClient: 256<<10 + 2*bytesPerConnection + allowedExcessBytes,
 			setLimits: func(l *connector.Limits) {
 				setLargeLimits(l)
 				l.Body, l.SlowConsumer, l.WriteStall = 60<<10, "drop", time.Minute
 			},
-			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(filler(60<<10 - 100)) },
-			reachLimit: func(mc *memoryClient) { mc.fillOutbox(filler(60<<10-100), 180<<10) },
+			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(makePadding(60<<10 - 100)) },
+			reachLimit: func(mc *memoryClient) { mc.fillOutboundQueue(makePadding(60<<10-100), 180<<10) },
 		},
 	}
 }
@@ -311,19 +311,19 @@ func (mc *memoryClient) subscribeAndReceive(body string) {
 	mc.publisher.ExpectIdle()
 }
 
-// fillOutbox publishes to the client, which does not read, until the server has at least minPendingBytes queued for the
-// client.
-func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
+// fillOutboundQueue publishes to the client, which does not read, until the server has at least minPendingBytes queued
+// for the client.
+func (mc *memoryClient) fillOutboundQueue(body string, minPendingBytes int) {
 	// Publish another round after the data queued for the client first reaches minPendingBytes. The socket buffer may
 	// still absorb some of that data, which would bring the amount below the minimum again.
-	for roundsAtMinPending := 0; roundsAtMinPending < 2; roundsAtMinPending++ {
+	for batchesWithFullQueue := 0; batchesWithFullQueue < 2; batchesWithFullQueue++ {
 		for range 20 {
 			mc.publisher.Publish("/topic/"+mc.name, body)
 		}
 		mc.publisher.ExpectIdle()
 		for _, c := range mc.server.Connections() {
 			if c.Remote == mc.NetConn().LocalAddr().String() && c.Pending < minPendingBytes {
-				roundsAtMinPending = 0
+				batchesWithFullQueue = 0
 			}
 		}
 	}
@@ -332,16 +332,16 @@ func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
 	}
 }
 
-// countLimitCases returns the test cases for limits on a number of objects.
-func countLimitCases() []memoryCase {
+// objectCountLimitCases returns the test cases for limits on a number of objects.
+func objectCountLimitCases() []memoryCase {
 	const limit = 100
 	setLimits := func(l *connector.Limits) {
 		l.Subscriptions, l.Transactions, l.TransactionFrames, l.Unacked, l.RPCPending = limit, limit, limit, limit, limit
 	}
 	return []memoryCase{
-		{limitKey: "connections", setLimits: setLimits, maxBytes: bytesPerConnection, minBytes: 8 << 10},
+		{limitConfigKey: "connections", setLimits: setLimits, maxHeapBytesPerClient: bytesPerConnection, minHeapBytesPerClient: 8 << 10},
 		{
-			limitKey: "subscriptions", setLimits: setLimits, maxBytes: limit * bytesPerSubscription, minBytes: limit * 512,
+			limitConfigKey: "subscriptions", setLimits: setLimits, maxHeapBytesPerClient: limit * bytesPerSubscription, minHeapBytesPerClient: limit * 512,
 			reachLimit: func(mc *memoryClient) {
 				for i := range limit {
 					mc.Subscribe(fmt.Sprint(i), fmt.Sprint("/topic/", mc.name, "/", i))
@@ -351,7 +351,7 @@ func countLimitCases() []memoryCase {
 			inputOverLimit: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", wantError: "limits.subscriptions is 100", maxRetainedBytes: limit * bytesPerExitedGoroutine,
 		},
 		{
-			limitKey: "transactions", setLimits: setLimits, maxBytes: limit * bytesPerTransaction, minBytes: limit * 64,
+			limitConfigKey: "transactions", setLimits: setLimits, maxHeapBytesPerClient: limit * bytesPerTransaction, minHeapBytesPerClient: limit * 64,
 			reachLimit: func(mc *memoryClient) {
 				for i := range limit - 1 {
 					mc.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
@@ -363,7 +363,7 @@ func countLimitCases() []memoryCase {
 			inputOverLimit: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
 		},
 		{
-			limitKey: "transaction_frames", setLimits: setLimits, maxBytes: limit * bytesPerFrame, minBytes: limit * 64,
+			limitConfigKey: "transaction_frames", setLimits: setLimits, maxHeapBytesPerClient: limit * bytesPerBufferedFrame, minHeapBytesPerClient: limit * 64,
 			reachLimit: func(mc *memoryClient) {
 				mc.SendCommand("BEGIN", "transaction", "t")
 				for i := range limit {
@@ -375,7 +375,7 @@ func countLimitCases() []memoryCase {
 			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\nx\x00", wantError: "limits.transaction_frames is 100",
 		},
 		{
-			limitKey: "unacked", setLimits: setLimits, maxBytes: limit * bytesPerUnacked, minBytes: limit * 64,
+			limitConfigKey: "unacked", setLimits: setLimits, maxHeapBytesPerClient: limit * bytesPerUnackedMessage, minHeapBytesPerClient: limit * 64,
 			warmUp: func(mc *memoryClient) {
 				mc.Subscribe("1", "/queue/"+mc.name, "ack", "client-individual", "prefetch-count", fmt.Sprint(limit))
 				mc.Publish("/queue/"+mc.name, "x")
@@ -392,7 +392,7 @@ func countLimitCases() []memoryCase {
 			},
 		},
 		{
-			limitKey: "rpc_pending", setLimits: setLimits, maxBytes: limit * bytesPerRequest, minBytes: limit * 128,
+			limitConfigKey: "rpc_pending", setLimits: setLimits, maxHeapBytesPerClient: limit * bytesPerRequest, minHeapBytesPerClient: limit * 128,
 			reachLimit: func(mc *memoryClient) {
 				mc.Subscribe("1", "/query/"+mc.name)
 				mc.Subscribe("2", "/reply/a")

@@ -20,7 +20,7 @@ const maxConnections = 3
 
 // limitCase is the test case for one setting in the "limits" section of the configuration.
 type limitCase struct {
-	limitKey string
+	limitConfigKey string
 	// If setLimits is not nil, the case runs on its own server. setLimits then adjusts the values set by
 	// setSmallLimits.
 	setLimits func(*connector.Limits)
@@ -46,8 +46,8 @@ func TestLimits(t *testing.T) {
 	})
 	coveredLimits := map[string]bool{}
 	for _, tc := range append(append(frameLimitCases(), sessionLimitCases()...), timeLimitCases()...) {
-		coveredLimits[tc.limitKey] = true
-		t.Run(tc.limitKey, func(t *testing.T) {
+		coveredLimits[tc.limitConfigKey] = true
+		t.Run(tc.limitConfigKey, func(t *testing.T) {
 			srv := &server{Server: sharedServer.Server, t: t}
 			if tc.setLimits != nil {
 				srv = startServer(t, func(c *connector.Config) {
@@ -55,10 +55,10 @@ func TestLimits(t *testing.T) {
 					tc.setLimits(&c.Limits)
 				})
 			}
-			c := srv.login("client-id", tc.limitKey)
+			c := srv.login("client-id", tc.limitConfigKey)
 			tc.run(srv, c)
 			srv.closeAll()
-			srv.waitForFreeSlots()
+			srv.waitForFreeConnectionSlots()
 		})
 	}
 	limitsType := reflect.TypeFor[connector.Limits]()
@@ -69,8 +69,9 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// waitForFreeSlots waits until maxConnections clients can log in at the same time, and disconnects them again.
-func (srv *server) waitForFreeSlots() {
+// waitForFreeConnectionSlots waits until maxConnections clients can log in at the same time, and disconnects them
+// again.
+func (srv *server) waitForFreeConnectionSlots() {
 	srv.t.Helper()
 	poll.True(srv.t, "free slots", func() bool {
 		var openClients []*rig.Client
@@ -101,7 +102,7 @@ func (srv *server) dialAndSend(data string) *rig.Client {
 
 // frameLimitCases returns the test cases for limits on the size of a frame.
 func frameLimitCases() []limitCase {
-	filler := func(n int) string { return strings.Repeat("x", n) }
+	makePadding := func(n int) string { return strings.Repeat("x", n) }
 	return []limitCase{
 		{"headers", nil, func(srv *server, c *rig.Client) {
 			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 6) + "\n\x00")
@@ -110,47 +111,47 @@ func frameLimitCases() []limitCase {
 			c.ExpectError("limits.headers is 8")
 		}},
 		{"header_line", nil, func(srv *server, c *rig.Client) {
-			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + filler(254) + "\n\n\x00")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + makePadding(254) + "\n\n\x00")
 			c.ExpectReceipt("r")
-			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + filler(255) + "\n\n\x00")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + makePadding(255) + "\n\n\x00")
 			c.ExpectError("limits.header_line is 256")
 		}},
 		{"header_bytes", func(l *connector.Limits) { l.HeaderBytes = 600 }, func(srv *server, c *rig.Client) {
-			lines := "SEND\ndestination:/topic/a\nreceipt:r\na:" + filler(248) + "\nb:" + filler(248) + "\n"
-			c.SendRaw(lines + "c:" + filler(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
+			lines := "SEND\ndestination:/topic/a\nreceipt:r\na:" + makePadding(248) + "\nb:" + makePadding(248) + "\n"
+			c.SendRaw(lines + "c:" + makePadding(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
 			c.ExpectReceipt("r")
-			c.SendRaw(lines + "c:" + filler(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
+			c.SendRaw(lines + "c:" + makePadding(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
 			if got := c.ExpectError("limits.header_bytes is 600").Get("receipt-id"); got != "r" {
 				srv.t.Errorf("the ERROR has receipt-id %q, want r", got)
 			}
 		}},
 		{"passcode", nil, func(srv *server, c *rig.Client) {
-			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + filler(503) + "\n\n\x00").ExpectFrame("CONNECTED")
-			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + filler(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
+			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + makePadding(503) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + makePadding(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
 		}},
 		{"frame_before_connect", nil, func(srv *server, c *rig.Client) {
-			prefix := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+filler(249)+"\n", 6) + "passcode:"
+			prefix := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+makePadding(249)+"\n", 6) + "passcode:"
 			remainingBytes := 2<<10 - len(prefix) - len("\n\n\x00")
-			srv.dialAndSend(prefix + filler(remainingBytes) + "\n\n\x00").ExpectFrame("CONNECTED")
-			srv.dialAndSend(prefix + filler(remainingBytes+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
+			srv.dialAndSend(prefix + makePadding(remainingBytes) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend(prefix + makePadding(remainingBytes+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
 		}},
 		{"body", nil, func(srv *server, c *rig.Client) {
-			c.Publish("/topic/a", filler(1024), "receipt", "r")
+			c.Publish("/topic/a", makePadding(1024), "receipt", "r")
 			c.ExpectReceipt("r")
-			c.SendRaw("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + filler(1024) + "\x00")
+			c.SendRaw("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + makePadding(1024) + "\x00")
 			c.ExpectReceipt("s")
-			c.Publish("/topic/a", filler(1025))
+			c.Publish("/topic/a", makePadding(1025))
 			c.ExpectError("limits.body is 1024")
 		}},
 		{"destination", nil, func(srv *server, c *rig.Client) {
-			c.Publish("/topic/"+filler(57), "", "receipt", "r")
+			c.Publish("/topic/"+makePadding(57), "", "receipt", "r")
 			c.ExpectReceipt("r")
-			c.Publish("/topic/"+filler(58), "")
+			c.Publish("/topic/"+makePadding(58), "")
 			c.ExpectError("limits.destination is 64 (got 65)")
 		}},
 		{"id", nil, func(srv *server, c *rig.Client) {
-			c.Subscribe(filler(32), "/topic/a")
-			c.SendCommand("UNSUBSCRIBE", "id", filler(33))
+			c.Subscribe(makePadding(32), "/topic/a")
+			c.SendCommand("UNSUBSCRIBE", "id", makePadding(33))
 			c.ExpectError("limits.id is 32 (got 33)")
 		}},
 	}
@@ -256,15 +257,15 @@ func sessionLimitCases() []limitCase {
 			for i := range 100 {
 				c.Publish("/queue/a", "x", "receipt", fmt.Sprint(i))
 			}
-			maxPending := 0
+			maxPendingReceipts := 0
 			for i := range 100 {
 				for _, info := range srv.Connections() {
-					maxPending = max(maxPending, info.PendingReceipts)
+					maxPendingReceipts = max(maxPendingReceipts, info.PendingReceipts)
 				}
 				c.ExpectReceipt(fmt.Sprint(i))
 			}
-			if maxPending > 2 {
-				srv.t.Errorf("%d frames waited for NATS", maxPending)
+			if maxPendingReceipts > 2 {
+				srv.t.Errorf("%d frames waited for NATS", maxPendingReceipts)
 			}
 		}},
 	}
@@ -308,7 +309,7 @@ func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMess
 
 // timeLimitCases returns the test cases for timeouts, rates and clients that do not read.
 func timeLimitCases() []limitCase {
-	setSmallOutbox := func(l *connector.Limits) {
+	setSmallOutboundLimits := func(l *connector.Limits) {
 		l.Body, l.PendingBytes, l.WriteStall = 64<<10, 256<<10, time.Minute
 	}
 	floodSubscriber := func(srv *server, c *rig.Client) *rig.Client {
@@ -352,7 +353,7 @@ func timeLimitCases() []limitCase {
 			_ = c.Write(bytes.Repeat([]byte("SEND\ndestination:/topic/a\n\n\x00"), 100))
 			c.ExpectError("limits.frames_per_second is 10")
 		}},
-		{"pending_bytes", setSmallOutbox, func(srv *server, c *rig.Client) {
+		{"pending_bytes", setSmallOutboundLimits, func(srv *server, c *rig.Client) {
 			floodSubscriber(srv, c).ExpectIdle()
 			for {
 				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
@@ -366,7 +367,7 @@ func timeLimitCases() []limitCase {
 				srv.t.Errorf("got the audit lines %v", records)
 			}
 		}},
-		{"slow_consumer", func(l *connector.Limits) { setSmallOutbox(l); l.SlowConsumer = "drop" }, func(srv *server, c *rig.Client) {
+		{"slow_consumer", func(l *connector.Limits) { setSmallOutboundLimits(l); l.SlowConsumer = "drop" }, func(srv *server, c *rig.Client) {
 			publisher := floodSubscriber(srv, c)
 			got := 0
 			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
@@ -387,7 +388,7 @@ func timeLimitCases() []limitCase {
 			publisher.ExpectIdle()
 		}},
 		{"write_stall", func(l *connector.Limits) {
-			setSmallOutbox(l)
+			setSmallOutboundLimits(l)
 			l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond
 		}, func(srv *server, c *rig.Client) {
 			floodSubscriber(srv, c).ExpectIdle()

@@ -68,7 +68,7 @@ func setSmallTCPWindow(_, _ string, c syscall.RawConn) error {
 // dialRawTLS connects to a listener and completes a handshake with the given TLS version.
 func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 	srv.t.Helper()
-	raw, err := (&net.Dialer{LocalAddr: uniqueAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(listener))
+	raw, err := (&net.Dialer{LocalAddr: newLoopbackAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(listener))
 	if err != nil {
 		srv.t.Fatal(err)
 	}
@@ -86,8 +86,8 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 	if err := r.Handshake(); err != nil {
 		srv.t.Fatal(err)
 	}
-	if suite := tls.CipherSuiteName(r.ConnectionState().CipherSuite); !strings.Contains(suite, "AES_128_GCM_SHA256") {
-		srv.t.Fatalf("got %s, but the test client supports only AES-128-GCM", suite)
+	if cipherSuite := tls.CipherSuiteName(r.ConnectionState().CipherSuite); !strings.Contains(cipherSuite, "AES_128_GCM_SHA256") {
+		srv.t.Fatalf("got %s, but the test client supports only AES-128-GCM", cipherSuite)
 	}
 	if version == tls.VersionTLS13 {
 		r.trafficSecret, _ = findInKeyLog(srv.t, keyLog.String(), "CLIENT_TRAFFIC_SECRET_0")
@@ -97,7 +97,7 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 	masterSecret, clientRandom := findInKeyLog(srv.t, keyLog.String(), "CLIENT_RANDOM")
 	// The server's random value follows the record header (5 bytes), the ServerHello header (4) and the version (2).
 	serverRandom := recorder.firstBytes[5+4+2:][:32]
-	keyBlock := prf(masterSecret, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
+	keyBlock := tls12PRF(masterSecret, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
 	r.setKey(keyBlock[:16])
 	// The next record has sequence number 1, because the handshake's Finished message used number 0.
 	r.iv, r.seq = keyBlock[32:36], 1
@@ -125,8 +125,8 @@ func findInKeyLog(t *testing.T, keyLog, label string) (secret, clientRandom []by
 	return nil, nil
 }
 
-// prf is the TLS 1.2 pseudorandom function P_SHA256 (RFC 5246, section 5).
-func prf(secret, seed []byte, n int) (out []byte) {
+// tls12PRF is the TLS 1.2 pseudorandom function P_SHA256 (RFC 5246, section 5).
+func tls12PRF(secret, seed []byte, n int) (out []byte) {
 	mac := func(parts ...[]byte) []byte {
 		h := hmac.New(sha256.New, secret)
 		for _, p := range parts {
@@ -140,8 +140,8 @@ func prf(secret, seed []byte, n int) (out []byte) {
 	return out[:n]
 }
 
-// expandLabel is HKDF-Expand-Label with an empty context (RFC 8446, section 7.1).
-func (r *rawTLSClient) expandLabel(label string, n int) []byte {
+// hkdfExpandLabel is HKDF-Expand-Label with an empty context (RFC 8446, section 7.1).
+func (r *rawTLSClient) hkdfExpandLabel(label string, n int) []byte {
 	label = "tls13 " + label
 	info := binary.BigEndian.AppendUint16(nil, uint16(n))
 	info = append(append(append(info, byte(len(label))), label...), 0)
@@ -154,8 +154,8 @@ func (r *rawTLSClient) expandLabel(label string, n int) []byte {
 
 // deriveKeys derives the key and IV from the current traffic secret and resets the sequence number.
 func (r *rawTLSClient) deriveKeys() {
-	r.setKey(r.expandLabel("key", 16))
-	r.iv, r.seq = r.expandLabel("iv", 12), 0
+	r.setKey(r.hkdfExpandLabel("key", 16))
+	r.iv, r.seq = r.hkdfExpandLabel("iv", 12), 0
 }
 
 func (r *rawTLSClient) setKey(key []byte) {
@@ -189,7 +189,7 @@ func (r *rawTLSClient) appendRecord(dst []byte, recordType byte, data []byte) []
 // appendKeyUpdate appends a KeyUpdate message that asks the server to update its key too, and switches to the next key.
 func (r *rawTLSClient) appendKeyUpdate(dst []byte) []byte {
 	dst = r.appendRecord(dst, recordTypeHandshake, []byte{24, 0, 0, 1, 1})
-	r.trafficSecret = r.expandLabel("traffic upd", sha256.Size)
+	r.trafficSecret = r.hkdfExpandLabel("traffic upd", sha256.Size)
 	r.deriveKeys()
 	return dst
 }

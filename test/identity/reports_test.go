@@ -60,11 +60,11 @@ func TestReportDeniedSubscription(t *testing.T) {
 // test/field/reports_test.go.
 func TestReportExpiredTokenInALoop(t *testing.T) {
 	t.Parallel()
-	const rounds = 12
-	addr := uniqueAddr()
+	const loginAttemptCount = 12
+	addr := newLoopbackAddr()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	expiredToken := newToken(t, tokens.Values{"exp": time.Now().Add(-time.Hour).Unix()})
-	nonDebugRecords := func() (lines []logRecord) {
+	readNonDebugRecords := func() (lines []logRecord) {
 		for line := range strings.Lines(srv.Log.String()) {
 			var r logRecord
 			if err := json.Unmarshal([]byte(line), &r); err != nil {
@@ -74,31 +74,31 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 				lines = append(lines, r)
 			}
 		}
-		return filterByRemote(lines, ipOf(addr))
+		return filterByRemoteAddr(lines, ipOf(addr))
 	}
 	var elapsed time.Duration
-	for range rounds {
+	for range loginAttemptCount {
 		elapsed += srv.failLogin(addr, "login", "browser", "passcode", expiredToken)
 	}
 	// The server answers only five failed logins per second from one address without delay, so these attempts must have
 	// taken at least a second.
 	if elapsed < time.Second {
-		t.Errorf("%d refusals of one address took %v: the address is not throttled", rounds, elapsed)
+		t.Errorf("%d refusals of one address took %v: the address is not throttled", loginAttemptCount, elapsed)
 	}
-	otherAddr := uniqueAddr()
+	otherAddr := newLoopbackAddr()
 	srv.failLogin(otherAddr, "login", "browser", "passcode", expiredToken)
-	if got := srv.authFailureCount("expired"); got != fmt.Sprint(rounds+1) {
-		t.Errorf("the metrics count %s refusals, want %d", got, rounds+1)
+	if got := srv.authFailureCount("expired"); got != fmt.Sprint(loginAttemptCount+1) {
+		t.Errorf("the metrics count %s refusals, want %d", got, loginAttemptCount+1)
 	}
-	if records := nonDebugRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
-		t.Errorf("got %v of %d refusals, want one warning", records, rounds)
+	if records := readNonDebugRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
+		t.Errorf("got %v of %d refusals, want one warning", records, loginAttemptCount)
 	}
-	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
+	if records := filterByRemoteAddr(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
 		t.Errorf("got %v for the other address", records)
 	}
 	srv.Stop() // The server logs a summary of repeated login failures once a minute. Stopping the server logs the summary now.
-	if records := nonDebugRecords(); len(records) != 2 || records[1]["repeated"] != rounds-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
-		t.Errorf("got %v at the end, want the other %d in one line", records, rounds-1)
+	if records := readNonDebugRecords(); len(records) != 2 || records[1]["repeated"] != loginAttemptCount-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
+		t.Errorf("got %v at the end, want the other %d in one line", records, loginAttemptCount-1)
 	}
 }
 
@@ -118,25 +118,25 @@ func TestReportConnectionsPerUser(t *testing.T) {
 		enableJWTWithoutLeeway(t, c)
 		c.Limits.ConnectionsPerUser = maxPerUser
 	})
-	tokenFor := func(name string) string { return newToken(t, tokens.Values{"sub": name}) }
+	newTokenFor := func(name string) string { return newToken(t, tokens.Values{"sub": name}) }
 	loginOver := func(transport, name string) *rig.Client {
 		c := srv.dial(rig.DialOptions{Listener: transport})
-		c.Login("login", "any", "passcode", tokenFor(name))
+		c.Login("login", "any", "passcode", newTokenFor(name))
 		return c
 	}
-	addr := uniqueAddr()
+	addr := newLoopbackAddr()
 	expectLimitReached := func() {
 		t.Helper()
 		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
 			c := srv.dial(rig.DialOptions{Listener: transport, LocalAddr: addr})
-			c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", tokenFor("alice"))
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", newTokenFor("alice"))
 			c.ExpectError("connection limit reached for this user, limits.connections_per_user is 2")
 		}
 	}
 	a, b := loginOver("tcp", "alice"), loginOver("wss", "alice")
 	expectLimitReached()
 	otherUserClients := []*rig.Client{loginOver("tcp", "bob"), loginOver("ws", "alice/"), loginOver("tls", "Alice")}
-	waitForFreeSlot := func() {
+	waitUntilUserCanConnect := func() {
 		t.Helper()
 		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(otherUserClients) })
 	}
@@ -146,17 +146,17 @@ func TestReportConnectionsPerUser(t *testing.T) {
 			_ = c.Close()
 		case "kicked":
 			for _, info := range srv.Connections() {
-				if info.Transport == "wss" && !kick(t, srv, info.ID) {
+				if info.Transport == "wss" && !disconnectAsOperator(t, srv, info.ID) {
 					t.Error("the session to disconnect was not found")
 				}
 			}
 			c.ExpectError("disconnected by an operator")
 		}
-		waitForFreeSlot()
+		waitUntilUserCanConnect()
 		c = loginOver("tcp", "alice")
 		expectLimitReached()
 		_ = c.Close()
-		waitForFreeSlot()
+		waitUntilUserCanConnect()
 		c, _ = srv.loginWithExpiringToken("tcp", "alice")
 		c.ExpectError("token expired")
 		loginOver("tcp", "alice")
@@ -176,14 +176,14 @@ func TestReportConnectionsPerUser(t *testing.T) {
 func TestReportLargeToken(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
-	tokenOfSize := func(size int) string {
+	newTokenOfSize := func(size int) string {
 		// Base64 turns 3 bytes into 4. Subtract 300 bytes to leave room for the token's header, other claims and
 		// signature.
 		fillerLength := size*3/4 - 300
 		return newToken(t, tokens.Values{"groups": strings.Repeat("g", fillerLength)})
 	}
 	for _, kib := range []int{6, 12, 15} {
-		token := tokenOfSize(kib << 10)
+		token := newTokenOfSize(kib << 10)
 		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
 			c := srv.dial(rig.DialOptions{Listener: transport})
 			c.Login("login", "alice", "passcode", token)
@@ -195,7 +195,7 @@ func TestReportLargeToken(t *testing.T) {
 		c.Publish("/$auth/refresh", token, "receipt", "renewed")
 		c.ExpectReceipt("renewed")
 	}
-	oversizedToken := tokenOfSize(17 << 10)
+	oversizedToken := newTokenOfSize(17 << 10)
 	for _, transport := range []string{"tcp", "wss"} {
 		c := srv.dial(rig.DialOptions{Listener: transport})
 		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", oversizedToken)

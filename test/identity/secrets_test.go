@@ -33,8 +33,9 @@ func expectNoLeak(t *testing.T, secrets []string, outputs map[string]string) {
 	}
 }
 
-// secretParts returns the claims and the signature of a token. The header is not secret, because it is easy to guess.
-func secretParts(token string) []string {
+// secretPartsOfToken returns the claims and the signature of a token. The header is not secret, because it is easy to
+// guess.
+func secretPartsOfToken(token string) []string {
 	return strings.FieldsFunc(token, func(r rune) bool { return r == '.' })[1:]
 }
 
@@ -57,7 +58,7 @@ func TestTokensDoNotLeak(t *testing.T) {
 	responses := map[string]string{}
 	invalidTokens := []string{expiredToken, otherUserToken[:len(otherUserToken)-6] + "AAAAAA", strings.Replace(expiredToken, ".", "..", 1)}
 	for _, token := range append(invalidTokens, validToken, otherUserToken) {
-		secrets = append(secrets, secretParts(token)...)
+		secrets = append(secrets, secretPartsOfToken(token)...)
 	}
 	sendAndRecord := func(opts rig.DialOptions, input string) {
 		c := srv.dial(opts)
@@ -116,7 +117,7 @@ func TestTokensDoNotLeak(t *testing.T) {
 		}
 	}
 	secrets = append(secrets, "canary-of-somebody-else")
-	outputs := srv.collectOutputs()
+	outputs := srv.collectServerOutputs()
 	expectNoLeak(t, secrets, outputs)
 	expectNoLeak(t, secrets, responses)
 	if !strings.Contains(outputs["/api/stomp/connections"], "alice") || !strings.Contains(outputs["log"], "alice") {
@@ -132,25 +133,25 @@ func TestTokensDoNotLeak(t *testing.T) {
 func TestPasscodesDoNotLeak(t *testing.T) {
 	t.Parallel()
 	const correctPasscode, wrongPasscode = "canary-right-passcode", "canary-wrong-passcode"
-	aliceLine := usersFileLine(t, "alice", correctPasscode, "")
-	file := rig.WriteFile(t, "users.txt", aliceLine)
+	aliceUsersFileLine := usersFileLine(t, "alice", correctPasscode, "")
+	file := rig.WriteFile(t, "users.txt", aliceUsersFileLine)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
-		allowAll(t, c)
+		setAllowAllPolicy(t, c)
 	})
-	secrets := []string{correctPasscode, wrongPasscode, strings.Split(aliceLine, ":")[1]}
+	secrets := []string{correctPasscode, wrongPasscode, strings.Split(aliceUsersFileLine, ":")[1]}
 	srv.login("login", "alice", "passcode", correctPasscode)
 	for _, credentials := range [][]string{{"login", "alice", "passcode", wrongPasscode}, {"login", "bob", "passcode", correctPasscode}, {"passcode", correctPasscode}} {
 		c := srv.dial(rig.DialOptions{Listener: "ws"})
 		c.SendCommand("CONNECT", append(credentials, "accept-version", "1.2")...)
 		c.ExpectFrame("ERROR")
 	}
-	rig.ReplaceFile(t, file, aliceLine+strings.Replace(aliceLine, ":", "::", 1)+aliceLine)
+	rig.ReplaceFile(t, file, aliceUsersFileLine+strings.Replace(aliceUsersFileLine, ":", "::", 1)+aliceUsersFileLine)
 	err := srv.Reload()
 	if err == nil {
 		t.Error("Reload accepted an invalid users file")
 	}
-	outputs := srv.collectOutputs()
+	outputs := srv.collectServerOutputs()
 	outputs["error of Reload"] = fmt.Sprint(err)
 	expectNoLeak(t, secrets, outputs)
 }

@@ -29,9 +29,9 @@ type server struct {
 
 	mu      sync.Mutex
 	clients []*rig.Client // opened by dial; guarded by mu
-	// abandonedAddrs holds the client addresses of connections that the tests must ignore. setUpExpiringSession adds a
-	// connection here if its credentials expired before the setup was complete. The field is guarded by mu.
-	abandonedAddrs []string
+	// abandonedClientAddrs holds the client addresses of connections that the tests must ignore. setUpExpiringSession
+	// adds a connection here if its credentials expired before the setup was complete. The field is guarded by mu.
+	abandonedClientAddrs []string
 }
 
 // forSubtest returns a handle for the same server that reports failures to t.
@@ -51,8 +51,8 @@ func startServer(t *testing.T, configure func(*connector.Config)) *server {
 	})}
 }
 
-// allowAll sets a policy that allows everything.
-func allowAll(t *testing.T, c *connector.Config) {
+// setAllowAllPolicy sets a policy that allows everything.
+func setAllowAllPolicy(t *testing.T, c *connector.Config) {
 	t.Helper()
 	c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\n")
 }
@@ -65,7 +65,7 @@ func enableJWT(t *testing.T, c *connector.Config) {
 		HMACSecret: connector.Secret(jwt.HMACSecret()), PublicKeyFiles: jwt.PublicKeyFiles, JWKS: jwt.JWKS, Issuer: jwt.Issuer, Audience: jwt.Audience,
 		Leeway: jwt.Leeway, MaxTokenLifetime: jwt.MaxTokenLifetime, ClientIDClaims: jwt.ClientIDClaims, RolesClaim: jwt.RolesClaim, Cookie: cookieName,
 	}}
-	allowAll(t, c)
+	setAllowAllPolicy(t, c)
 }
 
 // newToken returns a token for the user alice that is valid for an hour. claimOverrides replaces its default claims.
@@ -74,21 +74,21 @@ func newToken(t *testing.T, claimOverrides tokens.Values) string {
 	return tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, claimOverrides)
 }
 
-// addressCount is the number of addresses that uniqueAddr has returned.
-var addressCount atomic.Uint32
+// issuedAddrCount is the number of addresses that newLoopbackAddr has returned.
+var issuedAddrCount atomic.Uint32
 
-// uniqueAddr returns a loopback address that no client has used yet. The server throttles failed logins per address, so
-// a client with a new address is not affected by earlier failures.
-func uniqueAddr() net.Addr {
-	n := addressCount.Add(1)
+// newLoopbackAddr returns a loopback address that no client has used yet. The server throttles failed logins per
+// address, so a client with a new address is not affected by earlier failures.
+func newLoopbackAddr() net.Addr {
+	n := issuedAddrCount.Add(1)
 	return &net.TCPAddr{IP: net.IPv4(127, 1, byte(n>>8), byte(n))}
 }
 
-// tryDial opens a connection without sending CONNECT. The local address defaults to uniqueAddr. The caller must close
-// the connection.
+// tryDial opens a connection without sending CONNECT. The local address defaults to newLoopbackAddr. The caller must
+// close the connection.
 func (srv *server) tryDial(opts rig.DialOptions) (*stompclient.Conn, error) {
 	if opts.LocalAddr == nil {
-		opts.LocalAddr = uniqueAddr()
+		opts.LocalAddr = newLoopbackAddr()
 	}
 	return srv.Open(opts)
 }
@@ -128,14 +128,15 @@ func (srv *server) login(headerPairs ...string) *rig.Client {
 // logRecord is one decoded line of the JSON log.
 type logRecord map[string]any
 
-// auditRecords returns the audit log records with the given message, except those of the clients in abandonedAddrs.
+// auditRecords returns the audit log records with the given message, except those of the clients in
+// abandonedClientAddrs.
 func (srv *server) auditRecords(message string) []logRecord {
 	srv.t.Helper()
 	records := srv.logRecords(message)
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	return slices.DeleteFunc(records, func(r logRecord) bool {
-		return r["stream"] != "audit" || slices.Contains(srv.abandonedAddrs, fmt.Sprint(r["remote"]))
+		return r["stream"] != "audit" || slices.Contains(srv.abandonedClientAddrs, fmt.Sprint(r["remote"]))
 	})
 }
 
@@ -155,15 +156,17 @@ func (srv *server) logRecords(message string) []logRecord {
 	return matchingRecords
 }
 
-// filterByRemote returns the records whose client address is remoteAddr, which is an IP address with or without a port.
-func filterByRemote(records []logRecord, remoteAddr string) []logRecord {
+// filterByRemoteAddr returns the records whose client address is remoteAddr, which is an IP address with or without a
+// port.
+func filterByRemoteAddr(records []logRecord, remoteAddr string) []logRecord {
 	return slices.DeleteFunc(slices.Clone(records), func(r logRecord) bool {
 		return r["remote"] != remoteAddr && !strings.HasPrefix(fmt.Sprint(r["remote"]), remoteAddr+":")
 	})
 }
 
-// kick disconnects a session as an operator would. It returns false if there is no session with that id.
-func kick(t *testing.T, srv *server, id string) bool {
+// disconnectAsOperator disconnects a session as an operator would. It returns false if there is no session with that
+// id.
+func disconnectAsOperator(t *testing.T, srv *server, id string) bool {
 	t.Helper()
 	found, err := srv.Disconnect(t.Context(), id, "disconnected by an operator")
 	if err != nil {

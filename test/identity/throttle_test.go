@@ -33,16 +33,16 @@ func TestLoginThrottle(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", rig.WriteFile(t, "users.txt", usersFileLine(t, "alice", "secret-a", ""))
-		allowAll(t, c)
+		setAllowAllPolicy(t, c)
 	})
 	// Log in once, so that the server caches the passcode and later logins skip the slow bcrypt check.
 	srv.login("login", "alice", "passcode", "secret-a")
-	attackerAddr := uniqueAddr()
+	attackerAddr := newLoopbackAddr()
 	var mu sync.Mutex
 	var delays []time.Duration
-	var attackGroup sync.WaitGroup
+	var attackersWG sync.WaitGroup
 	for range 30 {
-		attackGroup.Go(func() {
+		attackersWG.Go(func() {
 			d := srv.failLogin(attackerAddr, "login", "alice", "passcode", "wrong")
 			mu.Lock()
 			defer mu.Unlock()
@@ -60,14 +60,14 @@ func TestLoginThrottle(t *testing.T) {
 		badVersionClient := srv.dial(rig.DialOptions{LocalAddr: attackerAddr})
 		badVersionClient.SendCommand("CONNECT", "accept-version", "3.0")
 		badVersionClient.ExpectError("no common STOMP version")
-		srv.failLogin(uniqueAddr(), "login", "alice", "passcode", "wrong")
+		srv.failLogin(newLoopbackAddr(), "login", "alice", "passcode", "wrong")
 	}
 	// The loop made three kinds of login attempts, ten of each kind. If the server had delayed one kind by a second per
 	// attempt, the loop would have taken at least 10 s.
 	if d := time.Since(start); tier.IsLong() && d > 9*time.Second {
 		t.Errorf("10 good logins, 10 refusals of a version and 10 of other addresses took %v", d)
 	}
-	attackGroup.Wait()
+	attackersWG.Wait()
 	slices.Sort(delays)
 	if delay := delays[len(delays)-10]; delay < 500*time.Millisecond {
 		t.Errorf("20 of 30 refusals took less than %v", delay)
@@ -85,10 +85,10 @@ func TestLoginThrottle(t *testing.T) {
 // TestFailedLoginsReleaseResources checks that failed logins release their connection slots and file descriptors.
 // TestMain checks for leaked goroutines.
 func TestFailedLoginsReleaseResources(t *testing.T) {
-	const maxSlots = 4
+	const connectionLimit = 4
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
-		c.Limits.Connections = maxSlots
+		c.Limits.Connections = connectionLimit
 	})
 	srv.login("passcode", newToken(t, nil))
 	openFilesBefore := countOpenFiles(t)
@@ -99,7 +99,7 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 		c.ExpectError(auth.RefusedText)
 		_ = c.Close()
 	}
-	for range maxSlots - 1 {
+	for range connectionLimit - 1 {
 		srv.login("passcode", newToken(t, nil))
 	}
 	c := srv.dial(rig.DialOptions{})
@@ -108,7 +108,7 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 	_ = c.Close()
 	// Only the logged-in sessions may still use file descriptors. Each session uses two, because both the client and
 	// the server run in this process.
-	poll.True(t, "the descriptors are closed", func() bool { return countOpenFiles(t) <= openFilesBefore+2*(maxSlots-1) })
+	poll.True(t, "the descriptors are closed", func() bool { return countOpenFiles(t) <= openFilesBefore+2*(connectionLimit-1) })
 	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != 60 {
 		t.Errorf("got %d audit lines, want 60", len(failureRecords))
 	}
@@ -122,7 +122,7 @@ func TestThrottledClientReleasesSlot(t *testing.T) {
 		enableJWT(t, c)
 		c.Limits.Connections = 10
 	})
-	addr := uniqueAddr()
+	addr := newLoopbackAddr()
 	for range 10 {
 		c := srv.dial(rig.DialOptions{LocalAddr: addr})
 		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")

@@ -94,7 +94,7 @@ func TestTLSRecordFloods(t *testing.T) {
 				r := srv.loginRawTLS(transport, flood.version)
 				_ = r.writeRaw(flood.buildRecords(r)) // The server may close the connection during the write.
 				r.expectClose()
-				srv.waitForFreeSlots()
+				srv.waitForFreeConnectionSlots()
 				if t.Failed() {
 					t.Fatal(name)
 				}
@@ -114,12 +114,12 @@ func clientHello() []byte {
 // longer than limits.write_stall. The client may also send each byte in a separate TLS record.
 func TestTLSKeyUpdates(t *testing.T) {
 	t.Parallel()
-	const stallTimeout = 200 * time.Millisecond
-	srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = stallTimeout })
+	const writeStallTimeout = 200 * time.Millisecond
+	srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = writeStallTimeout })
 	for _, transport := range []string{"tls", "wss"} {
 		r := srv.loginRawTLS(transport, tls.VersionTLS13)
 		for i := range 5 {
-			<-time.After(stallTimeout + stallTimeout/4)
+			<-time.After(writeStallTimeout + writeStallTimeout/4)
 			id := string(rune('a' + i))
 			data := r.appendKeyUpdate(nil)
 			for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
@@ -190,7 +190,7 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 		}
 		poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 1 })
 		_ = healthyClient.Close()
-		srv.waitForFreeSlots()
+		srv.waitForFreeConnectionSlots()
 	}
 }
 
@@ -200,20 +200,20 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const (
-		stallTimeout  = 5 * time.Second // A long timeout tolerates scheduling delays on a busy machine.
-		bodySize      = 8 << 20
-		bytesPerPause = 128 << 10
-		// With this pause, reading the whole body takes about 7 s, which is longer than stallTimeout.
+		writeStallTimeout  = 5 * time.Second // A long timeout tolerates scheduling delays on a busy machine.
+		bodySize           = 8 << 20
+		bytesBetweenPauses = 128 << 10
+		// With this pause, reading the whole body takes about 7 s, which is longer than writeStallTimeout.
 		pauseDuration = 110 * time.Millisecond
 	)
 	srv := startServer(t, func(c *connector.Config) {
-		c.Limits.WriteStall, c.Limits.Body = stallTimeout, bodySize
+		c.Limits.WriteStall, c.Limits.Body = writeStallTimeout, bodySize
 	})
 	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			srv := srv.forSubtest(t)
-			c := srv.dialSlowReader(transport, bytesPerPause, pauseDuration)
+			c := srv.dialSlowReader(transport, bytesBetweenPauses, pauseDuration)
 			c.Login()
 			c.Subscribe("1", "/topic/"+transport)
 			publisher := srv.login()
@@ -222,7 +222,7 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 			if got := len(c.ExpectFrame("MESSAGE").Body); got != bodySize {
 				t.Errorf("got %d bytes", got)
 			}
-			if elapsed := time.Since(start); elapsed < stallTimeout {
+			if elapsed := time.Since(start); elapsed < writeStallTimeout {
 				t.Errorf("reading took only %v, so the test proves nothing", elapsed)
 			}
 			c.ExpectIdle()
@@ -230,15 +230,15 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 	}
 }
 
-// dialSlowReader opens a connection whose client pauses each time it has read bytesPerPause bytes.
-func (srv *server) dialSlowReader(transport string, bytesPerPause int, pause time.Duration) *rig.Client {
+// dialSlowReader opens a connection whose client pauses each time it has read bytesBetweenPauses bytes.
+func (srv *server) dialSlowReader(transport string, bytesBetweenPauses int, pause time.Duration) *rig.Client {
 	srv.t.Helper()
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		nc, err := (&net.Dialer{LocalAddr: uniqueAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(transport))
+		nc, err := (&net.Dialer{LocalAddr: newLoopbackAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(transport))
 		if err != nil {
 			return nil, err
 		}
-		return &slowReader{Conn: nc, bytesPerPause: bytesPerPause, pause: pause}, nil
+		return &slowReader{Conn: nc, bytesBetweenPauses: bytesBetweenPauses, pause: pause}, nil
 	}
 	tlsConfig := rig.Authority().ClientConfig()
 	tlsConfig.ServerName = "127.0.0.1"
@@ -261,16 +261,16 @@ func (srv *server) dialSlowReader(transport string, bytesPerPause int, pause tim
 	return rig.NewClient(srv.t, conn)
 }
 
-// slowReader is a connection that pauses each time bytesPerPause bytes have been read from it.
+// slowReader is a connection that pauses each time bytesBetweenPauses bytes have been read from it.
 type slowReader struct {
 	net.Conn
-	bytesPerPause, bytesSincePause int
-	pause                          time.Duration
+	bytesBetweenPauses, bytesSincePause int
+	pause                               time.Duration
 }
 
 func (s *slowReader) Read(p []byte) (int, error) {
-	n, err := s.Conn.Read(p[:min(len(p), s.bytesPerPause)])
-	if s.bytesSincePause += n; s.bytesSincePause >= s.bytesPerPause {
+	n, err := s.Conn.Read(p[:min(len(p), s.bytesBetweenPauses)])
+	if s.bytesSincePause += n; s.bytesSincePause >= s.bytesBetweenPauses {
 		s.bytesSincePause = 0
 		<-time.After(s.pause)
 	}

@@ -58,7 +58,7 @@ func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 		// messages at random.
 		c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 		c.SendCommand("ABORT", "transaction", "t")
-		for f := range messagesUntil(t, c, "RECEIPT") {
+		for f := range readMessagesUntil(t, c, "RECEIPT") {
 			undeliveredCount--
 			q, _ := strconv.Atoi(f.Get("subscription"))
 			number, _, _ := strings.Cut(string(f.Body), " ")
@@ -86,8 +86,8 @@ func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	}
 }
 
-// messagesUntil yields MESSAGE frames until a frame with the given command arrives. Any other frame fails the test.
-func messagesUntil(t *testing.T, c *rig.Client, command string) func(yield func(stompclient.Frame) bool) {
+// readMessagesUntil yields MESSAGE frames until a frame with the given command arrives. Any other frame fails the test.
+func readMessagesUntil(t *testing.T, c *rig.Client, command string) func(yield func(stompclient.Frame) bool) {
 	return func(yield func(stompclient.Frame) bool) {
 		for {
 			f, err := c.Read(poll.Timeout)
@@ -150,7 +150,7 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 		}
 	}
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
-	for f := range messagesUntil(t, c, "RECEIPT") {
+	for f := range readMessagesUntil(t, c, "RECEIPT") {
 		t.Errorf("got %s above the limit", f)
 	}
 }

@@ -104,7 +104,7 @@ func TestUsersFileIsWatched(t *testing.T) {
 	file := rig.WriteFile(t, "users.txt", aliceLine+bobLine)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
-		allowAll(t, c)
+		setAllowAllPolicy(t, c)
 	})
 	a, b := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b")
 	rig.ReplaceFile(t, file, aliceLine)
@@ -162,9 +162,9 @@ func TestClientCertificate(t *testing.T) {
 	badPasscodeClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
 	badPasscodeClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
 	badPasscodeClient.ExpectError(auth.RefusedText)
-	clientWithRoleAsCertName := srv.dial(dialOptionsWithCert("role:admin"))
-	clientWithRoleAsCertName.SendCommand("CONNECT", "accept-version", "1.2")
-	clientWithRoleAsCertName.ExpectError(auth.RefusedText)
+	roleNamedCertClient := srv.dial(dialOptionsWithCert("role:admin"))
+	roleNamedCertClient.SendCommand("CONNECT", "accept-version", "1.2")
+	roleNamedCertClient.ExpectError(auth.RefusedText)
 	for name, cert := range map[string]tls.Certificate{
 		"an untrusted certificate": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", certExpiry),
 		"an expired certificate":   rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(-time.Second)),

@@ -122,7 +122,7 @@ func deflateBomb(t *testing.T) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	zeros, blockEnds := make([]byte, 1<<20), []int{}
+	zeros, blockEndOffsets := make([]byte, 1<<20), []int{}
 	// Compress 1 MiB of zeros twice. The code below repeats the second compressed block, which is much faster than
 	// compressing all 256 MiB.
 	for range 2 {
@@ -130,10 +130,10 @@ func deflateBomb(t *testing.T) []byte {
 		if err = errors.Join(err, w.Flush()); err != nil {
 			t.Fatal(err)
 		}
-		blockEnds = append(blockEnds, compressed.Len())
+		blockEndOffsets = append(blockEndOffsets, compressed.Len())
 	}
 	bomb := compressed.Bytes()
-	bomb = append(bomb[:blockEnds[0]:blockEnds[0]], bytes.Repeat(bomb[blockEnds[0]:], 255)...)
+	bomb = append(bomb[:blockEndOffsets[0]:blockEndOffsets[0]], bytes.Repeat(bomb[blockEndOffsets[0]:], 255)...)
 	if n, err := io.Copy(io.Discard, io.LimitReader(flate.NewReader(bytes.NewReader(bomb)), 3<<20)); n != 3<<20 {
 		t.Fatalf("unpacked %d bytes, %v", n, err)
 	}
@@ -178,12 +178,12 @@ func TestOneByteFragments(t *testing.T) {
 		return b
 	}
 	const connectFrame = "CONNECT\naccept-version:1.2\n\n\x00"
-	unfinishedSender, _ := srv.dialRawWebSocket()
+	incompleteMessageClient, _ := srv.dialRawWebSocket()
 	heapBefore, _ := heapStats()
-	if _, err := unfinishedSender.Write(buildFragments(connectFrame+"SEND\ndestination:/topic/a\n\n", fragmentCount)); err != nil {
+	if _, err := incompleteMessageClient.Write(buildFragments(connectFrame+"SEND\ndestination:/topic/a\n\n", fragmentCount)); err != nil {
 		t.Fatal(err)
 	}
-	if _, payload := unfinishedSender.readFrame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
+	if _, payload := incompleteMessageClient.readFrame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
 		t.Fatalf("got %q", payload)
 	}
 	poll.True(t, "all fragments", func() bool {
@@ -210,14 +210,14 @@ func TestOneByteFragments(t *testing.T) {
 			t.Errorf("%q: got %q, want the ERROR %s", prefix, payload, want)
 		}
 	}
-	// Complete the SEND frame that unfinishedSender began earlier. The server must still accept it.
-	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil {
+	// Complete the SEND frame that incompleteMessageClient began earlier. The server must still accept it.
+	if _, err := incompleteMessageClient.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := unfinishedSender.Write(appendFrame(nil, flagFinal|opcodeText, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {
+	if _, err := incompleteMessageClient.Write(appendFrame(nil, flagFinal|opcodeText, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, payload := unfinishedSender.readFrame(); !bytes.HasPrefix(payload, []byte("RECEIPT\n")) {
+	if _, payload := incompleteMessageClient.readFrame(); !bytes.HasPrefix(payload, []byte("RECEIPT\n")) {
 		t.Errorf("got %q", payload)
 	}
 }

@@ -12,61 +12,61 @@ import (
 
 // An iframeTask describes the scenario that an iframe runs. The iframe fetches it from the test's HTTP server.
 type iframeTask struct {
-	Library  string  `json:"library"`
-	Scenario string  `json:"scenario"`
-	Address  string  `json:"address"`
-	Options  options `json:"options"`
+	Library  string          `json:"library"`
+	Scenario string          `json:"scenario"`
+	Address  string          `json:"address"`
+	Options  scenarioOptions `json:"options"`
 }
 
 // An iframeSession is a session whose scenario runs in an iframe.
 type iframeSession struct {
-	*session
+	*scenarioSession
 
-	task     iframeTask
-	finished bool // Guarded by browser.mu.
+	task       iframeTask
+	isFinished bool // Guarded by browser.mu.
 }
 
 // An iframeCommand instructs the driver page (the top-level page in Chromium) to add or remove the iframe of a session.
 type iframeCommand struct {
-	verb string
-	ID   string `json:"id"`
-	Page string `json:"page,omitempty"`
+	addOrRemove string
+	ID          string `json:"id"`
+	PageURL     string `json:"page,omitempty"`
 }
 
 // startTask runs a task in a new iframe that is loaded from the given host.
-func (b *browser) startTask(t *testing.T, label, host string, task iframeTask) *session {
+func (b *browser) startTask(t *testing.T, label, host string, task iframeTask) *scenarioSession {
 	t.Helper()
 	b.mu.Lock()
-	id := strconv.Itoa(len(b.sessions) + 1)
+	id := strconv.Itoa(len(b.iframeSessions) + 1)
 	f := &iframeSession{
-		session: newSession(t, label, func() { b.finishSession(id, errors.New("killed")) }),
-		task:    task,
+		scenarioSession: newScenarioSession(t, label, func() { b.finishSession(id, errors.New("killed")) }),
+		task:            task,
 	}
-	b.sessions[id] = f
+	b.iframeSessions[id] = f
 	b.mu.Unlock()
 	if host == "" {
-		host, _, _ = net.SplitHostPort(b.address)
+		host, _, _ = net.SplitHostPort(b.httpAddr)
 	}
-	b.iframeCommands <- iframeCommand{"add", id, "http://" + b.origin(host) + "/frame?session=" + id}
-	return f.session
+	b.iframeCommands <- iframeCommand{"add", id, "http://" + b.addressForHost(host) + "/frame?session=" + id}
+	return f.scenarioSession
 }
 
-// origin returns the host:port address of the test's HTTP server under the given host name.
-func (b *browser) origin(host string) string {
-	_, port, _ := net.SplitHostPort(b.address)
+// addressForHost returns the host:port address of the test's HTTP server under the given host name.
+func (b *browser) addressForHost(host string) string {
+	_, port, _ := net.SplitHostPort(b.httpAddr)
 	return net.JoinHostPort(host, port)
 }
 
 // finishSession records the result of a session and removes its iframe. Further calls for the session have no effect.
 func (b *browser) finishSession(id string, err error) {
 	b.mu.Lock()
-	f := b.sessions[id]
-	alreadyFinished := f.finished
-	f.finished = true
+	f := b.iframeSessions[id]
+	alreadyFinished := f.isFinished
+	f.isFinished = true
 	b.mu.Unlock()
 	if !alreadyFinished {
 		f.markDone(err)
-		b.iframeCommands <- iframeCommand{verb: "remove", ID: id}
+		b.iframeCommands <- iframeCommand{addOrRemove: "remove", ID: id}
 	}
 }
 
@@ -91,7 +91,7 @@ func (b *browser) newHandler(modulesDir string) http.Handler {
 // serveIframeCommands streams the commands that add and remove iframes to the browser as server-sent events.
 func (b *browser) serveIframeCommands(w http.ResponseWriter, r *http.Request) {
 	select {
-	case b.driverReady <- struct{}{}:
+	case b.driverPageReady <- struct{}{}:
 	default:
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -106,7 +106,7 @@ func (b *browser) serveIframeCommands(w http.ResponseWriter, r *http.Request) {
 			if err != nil {
 				return
 			}
-			_, _ = fmt.Fprintf(w, "event: %s\ndata: %s\n\n", command.verb, data)
+			_, _ = fmt.Fprintf(w, "event: %s\ndata: %s\n\n", command.addOrRemove, data)
 		case <-r.Context().Done():
 			return
 		}
@@ -118,8 +118,8 @@ func (b *browser) serveIframeCommands(w http.ResponseWriter, r *http.Request) {
 func (b *browser) findSession(w http.ResponseWriter, r *http.Request) *iframeSession {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	f := b.sessions[r.PathValue("id")]
-	if f == nil || f.finished {
+	f := b.iframeSessions[r.PathValue("id")]
+	if f == nil || f.isFinished {
 		http.Error(w, "no such session", http.StatusGone)
 		return nil
 	}
@@ -137,7 +137,7 @@ func (b *browser) handleEvents(w http.ResponseWriter, r *http.Request) {
 	if f == nil {
 		return
 	}
-	var postedEvents events
+	var postedEvents eventList
 	if err := json.NewDecoder(r.Body).Decode(&postedEvents); err != nil {
 		b.finishSession(r.PathValue("id"), fmt.Errorf("events are not JSON: %w", err))
 		return

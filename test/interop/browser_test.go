@@ -17,28 +17,29 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// foreignHost is a host name that Chromium resolves to 127.0.0.1. Pages served under it have a non-loopback origin.
-const foreignHost = "elsewhere.test"
+// crossOriginHostName is a host name that Chromium resolves to 127.0.0.1. Pages served under it have a non-loopback
+// origin.
+const crossOriginHostName = "elsewhere.test"
 
 // browserClient runs scenarios with a JavaScript library in Chromium. Each scenario runs in its own iframe of a page
 // that the test serves.
 type browserClient struct {
-	name       string
-	npmPackage string
-	host       string // The host name in the iframe's URL. Defaults to 127.0.0.1.
+	name         string
+	npmPackage   string
+	pageHostName string // The host name in the iframe's URL. Defaults to 127.0.0.1.
 }
 
 var chromium = browserClient{name: "chromium", npmPackage: stompJSPackage}
 
 func (b browserClient) String() string { return b.name }
 
-func (b browserClient) start(t *testing.T, srv *testserver.Server, scenario string, o options) *session {
+func (b browserClient) start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession {
 	t.Helper()
 	chrome, err := sharedBrowser()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return chrome.startTask(t, "Chromium "+b.name+": "+scenario, b.host, iframeTask{
+	return chrome.startTask(t, "Chromium "+b.name+": "+scenario, b.pageHostName, iframeTask{
 		Library: b.npmPackage, Scenario: scenario, Address: srv.WebSocketURL, Options: o,
 	})
 }
@@ -53,15 +54,15 @@ type browser struct {
 	// debugPipe is Chromium's remote debugging pipe. Chromium exits when the pipe closes, so it does not outlive a test
 	// process that crashes.
 	debugPipe *os.File
-	address   string
+	httpAddr  string
 	server    *http.Server
 
 	iframeCommands chan iframeCommand
-	// driverReady is signaled when the top-level page in Chromium starts to listen for iframeCommands.
-	driverReady chan struct{}
+	// driverPageReady is signaled when the top-level page in Chromium starts to listen for iframeCommands.
+	driverPageReady chan struct{}
 
-	mu       sync.Mutex
-	sessions map[string]*iframeSession // Guarded by mu.
+	mu             sync.Mutex
+	iframeSessions map[string]*iframeSession // Guarded by mu.
 }
 
 // sharedBrowser starts Chromium on first use and returns the same instance to all tests.
@@ -79,7 +80,7 @@ func launchBrowser() (*browser, error) {
 	if err != nil {
 		return nil, fmt.Errorf("these tests need Chromium: apt-get install -y chromium (%w)", err)
 	}
-	modules, err := nodeModules()
+	modulesDir, err := ensureNodeModules()
 	if err != nil {
 		return nil, err
 	}
@@ -88,10 +89,10 @@ func launchBrowser() (*browser, error) {
 		return nil, err
 	}
 	b := &browser{
-		exited: make(chan struct{}), address: listener.Addr().String(),
-		iframeCommands: make(chan iframeCommand, 1024), driverReady: make(chan struct{}, 1), sessions: make(map[string]*iframeSession),
+		exited: make(chan struct{}), httpAddr: listener.Addr().String(),
+		iframeCommands: make(chan iframeCommand, 1024), driverPageReady: make(chan struct{}, 1), iframeSessions: make(map[string]*iframeSession),
 	}
-	b.server = &http.Server{Handler: b.newHandler(modules), ReadHeaderTimeout: poll.Timeout}
+	b.server = &http.Server{Handler: b.newHandler(modulesDir), ReadHeaderTimeout: poll.Timeout}
 	go func() { _ = b.server.Serve(listener) }()
 	if err := b.startChromium(chromiumPath); err != nil {
 		return b, err
@@ -99,7 +100,7 @@ func launchBrowser() (*browser, error) {
 	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	select {
-	case <-b.driverReady:
+	case <-b.driverPageReady:
 		return b, nil
 	case <-b.exited:
 		err = errors.New("the browser exited")
@@ -119,8 +120,8 @@ func (b *browser) startChromium(chromiumPath string) error {
 	b.command = exec.Command(chromiumPath,
 		"--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-quic", "--no-first-run",
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-extensions",
-		"--user-data-dir="+b.profileDir, "--host-resolver-rules=MAP "+foreignHost+" 127.0.0.1",
-		"--remote-debugging-pipe", "http://"+b.address+"/")
+		"--user-data-dir="+b.profileDir, "--host-resolver-rules=MAP "+crossOriginHostName+" 127.0.0.1",
+		"--remote-debugging-pipe", "http://"+b.httpAddr+"/")
 	b.command.Stderr = &b.stderr
 	// A separate process group lets browser.close kill Chromium's child processes too.
 	b.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -26,16 +26,16 @@ import (
 // rejected, and the server logs the reason.
 func TestReportCertificatesOfClients(t *testing.T) {
 	t.Parallel()
-	modules, err := nodeModules()
+	modulesDir, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
 	caFile := rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	cert, key := rig.Authority().ServerCertFiles(t)
 	clientCert, clientKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
-	policy := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
+	policyFile := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
 	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert,
-		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", caFile, "--authz-policy", policy)
+		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", caFile, "--authz-policy", policyFile)
 	m := regexp.MustCompile(`(?m)^ +tls +(127\.0\.0\.1:[0-9]+)`).FindStringSubmatch(srv.Log())
 	if m == nil {
 		t.Fatal("no TLS listener in the startup banner")
@@ -60,7 +60,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 			return run(pythonPath, append([]string{"-B", "testdata/certificate.py", host, port, "/queue/billing", caFile}, certAndKey...)...)
 		},
 		"stompit": func(certAndKey ...string) error {
-			return run("node", append([]string{jsDir + "/certificate.mjs", modules, host, port, "/queue/billing", caFile}, certAndKey...)...)
+			return run("node", append([]string{jsDir + "/certificate.mjs", modulesDir, host, port, "/queue/billing", caFile}, certAndKey...)...)
 		},
 	} {
 		rejectionsBefore := strings.Count(srv.Log(), rejectionReason)

@@ -23,30 +23,30 @@ var connectVariants = map[string][]connectVariant{
 		{Name: "1.0", Version: "1.0"},
 		{Name: "1.0 login", Version: "1.0", Login: "ann", Passcode: "secret"},
 		{Name: "1.1 STOMP without host", Version: "1.1"},
-		{Name: "1.1 CONNECT", Version: "1.1", Command: "CONNECT", Host: "elsewhere.test"},
+		{Name: "1.1 CONNECT", Version: "1.1", Command: "CONNECT", VirtualHost: "elsewhere.test"},
 		{Name: "1.2 STOMP", Version: "1.2"},
-		{Name: "1.2 CONNECT login", Version: "1.2", Command: "CONNECT", Login: "ann b.", Passcode: "sec:ret\\x", Host: "/"},
+		{Name: "1.2 CONNECT login", Version: "1.2", Command: "CONNECT", Login: "ann b.", Passcode: "sec:ret\\x", VirtualHost: "/"},
 	},
 	"gostomp": {
 		{Name: "1.0", Version: "1.0"},
 		{Name: "1.0 login", Version: "1.0", Login: "ann", Passcode: "secret"},
-		{Name: "1.1", Version: "1.1", Host: "elsewhere.test"},
+		{Name: "1.1", Version: "1.1", VirtualHost: "elsewhere.test"},
 		{Name: "1.1 STOMP", Version: "1.1", Command: "STOMP"},
 		{Name: "1.2 all versions offered"},
-		{Name: "1.2 STOMP login", Version: "1.2", Command: "STOMP", Login: "ann b.", Passcode: "secret", Host: "/"},
+		{Name: "1.2 STOMP login", Version: "1.2", Command: "STOMP", Login: "ann b.", Passcode: "secret", VirtualHost: "/"},
 	},
-	"stompit":  javascriptVariants,
-	"stompjs":  javascriptVariants,
-	"chromium": javascriptVariants,
+	"stompit":  javascriptConnectVariants,
+	"stompjs":  javascriptConnectVariants,
+	"chromium": javascriptConnectVariants,
 }
 
-var javascriptVariants = []connectVariant{
+var javascriptConnectVariants = []connectVariant{
 	{Name: "1.0", Version: "1.0"},
 	{Name: "1.0 login", Version: "1.0", Login: "ann", Passcode: "secret"},
 	{Name: "1.1 without host", Version: "1.1"},
-	{Name: "1.1 with host", Version: "1.1", Host: "elsewhere.test"},
+	{Name: "1.1 with host", Version: "1.1", VirtualHost: "elsewhere.test"},
 	{Name: "1.2 without host, all versions offered"},
-	{Name: "1.2 login", Version: "1.2", Login: "ann b.", Passcode: "sec:ret\\x", Host: "/"},
+	{Name: "1.2 login", Version: "1.2", Login: "ann b.", Passcode: "sec:ret\\x", VirtualHost: "/"},
 }
 
 // defaultHeartBeats maps each client library to the heart-beat header that it must receive in CONNECTED. The values are
@@ -64,7 +64,7 @@ func TestConnect(t *testing.T) {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			variants := connectVariants[c.String()]
-			reportedEvents := c.start(t, srv, "connect", options{Variants: variants}).waitUntilFinished(t)
+			reportedEvents := c.start(t, srv, "connect", scenarioOptions{ConnectVariants: variants}).waitUntilFinished(t)
 			for _, v := range variants {
 				headers := reportedEvents.expectOne(t, "connected", v.Name).Headers
 				version := v.Name[:3]
@@ -86,19 +86,19 @@ func TestConnect(t *testing.T) {
 				} else if want := defaultHeartBeats[c.String()]; version != "1.0" && heartBeat != want {
 					t.Errorf("%s: heart-beat is %q, want %q", v.Name, heartBeat, want)
 				}
-				session := headers["session"]
+				sessionID := headers["session"]
 				switch v.Login {
 				case "":
-					if !anonymousSessionPattern.MatchString(session) {
-						t.Errorf("%s: session is %q, want stomp-<32 hex>", v.Name, session)
+					if !anonymousSessionPattern.MatchString(sessionID) {
+						t.Errorf("%s: session is %q, want stomp-<32 hex>", v.Name, sessionID)
 					}
 				case "ann b.":
-					if session != "ann_b_" {
-						t.Errorf("%s: session is %q, want ann_b_", v.Name, session)
+					if sessionID != "ann_b_" {
+						t.Errorf("%s: session is %q, want ann_b_", v.Name, sessionID)
 					}
 				default:
-					if session != v.Login {
-						t.Errorf("%s: session is %q, want %q", v.Name, session, v.Login)
+					if sessionID != v.Login {
+						t.Errorf("%s: session is %q, want %q", v.Name, sessionID, v.Login)
 					}
 				}
 				reportedEvents.expectOne(t, "disconnected", v.Name)
@@ -122,7 +122,7 @@ func TestFanOut(t *testing.T) {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			ch := uniqueChannel(t)
-			reportedEvents := c.start(t, srv, "fan_out", options{Channel: ch, Count: messageCount}).waitUntilFinished(t)
+			reportedEvents := c.start(t, srv, "fan_out", scenarioOptions{Channel: ch, MessageCount: messageCount}).waitUntilFinished(t)
 			for _, version := range stompVersions {
 				messages := reportedEvents.filter("message", "sub-"+version)
 				checkBodies(t, messages, numberStrings(0, messageCount))
@@ -143,7 +143,7 @@ func TestFanOut(t *testing.T) {
 }
 
 // checkBodies checks that the messages have exactly the wanted bodies, in order.
-func checkBodies(t *testing.T, messages events, want []string) {
+func checkBodies(t *testing.T, messages eventList, want []string) {
 	t.Helper()
 	got := messages.bodies()
 	if slices.Equal(got, want) {
@@ -163,7 +163,7 @@ func checkBodies(t *testing.T, messages events, want []string) {
 func TestBodies(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c clientLibrary, version string) { testBodies(t, srv, c, version) })
 }
 
 // TestFragments checks that clients reassemble a message that the server splits into several WebSocket frames, even if
@@ -171,11 +171,11 @@ func TestBodies(t *testing.T) {
 func TestFragments(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--listeners-ws-max-frame", "128B")
-	forClients(t, webSocketClients, []string{"1.2"}, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
+	forEachGivenClient(t, webSocketClients, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) { testBodies(t, srv, c, version) })
 }
 
 // testBodies sends various bodies to a topic and a queue and checks that they arrive unchanged.
-func testBodies(t *testing.T, srv *testserver.Server, c client, version string) {
+func testBodies(t *testing.T, srv *testserver.Server, c clientLibrary, version string) {
 	t.Helper()
 	allBytes := make([]byte, 256)
 	for i := range allBytes {
@@ -184,7 +184,7 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 	largeBody := bytes.Repeat([]byte("\x00\n\r\x00MESSAGE\n\n\xff\xfe:\\c"), 1<<20/16)[:1<<20]
 	bodies := [][]byte{allBytes, {}, largeBody, []byte("\x00"), []byte("\n"), []byte("h\u00e9llo \u4e16\u754c")}
 	ch := uniqueChannel(t)
-	reportedEvents := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).waitUntilFinished(t)
+	reportedEvents := c.start(t, srv, "bodies", scenarioOptions{Version: version, Channel: ch, Bodies: bodies}).waitUntilFinished(t)
 	for _, prefix := range []string{"/topic/", "/queue/"} {
 		var got [][]byte
 		for _, m := range reportedEvents.filter("message", "") {
@@ -215,8 +215,8 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 func TestReceipts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
+	forEachClient(t, stompVersions, func(t *testing.T, c clientLibrary, version string) {
+		reportedEvents := c.start(t, srv, "receipts", scenarioOptions{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
 		var requestedReceipts, got []string
 		for _, e := range reportedEvents.filter("asked", "client") {
 			requestedReceipts = append(requestedReceipts, e.Text)
@@ -240,8 +240,8 @@ func TestSubscriptionActiveAfterReceipt(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	const messageCount = 50
-	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "publish_after_subscribe", options{Version: version, Channel: uniqueChannel(t), Count: messageCount}).waitUntilFinished(t)
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) {
+		reportedEvents := c.start(t, srv, "publish_after_subscribe", scenarioOptions{Version: version, Channel: uniqueChannel(t), MessageCount: messageCount}).waitUntilFinished(t)
 		checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, messageCount))
 	})
 }
@@ -251,12 +251,12 @@ func TestHeartBeat(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
 	const idleMS = 5000
-	sessionsByName := make(map[string]*session)
+	sessionsByName := make(map[string]*scenarioSession)
 	for _, c := range allClients {
 		for _, version := range stompVersions {
 			name := c.String() + "/" + version
 			sessionsByName[name] = c.start(t, srv, "heart_beat",
-				options{Version: version, Channel: uniqueChannel(t, name), IdleMS: idleMS, HeartBeatMS: 1000})
+				scenarioOptions{Version: version, Channel: uniqueChannel(t, name), IdleMS: idleMS, HeartBeatMS: 1000})
 		}
 	}
 	for name, s := range sessionsByName {
@@ -264,9 +264,9 @@ func TestHeartBeat(t *testing.T) {
 			reportedEvents := s.waitUntilFinished(t)
 			heartBeatHeader, found := reportedEvents.expectOne(t, "connected", "client").Headers["heart-beat"]
 			heartBeatCounts := reportedEvents.expectOne(t, "idled", "client").Headers
-			receivedBeats, errIn := strconv.Atoi(heartBeatCounts["in"])
-			sentBeats, errOut := strconv.Atoi(heartBeatCounts["out"])
-			if errIn != nil || errOut != nil {
+			receivedBeats, receivedParseErr := strconv.Atoi(heartBeatCounts["in"])
+			sentBeats, sentParseErr := strconv.Atoi(heartBeatCounts["out"])
+			if receivedParseErr != nil || sentParseErr != nil {
 				t.Fatalf("no counts: %v", heartBeatCounts)
 			}
 			if strings.HasSuffix(name, "1.0") {
@@ -307,7 +307,7 @@ func TestNoHeartBeat(t *testing.T) {
 	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			idleSession := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idleDuration.Milliseconds())})
+			idleSession := c.start(t, srv, "heart_beat", scenarioOptions{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idleDuration.Milliseconds())})
 			select {
 			case <-idleSession.done:
 			case <-time.After(idleDuration):
@@ -316,8 +316,8 @@ func TestNoHeartBeat(t *testing.T) {
 			if got := reportedEvents.expectOne(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {
 				t.Errorf("heart-beat is %q, want 0,0", got)
 			}
-			if beats := reportedEvents.expectOne(t, "idled", "client").Headers; beats["in"] != "0" || beats["out"] != "0" {
-				t.Errorf("%s beats from the server and %s from the client, want none", beats["in"], beats["out"])
+			if heartBeatCounts := reportedEvents.expectOne(t, "idled", "client").Headers; heartBeatCounts["in"] != "0" || heartBeatCounts["out"] != "0" {
+				t.Errorf("%s beats from the server and %s from the client, want none", heartBeatCounts["in"], heartBeatCounts["out"])
 			}
 			checkBodies(t, reportedEvents.filter("message", "client"), []string{"still here"})
 		})

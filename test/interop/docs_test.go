@@ -18,25 +18,25 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-const clientsDoc = "../../docs/clients.md"
+const clientsDocPath = "../../docs/clients.md"
 
-// extractCodeBlock returns the only fenced code block of the given language in a Markdown file, with docAddress
+// extractCodeBlock returns the only fenced code block of the given language in a Markdown file, with addressInDoc
 // replaced by testAddress.
-func extractCodeBlock(t *testing.T, page, language, docAddress, testAddress string) []byte {
+func extractCodeBlock(t *testing.T, docPath, language, addressInDoc, testAddress string) []byte {
 	t.Helper()
-	text, err := os.ReadFile(page)
+	text, err := os.ReadFile(docPath)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, block, found := strings.Cut(string(text), "\n```"+language+"\n")
 	block, textAfterBlock, hasClosingFence := strings.Cut(block, "\n```\n")
 	if !found || !hasClosingFence || strings.Contains(textAfterBlock, "\n```"+language+"\n") {
-		t.Fatalf("%s: want one block of %s", page, language)
+		t.Fatalf("%s: want one block of %s", docPath, language)
 	}
-	if strings.Count(block, docAddress) != 1 {
-		t.Fatalf("%s: the block of %s does not have %s once:\n%s", page, language, docAddress, block)
+	if strings.Count(block, addressInDoc) != 1 {
+		t.Fatalf("%s: the block of %s does not have %s once:\n%s", docPath, language, addressInDoc, block)
 	}
-	return []byte(strings.Replace(block, docAddress, testAddress, 1) + "\n")
+	return []byte(strings.Replace(block, addressInDoc, testAddress, 1) + "\n")
 }
 
 // checkExampleOutput runs an example from the documentation and checks that it prints the sample message, an order for
@@ -59,7 +59,7 @@ func TestDocsStompPy(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	host, port, _ := strings.Cut(srv.TCPAddr, ":")
-	source := extractCodeBlock(t, clientsDoc, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
+	source := extractCodeBlock(t, clientsDocPath, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
 	file := filepath.Join(t.TempDir(), "orders.py")
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestDocsStompPy(t *testing.T) {
 // TestDocsJavaScript checks that both JavaScript examples in docs/clients.md work.
 func TestDocsJavaScript(t *testing.T) {
 	t.Parallel()
-	modules, err := nodeModules()
+	modules, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,9 +82,9 @@ func TestDocsJavaScript(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t)
 			host, port, _ := strings.Cut(srv.TCPAddr, ":")
-			docAddress, testAddress := `host: "127.0.0.1", port: 61613`, fmt.Sprintf("host: %q, port: %s", host, port)
+			addressInDoc, testAddress := `host: "127.0.0.1", port: 61613`, fmt.Sprintf("host: %q, port: %s", host, port)
 			if language == "mjs" {
-				docAddress, testAddress = "ws://127.0.0.1:15674/stomp", srv.WebSocketURL
+				addressInDoc, testAddress = "ws://127.0.0.1:15674/stomp", srv.WebSocketURL
 			}
 			dir := t.TempDir()
 			// Node resolves packages from the node_modules directory next to the script.
@@ -92,7 +92,7 @@ func TestDocsJavaScript(t *testing.T) {
 				t.Fatal(err)
 			}
 			file := filepath.Join(dir, "orders."+language)
-			if err := os.WriteFile(file, extractCodeBlock(t, clientsDoc, language, docAddress, testAddress), 0o600); err != nil {
+			if err := os.WriteFile(file, extractCodeBlock(t, clientsDocPath, language, addressInDoc, testAddress), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
@@ -107,7 +107,7 @@ func TestDocsJavaScript(t *testing.T) {
 func TestDocsGoStomp(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	source := extractCodeBlock(t, clientsDoc, "go", "127.0.0.1:61613", srv.TCPAddr)
+	source := extractCodeBlock(t, clientsDocPath, "go", "127.0.0.1:61613", srv.TCPAddr)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "main.go")
 	if err := os.WriteFile(file, source, 0o600); err != nil {
@@ -149,13 +149,13 @@ func commandWithContext(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 // name given in docs/clients.md.
 func checkOrdersQueueEmpty(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	text, err := os.ReadFile(clientsDoc)
+	text, err := os.ReadFile(clientsDocPath)
 	if err != nil {
 		t.Fatal(err)
 	}
 	streamName := fmt.Sprintf("Q_orders_%x", sha256.Sum256([]byte("orders")))[:len("Q_orders_")+8]
 	if !bytes.Contains(text, []byte("consumer next "+streamName+" stomp")) {
-		t.Errorf("%s does not name the stream %s", clientsDoc, streamName)
+		t.Errorf("%s does not name the stream %s", clientsDocPath, streamName)
 	}
 	_, js := natstest.Connect(t, srv.NATSURL)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)

@@ -12,8 +12,8 @@ import (
 type errorCase struct {
 	invalidAction
 
-	wantInMessage string   // A substring of the ERROR frame's message header.
-	skipClients   []string // The libraries that cannot perform the action.
+	wantErrorSubstring string   // A substring of the ERROR frame's message header.
+	skippedClientNames []string // The libraries that cannot perform the action.
 }
 
 var errorCases = []errorCase{
@@ -35,14 +35,14 @@ var errorCases = []errorCase{
 func TestErrors(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testErrors(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c clientLibrary, version string) { testErrors(t, srv, c, version) })
 }
 
-func testErrors(t *testing.T, srv *testserver.Server, c client, version string) {
+func testErrors(t *testing.T, srv *testserver.Server, c clientLibrary, version string) {
 	cases := slices.DeleteFunc(slices.Clone(errorCases), func(f errorCase) bool {
-		return slices.Contains(f.skipClients, c.String())
+		return slices.Contains(f.skippedClientNames, c.String())
 	})
-	o := options{Version: version, Channel: uniqueChannel(t)}
+	o := scenarioOptions{Version: version, Channel: uniqueChannel(t)}
 	for _, f := range cases {
 		o.InvalidActions = append(o.InvalidActions, f.invalidAction)
 	}
@@ -50,8 +50,8 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 	for _, f := range cases {
 		e := reportedEvents.expectOne(t, "error", f.Name)
 		errorText := e.Headers["message"]
-		if !strings.Contains(errorText, f.wantInMessage) {
-			t.Errorf("%s: the text %q does not name %q", f.Name, errorText, f.wantInMessage)
+		if !strings.Contains(errorText, f.wantErrorSubstring) {
+			t.Errorf("%s: the text %q does not name %q", f.Name, errorText, f.wantErrorSubstring)
 		}
 		checkErrorBody(t, c, version, f.invalidAction, e)
 		if got, want := e.Headers["content-type"], "text/plain;charset=utf-8"; got != want {
@@ -61,7 +61,7 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 			t.Errorf("%s: the client was disconnected before the ERROR", f.Name)
 		}
 		checkReceiptID(t, reportedEvents, f.Name, e)
-		if f.Verb == "connect" {
+		if f.Operation == "connect" {
 			serverVersions := strings.Split(e.Headers["version"], ",")
 			slices.Sort(serverVersions)
 			if !slices.Equal(serverVersions, stompVersions) {
@@ -77,23 +77,23 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 
 // checkErrorBody checks that the body of an ERROR frame has the same text as its "message" header. It takes into
 // account that some libraries decode headers incorrectly. It skips the stompit library, which does not expose the body.
-func checkErrorBody(t *testing.T, c client, version string, action invalidAction, e scenarioEvent) {
+func checkErrorBody(t *testing.T, c clientLibrary, version string, action invalidAction, e scenarioEvent) {
 	t.Helper()
-	if c == client(stompit) {
+	if c == clientLibrary(stompitClient) {
 		return
 	}
-	if action.Verb == "connect" {
+	if action.Operation == "connect" {
 		version = "1.0" // An ERROR in response to CONNECT has unescaped headers, as in STOMP 1.0.
 	}
 	header := headerPair{"message", strings.TrimRight(string(e.Body), "\n")}
-	if got, want := e.Headers["message"], quirksByClient[c.String()].asReceived(version, header)[1]; got != want {
+	if got, want := e.Headers["message"], quirksByClient[c.String()].transformOnReceive(version, header)[1]; got != want {
 		t.Errorf("%s: the header message is %q, the body %q", action.Name, got, e.Body)
 	}
 }
 
 // checkReceiptID checks that the ERROR frame carries the receipt id of the rejected frame, and that no RECEIPT was sent
 // for that frame.
-func checkReceiptID(t *testing.T, reportedEvents events, connName string, e scenarioEvent) {
+func checkReceiptID(t *testing.T, reportedEvents eventList, connName string, e scenarioEvent) {
 	t.Helper()
 	for _, request := range reportedEvents.filter("asked", connName) {
 		if strings.HasPrefix(request.Text, "bad-") && e.Headers["receipt-id"] != request.Text {

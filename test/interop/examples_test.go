@@ -65,7 +65,7 @@ func embeddingDocHasLine(t *testing.T, line string) bool {
 // runInChromium runs a scenario of testdata/js/examples.mjs, which simulates users on the given pages.
 func runInChromium(t *testing.T, scenario string, urls ...string) {
 	t.Helper()
-	modules, err := nodeModules()
+	modules, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,11 +84,11 @@ func runInChromium(t *testing.T, scenario string, urls ...string) {
 func TestChat(t *testing.T) {
 	t.Parallel()
 	firstURL, output := startExample(t, "chat", "-nats", "127.0.0.1:0")
-	joinMatch := regexp.MustCompile(`-join (\S+)`).FindStringSubmatch(output)
-	if joinMatch == nil {
+	joinFlagMatch := regexp.MustCompile(`-join (\S+)`).FindStringSubmatch(output)
+	if joinFlagMatch == nil {
 		t.Fatalf("the example does not print how to start a second node: %q", output)
 	}
-	secondURL, _ := startExample(t, "chat", "-join", joinMatch[1])
+	secondURL, _ := startExample(t, "chat", "-join", joinFlagMatch[1])
 	portPattern := regexp.MustCompile(`:\d+\n$`)
 	if command := portPattern.ReplaceAllString(strings.TrimPrefix(output, "For a second node: "), ":4222\n"); !embeddingDocHasLine(t, command) || !embeddingDocHasLine(t, "go run ./examples/chat\n") {
 		t.Errorf("docs/embedding.md does not have the commands, such as %q", command)

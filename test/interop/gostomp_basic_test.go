@@ -14,8 +14,8 @@ import (
 // stompVersions lists the STOMP versions under test.
 var stompVersions = []string{"1.0", "1.1", "1.2"}
 
-func goConnectScenario(r *goRunner) error {
-	for _, v := range r.Variants {
+func goConnectScenario(r *goStompRunner) error {
+	for _, v := range r.ConnectVariants {
 		var opts []func(*stomp.Conn) error
 		if v.Command == "STOMP" {
 			opts = append(opts, stomp.ConnOpt.UseStomp)
@@ -23,8 +23,8 @@ func goConnectScenario(r *goRunner) error {
 		if v.Login != "" {
 			opts = append(opts, stomp.ConnOpt.Login(v.Login, v.Passcode))
 		}
-		if v.Host != "" {
-			opts = append(opts, stomp.ConnOpt.Host(v.Host))
+		if v.VirtualHost != "" {
+			opts = append(opts, stomp.ConnOpt.Host(v.VirtualHost))
 		}
 		c, err := r.dialVersion(v.Name, v.Version, opts...)
 		if err != nil {
@@ -38,8 +38,8 @@ func goConnectScenario(r *goRunner) error {
 	return nil
 }
 
-func goFanOutScenario(r *goRunner) error {
-	var subs []*goSubscription
+func goFanOutScenario(r *goStompRunner) error {
+	var subs []*goStompSubscription
 	for _, v := range stompVersions {
 		c, err := r.dialVersion("sub-"+v, v)
 		if err != nil {
@@ -55,16 +55,16 @@ func goFanOutScenario(r *goRunner) error {
 	if err != nil {
 		return err
 	}
-	for n := range r.Count - 1 {
+	for n := range r.MessageCount - 1 {
 		if err := publisher.send(r.topic, strconv.Itoa(n)); err != nil {
 			return err
 		}
 	}
-	if err := publisher.sendWithReceipt(r.topic, strconv.Itoa(r.Count-1)); err != nil {
+	if err := publisher.sendWithReceipt(r.topic, strconv.Itoa(r.MessageCount-1)); err != nil {
 		return err
 	}
 	for _, sub := range subs {
-		if _, err := sub.receive(r.Count); err != nil {
+		if _, err := sub.receive(r.MessageCount); err != nil {
 			return err
 		}
 		if err := sub.conn.close(); err != nil {
@@ -76,7 +76,7 @@ func goFanOutScenario(r *goRunner) error {
 
 // goReceiptsScenario requests a receipt wherever go-stomp supports it. It reports an "asked" event before each step and
 // a "receipt" event after the step.
-func goReceiptsScenario(r *goRunner) error {
+func goReceiptsScenario(r *goStompRunner) error {
 	c, err := r.dial("client")
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func goReceiptsScenario(r *goRunner) error {
 	return nil
 }
 
-func goPublishAfterSubscribeScenario(r *goRunner) error {
+func goPublishAfterSubscribeScenario(r *goStompRunner) error {
 	publisher, err := r.dial("publisher")
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func goPublishAfterSubscribeScenario(r *goRunner) error {
 	if err != nil {
 		return err
 	}
-	for n := range r.Count {
+	for n := range r.MessageCount {
 		destination := fmt.Sprintf("%s/%d", r.topic, n)
 		sub, err := subscriber.subscribe(destination, "auto")
 		if err != nil {
@@ -146,7 +146,7 @@ func goPublishAfterSubscribeScenario(r *goRunner) error {
 	return errors.Join(subscriber.close(), publisher.close())
 }
 
-func goBodiesScenario(r *goRunner) error {
+func goBodiesScenario(r *goStompRunner) error {
 	c, err := r.dial("client")
 	if err != nil {
 		return err
@@ -168,8 +168,8 @@ func goBodiesScenario(r *goRunner) error {
 	return c.close()
 }
 
-func goHeadersScenario(r *goRunner) error {
-	var subs []*goSubscription
+func goHeadersScenario(r *goStompRunner) error {
+	var subs []*goStompSubscription
 	for _, v := range stompVersions {
 		c, err := r.dialVersion("sub-"+v, v)
 		if err != nil {
@@ -215,7 +215,7 @@ func goHeadersScenario(r *goRunner) error {
 	return errors.Join(consumer.close(), publisher.close())
 }
 
-func goHeartBeatScenario(r *goRunner) error {
+func goHeartBeatScenario(r *goStompRunner) error {
 	c, err := r.dial("client",
 		stomp.ConnOpt.HeartBeat(time.Duration(r.HeartBeatMS)*time.Millisecond, time.Duration(r.HeartBeatMS)*time.Millisecond),
 		// The option HeartBeatError sets a tolerance. With it, go-stomp sends its own heart-beats 300 ms early, and
@@ -247,7 +247,7 @@ func goHeartBeatScenario(r *goRunner) error {
 	return c.close()
 }
 
-func goErrorsScenario(r *goRunner) error {
+func goErrorsScenario(r *goStompRunner) error {
 	for _, f := range r.InvalidActions {
 		c, err := r.dial(f.Name)
 		if err != nil {
@@ -263,8 +263,8 @@ func goErrorsScenario(r *goRunner) error {
 }
 
 // goTriggerError performs an invalid action and reports the resulting ERROR frame.
-func goTriggerError(r *goRunner, c *goConn, action invalidAction) error {
-	switch action.Verb {
+func goTriggerError(r *goStompRunner, c *goStompConn, action invalidAction) error {
+	switch action.Operation {
 	case "send":
 		err := c.sendWithReceipt(action.Destination, "x")
 		if err == nil {
@@ -299,13 +299,13 @@ func goTriggerError(r *goRunner, c *goConn, action invalidAction) error {
 		}
 		return sub.waitUntilClosed()
 	}
-	return fmt.Errorf("no such verb: %q", action.Verb)
+	return fmt.Errorf("no such verb: %q", action.Operation)
 }
 
 // unsubscribe sends UNSUBSCRIBE and waits for the receipt. When the receipt arrives, go-stomp closes the subscription's
 // channel. go-stomp's Unsubscribe method can miss that event and wrongly report a timeout. unsubscribe therefore
 // ignores the timeout and waits for the channel to close.
-func (s *goSubscription) unsubscribe() error {
+func (s *goStompSubscription) unsubscribe() error {
 	err := s.Unsubscribe()
 	if err != nil && !errors.Is(err, &stomp.ErrUnsubscribeReceiptTimeout) {
 		return err
@@ -314,7 +314,7 @@ func (s *goSubscription) unsubscribe() error {
 }
 
 // waitUntilClosed discards messages until the subscription is closed.
-func (s *goSubscription) waitUntilClosed() error {
+func (s *goStompSubscription) waitUntilClosed() error {
 	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	for {

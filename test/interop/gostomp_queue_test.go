@@ -13,7 +13,7 @@ import (
 )
 
 // dialAndSubscribe opens a new connection and subscribes to the destination.
-func (r *goRunner) dialAndSubscribe(connName, destination, ackMode string, headers ...headerPair) (*goSubscription, error) {
+func (r *goStompRunner) dialAndSubscribe(connName, destination, ackMode string, headers ...headerPair) (*goStompSubscription, error) {
 	c, err := r.dial(connName)
 	if err != nil {
 		return nil, err
@@ -22,14 +22,14 @@ func (r *goRunner) dialAndSubscribe(connName, destination, ackMode string, heade
 }
 
 // ackAndDisconnect receives and acks count messages, then disconnects.
-func (s *goSubscription) ackAndDisconnect(count int) error {
+func (s *goStompSubscription) ackAndDisconnect(count int) error {
 	if err := s.receiveAndAck(count); err != nil {
 		return err
 	}
 	return s.conn.close()
 }
 
-func goAckModesScenario(r *goRunner) error {
+func goAckModesScenario(r *goStompRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
@@ -79,14 +79,14 @@ func goAckModesScenario(r *goRunner) error {
 	return producer.close()
 }
 
-func goCompetingConsumersScenario(r *goRunner) error {
+func goCompetingConsumersScenario(r *goStompRunner) error {
 	var wg sync.WaitGroup
 	defer func() {
 		r.closeAll() // Closing the sockets stops the consumer goroutines.
 		wg.Wait()
 	}()
-	ackResults := make(chan error, 4*r.Count)
-	var consumers []*goConn
+	ackResults := make(chan error, 4*r.MessageCount)
+	var consumers []*goStompConn
 	for n := range r.ConsumerCount {
 		sub, err := r.dialAndSubscribe(fmt.Sprintf("consumer-%d", n), r.queue, "client-individual", headerPair{"prefetch-count", "5"})
 		if err != nil {
@@ -103,12 +103,12 @@ func goCompetingConsumersScenario(r *goRunner) error {
 	if err != nil {
 		return err
 	}
-	for n := range r.Count {
+	for n := range r.MessageCount {
 		if err := producer.send(r.queue, strconv.Itoa(n)); err != nil {
 			return err
 		}
 	}
-	for n := range r.Count {
+	for n := range r.MessageCount {
 		select {
 		case err = <-ackResults:
 		case <-time.After(poll.Timeout):
@@ -126,12 +126,12 @@ func goCompetingConsumersScenario(r *goRunner) error {
 	return nil
 }
 
-func goNackScenario(r *goRunner) error {
+func goNackScenario(r *goStompRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
 	}
-	if err := goNackIndividual(r, producer); err != nil {
+	if err := goRunIndividualNack(r, producer); err != nil {
 		return err
 	}
 	destination := r.queue + "/cumulative"
@@ -161,19 +161,19 @@ func goNackScenario(r *goRunner) error {
 		if err := producer.sendWithReceipt(r.queue+"/"+name, "end"); err != nil {
 			return err
 		}
-		leftoverSub, err := r.dialAndSubscribe("after:"+name, r.queue+"/"+name, "client")
+		remainingMessagesSub, err := r.dialAndSubscribe("after:"+name, r.queue+"/"+name, "client")
 		if err != nil {
 			return err
 		}
-		if err := leftoverSub.ackAndDisconnect(1); err != nil {
+		if err := remainingMessagesSub.ackAndDisconnect(1); err != nil {
 			return err
 		}
 	}
 	return producer.close()
 }
 
-// goNackIndividual receives two messages, nacks the first twice and acks the second.
-func goNackIndividual(r *goRunner, producer *goConn) error {
+// goRunIndividualNack receives two messages, nacks the first twice and acks the second.
+func goRunIndividualNack(r *goStompRunner, producer *goStompConn) error {
 	destination := r.queue + "/individual"
 	if err := errors.Join(producer.sendWithReceipt(destination, "a"), producer.sendWithReceipt(destination, "b")); err != nil {
 		return err
@@ -204,7 +204,7 @@ func goNackIndividual(r *goRunner, producer *goConn) error {
 	return errors.Join(sub.conn.Ack(messageToNack), sub.conn.close())
 }
 
-func goReconnectScenario(r *goRunner) error {
+func goReconnectScenario(r *goStompRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
@@ -236,7 +236,7 @@ func goReconnectScenario(r *goRunner) error {
 		return err
 	}
 	r.reportEvent("dropped", "first", "")
-	if err := firstSub.conn.reset(); err != nil {
+	if err := firstSub.conn.closeWithTCPReset(); err != nil {
 		return err
 	}
 	if err := secondSub.receiveAndAck(7); err != nil {
@@ -248,8 +248,8 @@ func goReconnectScenario(r *goRunner) error {
 	return errors.Join(secondSub.ackAndDisconnect(1), producer.close())
 }
 
-func goTransactionsScenario(r *goRunner) error {
-	conns := make(map[string]*goConn)
+func goTransactionsScenario(r *goStompRunner) error {
+	conns := make(map[string]*goStompConn)
 	for _, connName := range []string{"producer", "other", "consumer"} {
 		c, err := r.dial(connName)
 		if err != nil {
@@ -263,19 +263,19 @@ func goTransactionsScenario(r *goRunner) error {
 			return fmt.Errorf("%s: %w", destination, err)
 		}
 	}
-	if err := goTransactedAcks(r, producer); err != nil {
+	if err := goRunTransactedAcks(r, producer); err != nil {
 		return err
 	}
 	return errors.Join(producer.close(), otherProducer.close(), consumer.close())
 }
 
 // goCommitAndAbort sends three messages in each of two transactions, then aborts one transaction and commits the other.
-func goCommitAndAbort(destination string, producer, otherProducer, consumer *goConn) error {
+func goCommitAndAbort(destination string, producer, otherProducer, consumer *goStompConn) error {
 	sub, err := consumer.subscribe(destination, "auto")
 	if err != nil {
 		return err
 	}
-	beginAndSend := func(c *goConn, bodyPrefix string) (*stomp.Transaction, error) {
+	beginAndSend := func(c *goStompConn, bodyPrefix string) (*stomp.Transaction, error) {
 		tx, err := c.BeginWithError()
 		if err != nil {
 			return nil, err
@@ -315,8 +315,8 @@ func goCommitAndAbort(destination string, producer, otherProducer, consumer *goC
 	return err
 }
 
-// goTransactedAcks acks one message in an aborted transaction and another in a committed transaction.
-func goTransactedAcks(r *goRunner, producer *goConn) error {
+// goRunTransactedAcks acks one message in an aborted transaction and another in a committed transaction.
+func goRunTransactedAcks(r *goStompRunner, producer *goStompConn) error {
 	destination := r.queue + "/acks"
 	if err := errors.Join(producer.sendWithReceipt(destination, "kept"), producer.sendWithReceipt(destination, "taken")); err != nil {
 		return err
@@ -359,7 +359,7 @@ func goTransactedAcks(r *goRunner, producer *goConn) error {
 	return secondSub.ackAndDisconnect(1)
 }
 
-func goPublishScenario(r *goRunner) error {
+func goPublishScenario(r *goStompRunner) error {
 	c, err := r.dial("publisher")
 	if err != nil {
 		return err
@@ -372,13 +372,13 @@ func goPublishScenario(r *goRunner) error {
 	return c.close()
 }
 
-func goConsumeScenario(r *goRunner) error {
+func goConsumeScenario(r *goStompRunner) error {
 	sub, err := r.dialAndSubscribe("consumer", r.Destination, r.AckMode, r.Headers...)
 	if err != nil {
 		return err
 	}
 	r.reportEvent("ready", "consumer", "")
-	for range r.Count {
+	for range r.MessageCount {
 		m, err := sub.nextMessage()
 		if err != nil {
 			return err

@@ -18,30 +18,30 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// goStomp runs scenarios with go-stomp, using a separate goroutine for each scenario.
-type goStomp struct{}
+// goStompClient runs scenarios with go-stomp, using a separate goroutine for each scenario.
+type goStompClient struct{}
 
-func (goStomp) String() string { return "gostomp" }
+func (goStompClient) String() string { return "gostomp" }
 
-// goScenarios maps scenario names to their go-stomp implementations. They mirror testdata/stomp_client.py.
-var goScenarios = map[string]func(*goRunner) error{
+// goStompScenarios maps scenario names to their go-stomp implementations. They mirror testdata/stomp_client.py.
+var goStompScenarios = map[string]func(*goStompRunner) error{
 	"connect": goConnectScenario, "fan_out": goFanOutScenario, "ack_modes": goAckModesScenario, "competing": goCompetingConsumersScenario, "nack": goNackScenario,
 	"reconnect": goReconnectScenario, "receipts": goReceiptsScenario, "publish_after_subscribe": goPublishAfterSubscribeScenario, "transactions": goTransactionsScenario,
 	"bodies": goBodiesScenario, "headers": goHeadersScenario, "heart_beat": goHeartBeatScenario, "errors": goErrorsScenario,
 	"publish": goPublishScenario, "consume": goConsumeScenario, "request": goRequestScenario, "respond": goRespondScenario,
 }
 
-func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o options) *session {
+func (goStompClient) start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession {
 	t.Helper()
-	run, ok := goScenarios[scenario]
+	run, ok := goStompScenarios[scenario]
 	if !ok {
 		t.Fatalf("no scenario %q", scenario)
 	}
-	r := &goRunner{
-		options: o, addr: srv.TCPAddr,
+	r := &goStompRunner{
+		scenarioOptions: o, addr: srv.TCPAddr,
 		queue: "/queue/" + o.Channel, topic: "/topic/" + o.Channel,
 	}
-	r.session = newSession(t, "go-stomp "+scenario, r.closeAll)
+	r.session = newScenarioSession(t, "go-stomp "+scenario, r.closeAll)
 	go func() {
 		err := run(r)
 		r.closeAll()
@@ -51,12 +51,12 @@ func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o op
 	return r.session
 }
 
-// goRunner holds the state of a running go-stomp scenario: its options, its connections and the session to which it
-// reports events.
-type goRunner struct {
-	options
+// goStompRunner holds the state of a running go-stomp scenario: its options, its connections and the session to which
+// it reports events.
+type goStompRunner struct {
+	scenarioOptions
 
-	session           *session
+	session           *scenarioSession
 	addr              string
 	queue, topic      string
 	messageForwarders sync.WaitGroup
@@ -66,12 +66,12 @@ type goRunner struct {
 }
 
 // reportEvent adds an event with the given text to the session.
-func (r *goRunner) reportEvent(kind, connName, text string) {
+func (r *goStompRunner) reportEvent(kind, connName, text string) {
 	r.session.add(scenarioEvent{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Text: text})
 }
 
 // reportFrame adds an event for a received frame. If a header is repeated, the first value wins.
-func (r *goRunner) reportFrame(kind, connName string, header *frame.Header, body []byte) {
+func (r *goStompRunner) reportFrame(kind, connName string, header *frame.Header, body []byte) {
 	headers := make(map[string]string)
 	for i := range header.Len() {
 		name, value := header.GetAt(i)
@@ -82,10 +82,10 @@ func (r *goRunner) reportFrame(kind, connName string, header *frame.Header, body
 	r.session.add(scenarioEvent{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Headers: headers, Body: body})
 }
 
-func (r *goRunner) elapsedMS() float64 { return r.session.elapsedMS() }
+func (r *goStompRunner) elapsedMS() float64 { return r.session.elapsedMS() }
 
 // closeAll closes every socket, which stops go-stomp's goroutines.
-func (r *goRunner) closeAll() {
+func (r *goStompRunner) closeAll() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.conns {
@@ -112,17 +112,17 @@ func (c *countingConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// goConn is a named go-stomp connection that reports events to its runner.
-type goConn struct {
+// goStompConn is a named go-stomp connection that reports events to its runner.
+type goStompConn struct {
 	*stomp.Conn
 
-	runner *goRunner
+	runner *goStompRunner
 	name   string
 	socket *countingConn
 }
 
 // dial connects with the STOMP version in the scenario's options, or with 1.2 if none is set.
-func (r *goRunner) dial(connName string, opts ...func(*stomp.Conn) error) (*goConn, error) {
+func (r *goStompRunner) dial(connName string, opts ...func(*stomp.Conn) error) (*goStompConn, error) {
 	version := r.Version
 	if version == "" {
 		version = "1.2"
@@ -132,7 +132,7 @@ func (r *goRunner) dial(connName string, opts ...func(*stomp.Conn) error) (*goCo
 
 // dialVersion connects with the given STOMP version. If version is empty, it offers all versions that go-stomp
 // supports.
-func (r *goRunner) dialVersion(connName, version string, opts ...func(*stomp.Conn) error) (*goConn, error) {
+func (r *goStompRunner) dialVersion(connName, version string, opts ...func(*stomp.Conn) error) (*goStompConn, error) {
 	raw, err := net.Dial("tcp", r.addr)
 	if err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func (r *goRunner) dialVersion(connName, version string, opts ...func(*stomp.Con
 	if err != nil {
 		return nil, fmt.Errorf("%s: connecting: %w", connName, err)
 	}
-	return &goConn{Conn: c, runner: r, name: connName, socket: socket}, nil
+	return &goStompConn{Conn: c, runner: r, name: connName, socket: socket}, nil
 }
 
 // discardLogger keeps go-stomp from logging to the test's standard error.
@@ -174,7 +174,7 @@ func (discardLogger) Warning(string)          {}
 func (discardLogger) Error(string)            {}
 
 // close sends DISCONNECT and waits for the receipt.
-func (c *goConn) close() error {
+func (c *goStompConn) close() error {
 	if err := c.Disconnect(); err != nil {
 		return fmt.Errorf("%s: disconnecting: %w", c.name, err)
 	}
@@ -182,8 +182,8 @@ func (c *goConn) close() error {
 	return nil
 }
 
-// reset closes the socket with a TCP reset to simulate a client crash.
-func (c *goConn) reset() error {
+// closeWithTCPReset closes the socket with a TCP reset to simulate a client crash.
+func (c *goStompConn) closeWithTCPReset() error {
 	if err := c.socket.SetLinger(0); err != nil {
 		return err
 	}
@@ -191,12 +191,12 @@ func (c *goConn) reset() error {
 }
 
 // send sends a message without requesting a receipt.
-func (c *goConn) send(destination, body string, headers ...headerPair) error {
+func (c *goStompConn) send(destination, body string, headers ...headerPair) error {
 	return c.Send(destination, "", []byte(body), headerOptions(headers)...)
 }
 
 // sendWithReceipt sends a message and waits for the receipt.
-func (c *goConn) sendWithReceipt(destination, body string, headers ...headerPair) error {
+func (c *goStompConn) sendWithReceipt(destination, body string, headers ...headerPair) error {
 	opts := append(headerOptions(headers), stomp.SendOpt.Receipt)
 	if err := c.Send(destination, "", []byte(body), opts...); err != nil {
 		return fmt.Errorf("%s: sending %.20q to %s: %w", c.name, body, destination, err)
@@ -212,22 +212,22 @@ func headerOptions(headers []headerPair) []func(*frame.Frame) error {
 	return opts
 }
 
-// goSubscription is a go-stomp subscription with a large message buffer. go-stomp's own buffer holds 16 messages; when
-// that is full, go-stomp stops reading the socket and therefore misses receipts.
-type goSubscription struct {
+// goStompSubscription is a go-stomp subscription with a large message buffer. go-stomp's own buffer holds 16 messages;
+// when that is full, go-stomp stops reading the socket and therefore misses receipts.
+type goStompSubscription struct {
 	*stomp.Subscription
 
-	conn     *goConn
-	messages chan *stomp.Message
-	backlog  []*stomp.Message // Messages that arrived while subscribe waited for the subscription to become active.
+	conn          *goStompConn
+	messages      chan *stomp.Message
+	earlyMessages []*stomp.Message // Messages that arrived while subscribe waited for the subscription to become active.
 }
 
-// probePrefix starts the body of a probe, a message that is sent only to confirm that a subscription is active.
-const probePrefix = "probe "
+// probeBodyPrefix starts the body of a probe, a message that is sent only to confirm that a subscription is active.
+const probeBodyPrefix = "probe "
 
 // subscribeAsync subscribes without waiting for confirmation. go-stomp cannot request a receipt for SUBSCRIBE, because
 // it interprets the RECEIPT as the end of the subscription.
-func (c *goConn) subscribeAsync(destination, ackMode string, headers ...headerPair) (*goSubscription, error) {
+func (c *goStompConn) subscribeAsync(destination, ackMode string, headers ...headerPair) (*goStompSubscription, error) {
 	mode := map[string]stomp.AckMode{
 		"auto": stomp.AckAuto, "client": stomp.AckClient, "client-individual": stomp.AckClientIndividual,
 	}[ackMode]
@@ -239,31 +239,31 @@ func (c *goConn) subscribeAsync(destination, ackMode string, headers ...headerPa
 	if err != nil {
 		return nil, fmt.Errorf("%s: subscribing: %w", c.name, err)
 	}
-	s := &goSubscription{Subscription: sub, conn: c, messages: make(chan *stomp.Message, 4096)}
+	s := &goStompSubscription{Subscription: sub, conn: c, messages: make(chan *stomp.Message, 4096)}
 	c.runner.messageForwarders.Go(s.forwardMessages)
 	return s, nil
 }
 
 // subscribe subscribes to the destination. For a topic it also waits until the subscription is active, by sending a
 // probe message and waiting to receive it. For other destinations it returns immediately.
-func (c *goConn) subscribe(destination, ackMode string, headers ...headerPair) (*goSubscription, error) {
+func (c *goStompConn) subscribe(destination, ackMode string, headers ...headerPair) (*goStompSubscription, error) {
 	s, err := c.subscribeAsync(destination, ackMode, headers...)
 	if err != nil || !strings.HasPrefix(destination, "/topic/") {
 		return s, err
 	}
 	// Send a probe message to the topic; its arrival proves that the subscription is active. A SEND cannot contain
 	// wildcards, so replace each wildcard in the destination with the word "probe".
-	if err := c.sendWithReceipt(strings.NewReplacer("*", "probe", ">", "probe").Replace(destination), probePrefix+c.name); err != nil {
+	if err := c.sendWithReceipt(strings.NewReplacer("*", "probe", ">", "probe").Replace(destination), probeBodyPrefix+c.name); err != nil {
 		return nil, err
 	}
 	var backlog []*stomp.Message
 	for {
-		m, err := s.nextIncludingProbes()
+		m, err := s.nextMessageOrProbe()
 		if err != nil {
 			return nil, fmt.Errorf("after a receipted SEND to its own subscription: %w", err)
 		}
-		if string(m.Body) == probePrefix+c.name {
-			s.backlog = backlog
+		if string(m.Body) == probeBodyPrefix+c.name {
+			s.earlyMessages = backlog
 			return s, nil
 		}
 		backlog = append(backlog, m)
@@ -271,7 +271,7 @@ func (c *goConn) subscribe(destination, ackMode string, headers ...headerPair) (
 }
 
 // forwardMessages reports each delivery as an event and copies it to s.messages, until the subscription is closed.
-func (s *goSubscription) forwardMessages() {
+func (s *goStompSubscription) forwardMessages() {
 	defer close(s.messages)
 	for m := range s.C {
 		var stompErr *stomp.Error
@@ -281,7 +281,7 @@ func (s *goSubscription) forwardMessages() {
 		case m.Err != nil:
 			s.conn.runner.reportEvent("ended", s.conn.name, m.Err.Error())
 		default:
-			if !strings.HasPrefix(string(m.Body), probePrefix) {
+			if !strings.HasPrefix(string(m.Body), probeBodyPrefix) {
 				s.conn.runner.reportFrame("message", s.conn.name, m.Header, m.Body)
 			}
 			s.messages <- m
@@ -290,19 +290,19 @@ func (s *goSubscription) forwardMessages() {
 }
 
 // nextMessage returns the next message. It skips the probe messages that subscribe sends to confirm a subscription.
-func (s *goSubscription) nextMessage() (*stomp.Message, error) {
+func (s *goStompSubscription) nextMessage() (*stomp.Message, error) {
 	for {
-		m, err := s.nextIncludingProbes()
-		if err != nil || !strings.HasPrefix(string(m.Body), probePrefix) {
+		m, err := s.nextMessageOrProbe()
+		if err != nil || !strings.HasPrefix(string(m.Body), probeBodyPrefix) {
 			return m, err
 		}
 	}
 }
 
-func (s *goSubscription) nextIncludingProbes() (*stomp.Message, error) {
-	if len(s.backlog) > 0 {
-		m := s.backlog[0]
-		s.backlog = s.backlog[1:]
+func (s *goStompSubscription) nextMessageOrProbe() (*stomp.Message, error) {
+	if len(s.earlyMessages) > 0 {
+		m := s.earlyMessages[0]
+		s.earlyMessages = s.earlyMessages[1:]
 		return m, nil
 	}
 	timeout := time.NewTimer(poll.Timeout)
@@ -319,7 +319,7 @@ func (s *goSubscription) nextIncludingProbes() (*stomp.Message, error) {
 }
 
 // receive returns the next count messages.
-func (s *goSubscription) receive(count int) ([]*stomp.Message, error) {
+func (s *goStompSubscription) receive(count int) ([]*stomp.Message, error) {
 	out := make([]*stomp.Message, 0, count)
 	for range count {
 		m, err := s.nextMessage()
@@ -332,7 +332,7 @@ func (s *goSubscription) receive(count int) ([]*stomp.Message, error) {
 }
 
 // receiveAndAck receives count messages and acks each of them.
-func (s *goSubscription) receiveAndAck(count int) error {
+func (s *goStompSubscription) receiveAndAck(count int) error {
 	for range count {
 		m, err := s.nextMessage()
 		if err != nil {

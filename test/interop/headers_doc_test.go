@@ -12,27 +12,27 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-const headersDoc = "../../docs/headers.md"
+const headersDocPath = "../../docs/headers.md"
 
-// A headerRow is one row of a table in docs/headers.md. It holds a header's name and value, and the documented effect
-// of the header:
+// A headerTableRow is one row of a table in docs/headers.md. It holds a header's name and value, and the documented
+// effect of the header:
 //   - "acts": the server interprets the header.
 //   - "passes": the server forwards the header to receivers unchanged.
 //   - "nothing": the server accepts the header and ignores it.
 //   - "refused": the server responds with an ERROR.
-type headerRow struct{ name, value, effect string }
+type headerTableRow struct{ name, value, effect string }
 
 // parseHeaderRows returns the table rows in the section with the given heading.
-func parseHeaderRows(t *testing.T, page, heading string) []headerRow {
+func parseHeaderRows(t *testing.T, page, heading string) []headerTableRow {
 	t.Helper()
 	_, textAfterHeading, ok := strings.Cut(page, "\n### "+heading+"\n")
 	if !ok {
 		t.Fatalf("the page has no section %q", heading)
 	}
 	section, _, _ := strings.Cut(textAfterHeading, "\n#")
-	var rows []headerRow
+	var rows []headerTableRow
 	for _, m := range regexp.MustCompile("(?m)^\\| `([^:`]+):([^`]+)` \\| ([a-z]+) \\| ").FindAllStringSubmatch(section, -1) {
-		rows = append(rows, headerRow{m[1], m[2], m[3]})
+		rows = append(rows, headerTableRow{m[1], m[2], m[3]})
 	}
 	if n := strings.Count(section, "\n| `"); n != len(rows) || n < 3 {
 		t.Fatalf("%s: parsed %d of %d rows", heading, len(rows), n)
@@ -43,12 +43,12 @@ func parseHeaderRows(t *testing.T, page, heading string) []headerRow {
 // TestHeadersDoc sends each header listed in docs/headers.md and checks that the server behaves as documented.
 func TestHeadersDoc(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(headersDoc)
+	text, err := os.ReadFile(headersDocPath)
 	if err != nil {
 		t.Fatal(err)
 	}
 	srv := testserver.Start(t)
-	checkSection := func(heading string, run func(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame) {
+	checkSection := func(heading string, run func(t *testing.T, c *stompclient.Conn, row headerTableRow, destination string) stompclient.Frame) {
 		for i, row := range parseHeaderRows(t, string(text), heading) {
 			t.Run(heading+"/"+row.name+":"+row.value, func(t *testing.T) {
 				c, err := stompclient.Dial(srv.TCPAddr)
@@ -59,8 +59,8 @@ func TestHeadersDoc(t *testing.T) {
 				if _, err := c.Connect("1.2"); err != nil {
 					t.Fatal(err)
 				}
-				_, pattern, _ := strings.Cut(heading, "/")
-				got := run(t, c, row, fmt.Sprintf("/%s/headers-doc/%d-%d", pattern, len(heading), i))
+				_, messagingPattern, _ := strings.Cut(heading, "/")
+				got := run(t, c, row, fmt.Sprintf("/%s/headers-doc/%d-%d", messagingPattern, len(heading), i))
 				switch {
 				case row.effect == "refused" && (got.Command != "ERROR" || !strings.Contains(got.Get("message"), row.name)):
 					t.Errorf("got %s, want an ERROR that names %s", got, row.name)
@@ -101,7 +101,7 @@ func roundTrip(t *testing.T, c *stompclient.Conn, f stompclient.Frame) stompclie
 
 // sendWithHeader sends a message with the row's header and returns the response. If the header is documented as passed
 // through, it also checks that a subscriber receives the header.
-func sendWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame {
+func sendWithHeader(t *testing.T, c *stompclient.Conn, row headerTableRow, destination string) stompclient.Frame {
 	t.Helper()
 	f := stompclient.New("SEND", "destination", destination, "receipt", "r", row.name, row.value)
 	if strings.HasPrefix(destination, "/query/") {
@@ -134,13 +134,13 @@ func sendWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, destinatio
 }
 
 // subscribeWithHeader subscribes with the row's header and returns the response.
-func subscribeWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame {
+func subscribeWithHeader(t *testing.T, c *stompclient.Conn, row headerTableRow, destination string) stompclient.Frame {
 	t.Helper()
 	return roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "r", row.name, row.value))
 }
 
 // nackWithHeader receives a message from a queue, nacks it with the row's header and returns the response.
-func nackWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, _ string) stompclient.Frame {
+func nackWithHeader(t *testing.T, c *stompclient.Conn, row headerTableRow, _ string) stompclient.Frame {
 	t.Helper()
 	queue := "/queue/headers-doc/nack-" + row.value
 	roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", queue, "ack", "client", "receipt", "s"))

@@ -63,7 +63,7 @@ var reservedHeaders = []headerPair{
 func TestHeaders(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
+	forEachClient(t, stompVersions, func(t *testing.T, c clientLibrary, version string) {
 		var sentHeaders []headerPair
 		for _, h := range slices.Concat(unusualHeaders, reservedHeaders) {
 			if canSendHeader(c, version, h) {
@@ -72,7 +72,7 @@ func TestHeaders(t *testing.T) {
 		}
 		// If a header is repeated, the first value wins.
 		sentHeaders = append(sentHeaders, headerPair{"x-repeated", "first"}, headerPair{"x-repeated", "second"})
-		reportedEvents := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sentHeaders}).waitUntilFinished(t)
+		reportedEvents := c.start(t, srv, "headers", scenarioOptions{Version: version, Channel: uniqueChannel(t), Headers: sentHeaders}).waitUntilFinished(t)
 
 		for _, receiver := range stompVersions {
 			checkHeaders(t, c, version, receiver, reportedEvents.expectOne(t, "message", "sub-"+receiver).Headers, sentHeaders)
@@ -87,7 +87,7 @@ func TestHeaders(t *testing.T) {
 }
 
 // checkHeaders checks that got contains exactly the headers that were sent plus those that the broker adds.
-func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string, got map[string]string, sentHeaders []headerPair) {
+func checkHeaders(t *testing.T, c clientLibrary, senderVersion, receiverVersion string, got map[string]string, sentHeaders []headerPair) {
 	t.Helper()
 	unmatchedHeaders := maps.Clone(got)
 	for _, h := range slices.Concat(sentHeaders, []headerPair{{"x-repeated", "first"}}) {
@@ -108,11 +108,11 @@ func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string,
 			t.Errorf("%s to %s: the client's own %s:%s came through", senderVersion, receiverVersion, h[0], h[1])
 		}
 	}
-	brokerHeaders := []string{
+	brokerSetHeaderNames := []string{
 		"destination", "message-id", "subscription", "content-length", "x-seq", "x-delivery-count", "timestamp",
 	}
 	for name, value := range unmatchedHeaders {
-		if !slices.Contains(brokerHeaders, name) {
+		if !slices.Contains(brokerSetHeaderNames, name) {
 			t.Errorf("%s to %s: unexpected header %q:%.80q", senderVersion, receiverVersion, name, value)
 		}
 	}

@@ -18,57 +18,57 @@ func TestMain(m *testing.M) {
 }
 
 // allClients lists the client libraries that run every scenario.
-var allClients = []client{stompPy{}, goStomp{}, stompit, stompJS, chromium}
+var allClients = []clientLibrary{stompPyClient{}, goStompClient{}, stompitClient, stompJSClient, chromium}
 
 var (
-	javascriptClients = []client{stompit, stompJS, chromium}
-	webSocketClients  = []client{stompJS, chromium}
+	javascriptClients = []clientLibrary{stompitClient, stompJSClient, chromium}
+	webSocketClients  = []clientLibrary{stompJSClient, chromium}
 )
 
-// A client runs scenarios with one library.
-type client interface {
+// A clientLibrary runs scenarios with one library.
+type clientLibrary interface {
 	String() string
 	// start launches the scenario and returns without waiting for it to finish.
-	start(t *testing.T, srv *testserver.Server, scenario string, o options) *session
+	start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession
 }
 
-// options holds the parameters of a scenario. Each scenario uses only some of them. The JSON names must match those
-// that testdata/stomp_client.py reads.
-type options struct {
-	Version        string            `json:"version,omitempty"` // Defaults to 1.2.
-	Channel        string            `json:"channel,omitempty"` // Used in /queue/<channel> and /topic/<channel>.
-	Destination    string            `json:"destination,omitempty"`
-	ReplyTo        string            `json:"reply,omitempty"`
-	AckMode        string            `json:"ack,omitempty"`
-	AckModes       []string          `json:"modes,omitempty"`
-	Count          int               `json:"count,omitempty"`
-	ConsumerCount  int               `json:"consumers,omitempty"`
-	UnackedCount   int               `json:"unacked,omitempty"`
-	IdleMS         int               `json:"idle_ms,omitempty"`
-	HeartBeatMS    int               `json:"beat_ms,omitempty"`
-	Variants       []connectVariant  `json:"variants,omitempty"`
-	InvalidActions []invalidAction   `json:"invalid_actions,omitempty"`
-	Bodies         [][]byte          `json:"bodies,omitempty"`
-	Headers        []headerPair      `json:"headers,omitempty"`
-	Messages       []outgoingMessage `json:"messages,omitempty"`
-	ChunkSize      int               `json:"chunk,omitempty"`  // Characters per WebSocket message; 0 sends each frame as one message.
-	Binary         bool              `json:"binary,omitempty"` // Send only binary WebSocket messages.
+// scenarioOptions holds the parameters of a scenario. Each scenario uses only some of them. The JSON names must match
+// those that testdata/stomp_client.py reads.
+type scenarioOptions struct {
+	Version            string            `json:"version,omitempty"` // Defaults to 1.2.
+	Channel            string            `json:"channel,omitempty"` // Used in /queue/<channel> and /topic/<channel>.
+	Destination        string            `json:"destination,omitempty"`
+	ReplyTo            string            `json:"reply,omitempty"`
+	AckMode            string            `json:"ack,omitempty"`
+	AckModes           []string          `json:"modes,omitempty"`
+	MessageCount       int               `json:"count,omitempty"`
+	ConsumerCount      int               `json:"consumers,omitempty"`
+	UnackedCount       int               `json:"unacked,omitempty"`
+	IdleMS             int               `json:"idle_ms,omitempty"`
+	HeartBeatMS        int               `json:"beat_ms,omitempty"`
+	ConnectVariants    []connectVariant  `json:"variants,omitempty"`
+	InvalidActions     []invalidAction   `json:"invalid_actions,omitempty"`
+	Bodies             [][]byte          `json:"bodies,omitempty"`
+	Headers            []headerPair      `json:"headers,omitempty"`
+	Messages           []outgoingMessage `json:"messages,omitempty"`
+	WebSocketChunkSize int               `json:"chunk,omitempty"`  // Characters per WebSocket message; 0 sends each frame as one message.
+	SendBinaryOnly     bool              `json:"binary,omitempty"` // Send only binary WebSocket messages.
 }
 
 // A connectVariant is a combination of version, command and credentials with which a client connects.
 type connectVariant struct {
-	Name     string `json:"name"`
-	Version  string `json:"version"` // If empty, the client offers every version that it supports.
-	Command  string `json:"command,omitempty"`
-	Login    string `json:"login,omitempty"`
-	Passcode string `json:"passcode,omitempty"`
-	Host     string `json:"host,omitempty"`
+	Name        string `json:"name"`
+	Version     string `json:"version"` // If empty, the client offers every version that it supports.
+	Command     string `json:"command,omitempty"`
+	Login       string `json:"login,omitempty"`
+	Passcode    string `json:"passcode,omitempty"`
+	VirtualHost string `json:"host,omitempty"`
 }
 
 // An invalidAction is a client action that the server must reject with an ERROR frame.
 type invalidAction struct {
 	Name        string `json:"name"`
-	Verb        string `json:"verb"`
+	Operation   string `json:"verb"`
 	Destination string `json:"destination,omitempty"`
 }
 
@@ -94,13 +94,13 @@ func uniqueChannel(t *testing.T, suffixes ...any) string {
 }
 
 // forEachClient runs test as a parallel subtest for every client library and each of the versions.
-func forEachClient(t *testing.T, versions []string, test func(t *testing.T, c client, version string)) {
+func forEachClient(t *testing.T, versions []string, test func(t *testing.T, c clientLibrary, version string)) {
 	t.Helper()
-	forClients(t, allClients, versions, test)
+	forEachGivenClient(t, allClients, versions, test)
 }
 
-// forClients runs test as a parallel subtest for each combination of the given clients and versions.
-func forClients(t *testing.T, clients []client, versions []string, test func(t *testing.T, c client, version string)) {
+// forEachGivenClient runs test as a parallel subtest for each combination of the given clients and versions.
+func forEachGivenClient(t *testing.T, clients []clientLibrary, versions []string, test func(t *testing.T, c clientLibrary, version string)) {
 	t.Helper()
 	for _, c := range clients {
 		for _, version := range versions {
@@ -116,7 +116,7 @@ func forClients(t *testing.T, clients []client, versions []string, test func(t *
 type scenarioEvent struct {
 	Kind      string            `json:"event"`
 	ConnName  string            `json:"connection"` // The name that the scenario gave to the connection.
-	ElapsedMS float64           `json:"ms"`  // Milliseconds since the scenario started.
+	ElapsedMS float64           `json:"ms"`         // Milliseconds since the scenario started.
 	Headers   map[string]string `json:"headers"`
 	Body      []byte            `json:"body"`
 	Text      string            `json:"text"`
@@ -135,12 +135,12 @@ func (e scenarioEvent) String() string {
 	return fmt.Sprintf("%6.0f ms %s %s %s %q %s", e.ElapsedMS, e.ConnName, e.Kind, headers, truncatedEvent.Body, truncatedEvent.Text)
 }
 
-// events lists the events of a scenario. The events of each connection are in the order in which they occurred.
-type events []scenarioEvent
+// eventList lists the events of a scenario. The events of each connection are in the order in which they occurred.
+type eventList []scenarioEvent
 
 // filter returns the events of the given kind on the named connection. An empty connName matches every connection.
-func (es events) filter(kind, connName string) events {
-	var out events
+func (es eventList) filter(kind, connName string) eventList {
+	var out eventList
 	for _, e := range es {
 		if e.Kind == kind && (connName == "" || e.ConnName == connName) {
 			out = append(out, e)
@@ -150,7 +150,7 @@ func (es events) filter(kind, connName string) events {
 }
 
 // bodies returns the body of each event as a string.
-func (es events) bodies() []string {
+func (es eventList) bodies() []string {
 	out := make([]string, 0, len(es))
 	for _, e := range es {
 		out = append(out, string(e.Body))
@@ -159,7 +159,7 @@ func (es events) bodies() []string {
 }
 
 // expectOne returns the event of the given kind on the named connection. It fails the test unless there is exactly one.
-func (es events) expectOne(t *testing.T, kind, connName string) scenarioEvent {
+func (es eventList) expectOne(t *testing.T, kind, connName string) scenarioEvent {
 	t.Helper()
 	matches := es.filter(kind, connName)
 	if len(matches) != 1 {
@@ -168,7 +168,7 @@ func (es events) expectOne(t *testing.T, kind, connName string) scenarioEvent {
 	return matches[0]
 }
 
-func (es events) String() string {
+func (es eventList) String() string {
 	var b strings.Builder
 	for i, e := range es {
 		if i == 60 {

@@ -14,9 +14,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// rejectedByBothBrokers lists frames that both natstomp and the other broker reject, so the migration guides mark their
-// outcome as "same". The test expects natstomp to accept every other frame that is marked "same".
-var rejectedByBothBrokers = map[string]bool{"SUBSCRIBE /command/svc": true, "SEND /topic//a": true, "SEND /topic/stomp/a": true}
+// framesRejectedByBothBrokers lists frames that both natstomp and the other broker reject, so the migration guides mark
+// their outcome as "same". The test expects natstomp to accept every other frame that is marked "same".
+var framesRejectedByBothBrokers = map[string]bool{"SUBSCRIBE /command/svc": true, "SEND /topic//a": true, "SEND /topic/stomp/a": true}
 
 // migrationRowPattern matches a table row in a migration guide. It captures the command, the destination, an optional
 // header name and value, and the documented outcome.
@@ -52,7 +52,7 @@ func TestMigrationDocs(t *testing.T) {
 					if outcome := row[5]; outcome != "same" && outcome != "differs" && outcome != "refused" {
 						t.Fatalf("the page says %q", outcome)
 					}
-					checkFrameOutcome(t, srv, f, row[5] != "refused" && !rejectedByBothBrokers[row[1]+" "+row[2]])
+					checkFrameOutcome(t, srv, f, row[5] != "refused" && !framesRejectedByBothBrokers[row[1]+" "+row[2]])
 				})
 			}
 		})

@@ -13,7 +13,7 @@ import (
 
 // sampleMessages returns test messages with a variety of bodies. It includes only the headers that pass unchanged
 // between the two libraries at the given STOMP versions.
-func sampleMessages(sender client, senderVersion string, receiver client, receiverVersion string) []outgoingMessage {
+func sampleMessages(sender clientLibrary, senderVersion string, receiver clientLibrary, receiverVersion string) []outgoingMessage {
 	allBytes := make([]byte, 256)
 	for i := range allBytes {
 		allBytes[i] = byte(i)
@@ -45,8 +45,8 @@ func sampleMessages(sender client, senderVersion string, receiver client, receiv
 	return out
 }
 
-// checkSamples checks that the sent messages arrived in order, with their bodies and headers intact.
-func checkSamples(t *testing.T, messages events, sentMessages []outgoingMessage, destination string) {
+// checkSampleMessages checks that the sent messages arrived in order, with their bodies and headers intact.
+func checkSampleMessages(t *testing.T, messages eventList, sentMessages []outgoingMessage, destination string) {
 	t.Helper()
 	if len(messages) != len(sentMessages) {
 		t.Fatalf("%d messages, want %d", len(messages), len(sentMessages))
@@ -71,16 +71,16 @@ func checkSamples(t *testing.T, messages events, sentMessages []outgoingMessage,
 func TestMixed(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	pairs := [][2]client{
-		{stompPy{}, goStomp{}},
-		{goStomp{}, stompPy{}},
-		{goStomp{}, stompit},
-		{stompit, chromium},
-		{chromium, stompPy{}},
-		{stompPy{}, stompJS},
-		{stompJS, goStomp{}},
+	clientPairs := [][2]clientLibrary{
+		{stompPyClient{}, goStompClient{}},
+		{goStompClient{}, stompPyClient{}},
+		{goStompClient{}, stompitClient},
+		{stompitClient, chromium},
+		{chromium, stompPyClient{}},
+		{stompPyClient{}, stompJSClient},
+		{stompJSClient, goStompClient{}},
 	}
-	for _, p := range pairs {
+	for _, p := range clientPairs {
 		for _, pattern := range []string{"topic", "queue"} {
 			for i, version := range stompVersions[1:] {
 				// If the publisher uses STOMP 1.1, the consumer uses 1.2, and vice versa.
@@ -92,14 +92,14 @@ func TestMixed(t *testing.T) {
 					destination := "/" + pattern + "/" + ch
 					sentMessages := sampleMessages(p[0], version, p[1], consumerVersion)
 					ack := map[string]string{"topic": "auto", "queue": "client-individual"}[pattern]
-					consumer := p[1].start(t, srv, "consume", options{
-						Version: consumerVersion, Destination: destination, AckMode: ack, Count: len(sentMessages),
+					consumer := p[1].start(t, srv, "consume", scenarioOptions{
+						Version: consumerVersion, Destination: destination, AckMode: ack, MessageCount: len(sentMessages),
 					})
 					consumer.waitForEvents(t, "ready", 1)
-					p[0].start(t, srv, "publish", options{
+					p[0].start(t, srv, "publish", scenarioOptions{
 						Version: version, Destination: destination, Messages: sentMessages,
 					}).waitUntilFinished(t)
-					checkSamples(t, consumer.waitUntilFinished(t).filter("message", "consumer"), sentMessages, destination)
+					checkSampleMessages(t, consumer.waitUntilFinished(t).filter("message", "consumer"), sentMessages, destination)
 				})
 			}
 		}
@@ -112,10 +112,10 @@ func TestMixedCompeting(t *testing.T) {
 	srv := testserver.Start(t)
 	const messagesPerConsumer = 50
 	ch := uniqueChannel(t)
-	var consumerSessions []*session
+	var consumerSessions []*scenarioSession
 	for _, c := range allClients {
-		s := c.start(t, srv, "consume", options{
-			Destination: "/queue/" + ch, AckMode: "client-individual", Count: messagesPerConsumer,
+		s := c.start(t, srv, "consume", scenarioOptions{
+			Destination: "/queue/" + ch, AckMode: "client-individual", MessageCount: messagesPerConsumer,
 			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
 		s.waitForEvents(t, "ready", 1)
@@ -125,16 +125,16 @@ func TestMixedCompeting(t *testing.T) {
 	for n := range len(allClients) * messagesPerConsumer {
 		messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 	}
-	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).waitUntilFinished(t)
-	counts := newDeliveryCounter()
+	goStompClient{}.start(t, srv, "publish", scenarioOptions{Destination: "/queue/" + ch, Messages: messages}).waitUntilFinished(t)
+	counter := newDeliveryCounter()
 	for _, s := range consumerSessions {
 		got := s.waitUntilFinished(t).filter("message", "consumer")
 		checkConsumeDuration(t, got)
 		for _, m := range got {
-			counts.add(m.Body, m.Headers["redelivered"] != "true")
+			counter.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	counts.checkAllDelivered(t, len(allClients)*messagesPerConsumer)
+	counter.checkAllDelivered(t, len(allClients)*messagesPerConsumer)
 }
 
 // TestLostConsumer checks that the unacked messages of a consumer that crashes or hangs are redelivered to another
@@ -143,22 +143,22 @@ func TestLostConsumer(t *testing.T) {
 	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
 	const messageCount = 20
-	sendSignal := func(sig syscall.Signal) func(s *session) error {
-		return func(s *session) error { return s.process.Signal(sig) }
+	sendSignal := func(sig syscall.Signal) func(s *scenarioSession) error {
+		return func(s *scenarioSession) error { return s.process.Signal(sig) }
 	}
-	closePage := func(s *session) error { s.kill(); return nil }
+	closePage := func(s *scenarioSession) error { s.kill(); return nil }
 	for _, tt := range []struct {
 		name          string
-		consumer      client
-		breakConsumer func(s *session) error
+		consumer      clientLibrary
+		breakConsumer func(s *scenarioSession) error
 		consumerHangs bool // The consumer stops responding, but its connection stays open.
 	}{
-		{"stomppy killed", stompPy{}, sendSignal(syscall.SIGKILL), false},
-		{"stomppy stopped", stompPy{}, sendSignal(syscall.SIGSTOP), true},
-		{"stompit killed", stompit, sendSignal(syscall.SIGKILL), false},
-		{"stompit stopped", stompit, sendSignal(syscall.SIGSTOP), true},
-		{"stompjs killed", stompJS, sendSignal(syscall.SIGKILL), false},
-		{"stompjs stopped", stompJS, sendSignal(syscall.SIGSTOP), true},
+		{"stomppy killed", stompPyClient{}, sendSignal(syscall.SIGKILL), false},
+		{"stomppy stopped", stompPyClient{}, sendSignal(syscall.SIGSTOP), true},
+		{"stompit killed", stompitClient, sendSignal(syscall.SIGKILL), false},
+		{"stompit stopped", stompitClient, sendSignal(syscall.SIGSTOP), true},
+		{"stompjs killed", stompJSClient, sendSignal(syscall.SIGKILL), false},
+		{"stompjs stopped", stompJSClient, sendSignal(syscall.SIGSTOP), true},
 		{"chromium page closed", chromium, closePage, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -168,17 +168,17 @@ func TestLostConsumer(t *testing.T) {
 			for n := range messageCount {
 				messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 			}
-			goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).waitUntilFinished(t)
-			lostConsumer := tt.consumer.start(t, srv, "hold", options{Channel: ch, Count: messageCount})
+			goStompClient{}.start(t, srv, "publish", scenarioOptions{Destination: "/queue/" + ch, Messages: messages}).waitUntilFinished(t)
+			lostConsumer := tt.consumer.start(t, srv, "hold", scenarioOptions{Channel: ch, MessageCount: messageCount})
 			lostConsumer.waitForEvents(t, "holding", 1)
-			replacementConsumer := goStomp{}.start(t, srv, "consume", options{
-				Destination: "/queue/" + ch, AckMode: "client-individual", Count: messageCount,
+			replacementConsumer := goStompClient{}.start(t, srv, "consume", scenarioOptions{
+				Destination: "/queue/" + ch, AckMode: "client-individual", MessageCount: messageCount,
 			})
 			replacementConsumer.waitForEvents(t, "ready", 1)
-			if got := replacementConsumer.snapshot().filter("message", ""); len(got) > 0 {
+			if got := replacementConsumer.copyEvents().filter("message", ""); len(got) > 0 {
 				t.Fatalf("messages that a live consumer holds:\n%s", got)
 			}
-			lostAtMS := replacementConsumer.elapsedMS()
+			consumerLostAtMS := replacementConsumer.elapsedMS()
 			if err := tt.breakConsumer(lostConsumer); err != nil {
 				t.Fatal(err)
 			}
@@ -191,7 +191,7 @@ func TestLostConsumer(t *testing.T) {
 				minDelayMS, maxDelayMS = 900, maxDelayMS+2000
 			}
 			for _, m := range got {
-				if delayMS := m.ElapsedMS - lostAtMS; delayMS < minDelayMS || delayMS > maxDelayMS {
+				if delayMS := m.ElapsedMS - consumerLostAtMS; delayMS < minDelayMS || delayMS > maxDelayMS {
 					t.Errorf("%q came %.0f ms after the loss of its consumer, want %.0f to %.0f", m.Body, delayMS, minDelayMS, maxDelayMS)
 				}
 			}

@@ -21,9 +21,9 @@ import (
 // toSubject converts a channel name to the dot-separated form used in NATS subjects.
 func toSubject(channel string) string { return strings.ReplaceAll(channel, "/", ".") }
 
-// natsSamples returns the sample messages for tests with a native NATS client. It omits headers whose values contain
-// newlines or surrounding whitespace, because NATS cannot carry such values unchanged.
-func natsSamples(c client, version string) []outgoingMessage {
+// natsSampleMessages returns the sample messages for tests with a native NATS client. It omits headers whose values
+// contain newlines or surrounding whitespace, because NATS cannot carry such values unchanged.
+func natsSampleMessages(c clientLibrary, version string) []outgoingMessage {
 	out := sampleMessages(c, version, c, version)
 	for i := range out {
 		out[i].Headers = slices.DeleteFunc(slices.Clone(out[i].Headers), func(h headerPair) bool {
@@ -33,8 +33,8 @@ func natsSamples(c client, version string) []outgoingMessage {
 	return out
 }
 
-// toNATS converts a sample message to a NATS message.
-func toNATS(subject string, m outgoingMessage) *nats.Msg {
+// toNATSMessage converts a sample message to a NATS message.
+func toNATSMessage(subject string, m outgoingMessage) *nats.Msg {
 	msg := nats.NewMsg(subject)
 	msg.Data = m.Body
 	for _, h := range m.Headers {
@@ -66,7 +66,7 @@ func checkNATSMessage(t *testing.T, i int, header nats.Header, data []byte, want
 func TestNativeTopicSubscriber(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		nc, _ := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
 		sub, err := nc.SubscribeSync(toSubject(ch))
@@ -76,8 +76,8 @@ func TestNativeTopicSubscriber(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		sentMessages := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
-		c.start(t, srv, "publish", options{
+		sentMessages := append(natsSampleMessages(c, version), outgoingMessage{Body: []byte("bare")})
+		c.start(t, srv, "publish", scenarioOptions{
 			Version: version, Destination: "/topic/" + ch, Messages: sentMessages,
 		}).waitUntilFinished(t)
 		for i, want := range sentMessages {
@@ -101,15 +101,15 @@ func TestNativeTopicSubscriber(t *testing.T) {
 func TestNativeTopicPublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		nc, _ := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic/" + ch, AckMode: "auto", Count: len(natsSamples(c, version)),
+		consumer := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/topic/" + ch, AckMode: "auto", MessageCount: len(natsSampleMessages(c, version)),
 		})
 		consumer.waitForEvents(t, "ready", 1)
-		for _, m := range natsSamples(c, version) {
-			msg := toNATS(toSubject(ch), m)
+		for _, m := range natsSampleMessages(c, version) {
+			msg := toNATSMessage(toSubject(ch), m)
 			// Only the broker may set the following headers, so the forged values must not reach a STOMP client.
 			msg.Header["message-id"] = []string{"forged"}
 			msg.Header["redelivered"] = []string{"true"}
@@ -122,7 +122,7 @@ func TestNativeTopicPublisher(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := consumer.waitUntilFinished(t).filter("message", "consumer")
-		checkSamples(t, got, natsSamples(c, version), "/topic/"+ch)
+		checkSampleMessages(t, got, natsSampleMessages(c, version), "/topic/"+ch)
 		for _, m := range got {
 			for _, name := range []string{"redelivered", "Nats-Msg-Id", "nats-msg-id"} {
 				if value, found := m.Headers[name]; found {
@@ -141,16 +141,16 @@ func TestNativeTopicPublisher(t *testing.T) {
 func TestNativeQueuePublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/queue/" + ch, AckMode: "client-individual", Count: len(natsSamples(c, version)),
+		consumer := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/queue/" + ch, AckMode: "client-individual", MessageCount: len(natsSampleMessages(c, version)),
 		})
 		consumer.waitForEvents(t, "ready", 1) // The subscription has created the queue.
-		for i, m := range natsSamples(c, version) {
+		for i, m := range natsSampleMessages(c, version) {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-			ack, err := js.PublishMsg(ctx, toNATS("stomp.queue."+toSubject(ch), m))
+			ack, err := js.PublishMsg(ctx, toNATSMessage("stomp.queue."+toSubject(ch), m))
 			cancel()
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
@@ -160,7 +160,7 @@ func TestNativeQueuePublisher(t *testing.T) {
 			}
 		}
 		got := consumer.waitUntilFinished(t).filter("message", "consumer")
-		checkSamples(t, got, natsSamples(c, version), "/queue/"+ch)
+		checkSampleMessages(t, got, natsSampleMessages(c, version), "/queue/"+ch)
 		for _, m := range got {
 			if redeliveredHeader, found := m.Headers["redelivered"]; found || m.Headers["x-delivery-count"] != "1" {
 				t.Fatalf("a first delivery has redelivered:%q and x-delivery-count:%q", redeliveredHeader, m.Headers["x-delivery-count"])
@@ -173,11 +173,11 @@ func TestNativeQueuePublisher(t *testing.T) {
 func TestNativeQueueConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		sentMessages := natsSamples(c, version)
-		c.start(t, srv, "publish", options{
+		sentMessages := natsSampleMessages(c, version)
+		c.start(t, srv, "publish", scenarioOptions{
 			Version: version, Destination: "/queue/" + ch, Messages: sentMessages,
 		}).waitUntilFinished(t)
 
@@ -213,8 +213,8 @@ func TestNativeQueueConsumer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/queue/" + ch, AckMode: "client", Count: 1,
+		consumer := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/queue/" + ch, AckMode: "client", MessageCount: 1,
 		})
 		consumer.waitForEvents(t, "ready", 1)
 		if err := m.Nak(); err != nil {
@@ -239,10 +239,10 @@ func TestNativeCompeting(t *testing.T) {
 	const messagesPerConsumer = 40
 	_, js := natstest.Connect(t, srv.NATSURL)
 	ch := uniqueChannel(t)
-	var consumerSessions []*session
+	var consumerSessions []*scenarioSession
 	for _, c := range allClients {
-		s := c.start(t, srv, "consume", options{
-			Destination: "/queue/" + ch, AckMode: "client-individual", Count: messagesPerConsumer,
+		s := c.start(t, srv, "consume", scenarioOptions{
+			Destination: "/queue/" + ch, AckMode: "client-individual", MessageCount: messagesPerConsumer,
 			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
 		s.waitForEvents(t, "ready", 1)
@@ -254,43 +254,43 @@ func TestNativeCompeting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	counts := newDeliveryCounter()
-	nativeResult := make(chan error, 1)
+	counter := newDeliveryCounter()
+	nativeConsumerErr := make(chan error, 1)
 	go func() { // The native consumer receives as many messages as each STOMP consumer.
 		for range messagesPerConsumer {
 			m, err := queueConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
-				nativeResult <- err
+				nativeConsumerErr <- err
 				return
 			}
 			meta, err := m.Metadata()
 			if err == nil {
-				counts.add(m.Data(), meta.NumDelivered == 1)
+				counter.add(m.Data(), meta.NumDelivered == 1)
 				err = m.DoubleAck(ctx)
 			}
 			if err != nil {
-				nativeResult <- err
+				nativeConsumerErr <- err
 				return
 			}
 		}
-		nativeResult <- nil
+		nativeConsumerErr <- nil
 	}()
 	for n := range (len(allClients) + 1) * messagesPerConsumer {
 		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), fmt.Append(nil, n)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := <-nativeResult; err != nil {
+	if err := <-nativeConsumerErr; err != nil {
 		t.Fatalf("the native consumer: %v", err)
 	}
 	for _, s := range consumerSessions {
 		got := s.waitUntilFinished(t).filter("message", "consumer")
 		checkConsumeDuration(t, got)
 		for _, m := range got {
-			counts.add(m.Body, m.Headers["redelivered"] != "true")
+			counter.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	counts.checkAllDelivered(t, (len(allClients)+1)*messagesPerConsumer)
+	counter.checkAllDelivered(t, (len(allClients)+1)*messagesPerConsumer)
 }
 
 // TestNativeWildcard checks that wildcard subscriptions receive native messages on matching topics, but no messages
@@ -298,17 +298,17 @@ func TestNativeCompeting(t *testing.T) {
 func TestNativeWildcard(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		nc, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		multiTokenSub := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic/" + ch + "/>", AckMode: "auto", Count: 3,
+		multiLevelWildcardSub := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/topic/" + ch + "/>", AckMode: "auto", MessageCount: 3,
 		})
-		singleTokenSub := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic/" + ch + "/*/b", AckMode: "auto", Count: 1,
+		singleLevelWildcardSub := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/topic/" + ch + "/*/b", AckMode: "auto", MessageCount: 1,
 		})
-		multiTokenSub.waitForEvents(t, "ready", 1)
-		singleTokenSub.waitForEvents(t, "ready", 1)
+		multiLevelWildcardSub.waitForEvents(t, "ready", 1)
+		singleLevelWildcardSub.waitForEvents(t, "ready", 1)
 		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
 		_, err := js.Publish(ctx, "stomp.queue."+toSubject(ch)+".none", []byte("no such queue"))
@@ -323,13 +323,13 @@ func TestNativeWildcard(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := multiTokenSub.waitUntilFinished(t).filter("message", "consumer")
+		got := multiLevelWildcardSub.waitUntilFinished(t).filter("message", "consumer")
 		checkBodies(t, got, []string{"a", "a.b", "a.b.c"})
 		for i, want := range []string{"a", "a/b", "a/b/c"} {
 			if got, want := got[i].Headers["destination"], "/topic/"+ch+"/"+want; got != want {
 				t.Errorf("destination is %q, want %q", got, want)
 			}
 		}
-		checkBodies(t, singleTokenSub.waitUntilFinished(t).filter("message", "consumer"), []string{"a.b"})
+		checkBodies(t, singleLevelWildcardSub.waitUntilFinished(t).filter("message", "consumer"), []string{"a.b"})
 	})
 }

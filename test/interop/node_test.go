@@ -23,22 +23,22 @@ const (
 	webstompPackage = "webstomp-client"
 )
 
-// nodeClient runs scenarios with a JavaScript library in Node, using a separate process for each scenario.
-type nodeClient struct {
+// nodeJSClient runs scenarios with a JavaScript library in Node, using a separate process for each scenario.
+type nodeJSClient struct {
 	name       string
 	npmPackage string
 }
 
 var (
-	stompit = nodeClient{"stompit", stompitPackage}
-	stompJS = nodeClient{"stompjs", stompJSPackage}
+	stompitClient = nodeJSClient{"stompit", stompitPackage}
+	stompJSClient = nodeJSClient{"stompjs", stompJSPackage}
 )
 
-func (n nodeClient) String() string { return n.name }
+func (n nodeJSClient) String() string { return n.name }
 
-func (n nodeClient) start(t *testing.T, srv *testserver.Server, scenario string, o options) *session {
+func (n nodeJSClient) start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession {
 	t.Helper()
-	modules, err := nodeModules()
+	modules, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,9 +50,9 @@ func (n nodeClient) start(t *testing.T, srv *testserver.Server, scenario string,
 	return startProcess(t, n.name+" in Node: "+scenario, cmd, o)
 }
 
-// nodeModules returns a directory in which npm has installed the packages of testdata/js/package-lock.json. The
+// ensureNodeModules returns a directory in which npm has installed the packages of testdata/js/package-lock.json. The
 // directory is in the user's cache and is named after a hash of the npm files, so later test runs reuse it.
-var nodeModules = sync.OnceValues(func() (string, error) {
+var ensureNodeModules = sync.OnceValues(func() (string, error) {
 	for _, tool := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return "", fmt.Errorf("these tests need Node 18 or newer and npm: apt-get install -y nodejs npm (%w)", err)
@@ -68,16 +68,16 @@ var nodeModules = sync.OnceValues(func() (string, error) {
 		files[name] = text
 		_, _ = hash.Write(text)
 	}
-	cache, err := os.UserCacheDir()
+	userCacheDir, err := os.UserCacheDir()
 	if err != nil {
-		cache = os.TempDir()
+		userCacheDir = os.TempDir()
 	}
-	cache = filepath.Join(cache, "natstomp-interop")
-	dir := filepath.Join(cache, fmt.Sprintf("%x", hash.Sum(nil)[:8]))
+	userCacheDir = filepath.Join(userCacheDir, "natstomp-interop")
+	dir := filepath.Join(userCacheDir, fmt.Sprintf("%x", hash.Sum(nil)[:8]))
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
-	return dir, installNodeModules(cache, dir, files)
+	return dir, installNodeModules(userCacheDir, dir, files)
 })
 
 // installNodeModules runs npm in a temporary directory and renames that directory to dir on success. The rename makes

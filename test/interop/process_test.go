@@ -14,7 +14,7 @@ import (
 
 // startProcess runs a scenario in a child process. The process reads the options as JSON from its standard input and
 // writes events to its standard output, one JSON object per line.
-func startProcess(t *testing.T, label string, cmd *exec.Cmd, o options) *session {
+func startProcess(t *testing.T, label string, cmd *exec.Cmd, o scenarioOptions) *scenarioSession {
 	t.Helper()
 	input, err := json.Marshal(o)
 	if err != nil {
@@ -30,7 +30,7 @@ func startProcess(t *testing.T, label string, cmd *exec.Cmd, o options) *session
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	s := newSession(t, label, func() { _ = cmd.Process.Kill() })
+	s := newScenarioSession(t, label, func() { _ = cmd.Process.Kill() })
 	s.process = cmd.Process
 	go func() {
 		readErr := readEvents(stdout, s)
@@ -44,7 +44,7 @@ func startProcess(t *testing.T, label string, cmd *exec.Cmd, o options) *session
 }
 
 // readEvents decodes one event per line from r and adds it to the session, until EOF.
-func readEvents(r io.Reader, s *session) error {
+func readEvents(r io.Reader, s *scenarioSession) error {
 	lines := bufio.NewReader(r)
 	for {
 		line, err := lines.ReadBytes('\n')

@@ -11,7 +11,7 @@ import (
 
 // checkDeliveries checks the bodies and delivery counts of queue messages, in order. A message must have the header
 // redelivered:true if and only if its delivery count is greater than 1.
-func checkDeliveries(t *testing.T, messages events, bodies []string, deliveryCounts ...int) {
+func checkDeliveries(t *testing.T, messages eventList, bodies []string, deliveryCounts ...int) {
 	t.Helper()
 	checkBodies(t, messages, bodies)
 	if len(messages) != len(deliveryCounts) {
@@ -30,16 +30,16 @@ func checkDeliveries(t *testing.T, messages events, bodies []string, deliveryCou
 
 // deliveryCounter counts, per message body, all deliveries and those not marked as redelivered. A message can be
 // delivered more than once, because the unacked messages of a consumer that disconnects are requeued.
-type deliveryCounter struct{ deliveries, firstDeliveries map[string]int }
+type deliveryCounter struct{ countByBody, firstDeliveryCountByBody map[string]int }
 
 func newDeliveryCounter() deliveryCounter {
 	return deliveryCounter{make(map[string]int), make(map[string]int)}
 }
 
 func (c deliveryCounter) add(body []byte, isFirstDelivery bool) {
-	c.deliveries[string(body)]++
+	c.countByBody[string(body)]++
 	if isFirstDelivery {
-		c.firstDeliveries[string(body)]++
+		c.firstDeliveryCountByBody[string(body)]++
 	}
 }
 
@@ -49,12 +49,12 @@ func (c deliveryCounter) add(body []byte, isFirstDelivery bool) {
 func (c deliveryCounter) checkAllDelivered(t *testing.T, count int) {
 	t.Helper()
 	for _, body := range numberStrings(0, count) {
-		if c.deliveries[body] == 0 || c.firstDeliveries[body] > 1 {
+		if c.countByBody[body] == 0 || c.firstDeliveryCountByBody[body] > 1 {
 			t.Errorf("%q was delivered %d times, %d times without redelivered:true, want once",
-				body, c.deliveries[body], c.firstDeliveries[body])
+				body, c.countByBody[body], c.firstDeliveryCountByBody[body])
 		}
 	}
-	if got := len(c.deliveries); got != count {
+	if got := len(c.countByBody); got != count {
 		t.Errorf("%d different messages, want %d", got, count)
 	}
 }
@@ -68,17 +68,17 @@ func repeatInt(n, value int) []int {
 func TestAckModes(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testAckModes(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c clientLibrary, version string) { testAckModes(t, srv, c, version) })
 }
 
-func testAckModes(t *testing.T, srv *testserver.Server, c client, version string) {
-	modes := []string{"auto", "client", "client-individual"}
+func testAckModes(t *testing.T, srv *testserver.Server, c clientLibrary, version string) {
+	ackModes := []string{"auto", "client", "client-individual"}
 	if version == "1.0" {
-		modes = modes[:2]
+		ackModes = ackModes[:2]
 	}
-	reportedEvents := c.start(t, srv, "ack_modes", options{Version: version, Channel: uniqueChannel(t), AckModes: modes}).waitUntilFinished(t)
+	reportedEvents := c.start(t, srv, "ack_modes", scenarioOptions{Version: version, Channel: uniqueChannel(t), AckModes: ackModes}).waitUntilFinished(t)
 	requeuedBodiesByMode := map[string][]string{"client": numberStrings(5, 10), "client-individual": {"0", "2", "4", "6", "8"}}
-	for _, mode := range modes {
+	for _, mode := range ackModes {
 		firstDeliveries := reportedEvents.filter("message", "first:"+mode)
 		checkDeliveries(t, firstDeliveries, numberStrings(0, 10), repeatInt(10, 1)...)
 		ids := make(map[string]bool)
@@ -102,13 +102,13 @@ func testAckModes(t *testing.T, srv *testserver.Server, c client, version string
 const maxConsumeDuration = 3 * time.Second
 
 // checkConsumeDuration checks that the first and last message arrived within maxConsumeDuration of each other.
-func checkConsumeDuration(t *testing.T, messages events) {
+func checkConsumeDuration(t *testing.T, messages eventList) {
 	t.Helper()
-	firstMS, lastMS := messages[0].ElapsedMS, messages[0].ElapsedMS
+	firstArrivalMS, lastArrivalMS := messages[0].ElapsedMS, messages[0].ElapsedMS
 	for _, m := range messages {
-		firstMS, lastMS = min(firstMS, m.ElapsedMS), max(lastMS, m.ElapsedMS)
+		firstArrivalMS, lastArrivalMS = min(firstArrivalMS, m.ElapsedMS), max(lastArrivalMS, m.ElapsedMS)
 	}
-	if elapsedMS := lastMS - firstMS; elapsedMS > float64(maxConsumeDuration.Milliseconds()) {
+	if elapsedMS := lastArrivalMS - firstArrivalMS; elapsedMS > float64(maxConsumeDuration.Milliseconds()) {
 		t.Errorf("%d messages took %.0f ms, want less than %v", len(messages), elapsedMS, maxConsumeDuration)
 	}
 }
@@ -118,9 +118,9 @@ func TestCompetingConsumers(t *testing.T) {
 	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t)
 	const messageCount, consumerCount = 400, 4
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "competing", options{
-			Version: version, Channel: uniqueChannel(t), Count: messageCount, ConsumerCount: consumerCount,
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
+		reportedEvents := c.start(t, srv, "competing", scenarioOptions{
+			Version: version, Channel: uniqueChannel(t), MessageCount: messageCount, ConsumerCount: consumerCount,
 		}).waitUntilFinished(t)
 		var allBodies []string
 		for n := range consumerCount {
@@ -160,11 +160,11 @@ func TestNack(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	// Start all scenarios at once, because they spend most of their time waiting.
-	sessionsByName := make(map[string]*session)
+	sessionsByName := make(map[string]*scenarioSession)
 	for _, c := range allClients {
 		for _, version := range stompVersions[1:] {
 			name := c.String() + "/" + version
-			sessionsByName[name] = c.start(t, srv, "nack", options{Version: version, Channel: uniqueChannel(t, name)})
+			sessionsByName[name] = c.start(t, srv, "nack", scenarioOptions{Version: version, Channel: uniqueChannel(t, name)})
 		}
 	}
 	for name, s := range sessionsByName {
@@ -172,23 +172,23 @@ func TestNack(t *testing.T) {
 			reportedEvents := s.waitUntilFinished(t)
 			messages := reportedEvents.filter("message", "consumer")
 			checkDeliveries(t, messages, []string{"a", "b", "a", "a"}, 1, 1, 2, 3)
-			nacks := reportedEvents.filter("nack", "consumer")
-			if len(nacks) != 2 {
-				t.Fatalf("%d NACKs, want 2", len(nacks))
+			nackEvents := reportedEvents.filter("nack", "consumer")
+			if len(nackEvents) != 2 {
+				t.Fatalf("%d NACKs, want 2", len(nackEvents))
 			}
 			// queues.redelivery_delay defaults to one second and doubles with each delivery.
 			for i, want := range []float64{1000, 2000} {
-				if delayMS := messages[2+i].ElapsedMS - nacks[i].ElapsedMS; delayMS < want-20 || delayMS > want+1500 {
+				if delayMS := messages[2+i].ElapsedMS - nackEvents[i].ElapsedMS; delayMS < want-20 || delayMS > want+1500 {
 					t.Errorf("redelivery %d came after %.0f ms, want %.0f", i+1, delayMS, want)
 				}
 			}
 
-			cumulativeMessages := reportedEvents.filter("message", "cumulative")
-			if len(cumulativeMessages) != 6 {
-				t.Fatalf("%d messages on ack:client with one NACK of three, want 6:\n%s", len(cumulativeMessages), cumulativeMessages)
+			cumulativeAckMessages := reportedEvents.filter("message", "cumulative")
+			if len(cumulativeAckMessages) != 6 {
+				t.Fatalf("%d messages on ack:client with one NACK of three, want 6:\n%s", len(cumulativeAckMessages), cumulativeAckMessages)
 			}
-			checkDeliveries(t, cumulativeMessages[:3], []string{"c", "d", "e"}, 1, 1, 1)
-			checkDeliveries(t, cumulativeMessages[3:], []string{"c", "d", "e"}, 2, 2, 2)
+			checkDeliveries(t, cumulativeAckMessages[:3], []string{"c", "d", "e"}, 1, 1, 1)
+			checkDeliveries(t, cumulativeAckMessages[3:], []string{"c", "d", "e"}, 2, 2, 2)
 			for _, name := range []string{"individual", "cumulative"} {
 				checkDeliveries(t, reportedEvents.filter("message", "after:"+name), []string{"end"}, 1)
 			}
@@ -205,8 +205,8 @@ const maxFailoverDelay = 1000 * time.Millisecond
 func TestReconnectWithUnacked(t *testing.T) {
 	// This test does not call t.Parallel, because concurrent tests could make it miss its time limit.
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		reportedEvents := c.start(t, srv, "reconnect", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
+		reportedEvents := c.start(t, srv, "reconnect", scenarioOptions{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
 		checkDeliveries(t, reportedEvents.filter("message", "first"), numberStrings(0, 10), repeatInt(10, 1)...)
 		secondConnMessages := reportedEvents.filter("message", "second")
 		checkDeliveries(t, secondConnMessages, append(numberStrings(3, 10), "end"), append(repeatInt(7, 2), 1)...)
@@ -223,19 +223,19 @@ func TestReconnectWithUnacked(t *testing.T) {
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testTransactions(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c clientLibrary, version string) { testTransactions(t, srv, c, version) })
 }
 
-func testTransactions(t *testing.T, srv *testserver.Server, c client, version string) {
+func testTransactions(t *testing.T, srv *testserver.Server, c clientLibrary, version string) {
 	unackedBodies := []string{"kept"}
 	if version == "1.0" {
 		unackedBodies = []string{"kept", "taken"}
 	}
 	ch := uniqueChannel(t)
 	reportedEvents := c.start(t, srv, "transactions",
-		options{Version: version, Channel: ch, UnackedCount: len(unackedBodies)}).waitUntilFinished(t)
+		scenarioOptions{Version: version, Channel: ch, UnackedCount: len(unackedBodies)}).waitUntilFinished(t)
 	for _, destination := range []string{"/queue/" + ch + "/queue", "/topic/" + ch + "/topic"} {
-		var got events
+		var got eventList
 		for _, m := range reportedEvents.filter("message", "consumer") {
 			if m.Headers["destination"] == destination {
 				got = append(got, m)

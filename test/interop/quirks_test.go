@@ -6,10 +6,10 @@ import "strings"
 type headerQuirks struct {
 	// canSend reports whether the library can send the header with the given STOMP version.
 	canSend func(version string, h headerPair) bool
-	// asSent returns the header as the server decodes it when the library sends it.
-	asSent func(version string, h headerPair) headerPair
-	// asReceived returns the header as the library presents it to the application when the server sends it.
-	asReceived func(version string, h headerPair) headerPair
+	// transformOnSend returns the header as the server decodes it when the library sends it.
+	transformOnSend func(version string, h headerPair) headerPair
+	// transformOnReceive returns the header as the library presents it to the application when the server sends it.
+	transformOnReceive func(version string, h headerPair) headerPair
 }
 
 var quirksByClient = map[string]headerQuirks{
@@ -18,15 +18,15 @@ var quirksByClient = map[string]headerQuirks{
 		canSend: func(version string, h headerPair) bool {
 			return !strings.Contains(h[0], ":") && (version != "1.0" || !strings.Contains(h[1], "\n"))
 		},
-		asSent:     unchangedHeader,
-		asReceived: unescapeOnStomp10,
+		transformOnSend:    unchangedHeader,
+		transformOnReceive: unescapeOnStomp10,
 	},
 	"gostomp": {
 		// go-stomp always escapes a carriage return, but STOMP 1.1 does not define that escape sequence.
 		canSend: func(version string, h headerPair) bool {
 			return version != "1.1" || !strings.Contains(h[0]+h[1], "\r")
 		},
-		asSent: func(version string, h headerPair) headerPair {
+		transformOnSend: func(version string, h headerPair) headerPair {
 			// STOMP 1.0 has no escaping, but go-stomp escapes headers anyway. The server therefore sees the escaped
 			// text.
 			if version == "1.0" {
@@ -34,19 +34,19 @@ var quirksByClient = map[string]headerQuirks{
 			}
 			return h
 		},
-		asReceived: unescapeOnStomp10,
+		transformOnReceive: unescapeOnStomp10,
 	},
 	"stompit": {
 		canSend: func(version string, h headerPair) bool {
 			return version != "1.0" || !strings.Contains(h[0], ":") && !strings.Contains(h[0]+h[1], "\n")
 		},
-		asSent:     unchangedHeader,
-		asReceived: unchangedHeader,
+		transformOnSend:    unchangedHeader,
+		transformOnReceive: unchangedHeader,
 	},
 	"stompjs":  stompJSQuirks,
 	"chromium": stompJSQuirks,
-	"stompjs2": legacyQuirks,
-	"webstomp": legacyQuirks,
+	"stompjs2": legacyLibraryQuirks,
+	"webstomp": legacyLibraryQuirks,
 }
 
 // stompJSQuirks describes @stomp/stompjs, which escapes and unescapes only header values, and only on 1.2.
@@ -61,8 +61,8 @@ var stompJSQuirks = headerQuirks{
 			return !strings.Contains(h[0], ":")
 		}
 	},
-	asSent: unchangedHeader,
-	asReceived: func(version string, h headerPair) headerPair {
+	transformOnSend: unchangedHeader,
+	transformOnReceive: func(version string, h headerPair) headerPair {
 		if version == "1.0" {
 			return headerPair{h[0], strings.TrimSpace(h[1])}
 		}
@@ -78,13 +78,13 @@ var stompJSQuirks = headerQuirks{
 	},
 }
 
-// legacyQuirks describes stompjs 2 and webstomp-client, which never escape or unescape headers.
-var legacyQuirks = headerQuirks{
+// legacyLibraryQuirks describes stompjs 2 and webstomp-client, which never escape or unescape headers.
+var legacyLibraryQuirks = headerQuirks{
 	canSend: func(_ string, h headerPair) bool {
 		return !strings.Contains(h[0], ":") && !strings.ContainsAny(h[0]+h[1], "\n\\")
 	},
-	asSent: unchangedHeader,
-	asReceived: func(version string, h headerPair) headerPair {
+	transformOnSend: unchangedHeader,
+	transformOnReceive: func(version string, h headerPair) headerPair {
 		if version != "1.0" {
 			h = headerPair{headerEscaper.Replace(h[0]), headerEscaper.Replace(h[1])}
 		}
@@ -108,14 +108,14 @@ func unescapeOnStomp10(version string, h headerPair) headerPair {
 }
 
 // canSendHeader reports whether the client can send the header with the given STOMP version.
-func canSendHeader(c client, version string, h headerPair) bool {
+func canSendHeader(c clientLibrary, version string, h headerPair) bool {
 	return quirksByClient[c.String()].canSend(version, h)
 }
 
 // expectedHeader returns the form in which receiver reports the header h after sender has sent it. The second result is
 // false if the receiver's STOMP version cannot represent the header.
-func expectedHeader(sender client, senderVersion string, receiver client, receiverVersion string, h headerPair) (headerPair, bool) {
-	h = quirksByClient[sender.String()].asSent(senderVersion, h)
+func expectedHeader(sender clientLibrary, senderVersion string, receiver clientLibrary, receiverVersion string, h headerPair) (headerPair, bool) {
+	h = quirksByClient[sender.String()].transformOnSend(senderVersion, h)
 	if senderVersion == "1.0" { // On 1.0, spaces after the colon are not part of the value.
 		h[1] = strings.TrimLeft(h[1], " ")
 	}
@@ -125,5 +125,5 @@ func expectedHeader(sender client, senderVersion string, receiver client, receiv
 	case receiverVersion == "1.1" && strings.Contains(h[0]+h[1], "\r"):
 		return headerPair{}, false
 	}
-	return quirksByClient[receiver.String()].asReceived(receiverVersion, h), true
+	return quirksByClient[receiver.String()].transformOnReceive(receiverVersion, h), true
 }

@@ -20,7 +20,7 @@ const readmePath = "../../README.md"
 // TestReadme checks that the commands and examples in the README work when run in order. It overrides only the ports
 // and the storage directory.
 func TestReadme(t *testing.T) {
-	blocks := shellBlocks(t, readmePath)
+	blocks := extractShellBlocks(t, readmePath)
 	if len(blocks) != 4 || blocks[1] != "make test" {
 		t.Fatalf("the README's commands are %q", blocks)
 	}
@@ -31,21 +31,21 @@ func TestReadme(t *testing.T) {
 	if !bytes.Contains(makefile, []byte("\ntest:")) {
 		t.Error("the Makefile has no target test")
 	}
-	env := newUserEnv(t)
-	banner := startReadmeServer(t, env, blocks[0])
-	address := banner["tcp"]
+	env := newShellEnv(t)
+	startupBanner := startReadmeServer(t, env, blocks[0])
+	address := startupBanner["tcp"]
 	host, port, _ := strings.Cut(address, ":")
-	env = append(env, "NATSTOMP_URL=tcp://"+address, "NATS_URL="+banner["nats clients"])
+	env = append(env, "NATSTOMP_URL=tcp://"+address, "NATS_URL="+startupBanner["nats clients"])
 	if got := runShell(t, env, blocks[2]); got != "one coffee\n" {
 		t.Errorf("the first message: got %q", got)
 	}
 	installCmd, remainingCmds, _ := strings.Cut(blocks[3], "\n")
-	subCmd, pubCmd, _ := strings.Cut(remainingCmds, "\n")
+	subscribeCmd, publishCmd, _ := strings.Cut(remainingCmds, "\n")
 	runShell(t, env, installCmd)
 	// Call t.Parallel only after the NATS CLI is installed. With an empty build cache, the installation occupies all
 	// cores for a minute, which would make parallel tests miss their time limits.
 	t.Parallel()
-	checkNATSSubOutput(t, env, subCmd, func() { runShell(t, env, pubCmd) }, "Hello, NATS")
+	checkNATSSubOutput(t, env, subscribeCmd, func() { runShell(t, env, publishCmd) }, "Hello, NATS")
 
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()

@@ -20,24 +20,24 @@ import (
 // rpcRequestCount is the number of requests that each test sends.
 const rpcRequestCount = 20
 
-func goRequestScenario(r *goRunner) error {
+func goRequestScenario(r *goStompRunner) error {
 	sub, err := r.dialAndSubscribe("requester", r.ReplyTo, "auto")
 	if err != nil {
 		return err
 	}
-	for n := range r.Count {
+	for n := range r.MessageCount {
 		id := strconv.Itoa(n)
 		if err := sub.conn.send(r.Destination, id, headerPair{"reply-to", r.ReplyTo}, headerPair{"correlation-id", id}); err != nil {
 			return err
 		}
 	}
-	if _, err := sub.receive(r.Count); err != nil {
+	if _, err := sub.receive(r.MessageCount); err != nil {
 		return err
 	}
 	return sub.conn.close()
 }
 
-func goRespondScenario(r *goRunner) error {
+func goRespondScenario(r *goStompRunner) error {
 	sub, err := r.dialAndSubscribe("responder", r.Destination, "auto")
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func goRespondScenario(r *goRunner) error {
 		return err
 	}
 	r.reportEvent("ready", "responder", "")
-	for range r.Count {
+	for range r.MessageCount {
 		m, err := sub.nextMessage()
 		if err != nil {
 			return err
@@ -61,7 +61,7 @@ func goRespondScenario(r *goRunner) error {
 
 // checkReplies checks that the requester received exactly one reply per request. want returns the expected body and
 // headers of the reply to request n; an empty header value means that the header must be absent.
-func checkReplies(t *testing.T, es events, want func(n int) (body string, headers map[string]string)) {
+func checkReplies(t *testing.T, es eventList, want func(n int) (body string, headers map[string]string)) {
 	t.Helper()
 	got := map[string]scenarioEvent{}
 	for _, e := range es.filter("message", "requester") {
@@ -77,7 +77,7 @@ func checkReplies(t *testing.T, es events, want func(n int) (body string, header
 			t.Errorf("request %d: got the reply %s, want the body %q", n, e, body)
 		}
 		for name, value := range headers {
-			if v, present := e.Headers[name]; v != value || present != (value != "") {
+			if v, isPresent := e.Headers[name]; v != value || isPresent != (value != "") {
 				t.Errorf("request %d: got %s:%s, want %q", n, name, v, value)
 			}
 		}
@@ -89,7 +89,7 @@ func TestMicroServiceAnswers(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	for _, pattern := range []string{"query", "command"} {
-		forEachClient(t, []string{"1.0", "1.1", "1.2"}, func(t *testing.T, c client, version string) {
+		forEachClient(t, []string{"1.0", "1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 			nc, _ := natstest.Connect(t, srv.NATSURL)
 			ch := uniqueChannel(t, pattern)
 			service, err := micro.AddService(nc, micro.Config{Name: "doubler", Version: "1.0.0"})
@@ -114,8 +114,8 @@ func TestMicroServiceAnswers(t *testing.T) {
 			if err := nc.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			es := c.start(t, srv, "request", options{
-				Version: version, Destination: "/" + pattern + "/" + ch, ReplyTo: "/reply/double", Count: rpcRequestCount,
+			es := c.start(t, srv, "request", scenarioOptions{
+				Version: version, Destination: "/" + pattern + "/" + ch, ReplyTo: "/reply/double", MessageCount: rpcRequestCount,
 			}).waitUntilFinished(t)
 			checkReplies(t, es, func(n int) (string, map[string]string) {
 				wantExecutedHeader := map[string]string{"query even": "", "query odd": "", "command even": "true", "command odd": "false"}
@@ -138,10 +138,10 @@ func TestMicroServiceAnswers(t *testing.T) {
 func TestClientRepliesToNative(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
-	forEachClient(t, []string{"1.0", "1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.0", "1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		nc, _ := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		responder := c.start(t, srv, "respond", options{Version: version, Destination: "/query/" + ch, Count: rpcRequestCount})
+		responder := c.start(t, srv, "respond", scenarioOptions{Version: version, Destination: "/query/" + ch, MessageCount: rpcRequestCount})
 		responder.waitForEvents(t, "ready", 1)
 		for n := range rpcRequestCount {
 			body := fmt.Sprint(n)
@@ -173,9 +173,9 @@ func TestClientsReplyToEachOther(t *testing.T) {
 				t.Run(strings.Trim(pattern, "/")+replyDest+"/"+requester.String(), func(t *testing.T) {
 					t.Parallel()
 					ch := uniqueChannel(t)
-					responderSession := responder.start(t, srv, "respond", options{Destination: pattern + ch, Count: rpcRequestCount})
+					responderSession := responder.start(t, srv, "respond", scenarioOptions{Destination: pattern + ch, MessageCount: rpcRequestCount})
 					responderSession.waitForEvents(t, "ready", 1)
-					es := requester.start(t, srv, "request", options{Destination: pattern + ch, ReplyTo: replyDest, Count: rpcRequestCount}).waitUntilFinished(t)
+					es := requester.start(t, srv, "request", scenarioOptions{Destination: pattern + ch, ReplyTo: replyDest, MessageCount: rpcRequestCount}).waitUntilFinished(t)
 					for _, e := range responderSession.waitUntilFinished(t).filter("message", "responder") {
 						if replyTo := e.Headers["reply-to"]; !strings.HasPrefix(replyTo, "/reply/") || strings.Contains(replyTo, "mine") {
 							t.Errorf("got reply-to %q, want an opaque address", replyTo)
@@ -204,11 +204,11 @@ func TestClientsReplyToEachOther(t *testing.T) {
 func TestImplicitReplyAddress(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
-	forClients(t, slices.Concat(javascriptClients, oldBrowserClients), []string{"queue", "query"}, func(t *testing.T, c client, pattern string) {
-		destination, replyDest := "/"+pattern+"/"+uniqueChannel(t), "/temp-queue/answers"
-		responderSession := goStomp{}.start(t, srv, "respond", options{Destination: destination, Count: rpcRequestCount})
+	forEachGivenClient(t, slices.Concat(javascriptClients, oldBrowserClients), []string{"queue", "query"}, func(t *testing.T, c clientLibrary, messagingPattern string) {
+		destination, replyDest := "/"+messagingPattern+"/"+uniqueChannel(t), "/temp-queue/answers"
+		responderSession := goStompClient{}.start(t, srv, "respond", scenarioOptions{Destination: destination, MessageCount: rpcRequestCount})
 		responderSession.waitForEvents(t, "ready", 1)
-		es := c.start(t, srv, "request_implicitly", options{Destination: destination, ReplyTo: replyDest, Count: rpcRequestCount}).waitUntilFinished(t)
+		es := c.start(t, srv, "request_implicitly", scenarioOptions{Destination: destination, ReplyTo: replyDest, MessageCount: rpcRequestCount}).waitUntilFinished(t)
 		responderSession.waitUntilFinished(t)
 		want := map[string]bool{}
 		for n := range rpcRequestCount {

@@ -20,10 +20,10 @@ import (
 // shellTimeout limits a block of shell commands. It is long because the commands may include "go install".
 const shellTimeout = 8 * time.Minute
 
-// shellBlocks returns the contents of the sh code blocks in a Markdown file.
-func shellBlocks(t *testing.T, page string) []string {
+// extractShellBlocks returns the contents of the sh code blocks in a Markdown file.
+func extractShellBlocks(t *testing.T, docPath string) []string {
 	t.Helper()
-	text, err := os.ReadFile(page)
+	text, err := os.ReadFile(docPath)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,12 +37,12 @@ func shellBlocks(t *testing.T, page string) []string {
 // TestDocsCommands checks that the natstomp and nats commands in docs/clients.md work.
 func TestDocsCommands(t *testing.T) {
 	t.Parallel()
-	blocks := shellBlocks(t, clientsDoc)
+	blocks := extractShellBlocks(t, clientsDocPath)
 	if len(blocks) != 3 {
 		t.Fatalf("the commands are %q", blocks)
 	}
 	srv := testserver.Start(t)
-	env := append(newUserEnv(t), "NATSTOMP_URL=tcp://"+srv.TCPAddr, "NATS_URL="+srv.NATSURL)
+	env := append(newShellEnv(t), "NATSTOMP_URL=tcp://"+srv.TCPAddr, "NATS_URL="+srv.NATSURL)
 	runShell(t, env, "go install ./cmd/natstomp")
 	if got := runShell(t, env, blocks[0]); !strings.Contains(got, `"table":"7"`) || !strings.Contains(got, `"body":"two teas, please"`) {
 		t.Errorf("natstomp sub shows %q", got)
@@ -58,9 +58,9 @@ func TestDocsCommands(t *testing.T) {
 	}
 }
 
-// newUserEnv returns the environment of a new user who has only Go installed. It removes the NATS and natstomp
+// newShellEnv returns the environment of a new user who has only Go installed. It removes the NATS and natstomp
 // variables and makes "go install" write to a temporary directory.
-func newUserEnv(t *testing.T) []string {
+func newShellEnv(t *testing.T) []string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "env", "GOMODCACHE").Output()
 	if err != nil {

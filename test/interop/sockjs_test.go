@@ -36,7 +36,7 @@ func startSockJSServer(t *testing.T) *rig.Server {
 
 func runSockJS(t *testing.T, srv *rig.Server, extraArgs ...string) {
 	t.Helper()
-	modules, err := nodeModules()
+	modules, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,5 +70,5 @@ func TestSockJSInChromium(t *testing.T) {
 	})
 	site := httptest.NewServer(mux)
 	defer site.Close()
-	runSockJS(t, srv, chromiumPath, site.URL, foreignHost)
+	runSockJS(t, srv, chromiumPath, site.URL, crossOriginHostName)
 }

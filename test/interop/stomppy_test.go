@@ -31,12 +31,12 @@ func pythonCommand(t *testing.T, args ...string) *exec.Cmd {
 	return exec.Command(pythonPath, append([]string{"-B"}, args...)...)
 }
 
-// stompPy runs scenarios with stomp.py, using a separate process for each scenario.
-type stompPy struct{}
+// stompPyClient runs scenarios with stomp.py, using a separate process for each scenario.
+type stompPyClient struct{}
 
-func (stompPy) String() string { return "stomppy" }
+func (stompPyClient) String() string { return "stomppy" }
 
-func (stompPy) start(t *testing.T, srv *testserver.Server, scenario string, o options) *session {
+func (stompPyClient) start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession {
 	t.Helper()
 	host, port, err := net.SplitHostPort(srv.TCPAddr)
 	if err != nil {
@@ -52,14 +52,14 @@ func (stompPy) start(t *testing.T, srv *testserver.Server, scenario string, o op
 func TestStaleAcksAfterReconnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const runs, count = 10, 20
+	const runCount, messageCount = 10, 20
 	for _, version := range []string{"1.1", "1.2"} {
-		for n := range runs {
+		for n := range runCount {
 			t.Run(fmt.Sprintf("%s/%d", version, n), func(t *testing.T) {
 				t.Parallel()
-				reportedEvents := stompPy{}.start(t, srv, "stale_acks", options{Version: version, Channel: uniqueChannel(t), Count: count}).waitUntilFinished(t)
-				checkBodies(t, reportedEvents.filter("message", "worker again"), numberStrings(count, 2*count))
-				checkBodies(t, reportedEvents.filter("message", "other"), append(numberStrings(0, 2*count), "end"))
+				reportedEvents := stompPyClient{}.start(t, srv, "stale_acks", scenarioOptions{Version: version, Channel: uniqueChannel(t), MessageCount: messageCount}).waitUntilFinished(t)
+				checkBodies(t, reportedEvents.filter("message", "worker again"), numberStrings(messageCount, 2*messageCount))
+				checkBodies(t, reportedEvents.filter("message", "other"), append(numberStrings(0, 2*messageCount), "end"))
 			})
 		}
 	}
@@ -72,7 +72,7 @@ func TestSelector(t *testing.T) {
 	for _, version := range []string{"1.0", "1.1", "1.2"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			reportedEvents := stompPy{}.start(t, srv, "select", options{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
+			reportedEvents := stompPyClient{}.start(t, srv, "select", scenarioOptions{Version: version, Channel: uniqueChannel(t)}).waitUntilFinished(t)
 			checkBodies(t, reportedEvents.filter("message", "client"), []string{"100.5"})
 		})
 	}

@@ -15,15 +15,15 @@ import (
 func TestStoreReplay(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		ch := uniqueChannel(t)
-		sentMessages := natsSamples(c, version)
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).waitUntilFinished(t)
-		got := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: len(sentMessages),
+		sentMessages := natsSampleMessages(c, version)
+		c.start(t, srv, "publish", scenarioOptions{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).waitUntilFinished(t)
+		got := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", MessageCount: len(sentMessages),
 			Headers: []headerPair{{"x-start", "first"}},
 		}).waitUntilFinished(t).filter("message", "consumer")
-		checkSamples(t, got, sentMessages, "/topic-store/"+ch)
+		checkSampleMessages(t, got, sentMessages, "/topic-store/"+ch)
 		for _, m := range got {
 			if m.Headers["x-seq"] == "" || m.Headers["timestamp"] == "" || m.Headers["redelivered"] != "" {
 				t.Fatalf("headers of a replayed message: %v", m.Headers)
@@ -36,18 +36,18 @@ func TestStoreReplay(t *testing.T) {
 func TestStoreDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		for _, mode := range []string{"auto", "client", "client-individual"} {
 			ch := uniqueChannel(t, mode)
-			consumeOptions := options{
-				Version: version, Destination: "/topic-store/" + ch, AckMode: mode, Count: 3,
+			consumeOptions := scenarioOptions{
+				Version: version, Destination: "/topic-store/" + ch, AckMode: mode, MessageCount: 3,
 				Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 			}
 			var sentMessages []outgoingMessage
 			for _, body := range numberStrings(0, 6) {
 				sentMessages = append(sentMessages, outgoingMessage{Body: []byte(body)})
 			}
-			publishOptions := options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages[:3]}
+			publishOptions := scenarioOptions{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages[:3]}
 			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
 			checkBodies(t, c.start(t, srv, "consume", consumeOptions).waitUntilFinished(t).filter("message", "consumer"), numberStrings(0, 3))
 			publishOptions.Messages = sentMessages[3:]
@@ -62,11 +62,11 @@ func TestStoreDurable(t *testing.T) {
 func TestTopicDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		for _, mode := range []string{"auto", "client", "client-individual"} {
 			ch := uniqueChannel(t, mode)
-			consumeOptions := options{Version: version, Destination: "/topic/" + ch, AckMode: mode, Count: 1, Headers: []headerPair{{"activemq.subscriptionName", ch}}}
-			publishOptions := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
+			consumeOptions := scenarioOptions{Version: version, Destination: "/topic/" + ch, AckMode: mode, MessageCount: 1, Headers: []headerPair{{"activemq.subscriptionName", ch}}}
+			publishOptions := scenarioOptions{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
 			firstConsumer := c.start(t, srv, "consume", consumeOptions)
 			firstConsumer.waitForEvents(t, "ready", 1)
 			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
@@ -76,7 +76,7 @@ func TestTopicDurable(t *testing.T) {
 				publishOptions.Messages = append(publishOptions.Messages, outgoingMessage{Body: []byte(body)})
 			}
 			c.start(t, srv, "publish", publishOptions).waitUntilFinished(t)
-			consumeOptions.Count = 4
+			consumeOptions.MessageCount = 4
 			checkBodies(t, c.start(t, srv, "consume", consumeOptions).waitUntilFinished(t).filter("message", "consumer"), numberStrings(1, 5))
 		}
 	})
@@ -87,26 +87,26 @@ func TestTopicDurable(t *testing.T) {
 func TestNativeStorePublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		nc, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: 2 * len(natsSamples(c, version)),
+		consumer := c.start(t, srv, "consume", scenarioOptions{
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", MessageCount: 2 * len(natsSampleMessages(c, version)),
 			// go-stomp cannot confirm that a subscription is active, so the test may publish too early. Replaying the
 			// stored topic from its first message ensures that the consumer misses no message.
 			Headers: []headerPair{{"x-start", "first"}},
 		})
 		consumer.waitForEvents(t, "ready", 1)
-		for i, m := range natsSamples(c, version) {
+		for i, m := range natsSampleMessages(c, version) {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-			ack, err := js.PublishMsg(ctx, toNATS("stomp.store."+toSubject(ch), m))
+			ack, err := js.PublishMsg(ctx, toNATSMessage("stomp.store."+toSubject(ch), m))
 			cancel()
 			if err != nil || ack.Stream != "STORE" {
 				t.Fatalf("message %d: %+v, %v, want it in STORE", i, ack, err)
 			}
 		}
-		for _, m := range natsSamples(c, version) { // Messages published with core NATS are stored too.
-			if err := nc.PublishMsg(toNATS("stomp.store."+toSubject(ch), m)); err != nil {
+		for _, m := range natsSampleMessages(c, version) { // Messages published with core NATS are stored too.
+			if err := nc.PublishMsg(toNATSMessage("stomp.store."+toSubject(ch), m)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -114,7 +114,7 @@ func TestNativeStorePublisher(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := consumer.waitUntilFinished(t).filter("message", "consumer")
-		checkSamples(t, got, append(natsSamples(c, version), natsSamples(c, version)...), "/topic-store/"+ch)
+		checkSampleMessages(t, got, append(natsSampleMessages(c, version), natsSampleMessages(c, version)...), "/topic-store/"+ch)
 	})
 }
 
@@ -123,11 +123,11 @@ func TestNativeStorePublisher(t *testing.T) {
 func TestNativeStoreConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		sentMessages := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).waitUntilFinished(t)
+		sentMessages := append(natsSampleMessages(c, version), outgoingMessage{Body: []byte("bare")})
+		c.start(t, srv, "publish", scenarioOptions{Version: version, Destination: "/topic-store/" + ch, Messages: sentMessages}).waitUntilFinished(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
 		orderedConsumer, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + toSubject(ch)}})
@@ -149,11 +149,11 @@ func TestNativeStoreConsumer(t *testing.T) {
 func TestNativeStoreDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c clientLibrary, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		consumeOptions := options{
-			Version: version, Destination: "/topic-store/" + ch, AckMode: "client-individual", Count: 1,
+		consumeOptions := scenarioOptions{
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "client-individual", MessageCount: 1,
 			Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 		}
 		consumer := c.start(t, srv, "consume", consumeOptions)

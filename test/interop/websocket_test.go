@@ -10,7 +10,7 @@ import (
 )
 
 // checkUpgrade checks that the WebSocket handshake negotiated the given subprotocol and no extensions.
-func checkUpgrade(t *testing.T, reportedEvents events, connName, subprotocol string) {
+func checkUpgrade(t *testing.T, reportedEvents eventList, connName, subprotocol string) {
 	t.Helper()
 	upgradeHeaders := reportedEvents.expectOne(t, "upgraded", connName).Headers
 	if got := upgradeHeaders["protocol"]; got != subprotocol {
@@ -43,9 +43,9 @@ func TestWebSocketMessages(t *testing.T) {
 		{"pieces of 8 KiB", 8192, false, allBodies},
 		{"single characters", 1, false, smallBodies},
 	} {
-		forClients(t, webSocketClients, []string{tt.name}, func(t *testing.T, c client, _ string) {
-			reportedEvents := c.start(t, srv, "bodies", options{
-				Channel: strings.ReplaceAll(uniqueChannel(t), "_", "-"), Bodies: tt.bodies, ChunkSize: tt.chunkSize, Binary: tt.binary,
+		forEachGivenClient(t, webSocketClients, []string{tt.name}, func(t *testing.T, c clientLibrary, _ string) {
+			reportedEvents := c.start(t, srv, "bodies", scenarioOptions{
+				Channel: strings.ReplaceAll(uniqueChannel(t), "_", "-"), Bodies: tt.bodies, WebSocketChunkSize: tt.chunkSize, SendBinaryOnly: tt.binary,
 			}).waitUntilFinished(t)
 			got := reportedEvents.filter("message", "client")
 			if len(got) != 2*len(tt.bodies) {
@@ -75,23 +75,23 @@ func TestOrigin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	loopbackPage, foreignPage := chromium, chromium
-	foreignPage.host = foreignHost
+	loopbackOriginClient, foreignOriginClient := chromium, chromium
+	foreignOriginClient.pageHostName = crossOriginHostName
 	for _, tt := range []struct {
-		name                      string
-		args                      []string
-		allowedPage, rejectedPage browserClient
+		name                                      string
+		args                                      []string
+		allowedOriginClient, rejectedOriginClient browserClient
 	}{
-		{"default", nil, loopbackPage, foreignPage},
-		{"listed", []string{"--listeners-ws-origins", "http://" + b.origin(foreignHost)}, foreignPage, loopbackPage},
+		{"default", nil, loopbackOriginClient, foreignOriginClient},
+		{"listed", []string{"--listeners-ws-origins", "http://" + b.addressForHost(crossOriginHostName)}, foreignOriginClient, loopbackOriginClient},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, tt.args...)
-			reportedEvents := tt.allowedPage.start(t, srv, "publish_after_subscribe", options{Channel: uniqueChannel(t), Count: 3}).waitUntilFinished(t)
+			reportedEvents := tt.allowedOriginClient.start(t, srv, "publish_after_subscribe", scenarioOptions{Channel: uniqueChannel(t), MessageCount: 3}).waitUntilFinished(t)
 			checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 3))
 
-			reportedEvents = tt.rejectedPage.start(t, srv, "refused", options{}).waitUntilFinished(t)
+			reportedEvents = tt.rejectedOriginClient.start(t, srv, "refused", scenarioOptions{}).waitUntilFinished(t)
 			reportedEvents.expectOne(t, "refused", "client")
 			if closeReason := reportedEvents.expectOne(t, "disconnected", "client").Text; closeReason != "close 1006" {
 				t.Errorf("the connection ended with %q, want close 1006", closeReason)
@@ -106,11 +106,11 @@ func TestOrigin(t *testing.T) {
 }
 
 // oldBrowserClients are the legacy libraries that older web applications still use.
-var oldBrowserClients = []client{stompJS2, webstomp}
+var oldBrowserClients = []clientLibrary{stompJS2Client, webstompClient}
 
 var (
-	stompJS2 = browserClient{name: "stompjs2", npmPackage: stompJS2Package}
-	webstomp = browserClient{name: "webstomp", npmPackage: webstompPackage}
+	stompJS2Client = browserClient{name: "stompjs2", npmPackage: stompJS2Package}
+	webstompClient = browserClient{name: "webstomp", npmPackage: webstompPackage}
 )
 
 // TestOldBrowserClients runs a subset of the scenarios with the legacy libraries stompjs 2 and webstomp-client. Each
@@ -123,13 +123,13 @@ func TestOldBrowserClients(t *testing.T) {
 		client               browserClient
 		version, subprotocol string
 	}{
-		{stompJS2, "1.1", "v11.stomp"},
-		{webstomp, "1.2", "v12.stomp"},
+		{stompJS2Client, "1.1", "v11.stomp"},
+		{webstompClient, "1.2", "v12.stomp"},
 	} {
-		tests := map[string]func(*testing.T, *testserver.Server, client, string){
+		tests := map[string]func(*testing.T, *testserver.Server, clientLibrary, string){
 			"ack modes": testAckModes, "transactions": testTransactions, "errors": testErrors,
-			"publish_after_subscribe": func(t *testing.T, srv *testserver.Server, c client, version string) {
-				reportedEvents := c.start(t, srv, "publish_after_subscribe", options{Channel: uniqueChannel(t), Count: 20}).waitUntilFinished(t)
+			"publish_after_subscribe": func(t *testing.T, srv *testserver.Server, c clientLibrary, version string) {
+				reportedEvents := c.start(t, srv, "publish_after_subscribe", scenarioOptions{Channel: uniqueChannel(t), MessageCount: 20}).waitUntilFinished(t)
 				checkBodies(t, reportedEvents.filter("message", "subscriber"), numberStrings(0, 20))
 				checkUpgrade(t, reportedEvents, "subscriber", tt.subprotocol)
 				if got := reportedEvents.expectOne(t, "connected", "subscriber").Headers["version"]; got != version {

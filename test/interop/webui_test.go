@@ -26,17 +26,17 @@ const (
 	setupWorkerCount = 64
 )
 
-// injectionTexts are HTML and script injection attempts, used as logins and bodies. If the web UI failed to escape
+// htmlInjectionTexts are HTML and script injection attempts, used as logins and bodies. If the web UI failed to escape
 // them, they would set the variable pwned or add an element to the page.
-var injectionTexts = []string{
+var htmlInjectionTexts = []string{
 	`<script>pwned=1</script>`, `<img src=x onerror="pwned=1">`, `"><svg onload=pwned=1>`, `</td></tr></table><iframe srcdoc="<script>parent.pwned=1</script>"></iframe>`,
 	`<a href="javascript:pwned=1" autofocus onfocus="pwned=1">x</a>`, `' autofocus onfocus='pwned=1`, `javascript:pwned=1`, `<style>body{display:none}</style>`,
 	`<base href="//evil.example/">`, `<meta http-equiv=refresh content="0;url=//evil.example/">`, `&lt;b&gt;&amp;`, `%3Cscript%3E`, `${pwned=1}`, `{{pwned=1}}`, `__proto__`,
 	`<math><mtext></form><form><mglyph><style></math><img src onerror=pwned=1>`,
 }
 
-// injectionTokens are injection attempts for use in destination names, which cannot contain ">".
-var injectionTokens = []string{
+// htmlInjectionDestinationNames are injection attempts for use in destination names, which cannot contain ">".
+var htmlInjectionDestinationNames = []string{
 	`<img src=x onerror=pwned=1 x=`, `" autofocus onfocus="pwned=1`, `' onclick='pwned=1`, `javascript:pwned=1`, `<svg onload=pwned=1 x=`, `&lt;b&gt;`, `%2e%2e%2F`, `${pwned=1}`,
 	`__proto__`, `constructor`, `#a`, `a=b&c`, `ünï☃`,
 }
@@ -45,7 +45,7 @@ var injectionTokens = []string{
 // with injection attempts in the data.
 func TestWebUI(t *testing.T) {
 	t.Parallel()
-	modules, err := nodeModules()
+	modules, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestWebUI(t *testing.T) {
 	createClientsAndQueues(t, srv)
 	clientToDisconnect := rig.Connect(t, srv.TCPAddr, "login", "victim")
 	clientToDisconnect.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))
-	sendInjections(t, srv)
+	sendHTMLInjections(t, srv)
 	sender := rig.Connect(t, srv.TCPAddr)
 	for _, text := range []string{"one", "two", "three"} {
 		sender.SendFrameWithReceipt(rig.Send("/queue/shown", text, "content-type", "text/plain"))
@@ -66,14 +66,14 @@ func TestWebUI(t *testing.T) {
 	sender.SendFrameWithReceipt(rig.Send("/queue/failed", "letter"))
 	sender.Subscribe("f", "/queue/failed", "ack", "client-individual")
 	sender.SendWithReceipt("NACK", "id", sender.ExpectMessage("letter").Get("ack"), "requeue", "false")
-	rejectedClient := rig.Connect(t, srv.TCPAddr, "login", injectionTexts[1])
-	rejectedClient.Publish("/queue/shown", "x", "x-delay", injectionTexts[0])
+	rejectedClient := rig.Connect(t, srv.TCPAddr, "login", htmlInjectionTexts[1])
+	rejectedClient.Publish("/queue/shown", "x", "x-delay", htmlInjectionTexts[0])
 	rejectedClient.ExpectError("x-delay")
 	stop := startInjectionPublisher(t, srv)
 	defer stop()
 
 	scriptInput, err := json.Marshal(map[string]any{
-		"address": "http://" + srv.AdminAddr, "chromium": chromiumPath, "texts": injectionTexts, "tokens": injectionTokens, "clients": clientCount, "queues": queueCount,
+		"address": "http://" + srv.AdminAddr, "chromium": chromiumPath, "texts": htmlInjectionTexts, "tokens": htmlInjectionDestinationNames, "clients": clientCount, "queues": queueCount,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -136,15 +136,15 @@ func createClientsAndQueues(t *testing.T, srv *testserver.Server) {
 	wg.Wait()
 }
 
-// sendInjections uses the injection attempts as logins, bodies, headers, and queue and topic names.
-func sendInjections(t *testing.T, srv *testserver.Server) {
+// sendHTMLInjections uses the injection attempts as logins, bodies, headers, and queue and topic names.
+func sendHTMLInjections(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	for _, text := range injectionTexts {
+	for _, text := range htmlInjectionTexts {
 		c := rig.Connect(t, srv.TCPAddr, "login", "hostile "+text)
 		c.SendFrameWithReceipt(rig.Send("/queue/bodies", text, "note", text, text, "name"))
 	}
 	c := rig.Connect(t, srv.TCPAddr)
-	for i, token := range injectionTokens {
+	for i, token := range htmlInjectionDestinationNames {
 		c.SendFrameWithReceipt(rig.Send("/queue/hostile/"+token, "x"))
 		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i, token), "/topic/hostile/"+token))
 	}
@@ -169,7 +169,7 @@ func startInjectionPublisher(t *testing.T, srv *testserver.Server) (stop func())
 			case <-done:
 				return
 			}
-			text := injectionTexts[n%len(injectionTexts)]
+			text := htmlInjectionTexts[n%len(htmlInjectionTexts)]
 			if err := c.Send(rig.Send("/topic/live/a", text, "note", text)); err != nil {
 				t.Error(err)
 				return

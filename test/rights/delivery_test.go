@@ -49,12 +49,12 @@ func TestWildcardsCannotExceedPermissions(t *testing.T) {
 // also tries redeliveries after a NACK and after a disconnect.
 func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 	t.Parallel()
-	const revokedPolicy = "p, root, *, >, *, allow\np, *, queues, dlq.other, *, allow\n"
-	const fullPolicy = revokedPolicy + "p, mallory, *, jobs, *, allow\n"
+	const policyAfterRevocation = "p, root, *, >, *, allow\np, *, queues, dlq.other, *, allow\n"
+	const policyBeforeRevocation = policyAfterRevocation + "p, mallory, *, jobs, *, allow\n"
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			s := startServer(t, fullPolicy, nil)
+			s := startServer(t, policyBeforeRevocation, nil)
 			rootClient := s.loginAs("root")
 			for _, destination := range []string{"/queue/jobs", "/topic-store/jobs"} {
 				for i := range 3 {
@@ -70,7 +70,7 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 			durableClient := s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual", "prefetch-count", "1")
 			durableClient.ExpectMessage("0")
-			s.setPolicy(revokedPolicy)
+			s.setPolicy(policyAfterRevocation)
 			c.ExpectDenied("read", "/queue/jobs")
 			durableClient.ExpectDenied("read", "/topic-store/jobs")
 			for _, attempt := range [][]string{
@@ -107,7 +107,7 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 			secondRootClient := s.loginAs("root")
 			secondRootClient.SendCommand("UNSUBSCRIBE", "id", "d", "durable-subscription-name", "d", "destination", "/topic-store/jobs")
 			secondRootClient.ExpectError("no durable subscription d exists")
-			s.setPolicy(fullPolicy)
+			s.setPolicy(policyBeforeRevocation)
 			durableClient = s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "ack", "client-individual", "prefetch-count", "1")
 			durableClient.ExpectMessage("0")
@@ -211,9 +211,9 @@ func TestCommitRechecksPermissions(t *testing.T) {
 func TestPolicyAppliesToAllTransportsAndPatterns(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, root, *, >, *, allow\np, *, *, open, *, allow\np, writer, *, secret, write, allow\np, reader, *, secret, read, allow\n", nil)
-	prefixes := []string{"/topic/", "/events/", "/topic-store/", "/store/", "/queue/", "/queues/", "/command/", "/query/"}
+	destinationPrefixes := []string{"/topic/", "/events/", "/topic-store/", "/store/", "/queue/", "/queues/", "/command/", "/query/"}
 	for _, transport := range transports {
-		for _, prefix := range prefixes {
+		for _, prefix := range destinationPrefixes {
 			for _, login := range []string{"writer", "reader", "other", ""} {
 				c := s.loginOver(transport, login)
 				c.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
@@ -306,8 +306,8 @@ func TestFramesAfterDenialAreIgnored(t *testing.T) {
 // has its own channels in the policy.
 func TestExchangePermissions(t *testing.T) {
 	t.Parallel()
-	const directPrefix = "stomp.exchange.amq%2Edirect."
-	s := startServer(t, "p, root, *, >, *, allow\np, *, events, open, *, allow\np, *, events, "+directPrefix+"open, *, allow\np, all, events, >, *, allow\np, most, events, >, *, allow\np, most, events, "+directPrefix+"secret, *, deny\n", nil)
+	const directExchangeSubjectPrefix = "stomp.exchange.amq%2Edirect."
+	s := startServer(t, "p, root, *, >, *, allow\np, *, events, open, *, allow\np, *, events, "+directExchangeSubjectPrefix+"open, *, allow\np, all, events, >, *, allow\np, most, events, >, *, allow\np, most, events, "+directExchangeSubjectPrefix+"secret, *, deny\n", nil)
 	c := s.loginAs("mallory")
 	c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/exchange/amq.topic/open")
 	c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/exchange/amq.direct/open")

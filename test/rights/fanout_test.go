@@ -64,7 +64,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		}
 	}
 	slices.Sort(destinations)
-	roundCountByOutcome := map[bool]int{}
+	sendCountByAllowed := map[bool]int{}
 	for range 60 {
 		policy := ""
 		for _, permission := range slices.SortedFunc(maps.Keys(permissions), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
@@ -81,33 +81,33 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		targets := make([]string, 1+r.IntN(3))
+		targetDestinations := make([]string, 1+r.IntN(3))
 		wantAllowed := true
-		for i := range targets {
-			targets[i] = destinations[r.IntN(len(destinations))]
-			for _, permission := range requiredPermissions[targets[i]] {
+		for i := range targetDestinations {
+			targetDestinations[i] = destinations[r.IntN(len(destinations))]
+			for _, permission := range requiredPermissions[targetDestinations[i]] {
 				wantAllowed = wantAllowed && ann.Allowed(authz.Write, permission[0], permission[1])
 			}
 		}
 		c := s.loginAs("ann")
-		c.SendCommand("SEND", "destination", strings.Join(targets, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
+		c.SendCommand("SEND", "destination", strings.Join(targetDestinations, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
 		errorText, _ := readReceiptOrError(t, c)
 		if (errorText == "") != wantAllowed {
-			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", targets, errorText, wantAllowed, policy)
+			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", targetDestinations, errorText, wantAllowed, policy)
 		}
-		if errorText != "" && !slices.ContainsFunc(append(targets, strings.Join(targets, ",")), func(namedDestination string) bool {
+		if errorText != "" && !slices.ContainsFunc(append(targetDestinations, strings.Join(targetDestinations, ",")), func(namedDestination string) bool {
 			return errorText == "access denied, no right to write "+namedDestination
 		}) {
-			t.Errorf("SEND to %q: the error reveals a destination that the client did not name: %q", targets, errorText)
+			t.Errorf("SEND to %q: the error reveals a destination that the client did not name: %q", targetDestinations, errorText)
 		}
 		_ = c.Close()
 		if got := countMarkedMessages(t, nc, catchAllSub); (got > 0) != wantAllowed {
-			t.Fatalf("SEND to %q: %d messages were sent, want some %t", targets, got, wantAllowed)
+			t.Fatalf("SEND to %q: %d messages were sent, want some %t", targetDestinations, got, wantAllowed)
 		}
-		roundCountByOutcome[wantAllowed]++
+		sendCountByAllowed[wantAllowed]++
 	}
-	if roundCountByOutcome[true] < 10 || roundCountByOutcome[false] < 10 {
-		t.Errorf("got %v, want ten of each", roundCountByOutcome)
+	if sendCountByAllowed[true] < 10 || sendCountByAllowed[false] < 10 {
+		t.Errorf("got %v, want ten of each", sendCountByAllowed)
 	}
 }
 
@@ -132,14 +132,14 @@ func countMarkedMessages(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n
 // This also applies to an exchange that only forwards messages to other destinations.
 func TestCommitRechecksExchangePermission(t *testing.T) {
 	t.Parallel()
-	const allowAll = "p, ann, *, >, *, allow\n"
-	s := startServer(t, allowAll, configureExchanges)
+	const allowAllPolicy = "p, ann, *, >, *, allow\n"
+	s := startServer(t, allowAllPolicy, configureExchanges)
 	for _, name := range []string{"pair", "one", "program"} {
-		s.setPolicy(allowAll)
+		s.setPolicy(allowAllPolicy)
 		c, destination := s.loginAs("ann"), "/exchange/"+name+"/x"
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendWithReceipt("SEND", "destination", destination, "transaction", "t", "body", "/topic/a")
-		s.setPolicy(allowAll + "p, ann, events, stomp.exchange." + name + ".>, write, deny\n")
+		s.setPolicy(allowAllPolicy + "p, ann, events, stomp.exchange." + name + ".>, write, deny\n")
 		c.SendCommand("COMMIT", "transaction", "t", "receipt", "r")
 		c.ExpectDenied("write", destination)
 	}

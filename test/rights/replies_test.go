@@ -108,8 +108,8 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\n", nil)
 	nc := s.connectNATS()
-	responder := s.subscribeNATS(nc, "open.ask")
-	internalSub := s.subscribeNATS(nc, "stomp.>")
+	responderSub := s.subscribeNATS(nc, "open.ask")
+	internalSubjectsSub := s.subscribeNATS(nc, "stomp.>")
 	annaClient := s.loginAs("anna")
 	annaClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open/ask")
 	for _, replyTo := range []string{"/queue/secret", "/topic/secret", "stomp.queue.secret", "_INBOX.x", "$JS.API.INFO", "/reply/" + strings.Repeat("A", 22) + ".secret"} {
@@ -121,12 +121,12 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 		if f := annaClient.ExpectMessage(replyTo); f.Get("reply-to") != replyTo {
 			t.Errorf("got reply-to %q, want %q", f.Get("reply-to"), replyTo)
 		}
-		m, err := responder.NextMsg(poll.Timeout)
+		m, err := responderSub.NextMsg(poll.Timeout)
 		if err != nil || m.Reply != "" {
 			t.Errorf("reply-to %q became the NATS reply subject %q, %v", replyTo, m.Reply, err)
 		}
 	}
-	if m, err := internalSub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
+	if m, err := internalSubjectsSub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("got %v, %v", m, err)
 	}
 }

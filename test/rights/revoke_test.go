@@ -19,8 +19,8 @@ func TestReloadDuringSubscribe(t *testing.T) {
 	const allowPolicy, denyPolicy = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
 	s := startServer(t, denyPolicy, nil)
 	rootClient := s.loginAs("root")
-	rounds := tier.Pick(6, 10, 30)
-	for round := range rounds {
+	roundCount := tier.Pick(6, 10, 30)
+	for round := range roundCount {
 		s.setPolicy(allowPolicy)
 		clients := make([]*rig.Client, 12)
 		for i := range clients {
@@ -36,7 +36,7 @@ func TestReloadDuringSubscribe(t *testing.T) {
 			}
 		})
 		// Wait a little longer in each round, so that the policy reload hits a different moment among the SUBSCRIBEs.
-		time.Sleep(1500 * time.Microsecond * time.Duration(round) / time.Duration(rounds))
+		time.Sleep(1500 * time.Microsecond * time.Duration(round) / time.Duration(roundCount))
 		s.setPolicy(denyPolicy)
 		wg.Wait()
 		for _, c := range clients {
@@ -51,12 +51,12 @@ func TestReloadDuringSubscribe(t *testing.T) {
 // requester must get an error, and the transaction must be aborted. Other sessions must not be affected.
 func TestRevocationReleasesSessionState(t *testing.T) {
 	t.Parallel()
-	const revokedPolicy = "p, root, *, >, *, allow\np, *, events, open.>, *, allow\np, mallory, queues, filled, write, allow\n"
-	const fullPolicy = revokedPolicy + "p, mallory, *, secret, *, allow\n"
+	const policyAfterRevocation = "p, root, *, >, *, allow\np, *, events, open.>, *, allow\np, mallory, queues, filled, write, allow\n"
+	const policyBeforeRevocation = policyAfterRevocation + "p, mallory, *, secret, *, allow\n"
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			s := startServer(t, fullPolicy, nil)
+			s := startServer(t, policyBeforeRevocation, nil)
 			rootClient := s.loginAs("root")
 			unaffectedClients := make([]*rig.Client, 20)
 			for i := range unaffectedClients {
@@ -87,7 +87,7 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 			c.SendWithReceipt("SEND", "destination", "/queue/filled", "transaction", "t", "body", "never")
 
 			start := time.Now()
-			s.setPolicy(revokedPolicy)
+			s.setPolicy(policyAfterRevocation)
 			c.ExpectError("access denied, no right to read /")
 			if f := rootClient.ExpectFrame("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
 				t.Errorf("the request was answered by %s, want an error at once", f)
@@ -110,7 +110,7 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 			rootClient.SendWithReceipt("SEND", "destination", "/queue/filled", "body", "first")
 			rootClient.SendWithReceipt("SUBSCRIBE", "id", "f", "destination", "/queue/filled")
 			rootClient.ExpectMessage("first")
-			s.setPolicy(fullPolicy)
+			s.setPolicy(policyBeforeRevocation)
 			c = s.loginOver(transport, "mallory")
 			c.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "ack", "client-individual")
 			c.ExpectMessage("2")

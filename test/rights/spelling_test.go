@@ -11,13 +11,13 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// secretPolicy allows everything, except that the user mallory may not use channels that match "secret.>". If some
+// denySecretPolicy allows everything, except that the user mallory may not use channels that match "secret.>". If some
 // spelling of a destination escaped that deny rule, the server would accept the frame and the tests would notice.
-const secretPolicy = "p, *, *, >, *, allow\np, mallory, *, secret.>, *, deny\n"
+const denySecretPolicy = "p, *, *, >, *, allow\np, mallory, *, secret.>, *, deny\n"
 
-// secretSpellings returns many different spellings of the destination for the channel secret.a, with a prefix such as
-// "topic". It also returns similar destinations that a faulty parser could mistake for that channel.
-func secretSpellings(prefix string, aliases ...string) []string {
+// secretDestinationSpellings returns many different spellings of the destination for the channel secret.a, with a
+// prefix such as "topic". It also returns similar destinations that a faulty parser could mistake for that channel.
+func secretDestinationSpellings(prefix string, aliases ...string) []string {
 	var all []string
 	for _, p := range append(aliases, prefix) {
 		all = append(all, "/"+p+"/secret/a", p+"/secret/a", "/"+p+"/secret.a", "/"+p+"/secret/a/", "/"+p+".secret.a")
@@ -50,13 +50,13 @@ var messagingPatterns = []struct {
 // to a different channel.
 func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, secretPolicy, nil)
+	s := startServer(t, denySecretPolicy, nil)
 	nc := s.connectNATS()
 	for _, pattern := range messagingPatterns {
 		t.Run(pattern.prefix, func(t *testing.T) {
 			sub := s.subscribeNATS(nc, pattern.subject)
 			acceptedCount := 0
-			for i, destination := range secretSpellings(pattern.prefix, pattern.aliases...) {
+			for i, destination := range secretDestinationSpellings(pattern.prefix, pattern.aliases...) {
 				c := s.loginOver(transports[i%len(transports)], "mallory")
 				c.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
 				c.SendCommand("SEND", "destination", destination, "reply-to", "/reply/r", "receipt", "asked", "body", destination)
@@ -82,12 +82,12 @@ func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 // or receives no message of that channel.
 func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, secretPolicy, nil)
+	s := startServer(t, denySecretPolicy, nil)
 	rootClient := s.loginAs("root")
 	for _, pattern := range messagingPatterns[:3] {
 		t.Run(pattern.prefix, func(t *testing.T) {
 			acceptedCount := 0
-			for i, destination := range secretSpellings(pattern.prefix, pattern.aliases...) {
+			for i, destination := range secretDestinationSpellings(pattern.prefix, pattern.aliases...) {
 				c := s.loginOver(transports[i%len(transports)], "mallory")
 				c.SendCommand("SUBSCRIBE", "id", "s", "destination", destination, "receipt", "asked")
 				errorText, messages := readReceiptOrError(t, c)

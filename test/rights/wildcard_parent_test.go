@@ -14,9 +14,9 @@ import (
 // permission for "a".
 func TestWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
-	const childRules = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n"
+	const childChannelRules = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n"
 	const annaRule, bobRule = "p, anna, events, a, read, allow\n", "p, bob, events, a, read, allow\n"
-	s := startServer(t, childRules+annaRule, nil)
+	s := startServer(t, childChannelRules+annaRule, nil)
 	rootClient := s.loginAs("root")
 	annaClient, bobClient := s.loginAs("anna"), s.loginAs("bob")
 	for i, c := range []*rig.Client{annaClient, bobClient} {
@@ -27,14 +27,14 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 		rootClient.SendWithReceipt("SEND", "destination", "/topic/a", "body", "parent")
 		rootClient.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "child")
 	}
-	expectMessages := func(c *rig.Client, parentCount, childCount int) {
+	expectMessages := func(c *rig.Client, parentMessageCount, childMessageCount int) {
 		t.Helper()
 		got := map[string]int{}
-		for range parentCount + childCount {
+		for range parentMessageCount + childMessageCount {
 			got[string(c.ExpectFrame("MESSAGE").Body)]++
 		}
-		if got["parent"] != parentCount || got["child"] != childCount {
-			t.Fatalf("got %v, want %d parent and %d child messages", got, parentCount, childCount)
+		if got["parent"] != parentMessageCount || got["child"] != childMessageCount {
+			t.Fatalf("got %v, want %d parent and %d child messages", got, parentMessageCount, childMessageCount)
 		}
 		c.ExpectIdle()
 	}
@@ -43,14 +43,14 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 	expectMessages(bobClient, 0, 2)
 
 	// Allow bob to read the parent channel "a". Only the subscriptions that he makes from now on include that channel.
-	s.setPolicy(childRules + annaRule + bobRule)
+	s.setPolicy(childChannelRules + annaRule + bobRule)
 	bobClient.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
 	publish()
 	expectMessages(annaClient, 2, 2)
 	expectMessages(bobClient, 1, 3)
 	bobClient.SendWithReceipt("UNSUBSCRIBE", "id", "3")
 
-	s.setPolicy(childRules)
+	s.setPolicy(childChannelRules)
 	annaClient.ExpectError("access denied, no right to read /topic/a/")
 	publish()
 	expectMessages(bobClient, 0, 2)
@@ -65,8 +65,8 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
-	s := startServer(t, childRules+parentRule, nil)
+	const childChannelRules, parentChannelRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
+	s := startServer(t, childChannelRules+parentChannelRule, nil)
 	rootClient := s.loginAs("root")
 	subscribeDurable := func() *rig.Client {
 		c := s.loginAs("anna")
@@ -76,14 +76,14 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	annaClient := subscribeDurable()
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
 	annaClient.ExpectMessage("above 1") // The client does not ack this message, so it is redelivered later.
-	s.setPolicy(childRules)
+	s.setPolicy(childChannelRules)
 	annaClient.ExpectError("access denied, no right to read /topic-store/a/")
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
 	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
 	annaClient = subscribeDurable()
 	annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
 	annaClient.ExpectIdle()
-	s.setPolicy(childRules + parentRule)
+	s.setPolicy(childChannelRules + parentChannelRule)
 	// This second client may read "a". annaClient subscribed without that permission; it stays connected but must not
 	// receive the messages of "a".
 	permittedClient := subscribeDurable()

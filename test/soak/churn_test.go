@@ -37,11 +37,11 @@ const (
 // It covers report FR-155 (see test/field/reports_test.go).
 func TestChurn(t *testing.T) {
 	tier.Long(t)
-	config := filepath.Join(t.TempDir(), "nats.conf")
-	if err := os.WriteFile(config, []byte("http: \"127.0.0.1:-1\"\n"), 0o600); err != nil {
+	configPath := filepath.Join(t.TempDir(), "nats.conf")
+	if err := os.WriteFile(configPath, []byte("http: \"127.0.0.1:-1\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	srv := testserver.Start(t, "--nats-embedded-config-file", config, "--log-level", "debug")
+	srv := testserver.Start(t, "--nats-embedded-config-file", configPath, "--log-level", "debug")
 	_, js := natstest.Connect(t, srv.NATSURL)
 	longLivedClient := rig.Connect(t, srv.TCPAddr) // This client must stay connected while others come and go.
 	longLivedClient.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
@@ -120,13 +120,13 @@ func waitForStableValue[T comparable](t *testing.T, measure func() T) T {
 // runChurn runs count connection cycles, 20 at a time.
 func runChurn(t *testing.T, srv *testserver.Server, count int) {
 	t.Helper()
-	var lastCycle atomic.Int64
+	var lastCycleNumber atomic.Int64
 	var group errorGroup
 	for range 20 {
 		group.start(func() error {
-			for i := lastCycle.Add(1); i <= int64(count); i = lastCycle.Add(1) {
+			for i := lastCycleNumber.Add(1); i <= int64(count); i = lastCycleNumber.Add(1) {
 				scenario := churnScenarios[i%int64(len(churnScenarios))]
-				if err := runCycle(srv, scenario.frames, scenario.disconnect, fmt.Sprint(i)); err != nil {
+				if err := runChurnCycle(srv, scenario.frames, scenario.disconnect, fmt.Sprint(i)); err != nil {
 					return fmt.Errorf("cycle %d, %s: %w", i, scenario.name, err)
 				}
 			}
@@ -155,28 +155,29 @@ var churnScenarios = []struct {
 	{"CONNECT only", []string{connectFrame}, (*stompclient.Conn).Close},
 	{"CONNECT only, reset", []string{connectFrame}, (*stompclient.Conn).Reset},
 	{"refused CONNECT", []string{"CONNECT\naccept-version:9\n\n\x00"}, (*stompclient.Conn).Close},
-	{"topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\n\n\x00", "SEND\ndestination:/topic/churn/a\nreceipt:$\n\nx\x00"}, closeAfter("MESSAGE")},
-	{"private topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/own/$\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
-	{"wildcard", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/>\n\n\x00", "SEND\ndestination:/topic/churn/a\n\nx\x00"}, closeAfter("MESSAGE")},
+	{"topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\n\n\x00", "SEND\ndestination:/topic/churn/a\nreceipt:$\n\nx\x00"}, closeAfterFrame("MESSAGE")},
+	{"private topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/own/$\nreceipt:$\n\n\x00"}, closeAfterFrame("RECEIPT")},
+	{"wildcard", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/>\n\n\x00", "SEND\ndestination:/topic/churn/a\n\nx\x00"}, closeAfterFrame("MESSAGE")},
 	{"wildcard, immediate reset", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/*/b\n\n\x00"}, (*stompclient.Conn).Reset},
-	{"group", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"group", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g\nreceipt:$\n\n\x00"}, closeAfterFrame("RECEIPT")},
 	{"group, immediate close", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g$\n\n\x00"}, (*stompclient.Conn).Close},
-	{"queue", []string{connectFrame, "SEND\ndestination:/queue/churn\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client\n\n\x00"}, closeAfter("MESSAGE")},
-	{"queue, auto", []string{connectFrame, "SEND\ndestination:/queue/churn/auto\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"queue", []string{connectFrame, "SEND\ndestination:/queue/churn\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client\n\n\x00"}, closeAfterFrame("MESSAGE")},
+	{"queue, auto", []string{connectFrame, "SEND\ndestination:/queue/churn/auto\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\nreceipt:$\n\n\x00"}, closeAfterFrame("RECEIPT")},
 	{"queue, immediate reset", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client-individual\n\n\x00"}, (*stompclient.Conn).Reset},
 	{"half a SUBSCRIBE", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/ch"}, (*stompclient.Conn).Close},
 	{"half a body", []string{connectFrame, "SEND\ndestination:/queue/churn\ncontent-length:1000\n\nx"}, (*stompclient.Conn).Close},
-	{"open transaction", []string{connectFrame, "BEGIN\ntransaction:t\n\n\x00", "SEND\ndestination:/queue/churn\ntransaction:t\nreceipt:$\n\nx\x00"}, closeAfter("RECEIPT")},
-	{"unsubscribed", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "UNSUBSCRIBE\nid:1\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
-	{"disconnected", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "DISCONNECT\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
-	{"invalid frame", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/>\n\n\x00", "SEND\n\nx\x00"}, closeAfter("ERROR")},
+	{"open transaction", []string{connectFrame, "BEGIN\ntransaction:t\n\n\x00", "SEND\ndestination:/queue/churn\ntransaction:t\nreceipt:$\n\nx\x00"}, closeAfterFrame("RECEIPT")},
+	{"unsubscribed", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "UNSUBSCRIBE\nid:1\nreceipt:$\n\n\x00"}, closeAfterFrame("RECEIPT")},
+	{"disconnected", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "DISCONNECT\nreceipt:$\n\n\x00"}, closeAfterFrame("RECEIPT")},
+	{"invalid frame", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/>\n\n\x00", "SEND\n\nx\x00"}, closeAfterFrame("ERROR")},
 	{"invalid frame, ERROR not read", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "NONSENSE\n\n\x00"}, (*stompclient.Conn).Reset},
 }
 
 const connectFrame = "CONNECT\naccept-version:1.2\nlogin:churn\n\n\x00"
 
-// closeAfter returns a function that reads until a frame with the given command arrives and then closes the connection.
-func closeAfter(command string) func(*stompclient.Conn) error {
+// closeAfterFrame returns a function that reads until a frame with the given command arrives and then closes the
+// connection.
+func closeAfterFrame(command string) func(*stompclient.Conn) error {
 	return func(c *stompclient.Conn) error {
 		for {
 			f, err := c.Read(poll.Timeout)
@@ -193,7 +194,7 @@ func closeAfter(command string) func(*stompclient.Conn) error {
 	}
 }
 
-func runCycle(srv *testserver.Server, frames []string, disconnect func(*stompclient.Conn) error, cycleNumber string) error {
+func runChurnCycle(srv *testserver.Server, frames []string, disconnect func(*stompclient.Conn) error, cycleNumber string) error {
 	c, err := stompclient.Dial(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -211,30 +212,30 @@ var cycleNumberPlaceholder = regexp.MustCompile(`\$`)
 
 // resourceUsage counts the resources that a server process holds.
 type resourceUsage struct {
-	fileDescriptors, subscriptions, connections, consumers, pullRequests int
+	fileDescriptorCount, subscriptionCount, connectionCount, consumerCount, pullRequestCount int
 }
 
 func measureUsage(t *testing.T, srv *testserver.Server, js jetstream.JetStream, client *http.Client) resourceUsage {
 	t.Helper()
 	info := consumerInfo(t, js, "churn")
-	u := resourceUsage{pullRequests: info.NumWaiting}
+	u := resourceUsage{pullRequestCount: info.NumWaiting}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	account, err := js.AccountInfo(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	u.consumers = account.Consumers
+	u.consumerCount = account.Consumers
 	var subs struct {
-		Subscriptions int `json:"num_subscriptions"`
+		SubscriptionCount int `json:"num_subscriptions"`
 	}
 	var conns struct {
-		Connections int `json:"num_connections"`
+		ConnectionCount int `json:"num_connections"`
 	}
 	queryNATSMonitor(t, srv, client, "/subsz", &subs)
 	queryNATSMonitor(t, srv, client, "/connz", &conns)
-	u.subscriptions, u.connections = subs.Subscriptions, conns.Connections
-	u.fileDescriptors = srv.OpenFileCount(t)
+	u.subscriptionCount, u.connectionCount = subs.SubscriptionCount, conns.ConnectionCount
+	u.fileDescriptorCount = srv.OpenFileCount(t)
 	return u
 }
 

@@ -17,9 +17,9 @@ import (
 const totalRounds, warmUpRounds = 12, 4
 
 var (
-	clientsPerRound = shrinkForRace(2_000)
-	// maxHeapGrowth is how much the heap may grow after the warm-up: 256 bytes for each client.
-	maxHeapGrowth = int64((totalRounds - warmUpRounds) * clientsPerRound * 256)
+	clientsPerRound = shrinkForRaceDetector(2_000)
+	// maxHeapGrowthBytes is how much the heap may grow after the warm-up: 256 bytes for each client.
+	maxHeapGrowthBytes = int64((totalRounds - warmUpRounds) * clientsPerRound * 256)
 )
 
 // TestClientRoundsDoNotLeak runs 12 rounds in which 2,000 clients connect, subscribe with unique names and leave, half
@@ -34,7 +34,7 @@ func TestClientRoundsDoNotLeak(t *testing.T) {
 		conns := make([]*stompclient.Conn, clientsPerRound)
 		for i := range conns {
 			uniqueName := fmt.Sprintf("%d-%d", round, i)
-			conns[i] = openRoundClient(t, srv, uniqueName)
+			conns[i] = openShortLivedClient(t, srv, uniqueName)
 		}
 		for i, c := range conns {
 			if i%2 == 0 {
@@ -62,17 +62,17 @@ func TestClientRoundsDoNotLeak(t *testing.T) {
 		if n := runtime.NumGoroutine(); n > goroutinesBefore {
 			return fmt.Errorf("%d goroutines, want %d as before", n, goroutinesBefore)
 		}
-		if heapAfter := liveHeapBytes(); heapAfter > heapBefore+maxHeapGrowth {
-			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", heapAfter>>10, heapBefore>>10, maxHeapGrowth>>10)
+		if heapAfter := liveHeapBytes(); heapAfter > heapBefore+maxHeapGrowthBytes {
+			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", heapAfter>>10, heapBefore>>10, maxHeapGrowthBytes>>10)
 		}
 		return nil
 	})
 	t.Logf("a heap of %d KiB before, %d KiB after %d clients", heapBefore>>10, liveHeapBytes()>>10, (totalRounds-warmUpRounds)*clientsPerRound)
 }
 
-// openRoundClient opens a session that uses uniqueName for its login, a topic, a group, a reply destination and an open
-// transaction.
-func openRoundClient(t *testing.T, srv *testserver.Server, uniqueName string) *stompclient.Conn {
+// openShortLivedClient opens a session that uses uniqueName for its login, a topic, a group, a reply destination and an
+// open transaction.
+func openShortLivedClient(t *testing.T, srv *testserver.Server, uniqueName string) *stompclient.Conn {
 	t.Helper()
 	c, err := rig.Open(srv.TCPAddr, "login", uniqueName)
 	if err != nil {

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	delayKillCount  = 6
-	delayQueueCount = 3
+	delayTestKillCount  = 6
+	delayTestQueueCount = 3
 	// maxDelayMillis is the longest x-delay that TestDelayKill uses.
 	maxDelayMillis = 5_000
 )
 
-// delayTracker records the sends, receipts and deliveries of delayed messages, keyed by body. It is safe for concurrent
-// use.
-type delayTracker struct {
+// delayedMessageTracker records the sends, receipts and deliveries of delayed messages, keyed by body. It is safe for
+// concurrent use.
+type delayedMessageTracker struct {
 	mu              sync.Mutex
 	dueTimes        map[string]time.Time // earliest allowed delivery time
 	receiptedBodies map[string]bool
@@ -33,13 +33,13 @@ type delayTracker struct {
 	violations      []string
 }
 
-func (d *delayTracker) recordSend(body string, due time.Time) {
+func (d *delayedMessageTracker) recordSend(body string, due time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.dueTimes[body] = due
 }
 
-func (d *delayTracker) recordReceipts(bodies ...string) {
+func (d *delayedMessageTracker) recordReceipts(bodies ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, body := range bodies {
@@ -48,7 +48,7 @@ func (d *delayTracker) recordReceipts(bodies ...string) {
 }
 
 // recordDelivery records a delivered message. It also records a violation if the message is early or was stored twice.
-func (d *delayTracker) recordDelivery(f stompclient.Frame) {
+func (d *delayedMessageTracker) recordDelivery(f stompclient.Frame) {
 	now := time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -63,7 +63,7 @@ func (d *delayTracker) recordDelivery(f stompclient.Frame) {
 }
 
 // checkAllDelivered returns an error if a receipted message has not been delivered yet.
-func (d *delayTracker) checkAllDelivered() error {
+func (d *delayedMessageTracker) checkAllDelivered() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n := 0
@@ -84,10 +84,10 @@ func TestDelayKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
-	tracker := &delayTracker{dueTimes: make(map[string]time.Time), receiptedBodies: make(map[string]bool), seqByBody: make(map[string]string)}
-	for round := range delayKillCount {
+	tracker := &delayedMessageTracker{dueTimes: make(map[string]time.Time), receiptedBodies: make(map[string]bool), seqByBody: make(map[string]string)}
+	for round := range delayTestKillCount {
 		group := &errorGroup{}
-		for queueIndex := range delayQueueCount {
+		for queueIndex := range delayTestQueueCount {
 			queue := fmt.Sprint("/queue/delay/kill/", queueIndex)
 			name := fmt.Sprintf("round %d queue %d", round, queueIndex)
 			r := rand.New(rand.NewPCG(uint64(round), uint64(queueIndex)))
@@ -103,7 +103,7 @@ func TestDelayKill(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for q := range delayQueueCount {
+	for q := range delayTestQueueCount {
 		c := rig.Connect(t, srv.TCPAddr)
 		// The goroutine exits when the connection is closed.
 		go func() { _ = consumeDelayedOnConn(c.Conn, tracker, fmt.Sprint("/queue/delay/kill/", q)) }()
@@ -125,7 +125,7 @@ func TestDelayKill(t *testing.T) {
 
 // produceDelayed sends delayed messages until the connection is closed. Some have a deduplication ID, and some are part
 // of a transaction.
-func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, producerName string, r *rand.Rand) error {
+func produceDelayed(srv *testserver.Server, tracker *delayedMessageTracker, queue, producerName string, r *rand.Rand) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -136,10 +136,10 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, produc
 		var frames []byte
 		addMessage := func(headerPairs ...string) {
 			body := fmt.Sprintf("%s message %d.%d", producerName, n, len(bodies))
-			delay := r.IntN(maxDelayMillis) + 1
-			tracker.recordSend(body, time.Now().Add(time.Duration(delay)*time.Millisecond))
+			delayMillis := r.IntN(maxDelayMillis) + 1
+			tracker.recordSend(body, time.Now().Add(time.Duration(delayMillis)*time.Millisecond))
 			bodies = append(bodies, body)
-			headerPairs = append(headerPairs, "x-delay", strconv.Itoa(delay))
+			headerPairs = append(headerPairs, "x-delay", strconv.Itoa(delayMillis))
 			frames = append(frames, rig.Send(queue, []byte(body), headerPairs...).Encode("1.2")...)
 		}
 		receipt := fmt.Sprint("r", n)
@@ -171,7 +171,7 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, produc
 	}
 }
 
-func consumeDelayed(srv *testserver.Server, tracker *delayTracker, queue string) error {
+func consumeDelayed(srv *testserver.Server, tracker *delayedMessageTracker, queue string) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func consumeDelayed(srv *testserver.Server, tracker *delayTracker, queue string)
 	return consumeDelayedOnConn(c, tracker, queue)
 }
 
-func consumeDelayedOnConn(c *stompclient.Conn, tracker *delayTracker, queue string) error {
+func consumeDelayedOnConn(c *stompclient.Conn, tracker *delayedMessageTracker, queue string) error {
 	if err := c.Send(rig.Subscribe("c", queue, "ack", "client-individual")); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 
 // delayedCount is the number of delayed messages in TestManyDelayed. natstomp supports 100,000 of them, but that many
 // take too long for a routine run.
-var delayedCount = flag.Int("delayed", shrinkForRace(20_000), "number of delayed messages in TestManyDelayed")
+var delayedCount = flag.Int("delayed", shrinkForRaceDetector(20_000), "number of delayed messages in TestManyDelayed")
 
 // TestManyDelayed fills a queue with messages that are delayed by an hour, and subscribes to it. The server must use
 // almost no CPU while the messages wait, both before and after it is killed and restarted. Messages with a shorter
@@ -30,10 +30,10 @@ func TestManyDelayed(t *testing.T) {
 		messagesPerCommit = 800
 		queue             = "/queue/delay/many"
 		idleDuration      = 3 * time.Second
-		// maxCores is the highest allowed CPU usage, in cores, while the delayed messages wait. The server normally
+		// maxCPUCores is the highest allowed CPU usage, in cores, while the delayed messages wait. The server normally
 		// uses about 0.1. A server that kept fetching and requeuing the waiting messages would use far more than
-		// maxCores.
-		maxCores = 0.5
+		// maxCPUCores.
+		maxCPUCores = 0.5
 	)
 	srv := testserver.Start(t)
 	pub := rig.Connect(t, srv.TCPAddr)
@@ -61,8 +61,8 @@ func TestManyDelayed(t *testing.T) {
 		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(startTime).Round(time.Millisecond))
 		cpuBefore := srv.CPUTime()
 		time.Sleep(idleDuration) // Measure the CPU time used while the messages wait.
-		if usedCores := (srv.CPUTime() - cpuBefore).Seconds() / idleDuration.Seconds(); usedCores > maxCores {
-			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, usedCores, maxCores)
+		if usedCores := (srv.CPUTime() - cpuBefore).Seconds() / idleDuration.Seconds(); usedCores > maxCPUCores {
+			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, usedCores, maxCPUCores)
 		} else {
 			t.Logf("%s: %.2f cores while they wait", phase, usedCores)
 		}
@@ -83,16 +83,16 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 	const messageCount = 500
 	pub := rig.Connect(t, srv.TCPAddr)
 	for i := range messageCount {
-		delay := 1_000 + 4*i
-		due := time.Now().Add(time.Duration(delay) * time.Millisecond).UnixNano()
-		pub.SendFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)))
+		delayMillis := 1_000 + 4*i
+		due := time.Now().Add(time.Duration(delayMillis) * time.Millisecond).UnixNano()
+		pub.SendFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delayMillis)))
 	}
-	lateness := make([]time.Duration, messageCount)
-	for i := range lateness {
+	delaysPastDueTime := make([]time.Duration, messageCount)
+	for i := range delaysPastDueTime {
 		f := sub.ExpectFrame("MESSAGE")
 		due, err := strconv.ParseInt(string(f.Body), 10, 64)
-		if lateness[i] = time.Since(time.Unix(0, due)); err != nil || lateness[i] < 0 {
-			t.Errorf("%q came %s early", f.Body, -lateness[i])
+		if delaysPastDueTime[i] = time.Since(time.Unix(0, due)); err != nil || delaysPastDueTime[i] < 0 {
+			t.Errorf("%q came %s early", f.Body, -delaysPastDueTime[i])
 		}
 		ack := []string{"id", f.Get("ack")}
 		if i == messageCount-1 {
@@ -105,8 +105,8 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 	for f := sub.ReadAny(); f.Command != "RECEIPT"; {
 		f = sub.ReadAny()
 	}
-	slices.Sort(lateness)
-	return fmt.Sprintf("late by %s (median), %s (p99)", lateness[messageCount/2], lateness[messageCount*99/100])
+	slices.Sort(delaysPastDueTime)
+	return fmt.Sprintf("late by %s (median), %s (p99)", delaysPastDueTime[messageCount/2], delaysPastDueTime[messageCount*99/100])
 }
 
 // TestDelayedBesideTraffic checks that delayed messages all arrive, and none early, in a queue that also carries up to
@@ -119,19 +119,19 @@ func TestDelayedBesideTraffic(t *testing.T) {
 		tickInterval                      = 10 * time.Millisecond
 		minDelayMillis, delaySpreadMillis = 500, 3_000
 	)
-	messagesPerTick := shrinkForRace(100)
+	messagesPerTick := shrinkForRaceDetector(100)
 	srv := testserver.Start(t)
 	sub := rig.Connect(t, srv.TCPAddr)
 	sub.Subscribe("s", queue, "ack", "auto", "prefetch-count", "1000")
 	pub := rig.Connect(t, srv.TCPAddr)
-	begin := time.Now()
+	startTime := time.Now()
 	sendErr, sendDuration := make(chan error, 1), time.Duration(0)
 	go func() {
-		ticks := time.NewTicker(tickInterval)
-		defer ticks.Stop()
+		ticker := time.NewTicker(tickInterval)
+		defer ticker.Stop()
 		immediateFrame := rig.Send(queue, "now").Encode("1.2")
 		for i := range tickCount {
-			<-ticks.C
+			<-ticker.C
 			delay := minDelayMillis + i*7%delaySpreadMillis
 			due := time.Now().Add(time.Duration(delay) * time.Millisecond).UnixNano()
 			frames := append(bytes.Repeat(immediateFrame, messagesPerTick), rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)).Encode("1.2")...)
@@ -140,7 +140,7 @@ func TestDelayedBesideTraffic(t *testing.T) {
 				return
 			}
 		}
-		sendDuration = time.Since(begin)
+		sendDuration = time.Since(startTime)
 		sendErr <- nil
 	}()
 	var lateness []time.Duration

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	massDropConsumers = 30
-	massDropMessages  = 6_000
+	droppedConsumerCount = 30
+	massDropMessageCount = 6_000
 )
 
 // TestDropManyAtOnce disconnects 30 consumers of one queue at the same time, while a producer is still sending. Each
@@ -30,18 +30,18 @@ func TestDropManyAtOnce(t *testing.T) {
 	srv := testserver.Start(t)
 	const queue = "/queue/drop/many"
 	producer := rig.Connect(t, srv.TCPAddr)
-	fillQueue(t, producer, queue, massDropMessages/2, 100)
-	deliveries := &massDropLog{droppedReceivers: map[int][]int{}}
-	droppedConsumers := make([]*droppedConsumer, massDropConsumers)
+	fillQueue(t, producer, queue, massDropMessageCount/2, 100)
+	deliveries := &massDropDeliveryLog{droppedConsumersByMessage: map[int][]int{}}
+	droppedConsumers := make([]*droppedConsumer, droppedConsumerCount)
 	for i := range droppedConsumers {
 		droppedConsumers[i] = &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: []string{"client", "client-individual"}[i%2], receivedNumbers: map[int]bool{}, ackedNumbers: map[int]bool{}}
-		droppedConsumers[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", droppedConsumers[i].ackMode, "prefetch-count", fmt.Sprint(pullSize)))
+		droppedConsumers[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", droppedConsumers[i].ackMode, "prefetch-count", fmt.Sprint(dropTestMessageCount)))
 	}
 	survivingConsumer := rig.Connect(t, srv.TCPAddr)
 	var group errorGroup
 	group.start(func() error {
-		for n := massDropMessages/2 + 1; n <= massDropMessages; n++ {
-			if err := producer.Send(rig.Send(queue, payload(100, 0, n))); err != nil {
+		for n := massDropMessageCount/2 + 1; n <= massDropMessageCount; n++ {
+			if err := producer.Send(rig.Send(queue, makeNumberedPayload(100, 0, n))); err != nil {
 				return err
 			}
 		}
@@ -62,27 +62,27 @@ func TestDropManyAtOnce(t *testing.T) {
 	}
 }
 
-// massDropLog records the messages that the dropped consumers and the surviving consumer received.
-type massDropLog struct {
+// massDropDeliveryLog records the messages that the dropped consumers and the surviving consumer received.
+type massDropDeliveryLog struct {
 	mu sync.Mutex
-	// droppedReceivers maps each message number to the indexes of the dropped consumers that received the message. It
-	// is guarded by mu.
-	droppedReceivers   map[int][]int
-	survivorDeliveries []survivorDelivery // owned by consumeAll until it returns
+	// droppedConsumersByMessage maps each message number to the indexes of the dropped consumers that received the
+	// message. It is guarded by mu.
+	droppedConsumersByMessage map[int][]int
+	survivorDeliveries        []survivingConsumerDelivery // owned by consumeAll until it returns
 }
 
-type survivorDelivery struct {
+type survivingConsumerDelivery struct {
 	number      int
 	redelivered bool
 }
 
 // readThenReset lets the consumer v read up to 3*i messages, and then closes its connection with a TCP reset. i is the
 // index of the consumer.
-func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
+func (l *massDropDeliveryLog) readThenReset(i int, v *droppedConsumer) error {
 	for range i * 3 {
 		f, err := v.conn.Expect("MESSAGE", 500*time.Millisecond)
-		var timeout net.Error
-		if errors.As(err, &timeout) && timeout.Timeout() {
+		var netErr net.Error
+		if errors.As(err, &netErr) && netErr.Timeout() {
 			break // No message is left for this consumer, because the other consumers hold them all.
 		}
 		if err != nil {
@@ -90,19 +90,19 @@ func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
 		}
 		number := v.recordMessage(f)
 		l.mu.Lock()
-		l.droppedReceivers[number] = append(l.droppedReceivers[number], i)
+		l.droppedConsumersByMessage[number] = append(l.droppedConsumersByMessage[number], i)
 		l.mu.Unlock()
 	}
 	return v.conn.Reset()
 }
 
 // consumeAll reads and acks messages as the surviving consumer until it has received all of them.
-func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
+func (l *massDropDeliveryLog) consumeAll(c *stompclient.Conn) error {
 	receivedNumbers := map[int]bool{}
-	for len(receivedNumbers) < massDropMessages {
+	for len(receivedNumbers) < massDropMessageCount {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return fmt.Errorf("after %d of %d messages: %w", len(receivedNumbers), massDropMessages, err)
+			return fmt.Errorf("after %d of %d messages: %w", len(receivedNumbers), massDropMessageCount, err)
 		}
 		_, number, err := parsePayload(f.Body)
 		if err != nil {
@@ -112,7 +112,7 @@ func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
 			return fmt.Errorf("message %d came twice although it was acknowledged", number)
 		}
 		receivedNumbers[number] = true
-		l.survivorDeliveries = append(l.survivorDeliveries, survivorDelivery{number, f.Get("redelivered") == "true"})
+		l.survivorDeliveries = append(l.survivorDeliveries, survivingConsumerDelivery{number, f.Get("redelivered") == "true"})
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 			return err
 		}
@@ -122,10 +122,10 @@ func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
 
 // checkRedeliveredFlags checks the messages that a dropped consumer had received. Each must have had redelivered:true
 // when it was delivered again.
-func (l *massDropLog) checkRedeliveredFlags() error {
+func (l *massDropDeliveryLog) checkRedeliveredFlags() error {
 	requeuedCount := 0
 	for _, r := range l.survivorDeliveries {
-		receivers := l.droppedReceivers[r.number]
+		receivers := l.droppedConsumersByMessage[r.number]
 		if len(receivers) > 0 && !r.redelivered {
 			return fmt.Errorf("message %d had been delivered to victims %v and came without redelivered:true", r.number, receivers)
 		}

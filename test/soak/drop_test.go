@@ -16,20 +16,20 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// pullSize is the number of messages in each test queue. It is also the prefetch of the consumers that the test
-// disconnects.
-const pullSize = 1_000
+// dropTestMessageCount is the number of messages in each test queue. It is also the prefetch of the consumers that the
+// test disconnects.
+const dropTestMessageCount = 1_000
 
 // maxRequeueDelay is how much longer requeued messages may take to reach a consumer than new messages do. In both cases
 // the test measures the time until 99 % of the messages have arrived.
-var maxRequeueDelay = extendForRace(50 * time.Millisecond)
+var maxRequeueDelay = extendForRaceDetector(50 * time.Millisecond)
 
-// dropMethods lists the ways in which a consumer leaves. readsAllMessages is set if the consumer reads everything that
-// reached its socket. confirmedByServer is set if the server confirms that the consumer has left.
-var dropMethods = []struct {
+// disconnectMethods lists the ways in which a consumer leaves. readsAllMessages is set if the consumer reads everything
+// that reached its socket. confirmedByServer is set if the server confirms that the consumer has left.
+var disconnectMethods = []struct {
 	name                                string
 	readsAllMessages, confirmedByServer bool
-	drop                                func(v *droppedConsumer) error
+	disconnect                          func(v *droppedConsumer) error
 }{
 	{"close", false, false, func(v *droppedConsumer) error { return v.conn.Close() }},
 	{"reset", false, false, func(v *droppedConsumer) error { return v.conn.Reset() }},
@@ -66,7 +66,7 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 	producer := rig.Connect(t, srv.TCPAddr)
 	var latencies, baselineLatencies []time.Duration
 	for _, mode := range []string{"auto", "client", "client-individual"} {
-		for _, method := range dropMethods {
+		for _, method := range disconnectMethods {
 			if mode == "auto" && !method.readsAllMessages {
 				// Skip this combination. With ack:auto, messages that the consumer leaves unread in its socket are
 				// lost, so the test cannot know which messages to expect.
@@ -76,7 +76,7 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 				round := len(latencies) + 1
 				name := fmt.Sprintf("%d-%s-%s", round, mode, method.name)
 				queue := "/queue/drop/" + name
-				fillQueue(t, producer, queue, pullSize, bodySizeByAckMode[mode])
+				fillQueue(t, producer, queue, dropTestMessageCount, bodySizeByAckMode[mode])
 				v := &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, receivedNumbers: map[int]bool{}, ackedNumbers: map[int]bool{}, allowAnyOrder: !checkOrder}
 				// Vary how many messages the consumer reads before it disconnects, from 0 to 699.
 				if err := v.consume(queue, (round*137)%700); err != nil {
@@ -84,26 +84,26 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 				}
 				nextConsumer := rig.Connect(t, srv.TCPAddr)
 				v.droppedAt = time.Now()
-				if err := method.drop(v); err != nil {
+				if err := method.disconnect(v); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				arrivals, err := v.consumeRequeued(nextConsumer.Conn, queue, method.confirmedByServer)
+				arrivalLatencies, err := v.consumeRequeued(nextConsumer.Conn, queue, method.confirmedByServer)
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				latencies = append(latencies, quantile(arrivals, 0.99))
+				latencies = append(latencies, quantile(arrivalLatencies, 0.99))
 				_ = nextConsumer.Close()
 				if round%4 == 0 {
-					baselineLatencies = append(baselineLatencies, measureBaseline(t, srv, producer, "/queue/drop/idle-"+name))
+					baselineLatencies = append(baselineLatencies, measureBaselineLatency(t, srv, producer, "/queue/drop/idle-"+name))
 				}
 			}
 		}
 	}
-	got, baseline := quantile(latencies, 0.5), quantile(baselineLatencies, 0.5)
+	got, baselineLatency := quantile(latencies, 0.5), quantile(baselineLatencies, 0.5)
 	t.Logf("another consumer had 99 %% of the messages %v after %d drops (median, largest %v); %v after SUBSCRIBE without one",
-		got, len(latencies), quantile(latencies, 1), baseline)
-	if limit := baseline + maxRequeueDelay; got > limit {
-		t.Errorf("messages of dropped consumers arrived after %v (median of the drops, p99 of each), want at most %v", got, limit)
+		got, len(latencies), quantile(latencies, 1), baselineLatency)
+	if maxLatency := baselineLatency + maxRequeueDelay; got > maxLatency {
+		t.Errorf("messages of dropped consumers arrived after %v (median of the drops, p99 of each), want at most %v", got, maxLatency)
 	}
 }
 
@@ -116,9 +116,9 @@ var bodySizeByAckMode = map[string]int{"auto": 8 << 10, "client": 100, "client-i
 func fillQueue(tb testing.TB, producer *rig.Client, queue string, count, size int) {
 	tb.Helper()
 	for n := 1; n < count; n++ {
-		producer.SendFrame(rig.Send(queue, payload(size, 0, n)))
+		producer.SendFrame(rig.Send(queue, makeNumberedPayload(size, 0, n)))
 	}
-	producer.SendFrameWithReceipt(rig.Send(queue, payload(size, 0, count)))
+	producer.SendFrameWithReceipt(rig.Send(queue, makeNumberedPayload(size, 0, count)))
 }
 
 // quantile returns the q-quantile of durations, or 0 if there are none.
@@ -131,19 +131,19 @@ func quantile(durations []time.Duration, q float64) time.Duration {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// measureBaseline subscribes to a queue that holds 1,000 new messages. It returns how long it takes until 99 % of them
-// have arrived.
-func measureBaseline(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
+// measureBaselineLatency subscribes to a queue that holds 1,000 new messages. It returns how long it takes until 99 %
+// of them have arrived.
+func measureBaselineLatency(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
 	t.Helper()
-	fillQueue(t, producer, queue, pullSize, bodySizeByAckMode["client"])
+	fillQueue(t, producer, queue, dropTestMessageCount, bodySizeByAckMode["client"])
 	r := rig.Connect(t, srv.TCPAddr)
 	defer r.Close()
 	v := &droppedConsumer{droppedAt: time.Now()}
-	arrivals, err := v.consumeRequeued(r.Conn, queue, true)
+	arrivalLatencies, err := v.consumeRequeued(r.Conn, queue, true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return quantile(arrivals, 0.99)
+	return quantile(arrivalLatencies, 0.99)
 }
 
 // droppedConsumer is a consumer that the test disconnects while it has unacked messages.
@@ -160,7 +160,7 @@ type droppedConsumer struct {
 // consume subscribes to queue and reads count messages, leaving the others in flight. Unless the ack mode is auto, it
 // also sends one ACK, after reading a third of the messages, and waits for the ACK's receipt.
 func (v *droppedConsumer) consume(queue string, count int) error {
-	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.ackMode, "prefetch-count", fmt.Sprint(pullSize)), poll.Timeout); err != nil {
+	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.ackMode, "prefetch-count", fmt.Sprint(dropTestMessageCount)), poll.Timeout); err != nil {
 		return err
 	}
 	for n := 1; len(v.receivedNumbers) < count; n++ {
@@ -226,9 +226,9 @@ func (v *droppedConsumer) halfClose() error {
 	}
 	for {
 		f, err := v.conn.Read(poll.Timeout)
-		var timeout net.Error
+		var netErr net.Error
 		switch {
-		case errors.As(err, &timeout) && timeout.Timeout():
+		case errors.As(err, &netErr) && netErr.Timeout():
 			return fmt.Errorf("the server did not close: %w", err)
 		case err == nil && f.Command == "MESSAGE":
 			v.recordMessage(f)
@@ -247,14 +247,15 @@ func (v *droppedConsumer) halfClose() error {
 // consumeRequeued uses the connection c to read the messages that the disconnected consumer v left in the queue. It
 // returns the time from the disconnect to the arrival of each message.
 //
-// dropConfirmed means that the server has confirmed the disconnect. In that case all messages must arrive in stream
-// order. Otherwise new messages may overtake redelivered messages, but each of these two groups must be in order.
-func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dropConfirmed bool) (latencies []time.Duration, err error) {
+// isDisconnectConfirmed means that the server has confirmed the disconnect. In that case all messages must arrive in
+// stream order. Otherwise new messages may overtake redelivered messages, but each of these two groups must be in
+// order.
+func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, isDisconnectConfirmed bool) (latencies []time.Duration, err error) {
 	expectedNumbers := v.expectedMessages()
-	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*pullSize))); err != nil {
+	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*dropTestMessageCount))); err != nil {
 		return nil, err
 	}
-	lastNumber := map[bool]int{}
+	lastNumberByRedelivered := map[bool]int{}
 	for n := 0; n < len(expectedNumbers); {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
@@ -262,17 +263,17 @@ func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dro
 		}
 		latency := time.Since(v.droppedAt)
 		_, number, err := parsePayload(f.Body)
-		if err != nil || number < 1 || number > pullSize || v.ackedNumbers[number] {
+		if err != nil || number < 1 || number > dropTestMessageCount || v.ackedNumbers[number] {
 			return latencies, fmt.Errorf("got %s, which should not be delivered", f)
 		}
 		isFlaggedRedelivered := f.Get("redelivered") == "true"
 		if v.receivedNumbers[number] && !isFlaggedRedelivered {
 			return latencies, fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
 		}
-		if isRedelivery := isFlaggedRedelivered && !dropConfirmed; number <= lastNumber[isRedelivery] && !v.allowAnyOrder {
-			return latencies, fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumber[isRedelivery], isFlaggedRedelivered)
+		if isRedelivery := isFlaggedRedelivered && !isDisconnectConfirmed; number <= lastNumberByRedelivered[isRedelivery] && !v.allowAnyOrder {
+			return latencies, fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumberByRedelivered[isRedelivery], isFlaggedRedelivered)
 		} else {
-			lastNumber[isRedelivery] = number
+			lastNumberByRedelivered[isRedelivery] = number
 		}
 		if expectedNumbers[number] {
 			n++
@@ -289,7 +290,7 @@ func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dro
 // With ack:auto, the messages that v received are not required, although the server may redeliver some of them.
 func (v *droppedConsumer) expectedMessages() map[int]bool {
 	expected := map[int]bool{}
-	for n := 1; n <= pullSize; n++ {
+	for n := 1; n <= dropTestMessageCount; n++ {
 		if !v.ackedNumbers[n] && (v.ackMode != "auto" || !v.receivedNumbers[n]) {
 			expected[n] = true
 		}

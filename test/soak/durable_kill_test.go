@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	durableDestination = "/topic-store/kill/durable"
-	durableKillCount   = 4
+	durableDestination   = "/topic-store/kill/durable"
+	durableTestKillCount = 4
 	// durableConsumerCount is the number of connections that share the durable subscription.
 	durableConsumerCount = 3
 )
@@ -34,9 +34,9 @@ func TestDurableKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Kill()
-	l := &durableLog{deliveryCounts: map[string]int{}, receiptedBodies: map[string]bool{}}
-	for round := range durableKillCount {
-		l.runRound(t, srv, round, func() { srv.Kill() })
+	l := &durableDeliveryLog{deliveryCounts: map[string]int{}, receiptedBodies: map[string]bool{}}
+	for round := range durableTestKillCount {
+		l.runKillRound(t, srv, round, func() { srv.Kill() })
 		if err := srv.Restart(); err != nil {
 			t.Fatal(err)
 		}
@@ -61,8 +61,8 @@ func TestDurableKill(t *testing.T) {
 	}
 }
 
-// durableLog records receipts and deliveries across all rounds.
-type durableLog struct {
+// durableDeliveryLog records receipts and deliveries across all rounds.
+type durableDeliveryLog struct {
 	mu              sync.Mutex
 	deliveryCounts  map[string]int  // guarded by mu; number of deliveries by body
 	receiptedBodies map[string]bool // guarded by mu
@@ -70,7 +70,7 @@ type durableLog struct {
 }
 
 // recordDelivery counts a delivery. It returns an error if a redelivery lacks redelivered:true.
-func (l *durableLog) recordDelivery(f stompclient.Frame) error {
+func (l *durableDeliveryLog) recordDelivery(f stompclient.Frame) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	body := string(f.Body)
@@ -85,7 +85,7 @@ func (l *durableLog) recordDelivery(f stompclient.Frame) error {
 	return nil
 }
 
-func (l *durableLog) undeliveredBodies() []string {
+func (l *durableDeliveryLog) undeliveredBodies() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(slices.Collect(maps.Keys(l.receiptedBodies)), func(body string) bool { return l.deliveryCounts[body] > 0 })
@@ -101,8 +101,8 @@ func subscribeDurable(t *testing.T, srv *testserver.Server) *rig.Client {
 	return c
 }
 
-// runRound publishes and consumes messages until the server has confirmed 500 more SENDs, and then calls kill.
-func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, kill func()) {
+// runKillRound publishes and consumes messages until the server has confirmed 500 more SENDs, and then calls kill.
+func (l *durableDeliveryLog) runKillRound(t *testing.T, srv *testserver.Server, round int, kill func()) {
 	t.Helper()
 	var group errorGroup
 	for range durableConsumerCount {
@@ -113,13 +113,13 @@ func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, k
 	group.start(func() error { return l.publish(p.Conn, round) })
 	group.start(func() error { return l.readReceipts(p.Conn) })
 	l.mu.Lock()
-	wantReceipts := len(l.receiptedBodies) + 500
+	wantReceiptCount := len(l.receiptedBodies) + 500
 	l.mu.Unlock()
 	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if got := len(l.receiptedBodies); got < wantReceipts {
-			return fmt.Errorf("%d messages receipted, want %d", got, wantReceipts)
+		if got := len(l.receiptedBodies); got < wantReceiptCount {
+			return fmt.Errorf("%d messages receipted, want %d", got, wantReceiptCount)
 		}
 		return nil
 	})
@@ -130,7 +130,7 @@ func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, k
 }
 
 // publish sends messages until the connection is closed.
-func (l *durableLog) publish(c *stompclient.Conn, round int) error {
+func (l *durableDeliveryLog) publish(c *stompclient.Conn, round int) error {
 	for i := 0; ; i++ {
 		body := strconv.Itoa(round) + ":" + strconv.Itoa(i)
 		if err := c.Send(rig.Send(durableDestination, []byte(body), "receipt", body)); err != nil {
@@ -140,7 +140,7 @@ func (l *durableLog) publish(c *stompclient.Conn, round int) error {
 	}
 }
 
-func (l *durableLog) readReceipts(c *stompclient.Conn) error {
+func (l *durableDeliveryLog) readReceipts(c *stompclient.Conn) error {
 	for {
 		f, err := c.Read(poll.Timeout)
 		if err != nil {
@@ -156,7 +156,7 @@ func (l *durableLog) readReceipts(c *stompclient.Conn) error {
 }
 
 // consume acks two out of three messages until the connection is closed.
-func (l *durableLog) consume(c *stompclient.Conn) error {
+func (l *durableDeliveryLog) consume(c *stompclient.Conn) error {
 	for n := 0; ; n++ {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {

@@ -16,10 +16,10 @@ import (
 
 const (
 	floodConnCount = 200
-	// maxFloodMemoryGrowth is how much the server's memory may grow, in bytes, while floodConnCount connections send
+	// maxFloodGrowthBytes is how much the server's memory may grow, in bytes, while floodConnCount connections send
 	// incomplete frames. A server that allocated each body as soon as it saw the content-length would grow by 800 MiB
 	// (200 times limits.body).
-	maxFloodMemoryGrowth = 160 << 20
+	maxFloodGrowthBytes = 160 << 20
 )
 
 // TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. The
@@ -29,7 +29,7 @@ func TestStatedLengths(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConnCount+1), "--limits-connect-timeout", "60s")
 	healthyClient := newEchoClient(t, srv)
-	baselineLatency := healthyClient.measure(t, func() { waitForRoundTrips(t, healthyClient, 200) })
+	baselineLatency := healthyClient.measureP99Latency(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	openFilesBefore := srv.OpenFileCount(t)
 	for _, flood := range []struct {
 		name, version, incompleteFrame string
@@ -46,7 +46,7 @@ func TestStatedLengths(t *testing.T) {
 		memoryBefore := resetPeakMemory(t, srv)
 		healthyClient.checkLatency(t, flood.name, baselineLatency, func() {
 			// Wait until the server has closed the connections of the previous flood.
-			waitForDescriptors(t, srv, openFilesBefore)
+			waitForOpenFilesAtMost(t, srv, openFilesBefore)
 			conns := openFloodConns(t, srv, flood.version, []byte(flood.incompleteFrame))
 			if flood.staysOpen {
 				expectStillOpen(t, conns)
@@ -60,11 +60,11 @@ func TestStatedLengths(t *testing.T) {
 		})
 		memoryGrowth := srv.Memory(t, "VmHWM") - memoryBefore
 		t.Logf("%s: %d MiB more at the peak", flood.name, memoryGrowth>>20)
-		if memoryGrowth > maxFloodMemoryGrowth {
-			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, memoryGrowth>>20, maxFloodMemoryGrowth>>20)
+		if memoryGrowth > maxFloodGrowthBytes {
+			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, memoryGrowth>>20, maxFloodGrowthBytes>>20)
 		}
 	}
-	waitForDescriptors(t, srv, openFilesBefore)
+	waitForOpenFilesAtMost(t, srv, openFilesBefore)
 }
 
 // resetPeakMemory resets the peak memory (VmHWM) of the process and returns its current resident memory.
@@ -132,8 +132,8 @@ func expectStillOpen(t *testing.T, conns []*stompclient.Conn) {
 	}
 }
 
-// waitForDescriptors waits until the process has at most limit open file descriptors.
-func waitForDescriptors(t *testing.T, srv *testserver.Server, limit int) {
+// waitForOpenFilesAtMost waits until the process has at most limit open file descriptors.
+func waitForOpenFilesAtMost(t *testing.T, srv *testserver.Server, limit int) {
 	t.Helper()
 	poll.Until(t, func() error {
 		if n := srv.OpenFileCount(t); n > limit {
@@ -155,11 +155,11 @@ func TestSlowloris(t *testing.T) {
 		maxCloseDelay = 8 * time.Second
 	)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(socketCount+1), "--limits-connect-timeout", timeout.String())
-	healthy := newEchoClient(t, srv)
-	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
+	healthyClient := newEchoClient(t, srv)
+	baselineLatency := healthyClient.measureP99Latency(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	openFilesBefore := srv.OpenFileCount(t)
-	healthy.checkLatency(t, "slowloris", baseline, func() {
-		lifetimes := make([]time.Duration, socketCount)
+	healthyClient.checkLatency(t, "slowloris", baselineLatency, func() {
+		socketLifetimes := make([]time.Duration, socketCount)
 		var group errorGroup
 		for i := range socketCount {
 			openedAt := time.Now()
@@ -167,21 +167,21 @@ func TestSlowloris(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			sendsBytes := i%5 != 0
+			clientSendsData := i%5 != 0
 			group.start(func() error {
 				defer c.Close()
-				if sendsBytes {
+				if clientSendsData {
 					group.start(func() error { return sendConnectSlowly(c) })
 				}
-				err := expectConnectTimeout(c, sendsBytes)
-				lifetimes[i] = time.Since(openedAt)
+				err := expectConnectTimeout(c, clientSendsData)
+				socketLifetimes[i] = time.Since(openedAt)
 				return err
 			})
 		}
 		if err := group.wait(); err != nil {
 			t.Error(err)
 		}
-		minLifetime, maxLifetime := quantile(lifetimes, 0), quantile(lifetimes, 1)
+		minLifetime, maxLifetime := quantile(socketLifetimes, 0), quantile(socketLifetimes, 1)
 		t.Logf("%d sockets lasted from %v to %v", socketCount, minLifetime, maxLifetime)
 		if minLifetime < timeout {
 			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", minLifetime, timeout)
@@ -191,7 +191,7 @@ func TestSlowloris(t *testing.T) {
 		}
 		expectConnectionLimit(t, srv, socketCount+1, 1)
 	})
-	waitForDescriptors(t, srv, openFilesBefore)
+	waitForOpenFilesAtMost(t, srv, openFilesBefore)
 }
 
 // sendConnectSlowly sends an incomplete CONNECT, one byte every 100 ms, until the connection is closed.
@@ -208,8 +208,8 @@ func sendConnectSlowly(c *stompclient.Conn) error {
 }
 
 // expectConnectTimeout checks that the server closes c. If the client has sent any bytes, an ERROR must come first.
-func expectConnectTimeout(c *stompclient.Conn, sendsBytes bool) error {
-	if sendsBytes {
+func expectConnectTimeout(c *stompclient.Conn, clientSendsData bool) error {
+	if clientSendsData {
 		f, err := c.Read(poll.Timeout)
 		if err != nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "limits.connect_timeout") {
 			return unexpectedReadError(f, err, "the ERROR limits.connect_timeout")

@@ -14,11 +14,11 @@ import (
 type deliveryHistory struct {
 	mu sync.Mutex
 	// receiptedBodies holds the bodies of the messages whose RECEIPT has arrived. It is guarded by mu.
-	receiptedBodies       map[string]bool
-	deliveryCounts        map[string]int // guarded by mu; number of deliveries by body
-	receiptsSinceReset    int            // guarded by mu; number of receipts since the last reset
-	unflaggedRedeliveries []string       // guarded by mu; redeliveries without redelivered:true
-	bodiesByTransaction   [][]string     // guarded by mu; the bodies of each transaction
+	receiptedBodies        map[string]bool
+	deliveryCounts         map[string]int // guarded by mu; number of deliveries by body
+	receiptCountSinceReset int            // guarded by mu; number of receipts since the last reset
+	unflaggedRedeliveries  []string       // guarded by mu; redeliveries without redelivered:true
+	bodiesByTransaction    [][]string     // guarded by mu; the bodies of each transaction
 }
 
 func newDeliveryHistory() *deliveryHistory {
@@ -29,7 +29,7 @@ func newDeliveryHistory() *deliveryHistory {
 func (h *deliveryHistory) recordReceipt(body string) {
 	h.mu.Lock()
 	h.receiptedBodies[body] = true
-	h.receiptsSinceReset++
+	h.receiptCountSinceReset++
 	h.mu.Unlock()
 }
 
@@ -48,9 +48,9 @@ func (h *deliveryHistory) recordDelivery(f stompclient.Frame) {
 func (h *deliveryHistory) receiptCount(reset bool) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := h.receiptsSinceReset
+	n := h.receiptCountSinceReset
 	if reset {
-		h.receiptsSinceReset = 0
+		h.receiptCountSinceReset = 0
 	}
 	return n
 }
@@ -68,14 +68,14 @@ func (h *deliveryHistory) check(t *testing.T) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	redelivered := 0
+	redeliveredCount := 0
 	for _, n := range h.deliveryCounts {
 		if n > 1 {
-			redelivered++
+			redeliveredCount++
 		}
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receiptedBodies), len(h.deliveryCounts), redelivered)
-	if redelivered == 0 {
+	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receiptedBodies), len(h.deliveryCounts), redeliveredCount)
+	if redeliveredCount == 0 {
 		t.Error("no message was delivered twice, so the test proves nothing")
 	}
 	var lostBodies []string

@@ -7,11 +7,11 @@ import (
 
 // attack is the input of a malicious client and the expected response. The server must then close the connection.
 type attack struct {
-	name       string
-	version    string // STOMP version of the CONNECT that is sent first; empty for no CONNECT
-	data       string
-	wantError  string // text that the ERROR must contain; empty if no ERROR is expected
-	closeWrite bool   // The client closes its sending direction after the data.
+	name                 string
+	version              string // STOMP version of the CONNECT that is sent first; empty for no CONNECT
+	rawInput             string
+	wantError            string // text that the ERROR must contain; empty if no ERROR is expected
+	halfClosesAfterInput bool   // The client closes its sending direction after rawInput.
 }
 
 // allAttacks returns the cases of TestHostileBytes.
@@ -30,30 +30,30 @@ func rawFrame(command string, lines ...string) string {
 
 // connectAttacks returns frames in the wrong order, and oversized input from clients that have not logged in.
 func connectAttacks() []attack {
-	const sideEffectHeader = "destination:/topic/side/effect"
+	const destinationHeader = "destination:/topic/side/effect"
 	var all []attack
 	for _, command := range []string{"SEND", "SUBSCRIBE", "UNSUBSCRIBE", "ACK", "NACK", "BEGIN", "COMMIT", "ABORT", "DISCONNECT"} {
-		all = append(all, attack{name: command + " first", data: rawFrame(command, sideEffectHeader, "id:1", "transaction:t"), wantError: "before CONNECT"})
+		all = append(all, attack{name: command + " first", rawInput: rawFrame(command, destinationHeader, "id:1", "transaction:t"), wantError: "before CONNECT"})
 	}
 	for _, command := range []string{"CONNECTED", "MESSAGE", "RECEIPT", "ERROR"} {
-		all = append(all, attack{name: command + " first", data: rawFrame(command, sideEffectHeader), wantError: command})
+		all = append(all, attack{name: command + " first", rawInput: rawFrame(command, destinationHeader), wantError: command})
 	}
 	return append(all,
-		attack{name: "SEND after a refused CONNECT", data: rawFrame("CONNECT", "accept-version:9.9") + rawFrame("SEND", sideEffectHeader), wantError: "version"},
-		attack{name: "queue SEND after a refused CONNECT", data: rawFrame("CONNECT", "accept-version:9.9") + rawFrame("SEND", "destination:/queue/side/effect"), wantError: "version"},
-		attack{name: "SEND after an invalid frame", version: "1.2", data: rawFrame("SEND", "nothing:x") + rawFrame("SEND", sideEffectHeader), wantError: "destination"},
-		attack{name: "second CONNECT", version: "1.2", data: rawFrame("CONNECT", "accept-version:1.2") + rawFrame("SEND", sideEffectHeader), wantError: "second CONNECT"},
-		attack{name: "second STOMP", version: "1.1", data: rawFrame("STOMP", "accept-version:1.1") + rawFrame("SEND", sideEffectHeader), wantError: "second STOMP"},
-		attack{name: "CONNECT with an endless command", data: strings.Repeat("C", 1<<20), wantError: "no command"},
-		attack{name: "CONNECT with an endless header", data: "CONNECT\nlogin:" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
-		attack{name: "CONNECT with an endless passcode", data: "CONNECT\npasscode:" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
-		attack{name: "CONNECT with too many headers", data: "CONNECT\n" + strings.Repeat("a:b\n", 65), wantError: "limits.headers"},
-		attack{name: "CONNECT that is too large", data: "CONNECT\n" + strings.Repeat("a:"+strings.Repeat("x", 4_000)+"\n", 20), wantError: "limits.frame_before_connect"},
-		attack{name: "CONNECT with a body", data: "CONNECT\n\n" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
-		attack{name: "HTTP", data: "GET / HTTP/1.1\r\nHost: x\r\n\r\n", wantError: "unknown command"},
-		attack{name: "TLS", data: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("\x01", 100) + "\n", wantError: "command"},
-		attack{name: "half a CONNECT", data: "CONNECT\naccept-version:1.2\n", closeWrite: true},
-		attack{name: "EOLs only", data: strings.Repeat("\n", 1<<20), closeWrite: true},
+		attack{name: "SEND after a refused CONNECT", rawInput: rawFrame("CONNECT", "accept-version:9.9") + rawFrame("SEND", destinationHeader), wantError: "version"},
+		attack{name: "queue SEND after a refused CONNECT", rawInput: rawFrame("CONNECT", "accept-version:9.9") + rawFrame("SEND", "destination:/queue/side/effect"), wantError: "version"},
+		attack{name: "SEND after an invalid frame", version: "1.2", rawInput: rawFrame("SEND", "nothing:x") + rawFrame("SEND", destinationHeader), wantError: "destination"},
+		attack{name: "second CONNECT", version: "1.2", rawInput: rawFrame("CONNECT", "accept-version:1.2") + rawFrame("SEND", destinationHeader), wantError: "second CONNECT"},
+		attack{name: "second STOMP", version: "1.1", rawInput: rawFrame("STOMP", "accept-version:1.1") + rawFrame("SEND", destinationHeader), wantError: "second STOMP"},
+		attack{name: "CONNECT with an endless command", rawInput: strings.Repeat("C", 1<<20), wantError: "no command"},
+		attack{name: "CONNECT with an endless header", rawInput: "CONNECT\nlogin:" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
+		attack{name: "CONNECT with an endless passcode", rawInput: "CONNECT\npasscode:" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
+		attack{name: "CONNECT with too many headers", rawInput: "CONNECT\n" + strings.Repeat("a:b\n", 65), wantError: "limits.headers"},
+		attack{name: "CONNECT that is too large", rawInput: "CONNECT\n" + strings.Repeat("a:"+strings.Repeat("x", 4_000)+"\n", 20), wantError: "limits.frame_before_connect"},
+		attack{name: "CONNECT with a body", rawInput: "CONNECT\n\n" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
+		attack{name: "HTTP", rawInput: "GET / HTTP/1.1\r\nHost: x\r\n\r\n", wantError: "unknown command"},
+		attack{name: "TLS", rawInput: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("\x01", 100) + "\n", wantError: "command"},
+		attack{name: "half a CONNECT", rawInput: "CONNECT\naccept-version:1.2\n", halfClosesAfterInput: true},
+		attack{name: "EOLs only", rawInput: strings.Repeat("\n", 1<<20), halfClosesAfterInput: true},
 	)
 }
 
@@ -61,7 +61,7 @@ func connectAttacks() []attack {
 func lengthAttacks() []attack {
 	var all []attack
 	addAttack := func(name, version, data, want string) {
-		all = append(all, attack{name: name, version: version, data: data, wantError: want})
+		all = append(all, attack{name: name, version: version, rawInput: data, wantError: want})
 	}
 	for _, length := range []string{
 		"4194305", "4294967296", "1000000000000000000", "9223372036854775807", "9223372036854775808", "18446744073709551616",
@@ -88,8 +88,8 @@ func lengthAttacks() []attack {
 	addAttack("long id", "1.2", rawFrame("SUBSCRIBE", "destination:/topic/a", "id:"+strings.Repeat("r", 1_025)), "limits.id")
 	addAttack("long transaction", "1.2", rawFrame("BEGIN", "transaction:"+strings.Repeat("r", 1_025)), "limits.id")
 	all = append(all,
-		attack{name: "half a body", version: "1.2", data: "SEND\ndestination:/topic/side/effect\ncontent-length:4000000\n\nx", closeWrite: true},
-		attack{name: "missing NUL", version: "1.2", data: "SEND\ndestination:/topic/side/effect\n\nx", closeWrite: true})
+		attack{name: "half a body", version: "1.2", rawInput: "SEND\ndestination:/topic/side/effect\ncontent-length:4000000\n\nx", halfClosesAfterInput: true},
+		attack{name: "missing NUL", version: "1.2", rawInput: "SEND\ndestination:/topic/side/effect\n\nx", halfClosesAfterInput: true})
 	return all
 }
 
@@ -103,12 +103,12 @@ func reservedNameAttacks() []attack {
 		for _, prefix := range []string{"/topic/", "topic/", "/events/", "/"} {
 			destination := prefix + channel
 			all = append(all,
-				attack{name: "SEND " + destination, version: "1.2", data: rawFrame("SEND", "destination:"+destination), wantError: "reserved"},
-				attack{name: "SUBSCRIBE " + destination, version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: "reserved"})
+				attack{name: "SEND " + destination, version: "1.2", rawInput: rawFrame("SEND", "destination:"+destination), wantError: "reserved"},
+				attack{name: "SUBSCRIBE " + destination, version: "1.2", rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: "reserved"})
 		}
 	}
 	for _, destination := range []string{"/topic/$JS/>", "/topic/stomp/>", "/topic/_INBOX/*", "/topic/$SYS/#"} {
-		all = append(all, attack{name: "SUBSCRIBE " + destination, version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: "reserved"})
+		all = append(all, attack{name: "SUBSCRIBE " + destination, version: "1.2", rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: "reserved"})
 	}
 	return all
 }
@@ -119,8 +119,8 @@ func injectionAttacks() []attack {
 	var all []attack
 	addSendAndSubscribe := func(name, version, destination, want string) {
 		all = append(all,
-			attack{name: "SEND " + name, version: version, data: rawFrame("SEND", "destination:"+destination), wantError: want},
-			attack{name: "SUBSCRIBE " + name, version: version, data: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: want})
+			attack{name: "SEND " + name, version: version, rawInput: rawFrame("SEND", "destination:"+destination), wantError: want},
+			attack{name: "SUBSCRIBE " + name, version: version, rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: want})
 	}
 	for name, injected := range map[string]string{
 		"CRLF": `\r\nPUB side.effect 1\r\nx\r\n`, "LF": `\nPUB`, "CR": `\r`, "tab": "\t1", "NUL within": "\x01", "DEL": "\x7f",
@@ -143,7 +143,7 @@ func injectionAttacks() []attack {
 		addSendAndSubscribe(fmt.Sprintf("%.40q", destination), "1.2", destination, want)
 	}
 	for _, destination := range []string{"/topic/*", "/topic/>", "/topic/a/*", "/topic/a/#", "/topic/**", "/topic/*/a"} {
-		all = append(all, attack{name: "SEND " + destination, version: "1.2", data: rawFrame("SEND", "destination:"+destination), wantError: "wildcard"})
+		all = append(all, attack{name: "SEND " + destination, version: "1.2", rawInput: rawFrame("SEND", "destination:"+destination), wantError: "wildcard"})
 	}
 	return all
 }
@@ -151,23 +151,23 @@ func injectionAttacks() []attack {
 // malformedFrameAttacks returns frames that violate the STOMP grammar or have invalid header values.
 func malformedFrameAttacks() []attack {
 	return []attack{
-		{name: "no colon", version: "1.2", data: rawFrame("SEND", "destination"), wantError: "colon"},
-		{name: "no name", version: "1.2", data: rawFrame("SEND", ":x"), wantError: "name"},
-		{name: "undefined escape", version: "1.2", data: rawFrame("SEND", `destination:/topic/a\t`), wantError: "escape"},
-		{name: "escape at the end", version: "1.1", data: rawFrame("SEND", `destination:/topic/a\`), wantError: "escape"},
-		{name: "CR escape in 1.1", version: "1.1", data: rawFrame("SEND", `destination:/topic/a\r`), wantError: "escape"},
-		{name: "NUL in a header", version: "1.2", data: "SEND\ndestination:/topic/a\x00\n\n\x00", wantError: "header"},
-		{name: "NUL for a command", version: "1.2", data: "\x00\x00\x00\n\n\x00", wantError: "command"},
-		{name: "unknown command", version: "1.2", data: rawFrame("DELETE", "destination:/topic/a"), wantError: "unknown command"},
-		{name: "lower case", version: "1.2", data: rawFrame("send", "destination:/topic/a"), wantError: "unknown command"},
-		{name: "server's frame", version: "1.2", data: rawFrame("MESSAGE", "destination:/topic/a"), wantError: "MESSAGE"},
-		{name: "unknown message id", version: "1.2", data: rawFrame("ACK", "id:1-1"), wantError: "1-1"},
-		{name: "huge message id", version: "1.2", data: rawFrame("NACK", "id:99999999999999999999-99999999999999999999"), wantError: "NACK"},
-		{name: "negative message id", version: "1.2", data: rawFrame("ACK", "id:-1--1"), wantError: "ACK"},
-		{name: "unknown transaction", version: "1.2", data: rawFrame("COMMIT", "transaction:none"), wantError: "transaction"},
-		{name: "huge prefetch", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:99999999999"), wantError: "prefetch-count"},
-		{name: "negative prefetch", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:-1"), wantError: "prefetch-count"},
-		{name: "huge group", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/topic/a", "x-group:"+strings.Repeat("g", 100)), wantError: "x-group"},
-		{name: "group with control characters", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/topic/a", `x-group:g\r\nPUB a 0`), wantError: "x-group"},
+		{name: "no colon", version: "1.2", rawInput: rawFrame("SEND", "destination"), wantError: "colon"},
+		{name: "no name", version: "1.2", rawInput: rawFrame("SEND", ":x"), wantError: "name"},
+		{name: "undefined escape", version: "1.2", rawInput: rawFrame("SEND", `destination:/topic/a\t`), wantError: "escape"},
+		{name: "escape at the end", version: "1.1", rawInput: rawFrame("SEND", `destination:/topic/a\`), wantError: "escape"},
+		{name: "CR escape in 1.1", version: "1.1", rawInput: rawFrame("SEND", `destination:/topic/a\r`), wantError: "escape"},
+		{name: "NUL in a header", version: "1.2", rawInput: "SEND\ndestination:/topic/a\x00\n\n\x00", wantError: "header"},
+		{name: "NUL for a command", version: "1.2", rawInput: "\x00\x00\x00\n\n\x00", wantError: "command"},
+		{name: "unknown command", version: "1.2", rawInput: rawFrame("DELETE", "destination:/topic/a"), wantError: "unknown command"},
+		{name: "lower case", version: "1.2", rawInput: rawFrame("send", "destination:/topic/a"), wantError: "unknown command"},
+		{name: "server's frame", version: "1.2", rawInput: rawFrame("MESSAGE", "destination:/topic/a"), wantError: "MESSAGE"},
+		{name: "unknown message id", version: "1.2", rawInput: rawFrame("ACK", "id:1-1"), wantError: "1-1"},
+		{name: "huge message id", version: "1.2", rawInput: rawFrame("NACK", "id:99999999999999999999-99999999999999999999"), wantError: "NACK"},
+		{name: "negative message id", version: "1.2", rawInput: rawFrame("ACK", "id:-1--1"), wantError: "ACK"},
+		{name: "unknown transaction", version: "1.2", rawInput: rawFrame("COMMIT", "transaction:none"), wantError: "transaction"},
+		{name: "huge prefetch", version: "1.2", rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:99999999999"), wantError: "prefetch-count"},
+		{name: "negative prefetch", version: "1.2", rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:-1"), wantError: "prefetch-count"},
+		{name: "huge group", version: "1.2", rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:/topic/a", "x-group:"+strings.Repeat("g", 100)), wantError: "x-group"},
+		{name: "group with control characters", version: "1.2", rawInput: rawFrame("SUBSCRIBE", "id:1", "destination:/topic/a", `x-group:g\r\nPUB a 0`), wantError: "x-group"},
 	}
 }

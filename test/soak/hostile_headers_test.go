@@ -30,7 +30,7 @@ func TestForgedHeaders(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	brokerHeaders := []string{
+	brokerSetHeaders := []string{
 		"message-id", "subscription", "ack", "redelivered", "session", "server", "heart-beat", "login", "passcode",
 		"x-delivery-count", "x-seq", "x-dead-letter-reason", "x-error", "x-error-code", "x-executed", "x-deadline",
 	}
@@ -40,7 +40,7 @@ func TestForgedHeaders(t *testing.T) {
 		"Nats-Stomp-Origin", "Stomp-Headers", "stomp-headers",
 	}
 	var headers []string
-	for _, name := range brokerHeaders {
+	for _, name := range brokerSetHeaders {
 		headers = append(headers, name, "forged")
 	}
 	for _, name := range natsHeaders {
@@ -107,13 +107,13 @@ func TestUnrepresentableHeaders(t *testing.T) {
 		"plain": "a", "spaces": " a ", "colon": "a:b", "backslash": `a\nb\c`, "lf": "a\nb:c", "cr": "a\rb", "crlf": "a\r\nx-injected:1\r\n\r\nbody",
 		"utf8": "Grüße", "co:lon": "v", "empty": "", "tab": "\ta",
 	}
-	omittedByVersion := map[string][]string{"1.0": {"lf", "cr", "crlf", "co:lon"}, "1.1": {"cr", "crlf"}, "1.2": nil}
+	omittedHeadersByVersion := map[string][]string{"1.0": {"lf", "cr", "crlf", "co:lon"}, "1.1": {"cr", "crlf"}, "1.2": nil}
 	var headers []string
 	for name, value := range values {
 		headers = append(headers, name, value)
 	}
 	for _, destination := range []string{"/topic/unfit", "/queue/unfit"} {
-		for version, omitted := range omittedByVersion {
+		for version, omitted := range omittedHeadersByVersion {
 			c := rig.ConnectVersion(t, srv.TCPAddr, version)
 			c.SendFrameWithReceipt(rig.Subscribe("u", destination))
 			sender.SendFrameWithReceipt(rig.Send(destination, []byte("body"), headers...))
@@ -178,7 +178,7 @@ func TestNativeSpecialBytes(t *testing.T) {
 // received its 15 messages.
 func readSpecialMessages(c *stompclient.Conn) error {
 	countsBySubscription := map[string]int{}
-	for endMarkers := 0; endMarkers < 2 || countsBySubscription["queue"] < 15; {
+	for endMessageCount := 0; endMessageCount < 2 || countsBySubscription["queue"] < 15; {
 		f, err := c.Expect("MESSAGE", poll.Timeout) // Expect rejects malformed frames.
 		if err != nil {
 			return fmt.Errorf("after %v: %w", countsBySubscription, err)
@@ -186,7 +186,7 @@ func readSpecialMessages(c *stompclient.Conn) error {
 		countsBySubscription[f.Get("subscription")]++
 		switch body := string(f.Body); {
 		case body == "end":
-			endMarkers++
+			endMessageCount++
 		case body != "body\x00of\n\nit":
 			return fmt.Errorf("a body changed: %s", f)
 		}

@@ -29,7 +29,7 @@ func TestHostileBytes(t *testing.T) {
 	const maxConns = 100
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(maxConns))
 	nc, js := natstest.Connect(t, srv.NATSURL)
-	natsTraffic, err := nc.SubscribeSync(">")
+	allSubjectsSub, err := nc.SubscribeSync(">")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,15 +37,15 @@ func TestHostileBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	healthyClient := newEchoClient(t, srv)
-	baselineLatency := healthyClient.measure(t, func() { waitForRoundTrips(t, healthyClient, 200) })
+	baselineLatency := healthyClient.measureP99Latency(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	attacks := allAttacks()
 	healthyClient.checkLatency(t, fmt.Sprintf("%d attacks", len(attacks)), baselineLatency, func() {
 		// Run many attacks concurrently, but stay below limits.connections.
-		nextAttack := atomic.Int64{}
+		nextAttackIndex := atomic.Int64{}
 		var group errorGroup
 		for range 40 {
 			group.start(func() error {
-				for i := nextAttack.Add(1) - 1; i < int64(len(attacks)); i = nextAttack.Add(1) - 1 {
+				for i := nextAttackIndex.Add(1) - 1; i < int64(len(attacks)); i = nextAttackIndex.Add(1) - 1 {
 					if err := attacks[i].run(srv); err != nil {
 						return fmt.Errorf("%s %s: %w", attacks[i].version, attacks[i].name, err)
 					}
@@ -61,7 +61,7 @@ func TestHostileBytes(t *testing.T) {
 	if _, err := js.Stream(context.Background(), rig.QueueStream("side.effect")); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		t.Errorf("a SEND after a refused CONNECT created a queue (%v)", err)
 	}
-	expectNoSideEffects(t, natsTraffic)
+	expectNoSideEffects(t, allSubjectsSub)
 }
 
 // run sends the attack and checks the server's response.
@@ -70,17 +70,17 @@ func (a attack) run(srv *testserver.Server) error {
 	if err != nil {
 		return err
 	}
-	var writer errorGroup
-	defer writer.wait() // Write errors are ignored, because the server may close the connection early.
+	var writerGroup errorGroup
+	defer writerGroup.wait() // Write errors are ignored, because the server may close the connection early.
 	defer c.Close()
 	if a.version != "" {
 		if _, err := c.Connect(a.version); err != nil {
 			return err
 		}
 	}
-	writer.start(func() error {
-		err := c.Write([]byte(a.data))
-		if err == nil && a.closeWrite {
+	writerGroup.start(func() error {
+		err := c.Write([]byte(a.rawInput))
+		if err == nil && a.halfClosesAfterInput {
 			err = c.NetConn().(*net.TCPConn).CloseWrite()
 		}
 		return err
@@ -100,11 +100,12 @@ func (a attack) run(srv *testserver.Server) error {
 	return c.ExpectClose(poll.Timeout)
 }
 
-// expectNoSideEffects checks that natsTraffic, a subscription to all subjects, received no message caused by an attack.
-func expectNoSideEffects(t *testing.T, natsTraffic *nats.Subscription) {
+// expectNoSideEffects checks that allSubjectsSub, a subscription to all subjects, received no message caused by an
+// attack.
+func expectNoSideEffects(t *testing.T, allSubjectsSub *nats.Subscription) {
 	t.Helper()
 	for {
-		m, err := natsTraffic.NextMsg(100 * time.Millisecond)
+		m, err := allSubjectsSub.NextMsg(100 * time.Millisecond)
 		if err != nil {
 			return // The attacks have finished, so no more messages will arrive.
 		}
@@ -118,9 +119,9 @@ func expectNoSideEffects(t *testing.T, natsTraffic *nats.Subscription) {
 	}
 }
 
-// expectConnectionLimit checks that the server accepts exactly maxConns connections in total. alreadyOpen is the number
-// of connections that the caller has open.
-func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, alreadyOpen int) {
+// expectConnectionLimit checks that the server accepts exactly maxConns connections in total. openConnCount is the
+// number of connections that the caller has open.
+func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, openConnCount int) {
 	t.Helper()
 	var conns []*stompclient.Conn
 	defer func() {
@@ -128,7 +129,7 @@ func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, alrea
 			_ = c.Close()
 		}
 	}()
-	for n := alreadyOpen; n < maxConns; n++ {
+	for n := openConnCount; n < maxConns; n++ {
 		poll.Until(t, func() error {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
@@ -150,10 +151,10 @@ func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, alrea
 
 // echoClient is a well-behaved client that measures latency by sending messages to a topic that it subscribes to.
 type echoClient struct {
-	conn       *rig.Client
-	stop       chan struct{}
-	latencies  []time.Duration
-	roundTrips atomic.Int64
+	conn           *rig.Client
+	stop           chan struct{}
+	latencies      []time.Duration
+	roundTripCount atomic.Int64
 }
 
 func newEchoClient(t *testing.T, srv *testserver.Server) *echoClient {
@@ -163,8 +164,8 @@ func newEchoClient(t *testing.T, srv *testserver.Server) *echoClient {
 	return e
 }
 
-// measure runs action and returns the 99th percentile of the round-trip times during it.
-func (e *echoClient) measure(t *testing.T, action func()) time.Duration {
+// measureP99Latency runs action and returns the 99th percentile of the round-trip times during it.
+func (e *echoClient) measureP99Latency(t *testing.T, action func()) time.Duration {
 	t.Helper()
 	e.latencies, e.stop = nil, make(chan struct{})
 	var group errorGroup
@@ -178,18 +179,18 @@ func (e *echoClient) measure(t *testing.T, action func()) time.Duration {
 }
 
 // checkLatency measures the client's latency while attack runs, up to three times. It fails the test only if the
-// latency exceeds baseline by more than latencyAllowance in every attempt. A single slow attempt may be caused by
+// latency exceeds baseline by more than maxExtraLatency in every attempt. A single slow attempt may be caused by
 // unrelated load on the machine.
 func (e *echoClient) checkLatency(t *testing.T, name string, baseline time.Duration, attack func()) {
 	t.Helper()
 	for attempt := 1; !t.Failed(); attempt++ {
-		latencyUnderAttack := e.measure(t, attack)
+		latencyUnderAttack := e.measureP99Latency(t, attack)
 		t.Logf("%s: a healthy client's echo at p99 took %v before, %v meanwhile", name, baseline, latencyUnderAttack)
-		if latencyUnderAttack <= baseline+latencyAllowance {
+		if latencyUnderAttack <= baseline+maxExtraLatency {
 			return
 		}
 		if attempt == 3 {
-			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, latencyUnderAttack, latencyAllowance, baseline)
+			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, latencyUnderAttack, maxExtraLatency, baseline)
 		}
 	}
 }
@@ -206,7 +207,7 @@ func (e *echoClient) run() error {
 			return err
 		}
 		e.latencies = append(e.latencies, time.Since(start))
-		e.roundTrips.Add(1)
+		e.roundTripCount.Add(1)
 		select {
 		case <-e.stop:
 			return nil
@@ -218,9 +219,9 @@ func (e *echoClient) run() error {
 // waitForRoundTrips waits until e has completed count more round trips.
 func waitForRoundTrips(t *testing.T, e *echoClient, count int64) {
 	t.Helper()
-	initialRoundTrips := e.roundTrips.Load()
+	initialRoundTrips := e.roundTripCount.Load()
 	poll.Until(t, func() error {
-		if n := e.roundTrips.Load() - initialRoundTrips; n < count {
+		if n := e.roundTripCount.Load() - initialRoundTrips; n < count {
 			return fmt.Errorf("%d echoes, want %d", n, count)
 		}
 		return nil

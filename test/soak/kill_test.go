@@ -20,11 +20,11 @@ import (
 // maxPendingReceipts is the number of SENDs that a producer of TestKill keeps in flight.
 const maxPendingReceipts = 50
 
-var killsFlag = flag.Int("kills", 0,
+var killCountFlag = flag.Int("kills", 0,
 	"number of kills per durability level in TestKill, and twice the number in TestRedoKill (0: 10 in the long tier, otherwise 3)")
 
 // killCount returns the value of -kills, or the default for the current tier.
-func killCount() int { return cmp.Or(*killsFlag, tier.Pick(0, 3, 10)) }
+func killCount() int { return cmp.Or(*killCountFlag, tier.Pick(0, 3, 10)) }
 
 var killTestQueues = []string{"/queue/kill/one", "/queue/kill/two"}
 
@@ -42,7 +42,7 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	r := rand.New(rand.NewPCG(1, 2)) // A fixed seed is enough, because goroutine scheduling already makes every run different.
 	for round := range killCount() {
 		h.receiptCount(true)
-		loadClients := startKillLoad(srv, h, round)
+		loadClients := startProducersAndConsumers(srv, h, round)
 		minReceipts := 100 + r.IntN(1_000)
 		poll.Until(t, func() error {
 			if n := h.receiptCount(false); n < minReceipts {
@@ -64,8 +64,8 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	h.check(t)
 }
 
-// startKillLoad starts producers and consumers that run until their connections are closed.
-func startKillLoad(srv *testserver.Server, h *deliveryHistory, round int) *errorGroup {
+// startProducersAndConsumers starts producers and consumers that run until their connections are closed.
+func startProducersAndConsumers(srv *testserver.Server, h *deliveryHistory, round int) *errorGroup {
 	group := &errorGroup{}
 	for i := range 3 {
 		queue := killTestQueues[i%len(killTestQueues)]
@@ -218,7 +218,7 @@ func (c *randomAckConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
 		c.unackedCount++
 		return nil
 	case randomPercent < 25:
-		c.unackedCount = c.unackedAfterAck()
+		c.unackedCount = c.unackedCountAfterAck()
 		return c.conn.Send(stompclient.New("NACK", "id", id, "x-delay", fmt.Sprint(c.rand.IntN(20))))
 	case c.ackMode == "client" && randomPercent < 80:
 		c.unackedCount++
@@ -226,13 +226,13 @@ func (c *randomAckConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
 			return nil
 		}
 	}
-	c.unackedCount = c.unackedAfterAck()
+	c.unackedCount = c.unackedCountAfterAck()
 	return c.conn.Send(stompclient.New("ACK", "id", id))
 }
 
-// unackedAfterAck returns the number of messages that remain unacked after the latest message is acked or nacked. It is
-// 0 with ack:client, where ACK and NACK are cumulative.
-func (c *randomAckConsumer) unackedAfterAck() int {
+// unackedCountAfterAck returns the number of messages that remain unacked after the latest message is acked or nacked.
+// It is 0 with ack:client, where ACK and NACK are cumulative.
+func (c *randomAckConsumer) unackedCountAfterAck() int {
 	if c.ackMode == "client" {
 		return 0
 	}

@@ -23,8 +23,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// pipedServer is a natstomp process whose output the test redirects.
-type pipedServer struct {
+// redirectedServer is a natstomp process whose output the test redirects.
+type redirectedServer struct {
 	t        *testing.T
 	cmd      *exec.Cmd
 	storeDir string
@@ -37,8 +37,8 @@ func freeAddress(t *testing.T) string {
 	return fmt.Sprint("127.0.0.1:", rig.FreePorts(t, 1)[0])
 }
 
-// newPipedServer prepares a server on a free port. The caller sets its output and starts it.
-func newPipedServer(t *testing.T, storeDir string) *pipedServer {
+// newRedirectedServer prepares a server on a free port. The caller sets its output and starts it.
+func newRedirectedServer(t *testing.T, storeDir string) *redirectedServer {
 	t.Helper()
 	binary, err := testserver.Binary()
 	if err != nil {
@@ -48,11 +48,11 @@ func newPipedServer(t *testing.T, storeDir string) *pipedServer {
 	cmd := exec.Command(binary, "serve", "--listeners-tcp-address", tcpAddr, "--listeners-admin-address", "off",
 		"--listeners-ws-address", "off", "--nats-embedded-listen", "off", "--nats-embedded-store-dir", storeDir, "--log-level", "debug")
 	cmd.Dir = t.TempDir()
-	return &pipedServer{t, cmd, storeDir, tcpAddr}
+	return &redirectedServer{t, cmd, storeDir, tcpAddr}
 }
 
 // start starts the process and waits until it accepts connections.
-func (p *pipedServer) start() {
+func (p *redirectedServer) start() {
 	p.t.Helper()
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatal(err)
@@ -73,7 +73,7 @@ func (p *pipedServer) start() {
 }
 
 // publish stores the given number of messages in /queue/log, each over a new connection.
-func (p *pipedServer) publish(messageCount int) {
+func (p *redirectedServer) publish(messageCount int) {
 	p.t.Helper()
 	for n := range messageCount {
 		c := rig.Connect(p.t, p.tcpAddr)
@@ -84,7 +84,7 @@ func (p *pipedServer) publish(messageCount int) {
 }
 
 // waitForExit waits for the process to exit, and fails the test if it exits with an error or not in time.
-func (p *pipedServer) waitForExit() {
+func (p *redirectedServer) waitForExit() {
 	p.t.Helper()
 	start, exited := time.Now(), make(chan error, 1)
 	go func() { exited <- p.cmd.Wait() }()
@@ -142,7 +142,7 @@ func TestLogToFullPipe(t *testing.T) {
 		// have passed before the write began, so try again.
 		return err != nil && n > 0
 	})
-	p := newPipedServer(t, t.TempDir())
+	p := newRedirectedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
 	p.start()
 	p.publish(300)
@@ -162,7 +162,7 @@ func TestLogToClosedPipe(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newPipedServer(t, t.TempDir())
+	p := newRedirectedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -203,7 +203,7 @@ func TestInterruptedPipeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = r.Close()
-	p := newPipedServer(t, t.TempDir())
+	p := newRedirectedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: tee.Process.Pid}
 	p.start()
@@ -227,7 +227,7 @@ func TestInterruptedPipeline(t *testing.T) {
 func TestLogIsFlushedOnStop(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	p := newPipedServer(t, t.TempDir())
+	p := newRedirectedServer(t, t.TempDir())
 	out, err := p.cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -248,10 +248,10 @@ func TestLogIsFlushedOnStop(t *testing.T) {
 func TestBlockingLogHandler(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	release := make(chan struct{})
-	defer close(release)
+	unblock := make(chan struct{})
+	defer close(unblock)
 	srv := rig.Start(t, func(c *connector.Config) {
-		c.Logger = slog.New(blockingHandler{release})
+		c.Logger = slog.New(blockingHandler{unblock})
 		c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
 	})
 	slowClient, healthyClient := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
@@ -276,14 +276,14 @@ func TestBlockingLogHandler(t *testing.T) {
 	}
 }
 
-// blockingHandler is a slog.Handler whose Handle method blocks until release is closed.
-type blockingHandler struct{ release <-chan struct{} }
+// blockingHandler is a slog.Handler whose Handle method blocks until unblock is closed.
+type blockingHandler struct{ unblock <-chan struct{} }
 
 func (b blockingHandler) Enabled(context.Context, slog.Level) bool { return true }
 func (b blockingHandler) WithAttrs([]slog.Attr) slog.Handler       { return b }
 func (b blockingHandler) WithGroup(string) slog.Handler            { return b }
 func (b blockingHandler) Handle(context.Context, slog.Record) error {
-	<-b.release
+	<-b.unblock
 	return nil
 }
 
@@ -316,13 +316,13 @@ func TestConnectLoop(t *testing.T) {
 	}
 	longLivedClient := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
 	longLivedClient.Login()
-	const connections = 500
-	for range connections {
+	const connectionCount = 500
+	for range connectionCount {
 		connectAndDisconnect("127.2.0.1")
 	}
 	for _, message := range []string{"client.connected", "client.disconnected"} {
 		if n := countLogLines(message, "127.2.0.1"); n < 10 || n > 50 {
-			t.Errorf("%s: got %d lines for %d connections", message, n, connections)
+			t.Errorf("%s: got %d lines for %d connections", message, n, connectionCount)
 		}
 		if n := countLogLines(message, longLivedClient.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
 			t.Errorf("%s: got %d lines for the long-lived connection", message, n)

@@ -18,22 +18,22 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
 
-// raceSlowdown is roughly how much the race detector slows down the server and the test. The long tier does not use the
-// race detector, but these tests can be run with it by hand.
-const raceSlowdown = 4
+// raceSlowdownFactor is roughly how much the race detector slows down the server and the test. The long tier does not
+// use the race detector, but these tests can be run with it by hand.
+const raceSlowdownFactor = 4
 
-// shrinkForRace returns the workload size n, divided by raceSlowdown if the race detector is enabled.
-func shrinkForRace(n int) int {
+// shrinkForRaceDetector returns the workload size n, divided by raceSlowdownFactor if the race detector is enabled.
+func shrinkForRaceDetector(n int) int {
 	if tier.Race {
-		return n / raceSlowdown
+		return n / raceSlowdownFactor
 	}
 	return n
 }
 
-// extendForRace returns the time limit d, multiplied by raceSlowdown if the race detector is enabled.
-func extendForRace(d time.Duration) time.Duration {
+// extendForRaceDetector returns the time limit d, multiplied by raceSlowdownFactor if the race detector is enabled.
+func extendForRaceDetector(d time.Duration) time.Duration {
 	if tier.Race {
-		return d * raceSlowdown
+		return d * raceSlowdownFactor
 	}
 	return d
 }

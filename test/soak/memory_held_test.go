@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// heldBodySize is the size in bytes of the bodies in TestMemoryHeld, slightly below limits.body.
-	heldBodySize = 4_000_000
-	// maxBystanderDelay is how long a SEND of a well-behaved client may take in TestMemoryHeld.
-	maxBystanderDelay = 10 * time.Second
+	// largeBodyBytes is the size in bytes of the bodies in TestMemoryHeld, slightly below limits.body.
+	largeBodyBytes = 4_000_000
+	// maxHealthyClientSendDelay is how long a SEND of a well-behaved client may take in TestMemoryHeld.
+	maxHealthyClientSendDelay = 10 * time.Second
 )
 
 // TestMemoryHeld has clients occupy far more memory than memory_limit with incomplete frames, slow uploads and open
@@ -48,20 +48,20 @@ func TestMemoryHeld(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, "--memory-limit", "64MiB")
 			stop := make(chan struct{})
-			var wellBehavedClients, memoryHolders errorGroup
+			var wellBehavedClients, memoryHoldingClients errorGroup
 			var maxLatency atomic.Int64
 			ready := new(sync.WaitGroup)
 			ready.Add(2)
-			wellBehavedClients.start(func() error { return runBystanderPublisher(srv, ready, stop, &maxLatency) })
-			wellBehavedClients.start(func() error { return runBystanderConsumer(srv, ready, stop) })
+			wellBehavedClients.start(func() error { return runHealthyPublisher(srv, ready, stop, &maxLatency) })
+			wellBehavedClients.start(func() error { return runHealthyConsumer(srv, ready, stop) })
 			ready.Wait()
 			start := time.Now()
 			for range tt.clientCount {
-				memoryHolders.start(func() error { return tt.holdMemory(srv, stop) })
+				memoryHoldingClients.start(func() error { return tt.holdMemory(srv, stop) })
 			}
 			if tt.wantRejection {
 				poll.Until(t, func() error {
-					if intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}") == 0 {
+					if readIntMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}") == 0 {
 						return errors.New("no client was rejected for memory_limit")
 					}
 					return nil
@@ -69,7 +69,7 @@ func TestMemoryHeld(t *testing.T) {
 				time.Sleep(time.Until(start.Add(12 * time.Second))) // Keep the load up for 12 s in total.
 				close(stop)
 			}
-			if err := memoryHolders.wait(); err != nil {
+			if err := memoryHoldingClients.wait(); err != nil {
 				t.Error(err)
 			}
 			if !tt.wantRejection {
@@ -80,17 +80,17 @@ func TestMemoryHeld(t *testing.T) {
 			}
 			peakMemory := srv.Memory(t, "VmHWM")
 			t.Logf("%v: a well-behaved SEND took %v at most; %d MiB at the peak, %d refused, %d closed", time.Since(start).Round(time.Millisecond),
-				time.Duration(maxLatency.Load()), peakMemory>>20, intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), intMetric(t, srv, "natstomp_memory_closed_total"))
-			if got := time.Duration(maxLatency.Load()); got > extendForRace(maxBystanderDelay) {
-				t.Errorf("a well-behaved SEND took %v, want at most %v", got, maxBystanderDelay)
+				time.Duration(maxLatency.Load()), peakMemory>>20, readIntMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), readIntMetric(t, srv, "natstomp_memory_closed_total"))
+			if got := time.Duration(maxLatency.Load()); got > extendForRaceDetector(maxHealthyClientSendDelay) {
+				t.Errorf("a well-behaved SEND took %v, want at most %v", got, maxHealthyClientSendDelay)
 			}
 		})
 	}
 }
 
-// runBystanderPublisher sends to a topic and receives its own messages until stop is closed. It stores the longest
+// runHealthyPublisher sends to a topic and receives its own messages until stop is closed. It stores the longest
 // round trip in maxLatency.
-func runBystanderPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}, maxLatency *atomic.Int64) error {
+func runHealthyPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}, maxLatency *atomic.Int64) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err == nil {
 		err = c.Confirm(rig.Subscribe("1", "/topic/beside"), poll.Timeout)
@@ -104,16 +104,16 @@ func runBystanderPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <
 		}
 		start := time.Now()
 		if err = c.Send(rig.Send("/topic/beside", fmt.Append(nil, n))); err == nil {
-			_, err = c.Expect("MESSAGE", max(poll.Timeout, extendForRace(maxBystanderDelay)))
+			_, err = c.Expect("MESSAGE", max(poll.Timeout, extendForRaceDetector(maxHealthyClientSendDelay)))
 		}
 		maxLatency.Store(max(maxLatency.Load(), int64(time.Since(start))))
 	}
 	return fmt.Errorf("a publisher: %w", err)
 }
 
-// runBystanderConsumer is a well-behaved client that reads large messages from a queue. It reads only 2 MB/s, so the
+// runHealthyConsumer is a well-behaved client that reads large messages from a queue. It reads only 2 MB/s, so the
 // server always has output buffered for it.
-func runBystanderConsumer(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}) error {
+func runHealthyConsumer(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}) error {
 	const size, messageCount = 50_000, 2_000
 	c, err := rig.Open(srv.TCPAddr)
 	for i := 0; i < messageCount && err == nil; i++ {
@@ -165,11 +165,11 @@ func expectMemoryLimitError(c *stompclient.Conn, stop <-chan struct{}) error {
 	}
 }
 
-// incompleteSend returns a SEND frame that announces heldBodySize bytes but lacks the last 100,000 of them. The frame
-// is built once, because hundreds of clients send it.
-var incompleteSend = sync.OnceValue(func() []byte {
-	head := fmt.Appendf(nil, "SEND\ndestination:/topic/half\ncontent-length:%d\n\n", heldBodySize)
-	return append(head, bytes.Repeat([]byte("x"), heldBodySize-100_000)...)
+// incompleteSendFrame returns a SEND frame that announces largeBodyBytes bytes but lacks the last 100,000 of them. The
+// frame is built once, because hundreds of clients send it.
+var incompleteSendFrame = sync.OnceValue(func() []byte {
+	frameHeader := fmt.Appendf(nil, "SEND\ndestination:/topic/half\ncontent-length:%d\n\n", largeBodyBytes)
+	return append(frameHeader, bytes.Repeat([]byte("x"), largeBodyBytes-100_000)...)
 })
 
 // holdIncompleteSend returns a client that sends most of a SEND. If interval is positive, the client then sends one
@@ -181,7 +181,7 @@ func holdIncompleteSend(interval time.Duration) func(*testserver.Server, <-chan 
 			return err
 		}
 		go func() {
-			for _, err := c.NetConn().Write(incompleteSend()); err == nil && interval > 0; _, err = c.NetConn().Write([]byte("x")) {
+			for _, err := c.NetConn().Write(incompleteSendFrame()); err == nil && interval > 0; _, err = c.NetConn().Write([]byte("x")) {
 				time.Sleep(interval)
 			}
 		}()
@@ -197,7 +197,7 @@ func holdIncompleteSendOverWebSocket(srv *testserver.Server, stop <-chan struct{
 	if err != nil {
 		return err
 	}
-	go c.NetConn().Write(incompleteSend()) //nolint:errcheck // The server may close the connection.
+	go c.NetConn().Write(incompleteSendFrame()) //nolint:errcheck // The server may close the connection.
 	return expectMemoryLimitError(c, stop)
 }
 
@@ -224,7 +224,7 @@ func holdSmallIncompleteSend(srv *testserver.Server, stop <-chan struct{}) error
 	if err != nil {
 		return err
 	}
-	go c.NetConn().Write(incompleteSend()[:60_000]) //nolint:errcheck // The server may close the connection.
+	go c.NetConn().Write(incompleteSendFrame()[:60_000]) //nolint:errcheck // The server may close the connection.
 	return expectMemoryLimitError(c, stop)
 }
 
@@ -236,10 +236,10 @@ func uploadSlowly(srv *testserver.Server, _ <-chan struct{}) error {
 		return err
 	}
 	defer c.Close()
-	sent := make(chan struct{})
+	sendDone := make(chan struct{})
 	go func() {
-		defer close(sent)
-		data := rig.Send("/queue/uploads", bytes.Repeat([]byte("x"), heldBodySize), "receipt", "r").Encode("1.2")
+		defer close(sendDone)
+		data := rig.Send("/queue/uploads", bytes.Repeat([]byte("x"), largeBodyBytes), "receipt", "r").Encode("1.2")
 		for chunkSize := len(data) / chunkCount; len(data) > 0; data = data[min(chunkSize, len(data)):] {
 			if _, err := c.NetConn().Write(data[:min(chunkSize, len(data))]); err != nil {
 				return
@@ -249,7 +249,7 @@ func uploadSlowly(srv *testserver.Server, _ <-chan struct{}) error {
 	}()
 	f, err := c.Read(3 * time.Minute)
 	_ = c.Close()
-	<-sent
+	<-sendDone
 	switch {
 	case err != nil:
 		return fmt.Errorf("an upload: %w", err)

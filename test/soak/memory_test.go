@@ -19,12 +19,12 @@ import (
 var floodDuration = flag.Duration("flood", 8*time.Second, "how long TestMemoryLimit floods the server")
 
 const (
-	floodPublishers, stalledSubscribers = 200, 50
+	floodPublisherCount, stalledSubscriberCount = 200, 50
 	// floodMemoryLimit is the memory_limit setting, which covers only the memory of the Go runtime. maxFloodRSS bounds
 	// the resident memory of the whole process. Both values are in bytes.
 	floodMemoryLimit, maxFloodRSS = 256 << 20, 300 << 20
-	// backlogSize is the number of messages that a consumer reads from a queue during the flood.
-	backlogSize = 20_000
+	// backlogMessageCount is the number of messages that a consumer reads from a queue during the flood.
+	backlogMessageCount = 20_000
 )
 
 // TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. The process must stay
@@ -37,10 +37,10 @@ func TestMemoryLimit(t *testing.T) {
 	storeBacklog(t, consumer)
 	stop := make(chan struct{})
 	var group errorGroup
-	for range stalledSubscribers {
+	for range stalledSubscriberCount {
 		group.start(func() error { return runStalledSubscriber(srv, stop) })
 	}
-	senders := make([]*stompclient.Conn, floodPublishers)
+	senders := make([]*stompclient.Conn, floodPublisherCount)
 	for i := range senders {
 		senders[i] = rig.Connect(t, srv.TCPAddr).Conn
 		group.start(func() error { return floodTopic(senders[i], stop) })
@@ -57,7 +57,7 @@ func TestMemoryLimit(t *testing.T) {
 	}
 	start := time.Now()
 	poll.Until(t, func() error {
-		if intMetric(t, srv, "natstomp_memory_alarm") != 0 {
+		if readIntMetric(t, srv, "natstomp_memory_alarm") != 0 {
 			return fmt.Errorf("publishers are still paused")
 		}
 		return nil
@@ -74,50 +74,50 @@ func TestMemoryLimit(t *testing.T) {
 		t.Error(err)
 	}
 	t.Logf("%d MiB at the peak, paused in %d of %d samples, %d connections closed to free memory, recovered after %v",
-		stats.peakMemory>>20, stats.pausedSamples, stats.sampleCount, stats.closedConns, recoveryTime)
-	if recoveryTime > extendForRace(15*time.Second) {
+		stats.peakMemory>>20, stats.memoryAlarmSampleCount, stats.sampleCount, stats.closedConnCount, recoveryTime)
+	if recoveryTime > extendForRaceDetector(15*time.Second) {
 		t.Errorf("served again after %v, want within 15 s", recoveryTime)
 	}
 	if !tier.Race && stats.peakMemory > maxFloodRSS {
 		t.Errorf("the process had %d MiB, want at most %d MiB", stats.peakMemory>>20, maxFloodRSS>>20)
 	}
-	if stats.pausedSamples == 0 || stats.closedConns == 0 {
+	if stats.memoryAlarmSampleCount == 0 || stats.closedConnCount == 0 {
 		t.Error("memory never came near the limit, so the test proves nothing")
 	}
-	if stats.consumedWhilePaused == 0 {
+	if stats.consumedDuringAlarmCount == 0 {
 		t.Error("the consumer of the queue got nothing while publishers waited")
 	}
 }
 
 // floodStats holds the measurements of watchFlood.
 type floodStats struct {
-	peakMemory                              int64
-	sampleCount, pausedSamples, closedConns int
-	consumedWhilePaused                     int64
+	peakMemory                                           int64
+	sampleCount, memoryAlarmSampleCount, closedConnCount int
+	consumedDuringAlarmCount                             int64
 }
 
 // watchFlood samples the server's metrics for the duration of the flood.
-func watchFlood(t *testing.T, srv *testserver.Server, consumed *atomic.Int64) (stats floodStats) {
+func watchFlood(t *testing.T, srv *testserver.Server, consumedCount *atomic.Int64) (stats floodStats) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(*floodDuration); time.Now().Before(end); <-tick.C {
-		previousConsumedCount := consumed.Load()
+		previousConsumedCount := consumedCount.Load()
 		stats.sampleCount++
-		alarmBefore := intMetric(t, srv, "natstomp_memory_alarm")
-		alarmAfter := intMetric(t, srv, "natstomp_memory_alarm")
-		if alarmBefore != 0 && alarmAfter != 0 {
-			stats.pausedSamples++
-			stats.consumedWhilePaused += consumed.Load() - previousConsumedCount
+		firstAlarmReading := readIntMetric(t, srv, "natstomp_memory_alarm")
+		secondAlarmReading := readIntMetric(t, srv, "natstomp_memory_alarm")
+		if firstAlarmReading != 0 && secondAlarmReading != 0 {
+			stats.memoryAlarmSampleCount++
+			stats.consumedDuringAlarmCount += consumedCount.Load() - previousConsumedCount
 		}
 	}
 	stats.peakMemory = srv.Memory(t, "VmHWM")
-	stats.closedConns = intMetric(t, srv, "natstomp_memory_closed_total")
+	stats.closedConnCount = readIntMetric(t, srv, "natstomp_memory_closed_total")
 	return stats
 }
 
-// intMetric returns the value of one metric sample as an integer.
-func intMetric(t *testing.T, srv *testserver.Server, name string) int {
+// readIntMetric returns the value of one metric sample as an integer.
+func readIntMetric(t *testing.T, srv *testserver.Server, name string) int {
 	t.Helper()
 	n, err := strconv.ParseFloat(rig.Metric(t, srv.AdminAddr, name), 64)
 	if err != nil {
@@ -126,21 +126,21 @@ func intMetric(t *testing.T, srv *testserver.Server, name string) int {
 	return int(n)
 }
 
-// storeBacklog stores backlogSize messages in /queue/steady.
+// storeBacklog stores backlogMessageCount messages in /queue/steady.
 func storeBacklog(t *testing.T, c *rig.Client) {
 	t.Helper()
-	for i := range backlogSize - 1 {
+	for i := range backlogMessageCount - 1 {
 		c.SendFrame(rig.Send("/queue/steady", fmt.Append(nil, i)))
 	}
-	c.SendFrameWithReceipt(rig.Send("/queue/steady", fmt.Append(nil, backlogSize-1)))
+	c.SendFrameWithReceipt(rig.Send("/queue/steady", fmt.Append(nil, backlogMessageCount-1)))
 }
 
 // consumeBacklog consumes the backlog with a small prefetch and checks its order.
-func consumeBacklog(c *stompclient.Conn, consumed *atomic.Int64) error {
+func consumeBacklog(c *stompclient.Conn, consumedCount *atomic.Int64) error {
 	if err := c.Send(rig.Subscribe("s", "/queue/steady", "ack", "client-individual", "prefetch-count", "10")); err != nil {
 		return err
 	}
-	for i := range backlogSize {
+	for i := range backlogMessageCount {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("message %d of the queue: %w", i, err)
@@ -151,7 +151,7 @@ func consumeBacklog(c *stompclient.Conn, consumed *atomic.Int64) error {
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 			return err
 		}
-		consumed.Add(1)
+		consumedCount.Add(1)
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	modelSteps = flag.Int("model-steps", 50_000, "frames that the clients of TestModel send")
-	modelSeed  = flag.Uint64("model-seed", 10, "seed of TestModel")
+	modelFrameCount = flag.Int("model-steps", 50_000, "frames that the clients of TestModel send")
+	modelSeed       = flag.Uint64("model-seed", 10, "seed of TestModel")
 )
 
 const (
@@ -40,62 +40,65 @@ const (
 // that failed too often must reach the dead-letter queue, each of them once.
 func TestModel(t *testing.T) {
 	tier.Long(t)
-	t.Logf("-model-seed %d -model-steps %d", *modelSeed, *modelSteps)
+	t.Logf("-model-seed %d -model-steps %d", *modelSeed, *modelFrameCount)
 	srv := rig.Start(t, func(cfg *connector.Config) {
 		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.StoreDir = "127.0.0.1:0", natstest.StoreDir(t)
 		cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = modelMaxDeliveries, modelMaxReturns
 		cfg.Queues.RedeliveryDelay, cfg.Queues.RedeliveryDelayMax = time.Millisecond, 10*time.Millisecond
 	})
 	m := &queueModel{t: t, srv: srv, rand: rand.New(rand.NewPCG(*modelSeed, 0)), messages: map[string]*modelMessage{}}
-	m.idleWorker = &worker{model: m, name: "idle worker", ackMode: "client-individual"}
+	m.neverAckingWorker = &modelWorker{model: m, name: "idle worker", ackMode: "client-individual"}
 	for i := range 3 {
-		w := &worker{model: m, name: fmt.Sprint("worker ", i)}
+		w := &modelWorker{model: m, name: fmt.Sprint("worker ", i)}
 		m.workers = append(m.workers, w)
 		w.subscribeAtRandom()
 	}
 	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
 	m.dlqReader.Subscribe("dead", modelDLQ)
-	// Run at least modelSteps steps. A long run (50,000 steps or more) then continues until messages have been
-	// dead-lettered for all four possible reasons. It stops at the latest after five times modelSteps.
-	for m.stepCount < *modelSteps || m.stepCount >= 50_000 && len(m.deadLettersByReason) < 4 && m.stepCount < 5**modelSteps {
+	// Run at least modelFrameCount steps. A long run (50,000 steps or more) then continues until messages have been
+	// dead-lettered for all four possible reasons. It stops at the latest after five times modelFrameCount.
+	for m.sentFrameCount < *modelFrameCount || m.sentFrameCount >= 50_000 && len(m.deadLettersByReason) < 4 && m.sentFrameCount < 5**modelFrameCount {
 		m.runRound()
 	}
-	m.finish()
+	m.drainAndVerify()
 }
 
 // queueModel holds the expected state of the queue and the clients that use it. Only the test's goroutine accesses it.
 type queueModel struct {
-	t                   *testing.T
-	srv                 *rig.Server
-	rand                *rand.Rand
-	workers             []*worker
-	idleWorker          *worker // receives messages and never acks them
-	dlqReader           *rig.Client
-	stepCount           int // number of frames sent
-	lastNumber          int // number of the most recently created message
-	messages            map[string]*modelMessage
-	outstandingCount    int // number of messages that are neither acked nor dead-lettered
-	deadLettersByReason map[string]int
+	t                       *testing.T
+	srv                     *rig.Server
+	rand                    *rand.Rand
+	workers                 []*modelWorker
+	neverAckingWorker       *modelWorker // receives messages and never acks them
+	dlqReader               *rig.Client
+	sentFrameCount          int // number of frames sent
+	lastMessageNumber       int // number of the most recently created message
+	messages                map[string]*modelMessage
+	outstandingMessageCount int // number of messages that are neither acked nor dead-lettered
+	deadLettersByReason     map[string]int
 }
 
 // modelMessage is the expected state of one message.
 type modelMessage struct {
 	body          string
-	holdingWorker *worker // the worker that has the message unacked; nil if it is in the queue
-	// doneReason says why the message must not be delivered again. It is empty while another delivery is allowed.
-	doneReason    string
-	seq           uint64
-	deliveryCount uint64 // x-delivery-count of the latest delivery
-	// minFailures is the number of failed deliveries (nacks and ack timeouts) that the server has certainly counted.
-	minFailures int
-	// maxFailures is the highest number of failed deliveries that the server may have counted. It can exceed
-	// minFailures, because the test cannot tell whether an ack timeout expired just before the message was requeued.
-	maxFailures int
-	lastFailure string // "nack" or "timeout"
-	// lostConnCount is how often the message was requeued because its consumer's connection was lost. The setting
-	// queues.max_returns limits this count.
-	lostConnCount int
-	isRejected    bool // The message was nacked with requeue:false.
+	holdingWorker *modelWorker // the worker that has the message unacked; nil if it is in the queue
+	// noRedeliveryReason says why the message must not be delivered again. It is empty while another delivery is
+	// allowed.
+	noRedeliveryReason string
+	seq                uint64
+	deliveryCount      uint64 // x-delivery-count of the latest delivery
+	// minFailedDeliveries is the number of failed deliveries (nacks and ack timeouts) that the server has certainly
+	// counted.
+	minFailedDeliveries int
+	// maxFailedDeliveries is the highest number of failed deliveries that the server may have counted. It can exceed
+	// minFailedDeliveries, because the test cannot tell whether an ack timeout expired just before the message was
+	// requeued.
+	maxFailedDeliveries int
+	lastFailureKind     string // "nack" or "timeout"
+	// requeuesAfterConnLoss is how often the message was requeued because its consumer's connection was lost. The
+	// setting queues.max_returns limits this count.
+	requeuesAfterConnLoss int
+	isRejected            bool // The message was nacked with requeue:false.
 }
 
 // runRound lets each worker send some frames, and then processes the responses.
@@ -104,45 +107,46 @@ func (m *queueModel) runRound() {
 		w.actAtRandom()
 	}
 	for _, w := range m.workers {
-		w.sync()
+		w.flushAndWaitForServer()
 	}
 	switch {
-	case m.idleWorker.conn == nil && m.rand.IntN(20) == 0:
-		m.idleWorker.subscribe("x-ack-wait", "1000", "prefetch-count", "30")
-	case m.idleWorker.conn != nil && m.rand.IntN(300) == 0:
-		m.idleWorker.disconnect()
-	case m.idleWorker.conn != nil:
-		m.idleWorker.sync()
+	case m.neverAckingWorker.conn == nil && m.rand.IntN(20) == 0:
+		m.neverAckingWorker.subscribe("x-ack-wait", "1000", "prefetch-count", "30")
+	case m.neverAckingWorker.conn != nil && m.rand.IntN(300) == 0:
+		m.neverAckingWorker.disconnect()
+	case m.neverAckingWorker.conn != nil:
+		m.neverAckingWorker.flushAndWaitForServer()
 	}
 	m.readDeadLetters()
 }
 
-// finish acks the remaining messages until every message is accounted for, and then checks that the streams are empty.
-func (m *queueModel) finish() {
-	if m.idleWorker.conn != nil {
-		m.idleWorker.disconnect()
+// drainAndVerify acks the remaining messages until every message is accounted for, and then checks that the streams are
+// empty.
+func (m *queueModel) drainAndVerify() {
+	if m.neverAckingWorker.conn != nil {
+		m.neverAckingWorker.disconnect()
 	}
 	poll.Until(m.t, func() error {
 		for _, w := range m.workers {
 			for len(w.unacked) > 0 {
-				w.acknowledge("ACK", "")
+				w.sendAckOrNack("ACK", "")
 			}
-			w.sync()
+			w.flushAndWaitForServer()
 		}
 		m.readDeadLetters()
-		if m.outstandingCount == 0 {
+		if m.outstandingMessageCount == 0 {
 			return nil
 		}
 		for _, msg := range m.messages {
-			if msg.doneReason == "" {
-				return fmt.Errorf("%d messages are lost, such as %+v", m.outstandingCount, *msg)
+			if msg.noRedeliveryReason == "" {
+				return fmt.Errorf("%d messages are lost, such as %+v", m.outstandingMessageCount, *msg)
 			}
 		}
-		return fmt.Errorf("%d are open", m.outstandingCount)
+		return fmt.Errorf("%d are open", m.outstandingMessageCount)
 	})
 	m.t.Logf("%d messages, dead letters %v", len(m.messages), m.deadLettersByReason)
 	for _, reason := range []string{"nack", "requeue", "timeout", "returned"} {
-		if m.stepCount >= 50_000 && m.deadLettersByReason[reason] == 0 {
+		if m.sentFrameCount >= 50_000 && m.deadLettersByReason[reason] == 0 {
 			m.t.Errorf("no dead letter with the reason %s, so that case was not tested", reason)
 		}
 	}
@@ -164,27 +168,27 @@ func (m *queueModel) finish() {
 
 // newMessage returns a message with the next number. The model does not track the message until recordSent is called.
 func (m *queueModel) newMessage() *modelMessage {
-	m.lastNumber++
-	return &modelMessage{body: strconv.Itoa(m.lastNumber)}
+	m.lastMessageNumber++
+	return &modelMessage{body: strconv.Itoa(m.lastMessageNumber)}
 }
 
 // recordSent records that the messages are in the queue.
 func (m *queueModel) recordSent(msgs ...*modelMessage) {
 	for _, msg := range msgs {
 		m.messages[msg.body] = msg
-		m.outstandingCount++
+		m.outstandingMessageCount++
 	}
 }
 
 // markDone records that msg must not be delivered again, and why.
 func (m *queueModel) markDone(msg *modelMessage, reason string) {
-	msg.holdingWorker, msg.doneReason = nil, reason
-	m.outstandingCount--
+	msg.holdingWorker, msg.noRedeliveryReason = nil, reason
+	m.outstandingMessageCount--
 }
 
 func (m *queueModel) fatalf(f stompclient.Frame, msg *modelMessage, format string, args ...any) {
 	m.t.Helper()
-	m.t.Fatalf("step %d: %s: %s; model state: %+v", m.stepCount, f, fmt.Sprintf(format, args...), msg)
+	m.t.Fatalf("step %d: %s: %s; model state: %+v", m.sentFrameCount, f, fmt.Sprintf(format, args...), msg)
 }
 
 // readDeadLetters reads the available dead letters and checks each against the model.
@@ -196,17 +200,17 @@ func (m *queueModel) readDeadLetters() {
 		if f.Command != "MESSAGE" || msg == nil {
 			m.fatalf(f, msg, "unknown message")
 		}
-		if reason == "timeout" && m.idleWorker.conn != nil {
-			m.idleWorker.sync()
+		if reason == "timeout" && m.neverAckingWorker.conn != nil {
+			m.neverAckingWorker.flushAndWaitForServer()
 		}
-		if msg.holdingWorker == m.idleWorker {
+		if msg.holdingWorker == m.neverAckingWorker {
 			msg.recordTimeout()
 		}
 		isValidReason := map[string]bool{
-			"requeue": msg.isRejected, "returned": msg.lostConnCount >= modelMaxReturns,
-			"nack": msg.lastFailure == "nack" && msg.maxFailures >= modelMaxDeliveries, "timeout": msg.lastFailure == "timeout" && msg.maxFailures >= modelMaxDeliveries,
+			"requeue": msg.isRejected, "returned": msg.requeuesAfterConnLoss >= modelMaxReturns,
+			"nack": msg.lastFailureKind == "nack" && msg.maxFailedDeliveries >= modelMaxDeliveries, "timeout": msg.lastFailureKind == "timeout" && msg.maxFailedDeliveries >= modelMaxDeliveries,
 		}
-		if !isValidReason[reason] || msg.doneReason != "" || msg.holdingWorker != nil || f.Get("x-dead-letter-from") != modelQueue {
+		if !isValidReason[reason] || msg.noRedeliveryReason != "" || msg.holdingWorker != nil || f.Get("x-dead-letter-from") != modelQueue {
 			m.fatalf(f, msg, "unexpected dead letter, or wrong reason")
 		}
 		m.markDone(msg, "it is a dead letter")
@@ -219,7 +223,7 @@ func (m *queueModel) readDeadLetters() {
 
 // recordTimeout records that the message exceeded the ack timeout.
 func (msg *modelMessage) recordTimeout() {
-	msg.holdingWorker, msg.lastFailure = nil, "timeout"
-	msg.minFailures++
-	msg.maxFailures++
+	msg.holdingWorker, msg.lastFailureKind = nil, "timeout"
+	msg.minFailedDeliveries++
+	msg.maxFailedDeliveries++
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// worker is a client of TestModel.
-type worker struct {
+// modelWorker is a client of TestModel.
+type modelWorker struct {
 	model                *queueModel
 	name                 string
 	conn                 *rig.Client // nil while disconnected
@@ -28,38 +28,39 @@ type unackedMessage struct {
 }
 
 // subscribeAtRandom connects if necessary and subscribes with a random ack mode and prefetch.
-func (w *worker) subscribeAtRandom() {
+func (w *modelWorker) subscribeAtRandom() {
 	w.ackMode = []string{"auto", "client", "client-individual", "client-individual"}[w.model.rand.IntN(4)]
 	w.subscribe("prefetch-count", strconv.Itoa(1+w.model.rand.IntN(60)))
 }
 
-func (w *worker) subscribe(headerPairs ...string) {
+func (w *modelWorker) subscribe(headerPairs ...string) {
 	if w.conn == nil {
 		w.conn = rig.Connect(w.model.t, w.model.srv.ListenerAddr("tcp"))
 	}
-	w.sendStep(rig.Subscribe("s", modelQueue, append(headerPairs, "ack", w.ackMode)...))
+	w.bufferAndCountFrame(rig.Subscribe("s", modelQueue, append(headerPairs, "ack", w.ackMode)...))
 }
 
-// sendStep buffers f and counts it as a step of the test.
-func (w *worker) sendStep(f stompclient.Frame) {
-	w.model.stepCount++
+// bufferAndCountFrame buffers f and counts it as a step of the test.
+func (w *modelWorker) bufferAndCountFrame(f stompclient.Frame) {
+	w.model.sentFrameCount++
 	w.bufferFrame(f)
 }
 
 // bufferFrame buffers f until the next call of readUntil.
-func (w *worker) bufferFrame(f stompclient.Frame) {
+func (w *modelWorker) bufferFrame(f stompclient.Frame) {
 	w.writeBuf = append(w.writeBuf, f.Encode("1.2")...)
 }
 
-// sync waits until the server has handled all frames of the worker, and processes the messages that arrive meanwhile.
-func (w *worker) sync() {
+// flushAndWaitForServer waits until the server has handled all frames of the worker, and processes the messages that
+// arrive meanwhile.
+func (w *modelWorker) flushAndWaitForServer() {
 	w.bufferFrame(rig.Frame("BEGIN", "transaction", "sync"))
 	w.bufferFrame(rig.Frame("ABORT", "transaction", "sync", "receipt", "sync"))
 	w.readUntil("RECEIPT")
 }
 
 // readUntil writes the buffered frames, and then processes messages until a frame with the given command arrives.
-func (w *worker) readUntil(command string) stompclient.Frame {
+func (w *modelWorker) readUntil(command string) stompclient.Frame {
 	w.conn.SendRaw(string(w.writeBuf))
 	w.writeBuf = w.writeBuf[:0]
 	for {
@@ -76,7 +77,7 @@ func (w *worker) readUntil(command string) stompclient.Frame {
 }
 
 // checkDelivery checks a MESSAGE against the model and updates the model.
-func (w *worker) checkDelivery(f stompclient.Frame) {
+func (w *modelWorker) checkDelivery(f stompclient.Frame) {
 	m, msg := w.model, w.model.messages[string(f.Body)]
 	if msg == nil {
 		m.fatalf(f, msg, "it was never sent")
@@ -91,20 +92,21 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 			m.t.Fatal(err)
 		}
 	}
-	if idleWorker := m.idleWorker; deliveryCount > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
-		// The delivery count skipped a number. The missing delivery may have gone to idleWorker, which never acks, and
-		// timed out there. Let idleWorker read its messages first, so that the model sees the deliveries in order.
-		idleWorker.sync()
+	if neverAckingWorker := m.neverAckingWorker; deliveryCount > msg.deliveryCount+1 && w != neverAckingWorker && neverAckingWorker.conn != nil {
+		// The delivery count skipped a number. The missing delivery may have gone to neverAckingWorker, which never
+		// acks, and timed out there. Let neverAckingWorker read its messages first, so that the model sees the
+		// deliveries in order.
+		neverAckingWorker.flushAndWaitForServer()
 	}
-	if msg.holdingWorker == m.idleWorker {
+	if msg.holdingWorker == m.neverAckingWorker {
 		msg.recordTimeout()
 	}
 	switch {
-	case msg.doneReason != "":
-		m.fatalf(f, msg, "%s gets it, but %s", w.name, msg.doneReason)
+	case msg.noRedeliveryReason != "":
+		m.fatalf(f, msg, "%s gets it, but %s", w.name, msg.noRedeliveryReason)
 	case msg.holdingWorker != nil:
 		m.fatalf(f, msg, "%s gets it, but %s has it", w.name, msg.holdingWorker.name)
-	case msg.isRejected || msg.minFailures >= modelMaxDeliveries || msg.lostConnCount >= modelMaxReturns:
+	case msg.isRejected || msg.minFailedDeliveries >= modelMaxDeliveries || msg.requeuesAfterConnLoss >= modelMaxReturns:
 		m.fatalf(f, msg, "it should be a dead letter")
 	case deliveryCount <= msg.deliveryCount:
 		m.fatalf(f, msg, "delivery %d after delivery %d", deliveryCount, msg.deliveryCount)
@@ -126,13 +128,13 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 }
 
 // actAtRandom performs a random series of operations.
-func (w *worker) actAtRandom() {
+func (w *modelWorker) actAtRandom() {
 	r := w.model.rand
 	for range r.IntN(40) {
 		switch randomPercent := r.IntN(100); {
-		case randomPercent < 30 && w.model.outstandingCount < modelQueueDepth:
+		case randomPercent < 30 && w.model.outstandingMessageCount < modelQueueDepth:
 			msg := w.model.newMessage()
-			w.sendStep(rig.Send(modelQueue, msg.body))
+			w.bufferAndCountFrame(rig.Send(modelQueue, msg.body))
 			w.model.recordSent(msg)
 		case randomPercent < 35:
 			w.runTransaction()
@@ -142,7 +144,7 @@ func (w *worker) actAtRandom() {
 	}
 	// Some messages must be requeued after a lost connection often enough to reach queues.max_returns. The worker is
 	// therefore more likely to leave if its oldest unacked message has already been requeued for that reason.
-	wasRequeuedBefore := len(w.unacked) > 0 && w.unacked[0].lostConnCount > 0
+	wasRequeuedBefore := len(w.unacked) > 0 && w.unacked[0].requeuesAfterConnLoss > 0
 	if r.IntN(10) == 0 || wasRequeuedBefore && r.IntN(2) == 0 {
 		w.unsubscribeAtRandom()
 		w.subscribeAtRandom()
@@ -150,28 +152,28 @@ func (w *worker) actAtRandom() {
 }
 
 // runTransaction sends, acks and nacks at random in a transaction, and then commits or aborts it.
-func (w *worker) runTransaction() {
+func (w *modelWorker) runTransaction() {
 	r, unackedBefore := w.model.rand, slices.Clone(w.unacked)
 	var modelUpdates []func()
-	w.sendStep(rig.Frame("BEGIN", "transaction", "t"))
+	w.bufferAndCountFrame(rig.Frame("BEGIN", "transaction", "t"))
 	for range r.IntN(6) {
 		if len(w.unacked) > 0 && r.IntN(2) == 0 {
 			modelUpdates = append(modelUpdates, w.ackOrNackAtRandom("t"))
 			continue
 		}
 		msg := w.model.newMessage()
-		w.sendStep(rig.Send(modelQueue, msg.body, "transaction", "t"))
+		w.bufferAndCountFrame(rig.Send(modelQueue, msg.body, "transaction", "t"))
 		modelUpdates = append(modelUpdates, func() { w.model.recordSent(msg) })
 	}
 	switch r.IntN(5) {
 	case 0:
-		w.sendStep(rig.Frame("ABORT", "transaction", "t"))
+		w.bufferAndCountFrame(rig.Frame("ABORT", "transaction", "t"))
 		w.unacked = unackedBefore
 		return
 	case 1:
-		w.sendStep(rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", strconv.Itoa(w.model.stepCount)))
+		w.bufferAndCountFrame(rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", strconv.Itoa(w.model.sentFrameCount)))
 	default:
-		w.sendStep(rig.Frame("COMMIT", "transaction", "t"))
+		w.bufferAndCountFrame(rig.Frame("COMMIT", "transaction", "t"))
 	}
 	for _, effect := range modelUpdates {
 		effect()
@@ -179,23 +181,23 @@ func (w *worker) runTransaction() {
 }
 
 // unsubscribeAtRandom closes the subscription in a random way, which may also close the connection.
-func (w *worker) unsubscribeAtRandom() {
-	switch roll := w.model.rand.IntN(5); {
-	case roll == 0:
-		w.sendStep(rig.Frame("UNSUBSCRIBE", "id", "s", "receipt", "end"))
+func (w *modelWorker) unsubscribeAtRandom() {
+	switch randomChoice := w.model.rand.IntN(5); {
+	case randomChoice == 0:
+		w.bufferAndCountFrame(rig.Frame("UNSUBSCRIBE", "id", "s", "receipt", "end"))
 		w.readUntil("RECEIPT")
 		w.recordRequeue()
 		return
-	case roll == 1 && w.staleAckID != "":
+	case randomChoice == 1 && w.staleAckID != "":
 		w.commitStaleAck()
 		return
-	case roll > 2 && w.ackMode != "auto":
-		w.sync()
+	case randomChoice > 2 && w.ackMode != "auto":
+		w.flushAndWaitForServer()
 		// The server blames a lost connection on the oldest unacked message, and counts it toward queues.max_returns.
 		// The model must know which message that is, so drop the connection only if the worker has received an unacked
 		// message.
 		if len(w.unacked) > 0 {
-			w.model.stepCount++
+			w.model.sentFrameCount++
 			w.dropConnection()
 			return
 		}
@@ -203,8 +205,8 @@ func (w *worker) unsubscribeAtRandom() {
 	w.disconnect()
 }
 
-func (w *worker) disconnect() {
-	w.sendStep(rig.Frame("DISCONNECT", "receipt", "end"))
+func (w *modelWorker) disconnect() {
+	w.bufferAndCountFrame(rig.Frame("DISCONNECT", "receipt", "end"))
 	w.readUntil("RECEIPT")
 	w.conn = nil
 	w.recordRequeue()
@@ -212,31 +214,31 @@ func (w *worker) disconnect() {
 
 // commitStaleAck commits a transaction that acks a message of an earlier subscription. The server must close the
 // connection and apply no part of the transaction.
-func (w *worker) commitStaleAck() {
-	w.sendStep(rig.Frame("BEGIN", "transaction", "late"))
-	w.sendStep(rig.Send(modelQueue, w.model.newMessage().body, "transaction", "late"))
+func (w *modelWorker) commitStaleAck() {
+	w.bufferAndCountFrame(rig.Frame("BEGIN", "transaction", "late"))
+	w.bufferAndCountFrame(rig.Send(modelQueue, w.model.newMessage().body, "transaction", "late"))
 	if len(w.unacked) > 0 {
-		w.sendStep(rig.Frame("ACK", "id", w.unacked[0].ackID, "transaction", "late"))
+		w.bufferAndCountFrame(rig.Frame("ACK", "id", w.unacked[0].ackID, "transaction", "late"))
 	}
-	w.sendStep(rig.Frame("ACK", "id", w.staleAckID, "transaction", "late"))
-	w.sendStep(rig.Frame("COMMIT", "transaction", "late"))
+	w.bufferAndCountFrame(rig.Frame("ACK", "id", w.staleAckID, "transaction", "late"))
+	w.bufferAndCountFrame(rig.Frame("COMMIT", "transaction", "late"))
 	w.readUntil("ERROR")
 	w.dropConnection()
 }
 
 // dropConnection closes the connection without DISCONNECT. The server counts this as one lost connection for the
 // worker's oldest unacked message. queues.max_returns limits that count.
-func (w *worker) dropConnection() {
+func (w *modelWorker) dropConnection() {
 	_ = w.conn.Close()
 	w.conn = nil
 	if len(w.unacked) > 0 {
-		w.unacked[0].lostConnCount++
+		w.unacked[0].requeuesAfterConnLoss++
 	}
 	w.recordRequeue()
 }
 
 // recordRequeue records that the worker's unacked messages are back in the queue.
-func (w *worker) recordRequeue() {
+func (w *modelWorker) recordRequeue() {
 	for _, msg := range w.unacked {
 		if msg.holdingWorker != w {
 			continue // This worker no longer holds the message, because its ack timeout has expired.
@@ -244,30 +246,30 @@ func (w *worker) recordRequeue() {
 		msg.holdingWorker = nil
 		// The idle worker never acks, so the message's ack timeout may have expired just before this requeue. The
 		// server would have counted that as a failed delivery.
-		if w == w.model.idleWorker {
-			msg.maxFailures, msg.lastFailure = msg.maxFailures+1, "timeout"
+		if w == w.model.neverAckingWorker {
+			msg.maxFailedDeliveries, msg.lastFailureKind = msg.maxFailedDeliveries+1, "timeout"
 		}
 	}
 	w.unacked, w.staleAckID = nil, w.lastAckID
 }
 
-// ackOrNackAtRandom calls acknowledge with a random kind of ACK or NACK.
-func (w *worker) ackOrNackAtRandom(transaction string) (updateModel func()) {
+// ackOrNackAtRandom calls sendAckOrNack with a random kind of ACK or NACK.
+func (w *modelWorker) ackOrNackAtRandom(transaction string) (updateModel func()) {
 	switch roll := w.model.rand.IntN(100); {
 	case roll < 60:
-		return w.acknowledge("ACK", transaction)
+		return w.sendAckOrNack("ACK", transaction)
 	case roll < 80:
-		return w.acknowledge("NACK", transaction)
+		return w.sendAckOrNack("NACK", transaction)
 	case roll < 95:
-		return w.acknowledge("NACK", transaction, "x-delay", strconv.Itoa(w.model.rand.IntN(20)))
+		return w.sendAckOrNack("NACK", transaction, "x-delay", strconv.Itoa(w.model.rand.IntN(20)))
 	}
-	return w.acknowledge("NACK", transaction, "requeue", "false")
+	return w.sendAckOrNack("NACK", transaction, "requeue", "false")
 }
 
-// acknowledge sends an ACK or NACK for a random unacked message. It returns a function, updateModel, that applies the
-// effect to the model. If transaction is empty, acknowledge calls updateModel itself. Otherwise the caller must call
+// sendAckOrNack sends an ACK or NACK for a random unacked message. It returns a function, updateModel, that applies the
+// effect to the model. If transaction is empty, sendAckOrNack calls updateModel itself. Otherwise the caller must call
 // updateModel when it commits the transaction.
-func (w *worker) acknowledge(command, transaction string, headerPairs ...string) (updateModel func()) {
+func (w *modelWorker) sendAckOrNack(command, transaction string, headerPairs ...string) (updateModel func()) {
 	i := w.model.rand.IntN(len(w.unacked))
 	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, headerPairs...)...)
 	firstIndex := i
@@ -285,9 +287,9 @@ func (w *worker) acknowledge(command, transaction string, headerPairs ...string)
 			case slices.Contains(headerPairs, "requeue"):
 				msg.isRejected = true
 			default:
-				msg.lastFailure = "nack"
-				msg.minFailures++
-				msg.maxFailures++
+				msg.lastFailureKind = "nack"
+				msg.minFailedDeliveries++
+				msg.maxFailedDeliveries++
 			}
 			msg.holdingWorker = nil
 		}
@@ -297,6 +299,6 @@ func (w *worker) acknowledge(command, transaction string, headerPairs ...string)
 	} else {
 		f.Headers = append(f.Headers, stompclient.Header{Name: "transaction", Value: transaction})
 	}
-	w.sendStep(f)
+	w.bufferAndCountFrame(f)
 	return updateModel
 }

@@ -22,9 +22,9 @@ import (
 // maxBodySize is the default of limits.body in bytes, which the CONNECTED frame announces.
 const maxBodySize = 4 << 20
 
-// testBodies returns 1,000 numbered bodies mixed with four special cases: all byte values, an empty body, 1 MiB, and
-// the maximum size.
-func testBodies() [][]byte {
+// makeTestBodies returns 1,000 numbered bodies mixed with four special cases: all byte values, an empty body, 1 MiB,
+// and the maximum size.
+func makeTestBodies() [][]byte {
 	allBytes := make([]byte, 256)
 	for i := range allBytes {
 		allBytes[i] = byte(i)
@@ -39,13 +39,13 @@ func testBodies() [][]byte {
 	return slices.Insert(bodies, 300, allBytes)
 }
 
-// TestThousandInOrder sends testBodies between STOMP and native NATS clients, in both directions, over a topic and a
-// queue. It checks that all of them arrive unchanged and in order.
+// TestThousandInOrder sends makeTestBodies between STOMP and native NATS clients, in both directions, over a topic and
+// a queue. It checks that all of them arrive unchanged and in order.
 func TestThousandInOrder(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
-	want := testBodies()
+	want := makeTestBodies()
 	t.Run("topic to core NATS", func(t *testing.T) {
 		sub, err := nc.SubscribeSync("thousand.out")
 		if err != nil {

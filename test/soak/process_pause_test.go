@@ -46,8 +46,8 @@ func TestProcessPause(t *testing.T) {
 	webSocketClient.Login("heart-beat", "2000,0")
 	clients.Go(func() { sendHeartbeats(t, webSocketClient, stop) })
 
-	worker := rig.Connect(t, srv.TCPAddr)
-	worker.SendFrameWithReceipt(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
+	queueConsumer := rig.Connect(t, srv.TCPAddr)
+	queueConsumer.SendFrameWithReceipt(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
 
 	conn, _ := natstest.Connect(t, srv.NATSURL)
 	requests := make(chan *nats.Msg, 1)
@@ -64,16 +64,16 @@ func TestProcessPause(t *testing.T) {
 	// they connect, and these must not expire before the server is paused.
 	readResult, startReading := connectLaggingSubscriber(t, srv)
 	silentClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
-	worker.SendFrame(rig.Send("/queue/jobs", "job"))
-	jobAckID := worker.ExpectMessage("job").Get("ack")
+	queueConsumer.SendFrame(rig.Send("/queue/jobs", "job"))
+	jobAckID := queueConsumer.ExpectMessage("job").Get("ack")
 	requester.SendFrame(rig.Send("/query/slow", "?", "reply-to", "/reply/r", "timeout", "4000"))
 	request := <-requests
 	connectingClient := dialWithIncompleteConnect(t, srv)
 
 	sendSignal(t, srv, syscall.SIGSTOP)
-	poll.Until(t, func() error { return checkStopped(srv.PID()) })
+	poll.Until(t, func() error { return checkProcessSuspended(srv.PID()) })
 	go startReading()
-	worker.SendFrame(stompclient.New("ACK", "id", jobAckID, "receipt", "done"))
+	queueConsumer.SendFrame(stompclient.New("ACK", "id", jobAckID, "receipt", "done"))
 	connectingClient.SendRaw("\n\x00")
 	if err := errors.Join(request.Respond([]byte("!")), conn.FlushTimeout(10*time.Millisecond)); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("got %v from a paused server, want %v", err, nats.ErrTimeout)
@@ -82,7 +82,7 @@ func TestProcessPause(t *testing.T) {
 	sendSignal(t, srv, syscall.SIGCONT)
 
 	requester.ExpectMessage("!")
-	worker.ExpectReceipt("done")
+	queueConsumer.ExpectReceipt("done")
 	connectingClient.ExpectFrame("CONNECTED")
 	if err := silentClient.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("the silent client: %v", err)
@@ -96,11 +96,11 @@ func TestProcessPause(t *testing.T) {
 	if got := strings.Count(srv.WaitForLog(t, "client.timeout"), "client.timeout"); got != 1 {
 		t.Errorf("%d clients were silent, want 1", got)
 	}
-	worker.SendWithReceipt("DISCONNECT") // Disconnect the first worker, so that the next job can only go to nextWorker.
-	nextWorker := rig.Connect(t, srv.TCPAddr)
-	nextWorker.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
-	nextWorker.SendFrame(rig.Send("/queue/jobs", "next"))
-	nextWorker.ExpectMessage("next") // If the server had missed the first job's ACK, it would redeliver that job here instead.
+	queueConsumer.SendWithReceipt("DISCONNECT") // Disconnect the first consumer, so that the next job can only go to nextConsumer.
+	nextConsumer := rig.Connect(t, srv.TCPAddr)
+	nextConsumer.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
+	nextConsumer.SendFrame(rig.Send("/queue/jobs", "next"))
+	nextConsumer.ExpectMessage("next") // If the server had missed the first job's ACK, it would redeliver that job here instead.
 	if strings.Contains(srv.Log(), "client.slow") {
 		t.Error("a client that reads was logged as slow")
 	}
@@ -113,8 +113,8 @@ func sendSignal(t *testing.T, srv *testserver.Server, s syscall.Signal) {
 	}
 }
 
-// checkStopped returns an error unless every thread of the process is stopped.
-func checkStopped(pid int) error {
+// checkProcessSuspended returns an error unless every thread of the process is stopped.
+func checkProcessSuspended(pid int) error {
 	statFiles, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	for _, path := range statFiles {
 		text, err := os.ReadFile(path)
@@ -158,9 +158,9 @@ func dialWithIncompleteConnect(t *testing.T, srv *testserver.Server) *rig.Client
 	return c
 }
 
-// connectLaggingSubscriber connects a subscriber and publishes more data than its socket can hold. Calling read makes
-// the subscriber read all the data and send the outcome to result.
-func connectLaggingSubscriber(t *testing.T, srv *testserver.Server) (result <-chan error, read func()) {
+// connectLaggingSubscriber connects a subscriber and publishes more data than its socket can hold. Calling startReading
+// makes the subscriber read all the data and send the outcome to result.
+func connectLaggingSubscriber(t *testing.T, srv *testserver.Server) (result <-chan error, startReading func()) {
 	t.Helper()
 	nc, err := net.Dial("tcp", srv.TCPAddr)
 	if err != nil {

@@ -11,28 +11,28 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// maxInFlight is the number of unconfirmed SENDs that produceLoad allows.
-const maxInFlight = 100
+// maxUnconfirmedSends is the number of unconfirmed SENDs that produceLoad allows.
+const maxUnconfirmedSends = 100
 
 // produceLoad sends to a queue at full speed until stop is set, and then waits for the remaining receipts. It counts
 // the receipts in receiptCount.
 func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, receiptCount *atomic.Int64) error {
 	body := []byte(strings.Repeat("load ", 50))
 	frame := rig.Send(queue, body, "receipt", "r").Encode("1.2")
-	burst := []byte(strings.Repeat(string(frame), maxInFlight/2))
-	if err := c.Write(burst); err != nil {
+	frameBatch := []byte(strings.Repeat(string(frame), maxUnconfirmedSends/2))
+	if err := c.Write(frameBatch); err != nil {
 		return err
 	}
-	pendingReceipts := maxInFlight / 2
+	pendingReceipts := maxUnconfirmedSends / 2
 	for {
 		isRunning := !stop.Load()
 		if isRunning {
-			if err := c.Write(burst); err != nil {
+			if err := c.Write(frameBatch); err != nil {
 				return err
 			}
-			pendingReceipts += maxInFlight / 2
+			pendingReceipts += maxUnconfirmedSends / 2
 		}
-		for range maxInFlight / 2 {
+		for range maxUnconfirmedSends / 2 {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "RECEIPT" {
 				return unexpectedReadError(f, err, "a RECEIPT of "+queue)

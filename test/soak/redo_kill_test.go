@@ -36,11 +36,11 @@ func TestRedoKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
-	p := &redoWorkload{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	p := &redoWorkload{receiptedByNumber: map[int]bool{}, streamSeqsByOutputMessage: map[string]map[string]bool{}}
 	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because goroutine scheduling already makes every run different.
 	for range killCount() / 2 {
 		group := p.start(srv, srv)
-		p.waitForOutput(t, p.outputCount()+50+r.IntN(200))
+		p.waitForOutput(t, p.outputMessageCount()+50+r.IntN(200))
 		srv.Kill()
 		if err := group.wait(); err != nil {
 			t.Fatal(err)
@@ -49,7 +49,7 @@ func TestRedoKill(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p.finish(t, srv)
+	p.drainAndVerify(t, srv)
 }
 
 // TestRedoOfAnotherNode runs the workers of TestRedoKill on one of two nodes and kills that node. It checks that the
@@ -57,71 +57,71 @@ func TestRedoKill(t *testing.T) {
 func TestRedoOfAnotherNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	natsHost := testserver.Start(t)
-	srv := testserver.Start(t, "--nats-url", natsHost.NATSURL)
-	p := &redoWorkload{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	serverWithEmbeddedNATS := testserver.Start(t)
+	srv := testserver.Start(t, "--nats-url", serverWithEmbeddedNATS.NATSURL)
+	p := &redoWorkload{receiptedByNumber: map[int]bool{}, streamSeqsByOutputMessage: map[string]map[string]bool{}}
 	for round := range 4 {
-		nodeToKill := testserver.Start(t, "--nats-url", natsHost.NATSURL)
+		nodeToKill := testserver.Start(t, "--nats-url", serverWithEmbeddedNATS.NATSURL)
 		group := p.start(nodeToKill, srv)
-		p.waitForOutput(t, p.outputCount()+50+17*round)
+		p.waitForOutput(t, p.outputMessageCount()+50+17*round)
 		nodeToKill.Kill()
 		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p.finish(t, srv)
+	p.drainAndVerify(t, srv)
 }
 
 // redoWorkload runs the producer, workers and readers of TestRedoKill and TestRedoOfAnotherNode. It records which
 // messages were sent and which reached the output queues.
 type redoWorkload struct {
-	producingDone bool // If producingDone is set, start runs no producer.
+	skipProducer bool // If skipProducer is set, start runs no producer.
 
-	mu         sync.Mutex
-	nextNumber int // owned by the producer
+	mu                sync.Mutex
+	nextMessageNumber int // owned by the producer
 	// receiptedByNumber has an entry for every message that was sent. The value is true once the message's RECEIPT has
 	// arrived. The map is guarded by mu.
 	receiptedByNumber map[int]bool
-	// outputSeqs maps "<queue> <message number>" to the stream sequences (x-seq) under which the message arrived. It is
-	// guarded by mu.
-	outputSeqs map[string]map[string]bool
+	// streamSeqsByOutputMessage maps "<queue> <message number>" to the stream sequences (x-seq) under which the message
+	// arrived. It is guarded by mu.
+	streamSeqsByOutputMessage map[string]map[string]bool
 }
 
-// start starts a producer and three workers on workServer, which run until their connections are closed. It also starts
-// a reader for each output queue on readServer. The readers stop when the workers have stopped.
-func (p *redoWorkload) start(workServer, readServer *testserver.Server) *errorGroup {
+// start starts a producer and three workers on workerServer, which run until their connections are closed. It also
+// starts a reader for each output queue on readerServer. The readers stop when the workers have stopped.
+func (p *redoWorkload) start(workerServer, readerServer *testserver.Server) *errorGroup {
 	group, stop := &errorGroup{}, make(chan struct{})
 	var workers errorGroup
-	if !p.producingDone {
-		workers.start(func() error { return ignoreDisconnect(p.produce(workServer)) })
+	if !p.skipProducer {
+		workers.start(func() error { return ignoreDisconnect(p.produce(workerServer)) })
 	}
 	for range 3 {
-		workers.start(func() error { return ignoreDisconnect(p.runWorker(workServer)) })
+		workers.start(func() error { return ignoreDisconnect(p.runWorker(workerServer)) })
 	}
 	group.start(func() error {
 		defer close(stop)
 		return workers.wait()
 	})
 	for _, queue := range redoOutputQueues {
-		group.start(func() error { return ignoreDisconnect(p.readOutput(readServer, queue, stop)) })
+		group.start(func() error { return ignoreDisconnect(p.readOutput(readerServer, queue, stop)) })
 	}
 	return group
 }
 
-// finish processes the remaining messages, stops the server, and compares the output with the input.
-func (p *redoWorkload) finish(t *testing.T, srv *testserver.Server) {
+// drainAndVerify processes the remaining messages, stops the server, and compares the output with the input.
+func (p *redoWorkload) drainAndVerify(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	p.producingDone = true
+	p.skipProducer = true
 	group := p.start(srv, srv)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	lastCount, lastProgress := p.outputCount(), time.Now()
+	lastOutputCount, lastProgressAt := p.outputMessageCount(), time.Now()
 	// Wait until the output is complete. The timeout restarts whenever another message reaches an output queue.
 	for err := p.check(); err != nil; err = p.check() {
-		if n := p.outputCount(); n > lastCount {
-			lastCount, lastProgress = n, time.Now()
+		if n := p.outputMessageCount(); n > lastOutputCount {
+			lastOutputCount, lastProgressAt = n, time.Now()
 		}
-		if time.Since(lastProgress) > redoIdleTimeout {
+		if time.Since(lastProgressAt) > redoIdleTimeout {
 			t.Fatalf("not within %v: %v", redoIdleTimeout, err)
 		}
 		<-tick.C
@@ -146,8 +146,8 @@ func (p *redoWorkload) produce(srv *testserver.Server) error {
 	// Send at most 300 messages per connection. The workers are slower than the producer, so the backlog would
 	// otherwise keep growing.
 	for range 300 {
-		n := p.nextNumber
-		p.nextNumber++
+		n := p.nextMessageNumber
+		p.nextMessageNumber++
 		p.mu.Lock()
 		p.receiptedByNumber[n] = false
 		p.mu.Unlock()
@@ -227,9 +227,9 @@ func (p *redoWorkload) readOutput(srv *testserver.Server, queue string, stop <-c
 	if err != nil {
 		return err
 	}
-	var closerGroup sync.WaitGroup
-	defer closerGroup.Wait()
-	closerGroup.Go(func() {
+	var connCloserWG sync.WaitGroup
+	defer connCloserWG.Wait()
+	connCloserWG.Go(func() {
 		<-stop
 		_ = c.Close()
 	})
@@ -246,12 +246,12 @@ func (p *redoWorkload) readOutput(srv *testserver.Server, queue string, stop <-c
 		}
 		p.mu.Lock()
 		key := queue + " " + string(f.Body)
-		if p.outputSeqs[key] == nil {
-			p.outputSeqs[key] = map[string]bool{}
+		if p.streamSeqsByOutputMessage[key] == nil {
+			p.streamSeqsByOutputMessage[key] = map[string]bool{}
 		}
 		// Record the message's stream sequence (x-seq). A redelivery repeats the same sequence, so two different
 		// sequences for one key mean that the message was stored twice.
-		p.outputSeqs[key][f.Get("x-seq")] = true
+		p.streamSeqsByOutputMessage[key][f.Get("x-seq")] = true
 		p.mu.Unlock()
 		if err := c.Send(rig.Frame("ACK", "id", f.Get("ack"))); err != nil {
 			return err
@@ -259,17 +259,17 @@ func (p *redoWorkload) readOutput(srv *testserver.Server, queue string, stop <-c
 	}
 }
 
-func (p *redoWorkload) outputCount() int {
+func (p *redoWorkload) outputMessageCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.outputSeqs)
+	return len(p.streamSeqsByOutputMessage)
 }
 
 // waitForOutput waits until the readers have received at least minCount distinct messages.
 func (p *redoWorkload) waitForOutput(t *testing.T, minCount int) {
 	t.Helper()
 	poll.Until(t, func() error {
-		if n := p.outputCount(); n < minCount {
+		if n := p.outputMessageCount(); n < minCount {
 			return fmt.Errorf("%d came out, want %d", n, minCount)
 		}
 		return nil
@@ -285,7 +285,7 @@ func (p *redoWorkload) check() error {
 	for n, receipted := range p.receiptedByNumber {
 		var got [3]int
 		for i, queue := range redoOutputQueues {
-			got[i] = len(p.outputSeqs[fmt.Sprint(queue, " ", n)])
+			got[i] = len(p.streamSeqsByOutputMessage[fmt.Sprint(queue, " ", n)])
 		}
 		want := [3]int{1, 1, 0}
 		if shouldDeadLetter(n) {

@@ -23,12 +23,12 @@ const (
 	replayDestination = "/topic-store/replay/all"
 	replaySubject     = "stomp.store.replay.all"
 	replayBodySize    = 256
-	// replaySlowdown is the factor by which the slow reader is slower than the fast reader.
-	replaySlowdown = 10
-	// maxReplayMemoryGrowth is how many more bytes of memory the server may use for the slow reader than for the fast
+	// slowReaderFactor is the factor by which the slow reader is slower than the fast reader.
+	slowReaderFactor = 10
+	// maxReplayGrowthBytes is how many more bytes of memory the server may use for the slow reader than for the fast
 	// reader. The margin allows for garbage that has not been collected yet, and for the connection's output buffer. A
 	// replay fills that buffer up to half of limits.pending_bytes.
-	maxReplayMemoryGrowth = 48 << 20
+	maxReplayGrowthBytes = 48 << 20
 )
 
 // replayMessageCount returns the number of messages to replay: the value of NATSTOMP_REPLAY, or by default 60,000
@@ -37,7 +37,7 @@ func replayMessageCount(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("NATSTOMP_REPLAY")
 	if text == "" {
-		return shrinkForRace(60_000)
+		return shrinkForRaceDetector(60_000)
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil {
@@ -57,20 +57,20 @@ func TestReplay(t *testing.T) {
 	storeReplayMessages(t, srv, messageCount)
 
 	startTime := time.Now()
-	fastPeakMemory := replay(t, srv, messageCount, 0)
+	fastPeakMemory := replayStoredMessages(t, srv, messageCount, 0)
 	fastDuration := time.Since(startTime)
 	t.Logf("%d messages replayed in %v, %.0f/s; resident memory up to %d MiB", messageCount, fastDuration, float64(messageCount)/fastDuration.Seconds(), fastPeakMemory>>20)
 
 	startTime = time.Now()
-	slowPeakMemory := replay(t, srv, messageCount, replaySlowdown*fastDuration/time.Duration(messageCount))
+	slowPeakMemory := replayStoredMessages(t, srv, messageCount, slowReaderFactor*fastDuration/time.Duration(messageCount))
 	slowDuration := time.Since(startTime)
 	t.Logf("%d messages replayed in %v to a slow reader; resident memory up to %d MiB", messageCount, slowDuration, slowPeakMemory>>20)
-	if slowDuration < (replaySlowdown-1)*fastDuration {
-		t.Errorf("the slow reader took %v, want about %d times %v", slowDuration, replaySlowdown, fastDuration)
+	if slowDuration < (slowReaderFactor-1)*fastDuration {
+		t.Errorf("the slow reader took %v, want about %d times %v", slowDuration, slowReaderFactor, fastDuration)
 	}
-	if slowPeakMemory > fastPeakMemory+maxReplayMemoryGrowth {
+	if slowPeakMemory > fastPeakMemory+maxReplayGrowthBytes {
 		t.Errorf("resident memory: %d MiB with the slow reader, %d MiB with the fast one, want at most %d MiB more",
-			slowPeakMemory>>20, fastPeakMemory>>20, maxReplayMemoryGrowth>>20)
+			slowPeakMemory>>20, fastPeakMemory>>20, maxReplayGrowthBytes>>20)
 	}
 }
 
@@ -83,7 +83,7 @@ func storeReplayMessages(t *testing.T, srv *testserver.Server, messageCount int)
 		t.Fatal(err)
 	}
 	for i := range messageCount {
-		if _, err := js.PublishAsync(replaySubject, payload(replayBodySize, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
+		if _, err := js.PublishAsync(replaySubject, makeNumberedPayload(replayBodySize, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -103,8 +103,9 @@ func storeReplayMessages(t *testing.T, srv *testserver.Server, messageCount int)
 	}
 }
 
-// replay reads all stored messages, at most one per interval, and returns the server's peak resident memory.
-func replay(t *testing.T, srv *testserver.Server, messageCount int, interval time.Duration) (peakMemory int64) {
+// replayStoredMessages reads all stored messages, at most one per interval, and returns the server's peak resident
+// memory.
+func replayStoredMessages(t *testing.T, srv *testserver.Server, messageCount int, interval time.Duration) (peakMemory int64) {
 	t.Helper()
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
@@ -114,7 +115,7 @@ func replay(t *testing.T, srv *testserver.Server, messageCount int, interval tim
 	if err := c.Send(rig.Subscribe("s", replayDestination, "x-start", "first")); err != nil {
 		t.Fatal(err)
 	}
-	started := time.Now()
+	startTime := time.Now()
 	for i := range messageCount {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
@@ -126,7 +127,7 @@ func replay(t *testing.T, srv *testserver.Server, messageCount int, interval tim
 		if i%1_000 == 0 {
 			peakMemory = max(peakMemory, srv.Memory(t, "VmRSS"))
 		}
-		if timeUntilNextRead := time.Until(started.Add(time.Duration(i) * interval)); timeUntilNextRead > 5*time.Millisecond {
+		if timeUntilNextRead := time.Until(startTime.Add(time.Duration(i) * interval)); timeUntilNextRead > 5*time.Millisecond {
 			time.Sleep(timeUntilNextRead) // Throttle the reader.
 		}
 	}

@@ -25,14 +25,14 @@ import (
 var (
 	// revokedSessionCount is the number of sessions that lose their permission, and unaffectedSessionCount is the
 	// number that keep it. Each session has one subscription.
-	revokedSessionCount, unaffectedSessionCount = shrinkForRace(2_500), shrinkForRace(2_500)
+	revokedSessionCount, unaffectedSessionCount = shrinkForRaceDetector(2_500), shrinkForRaceDetector(2_500)
 	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
-	maxRevocationDelay = extendForRace(3 * time.Second)
+	maxRevocationDelay = extendForRaceDetector(3 * time.Second)
 )
 
 const (
-	// trafficSessionCount is the number of unaffected sessions that receive messages throughout the test.
-	trafficSessionCount = 50
+	// receivingSessionCount is the number of unaffected sessions that receive messages throughout the test.
+	receivingSessionCount = 50
 	// tokenSecret signs the tokens of this test.
 	tokenSecret = "0123456789abcdef0123456789abcdef"
 
@@ -47,7 +47,7 @@ func TestRevocation(t *testing.T) {
 	tier.Long(t)
 	r := newRevocationServer(t)
 	unaffectedConns := r.openSessions(t, unaffectedSessionCount, "kept", time.Hour)
-	finish := r.startTraffic(t, unaffectedConns[:trafficSessionCount])
+	finish := r.startTraffic(t, unaffectedConns[:receivingSessionCount])
 	t.Run("policy", func(t *testing.T) { r.revokeByPolicy(t) })
 	t.Run("expiry", func(t *testing.T) { r.revokeByExpiry(t) })
 	t.Run("operator", func(t *testing.T) { r.revokeByOperator(t) })
@@ -71,23 +71,23 @@ func newRevocationServer(t *testing.T) *revocationServer {
 	t.Helper()
 	r := &revocationServer{policyFile: filepath.Join(t.TempDir(), "policy.csv")}
 	r.writePolicy(t, permissivePolicy)
-	config := filepath.Join(t.TempDir(), "natstomp.yaml")
+	configPath := filepath.Join(t.TempDir(), "natstomp.yaml")
 	text := "auth: {mode: jwt, jwt: {hmac_secret: " + tokenSecret + ", leeway: 0s}}\n"
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(configPath, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r.srv = testserver.Start(t, "--config", config, "--authz-policy", r.policyFile, "--nats-embedded-listen", "off", "--log-level", "warn")
+	r.srv = testserver.Start(t, "--config", configPath, "--authz-policy", r.policyFile, "--nats-embedded-listen", "off", "--log-level", "warn")
 	return r
 }
 
-// startTraffic sends messages to each of conns in turn until finish is called. It checks that each session receives
-// exactly its own messages, in order and without a long delay.
-func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (finish func()) {
+// startTraffic sends messages to each of conns in turn until stopTraffic is called. It checks that each session
+// receives exactly its own messages, in order and without a long delay.
+func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (stopTraffic func()) {
 	t.Helper()
 	writer := r.connect(t, "watcher", time.Hour)
 	var group errorGroup
 	stop := make(chan struct{})
-	sent := make([]atomic.Int64, len(conns))
+	sentCounts := make([]atomic.Int64, len(conns))
 	var maxLatency atomic.Int64
 	group.start(func() error {
 		tick := time.NewTicker(2 * time.Millisecond)
@@ -103,7 +103,7 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (fini
 				}
 				return nil
 			}
-			body := fmt.Sprintf("%d %d", sent[i].Add(1), time.Now().UnixNano())
+			body := fmt.Sprintf("%d %d", sentCounts[i].Add(1), time.Now().UnixNano())
 			if err := writer.Send(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte(body))); err != nil {
 				return err
 			}
@@ -116,7 +116,7 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (fini
 				switch {
 				case err != nil || f.Command != "MESSAGE":
 					return unexpectedReadError(f, err, "a message for an unaffected session")
-				case string(f.Body) == "end" && n == sent[i].Load()+1:
+				case string(f.Body) == "end" && n == sentCounts[i].Load()+1:
 					return nil
 				}
 				var number, sentAt int64
@@ -136,10 +136,10 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (fini
 		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
-		took := time.Duration(maxLatency.Load())
-		t.Logf("highest latency for an unaffected session: %v", took)
-		if took > maxRevocationDelay {
-			t.Errorf("a message to an unaffected session took %v, want at most %v", took, maxRevocationDelay)
+		longestLatency := time.Duration(maxLatency.Load())
+		t.Logf("highest latency for an unaffected session: %v", longestLatency)
+		if longestLatency > maxRevocationDelay {
+			t.Errorf("a message to an unaffected session took %v, want at most %v", longestLatency, maxRevocationDelay)
 		}
 	}
 }
@@ -218,26 +218,26 @@ func checkRevocationDelay(t *testing.T, revoke func() time.Duration) {
 // revokeByPolicy loads a policy that denies the subscriptions of some sessions, and checks that the server closes these
 // sessions. One of them has an unacked message, which must be requeued.
 func (r *revocationServer) revokeByPolicy(t *testing.T) {
-	owner := r.connect(t, "owner", time.Hour, "owner")
+	ownerClient := r.connect(t, "owner", time.Hour, "owner")
 	checkRevocationDelay(t, func() time.Duration {
 		conns := r.openSessions(t, revokedSessionCount-1, "lost", time.Hour)
 		clientWithUnacked := r.connect(t, "holder", time.Hour)
-		owner.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
+		ownerClient.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
 		clientWithUnacked.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
 		clientWithUnacked.ExpectFrame("MESSAGE")
 		start := time.Now()
 		r.writePolicy(t, restrictedPolicy)
 		took := waitForErrors(t, append(conns, clientWithUnacked), "access denied, no right to read /", start)
-		owner.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
-		f, err := owner.Expect("MESSAGE", maxRevocationDelay)
+		ownerClient.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
+		f, err := ownerClient.Expect("MESSAGE", maxRevocationDelay)
 		if err != nil {
 			t.Fatalf("the unacked message was not requeued promptly: %v", err)
 		}
-		owner.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
-		owner.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "o"))
+		ownerClient.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
+		ownerClient.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "o"))
 		r.writePolicy(t, permissivePolicy)
 		poll.Until(t, func() error {
-			if got := intMetric(t, r.srv, "natstomp_policy_rules"); got != strings.Count(permissivePolicy, "\n") {
+			if got := readIntMetric(t, r.srv, "natstomp_policy_rules"); got != strings.Count(permissivePolicy, "\n") {
 				return fmt.Errorf("%d rules are in force", got)
 			}
 			return nil
@@ -249,7 +249,7 @@ func (r *revocationServer) revokeByPolicy(t *testing.T) {
 // revokeByExpiry lets the tokens of the sessions expire.
 func (r *revocationServer) revokeByExpiry(t *testing.T) {
 	checkRevocationDelay(t, func() time.Duration {
-		lifetime := extendForRace(4 * time.Second)
+		lifetime := extendForRaceDetector(4 * time.Second)
 		expiry := time.Now().Add(lifetime).Truncate(time.Second)
 		conns := make([]*rig.Client, revokedSessionCount)
 		for i := range conns {
@@ -271,7 +271,7 @@ func (r *revocationServer) revokeByExpiry(t *testing.T) {
 func (r *revocationServer) revokeByOperator(t *testing.T) {
 	const sessionCount = 100
 	conns := r.openSessions(t, sessionCount, "lost", time.Hour)
-	var listing struct {
+	var connectionList struct {
 		Data struct {
 			Connections []struct {
 				ID       string `json:"id"`
@@ -279,11 +279,11 @@ func (r *revocationServer) revokeByOperator(t *testing.T) {
 			} `json:"connections"`
 		} `json:"data"`
 	}
-	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &listing); err != nil {
+	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &connectionList); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()
-	for _, c := range listing.Data.Connections {
+	for _, c := range connectionList.Data.Connections {
 		if !strings.HasPrefix(c.ClientID, "lost-") {
 			continue
 		}

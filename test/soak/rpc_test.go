@@ -61,13 +61,13 @@ func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	for i := range 3 {
 		responders.Go(func() { runSTOMPResponders(ctx, t, srv, uint64(i)) })
 	}
-	total := &requestTotals{outcomes: map[string]int{}}
+	totals := &requestTotals{countByOutcome: map[string]int{}}
 	const workers = 4
 	for w := range workers {
 		requesters.Go(func() {
 			r := rand.New(rand.NewPCG(7, uint64(w)))
 			for sent := 0; sent < *requestCount/workers && !t.Failed(); {
-				n, err := runRequester(srv, r, fmt.Sprintf("%d-%d", w, sent), total)
+				n, err := runRequester(srv, r, fmt.Sprintf("%d-%d", w, sent), totals)
 				if err != nil {
 					t.Errorf("worker %d: %v", w, err)
 				}
@@ -78,22 +78,22 @@ func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	requesters.Wait()
 	cancel()
 	responders.Wait()
-	t.Logf("%d requests, %d from requesters that disconnected: %v", total.sentRequests, total.abandonedRequests, total.outcomes)
+	t.Logf("%d requests, %d from requesters that disconnected: %v", totals.sentRequestCount, totals.abandonedRequestCount, totals.countByOutcome)
 	for _, outcome := range []string{"reply", "timeout", "no responder", "service 400", "service 503", "overload"} {
-		if total.outcomes[outcome] == 0 {
+		if totals.countByOutcome[outcome] == 0 {
 			t.Errorf("outcome %s: got none, want some", outcome)
 		}
 	}
-	if total.abandonedRequests == 0 {
+	if totals.abandonedRequestCount == 0 {
 		t.Error("requesters that disconnected: got none, want some")
 	}
 }
 
 // requestTotals sums up the requests of all sessions.
 type requestTotals struct {
-	mu                              sync.Mutex
-	sentRequests, abandonedRequests int
-	outcomes                        map[string]int
+	mu                                      sync.Mutex
+	sentRequestCount, abandonedRequestCount int
+	countByOutcome                          map[string]int
 }
 
 // startNativeResponders subscribes responders that use a native NATS client. The last token of each subject says how
@@ -195,7 +195,7 @@ func isTimeout(err error) bool {
 
 // runRequester opens a session and sends a burst of requests. It then either waits for all responses or, in one of six
 // sessions, resets the connection.
-func runRequester(srv *testserver.Server, r *rand.Rand, name string, total *requestTotals) (sent int, err error) {
+func runRequester(srv *testserver.Server, r *rand.Rand, name string, totals *requestTotals) (sentCount int, err error) {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return 1, err
@@ -204,64 +204,65 @@ func runRequester(srv *testserver.Server, r *rand.Rand, name string, total *requ
 	if err := c.Send(rig.Subscribe("s", "/reply/"+name)); err != nil {
 		return 1, err
 	}
-	sent = 1 + r.IntN(300)
-	s := &requester{conn: c, name: name, kinds: make([]requestKind, sent), responseCounts: make([]int, sent), outcomes: map[string]int{}}
-	for i := range s.kinds {
-		s.kinds[i] = requestKinds[r.IntN(len(requestKinds))]
+	sentCount = 1 + r.IntN(300)
+	s := &requester{conn: c, name: name, requestKinds: make([]requestKind, sentCount), responseCounts: make([]int, sentCount), countByOutcome: map[string]int{}}
+	for i := range s.requestKinds {
+		s.requestKinds[i] = requestKinds[r.IntN(len(requestKinds))]
 	}
-	willReset := r.IntN(6) == 0
+	willResetConn := r.IntN(6) == 0
 	readErr := make(chan error, 1)
-	go func() { readErr <- s.readResponses(willReset) }()
-	for i, kind := range s.kinds {
+	go func() { readErr <- s.readResponses(willResetConn) }()
+	for i, kind := range s.requestKinds {
 		err := c.Send(rig.Send(kind.destination, []byte(s.correlationID(i)), "reply-to", "/reply/"+name,
 			"correlation-id", s.correlationID(i), "timeout", strconv.Itoa(kind.timeoutMillis)))
 		if err != nil {
-			return sent, err
+			return sentCount, err
 		}
 	}
-	if willReset {
+	if willResetConn {
 		_ = c.Reset() // The reset also stops the goroutine that reads the responses.
 	}
 	err = <-readErr
-	total.mu.Lock()
-	defer total.mu.Unlock()
-	total.sentRequests += sent
-	if willReset {
-		total.abandonedRequests += sent
+	totals.mu.Lock()
+	defer totals.mu.Unlock()
+	totals.sentRequestCount += sentCount
+	if willResetConn {
+		totals.abandonedRequestCount += sentCount
 	}
-	for outcome, n := range s.outcomes {
-		total.outcomes[outcome] += n
+	for outcome, n := range s.countByOutcome {
+		totals.countByOutcome[outcome] += n
 	}
-	return sent, err
+	return sentCount, err
 }
 
 // requester tracks the requests and responses of one session.
 type requester struct {
 	conn           *stompclient.Conn
 	name           string
-	kinds          []requestKind
+	requestKinds   []requestKind
 	responseCounts []int // indexed by request number
-	outcomes       map[string]int
+	countByOutcome map[string]int
 }
 
 func (s *requester) correlationID(i int) string { return s.name + "/" + strconv.Itoa(i) }
 
 // readResponses reads one response per request and then disconnects. No other frame may arrive before the RECEIPT for
-// DISCONNECT. If willReset is set, the test is going to reset the connection, and missing responses are not an error.
-func (s *requester) readResponses(willReset bool) error {
-	for range s.kinds {
+// DISCONNECT. If willResetConn is set, the test is going to reset the connection, and missing responses are not an
+// error.
+func (s *requester) readResponses(willResetConn bool) error {
+	for range s.requestKinds {
 		f, err := s.conn.Expect("MESSAGE", poll.Timeout)
-		if err != nil && willReset {
+		if err != nil && willResetConn {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("session %s with %v answered: %w", s.name, s.outcomes, err)
+			return fmt.Errorf("session %s with %v answered: %w", s.name, s.countByOutcome, err)
 		}
 		if err := s.checkResponse(f); err != nil {
 			return err
 		}
 	}
-	if willReset {
+	if willResetConn {
 		return nil
 	}
 	for i, n := range s.responseCounts {
@@ -293,15 +294,15 @@ func (s *requester) checkResponse(f stompclient.Frame) error {
 	case "service":
 		outcome += " " + f.Get("x-error-code")
 	}
-	s.outcomes[outcome]++
-	kind := s.kinds[i]
+	s.countByOutcome[outcome]++
+	kind := s.requestKinds[i]
 	if !slices.Contains(append(kind.allowedOutcomes, "overload"), outcome) {
 		return fmt.Errorf("request %s to %s: got the outcome %q, want one of %q", s.correlationID(i), kind.destination, outcome, kind.allowedOutcomes)
 	}
-	executed, hasExecuted := f.Lookup("x-executed")
+	executedHeader, hasExecutedHeader := f.Lookup("x-executed")
 	wantExecutedHeader := strings.HasPrefix(kind.destination, "/command/") && outcome != "timeout"
-	if hasExecuted != wantExecutedHeader || hasExecuted && (executed == "true") != (outcome == "reply") {
-		return fmt.Errorf("request %s to %s: x-executed %q with the outcome %q", s.correlationID(i), kind.destination, executed, outcome)
+	if hasExecutedHeader != wantExecutedHeader || hasExecutedHeader && (executedHeader == "true") != (outcome == "reply") {
+		return fmt.Errorf("request %s to %s: x-executed %q with the outcome %q", s.correlationID(i), kind.destination, executedHeader, outcome)
 	}
 	return nil
 }

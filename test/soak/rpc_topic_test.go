@@ -32,23 +32,23 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 		c.SendFrameWithReceipt(rig.Subscribe("reply", "/reply/a"))
 		c.SendFrameWithReceipt(rig.Subscribe("topic", "/topic/ping/"+name))
 	}
-	const inFlight = 1000
-	for i := range inFlight {
+	const inFlightRequestCount = 1000
+	for i := range inFlightRequestCount {
 		busyClient.SendFrame(rig.Send("/query/slow", "", "reply-to", "/reply/a", "correlation-id", fmt.Sprint(i)))
 	}
-	var busyTimes, quietTimes []time.Duration
+	var busyClientRoundTrips, quietClientRoundTrips []time.Duration
 	for range 300 {
-		busyTimes = append(busyTimes, measureRoundTrip(t, busyClient.Conn, "/topic/ping/busy"))
-		quietTimes = append(quietTimes, measureRoundTrip(t, quietClient.Conn, "/topic/ping/quiet"))
+		busyClientRoundTrips = append(busyClientRoundTrips, measureRoundTrip(t, busyClient.Conn, "/topic/ping/busy"))
+		quietClientRoundTrips = append(quietClientRoundTrips, measureRoundTrip(t, quietClient.Conn, "/topic/ping/quiet"))
 	}
-	slices.Sort(busyTimes)
-	slices.Sort(quietTimes)
-	got, baselineMedian := busyTimes[len(busyTimes)/2], quietTimes[len(quietTimes)/2]
-	t.Logf("median round trip with %d requests in flight %v, without %v", inFlight, got, baselineMedian)
+	slices.Sort(busyClientRoundTrips)
+	slices.Sort(quietClientRoundTrips)
+	got, baselineMedian := busyClientRoundTrips[len(busyClientRoundTrips)/2], quietClientRoundTrips[len(quietClientRoundTrips)/2]
+	t.Logf("median round trip with %d requests in flight %v, without %v", inFlightRequestCount, got, baselineMedian)
 	if got > 2*baselineMedian+time.Millisecond {
 		t.Errorf("median round trip: got %v, want about the %v of a quiet connection", got, baselineMedian)
 	}
-	for range inFlight {
+	for range inFlightRequestCount {
 		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
@@ -58,12 +58,12 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 		}
 	}
 	seenCorrelationIDs := map[string]bool{}
-	for range inFlight {
+	for range inFlightRequestCount {
 		f := busyClient.ExpectFrame("MESSAGE")
 		seenCorrelationIDs[f.Get("correlation-id")] = true
 	}
-	if len(seenCorrelationIDs) != inFlight {
-		t.Errorf("answered: got %d requests, want %d", len(seenCorrelationIDs), inFlight)
+	if len(seenCorrelationIDs) != inFlightRequestCount {
+		t.Errorf("answered: got %d requests, want %d", len(seenCorrelationIDs), inFlightRequestCount)
 	}
 }
 

@@ -29,13 +29,13 @@ var sessionQueueExpiry = flag.Duration("session-expires", 3*time.Second, "when t
 // queues after their expiry time.
 func TestSessionQueuesExpire(t *testing.T) {
 	tier.Long(t)
-	const sessions = 200
-	config := filepath.Join(t.TempDir(), "natstomp.yaml")
+	const sessionCount = 200
+	configPath := filepath.Join(t.TempDir(), "natstomp.yaml")
 	text := fmt.Sprintf("queues: {settings: [{queue: \"*-user*\", expires: %s}]}\n", *sessionQueueExpiry)
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(configPath, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	srv := testserver.Start(t, "--config", config)
+	srv := testserver.Start(t, "--config", configPath)
 	_, js := natstest.Connect(t, srv.NATSURL)
 	applicationConn, err := rig.Open(srv.TCPAddr)
 	if err != nil {
@@ -45,32 +45,32 @@ func TestSessionQueuesExpire(t *testing.T) {
 	if err := applicationConn.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	var pageGroup errorGroup
+	var webClientGroup errorGroup
 	var sendMu sync.Mutex
-	for i := range sessions {
-		pageGroup.start(func() error {
-			pageConn, err := rig.Open(srv.TCPAddr)
+	for i := range sessionCount {
+		webClientGroup.start(func() error {
+			webClientConn, err := rig.Open(srv.TCPAddr)
 			if err != nil {
 				return err
 			}
 			queue := fmt.Sprintf("/queue/errors-user%d", i)
-			if err := pageConn.Confirm(rig.Subscribe("sub-1", queue), poll.Timeout); err != nil {
+			if err := webClientConn.Confirm(rig.Subscribe("sub-1", queue), poll.Timeout); err != nil {
 				return err
 			}
 			sendMu.Lock()
 			err = applicationConn.Send(rig.Send(queue, "too late"))
 			sendMu.Unlock()
-			return errors.Join(err, pageConn.Close())
+			return errors.Join(err, webClientConn.Close())
 		})
 	}
-	if err := pageGroup.wait(); err != nil {
+	if err := webClientGroup.wait(); err != nil {
 		t.Fatal(err)
 	}
 	// The receipt confirms that all earlier SENDs are stored.
 	if err := applicationConn.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	lastPageLeftAt := time.Now()
+	lastDisconnectAt := time.Now()
 	// The queues may take up to twice their expiry time to disappear. The poll below waits for up to poll.Timeout, so
 	// sleep for the rest of that time.
 	time.Sleep(2**sessionQueueExpiry - poll.Timeout)
@@ -80,7 +80,7 @@ func TestSessionQueuesExpire(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("all queues were deleted at most %v after the last page had left", time.Since(lastPageLeftAt).Round(time.Millisecond))
+	t.Logf("all queues were deleted at most %v after the last page had left", time.Since(lastDisconnectAt).Round(time.Millisecond))
 }
 
 func listQueueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
@@ -100,12 +100,12 @@ func listQueueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
 // delete a queue that contains messages.
 func TestOldQueuesMakeRoom(t *testing.T) {
 	tier.Long(t)
-	const limit, nonEmptyQueues, newQueues = 1_000, 10, 50
+	const maxQueues, nonEmptyQueueCount, newQueueCount = 1_000, 10, 50
 	srv := testserver.Start(t) // The default of limits.queues is 1,000.
 	c := rig.Connect(t, srv.TCPAddr)
-	for i := range limit {
+	for i := range maxQueues {
 		queue := fmt.Sprintf("/queue/session-%d", i)
-		if i%(limit/nonEmptyQueues) == 0 {
+		if i%(maxQueues/nonEmptyQueueCount) == 0 {
 			c.SendFrameWithReceipt(rig.Send(queue, "kept"))
 			continue
 		}
@@ -120,9 +120,9 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	start = time.Now()
-	var creators errorGroup
-	for i := range newQueues {
-		creators.start(func() error {
+	var queueCreators errorGroup
+	for i := range newQueueCount {
+		queueCreators.start(func() error {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
 				return err
@@ -131,15 +131,15 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 			return errors.Join(err, c.Close())
 		})
 	}
-	if err := creators.wait(); err != nil {
+	if err := queueCreators.wait(); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%d more at once took %v", newQueues, time.Since(start).Round(time.Millisecond))
+	t.Logf("%d more at once took %v", newQueueCount, time.Since(start).Round(time.Millisecond))
 	_, js := natstest.Connect(t, srv.NATSURL)
-	if n := len(listQueueStreams(t, js)); n > limit {
-		t.Errorf("there are %d queues, want %d at most", n, limit)
+	if n := len(listQueueStreams(t, js)); n > maxQueues {
+		t.Errorf("there are %d queues, want %d at most", n, maxQueues)
 	}
-	for i := 0; i < limit; i += limit / nonEmptyQueues {
+	for i := 0; i < maxQueues; i += maxQueues / nonEmptyQueueCount {
 		s, err := js.Stream(t.Context(), rig.QueueStream(fmt.Sprintf("session-%d", i)))
 		if err != nil || s.CachedInfo().State.Msgs != 1 {
 			t.Errorf("queue %d, which holds a message: %v", i, err)

@@ -20,9 +20,9 @@ import (
 const (
 	sharedQueue = "/queue/slow/shared"
 	// bulkQueue holds the large messages that fill the socket of the consumer that has stopped reading.
-	bulkQueue    = "/queue/slow/bulk"
-	bulkCount    = 250
-	bulkBodySize = 32 << 10
+	bulkQueue        = "/queue/slow/bulk"
+	bulkMessageCount = 250
+	bulkBodySize     = 32 << 10
 	// messagesPerBurst is the number of messages sent to the shared queue per sendInterval.
 	messagesPerBurst = 8
 )
@@ -33,8 +33,8 @@ const (
 func TestSlowQueueReader(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
-	c := newQueueConsumers(t, srv)
-	compareGaps(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
+	c := newSlowQueueFixture(t, srv)
+	compareArrivalGaps(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
 		stalledConsumer := c.connectStalledConsumer(t)
 		gap := c.run(t, 400, func() {
 			poll.Until(t, func() error {
@@ -53,8 +53,8 @@ func TestSlowQueueReader(t *testing.T) {
 	}
 }
 
-// queueConsumers holds the 50 healthy consumers and the publisher, and records all deliveries.
-type queueConsumers struct {
+// slowQueueFixture holds the 50 healthy consumers and the publisher, and records all deliveries.
+type slowQueueFixture struct {
 	srv       *testserver.Server
 	publisher *rig.Client
 	conns     []*stompclient.Conn
@@ -62,16 +62,16 @@ type queueConsumers struct {
 	runNumber int
 
 	mu        sync.Mutex
-	isClosing bool       // guarded by mu
-	gapMeters []gapMeter // guarded by mu; one per consumer, reset for each run
+	isClosing bool              // guarded by mu
+	gapMeters []arrivalGapMeter // guarded by mu; one per consumer, reset for each run
 	// firstDeliveryCounts counts the deliveries without redelivered:true for each messageKey. It is guarded by mu.
 	firstDeliveryCounts map[string]int
 	firstErr            error // guarded by mu
 }
 
-func newQueueConsumers(t *testing.T, srv *testserver.Server) *queueConsumers {
+func newSlowQueueFixture(t *testing.T, srv *testserver.Server) *slowQueueFixture {
 	t.Helper()
-	c := &queueConsumers{srv: srv, publisher: rig.Connect(t, srv.TCPAddr), firstDeliveryCounts: map[string]int{}, gapMeters: make([]gapMeter, healthyReaderCount)}
+	c := &slowQueueFixture{srv: srv, publisher: rig.Connect(t, srv.TCPAddr), firstDeliveryCounts: map[string]int{}, gapMeters: make([]arrivalGapMeter, healthyReaderCount)}
 	for i := range healthyReaderCount {
 		mode := [...]string{"auto", "client-individual"}[i%2]
 		conn := rig.Connect(t, srv.TCPAddr)
@@ -83,7 +83,7 @@ func newQueueConsumers(t *testing.T, srv *testserver.Server) *queueConsumers {
 }
 
 // consume runs consumer i until the test closes its connection.
-func (c *queueConsumers) consume(i int, conn *stompclient.Conn) error {
+func (c *slowQueueFixture) consume(i int, conn *stompclient.Conn) error {
 	for {
 		f, err := conn.Expect("MESSAGE", 2*poll.Timeout)
 		if err == nil {
@@ -105,7 +105,7 @@ func (c *queueConsumers) consume(i int, conn *stompclient.Conn) error {
 
 // recordDelivery records a delivered message. i is the index of the healthy consumer that received it, or -1 if another
 // client received it.
-func (c *queueConsumers) recordDelivery(queue string, f stompclient.Frame, i int) {
+func (c *slowQueueFixture) recordDelivery(queue string, f stompclient.Frame, i int) {
 	round, number, err := parsePayload(f.Body)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,12 +113,12 @@ func (c *queueConsumers) recordDelivery(queue string, f stompclient.Frame, i int
 	isFlaggedRedelivered := f.Get("redelivered") == "true"
 	// A redelivery may be recorded before the first delivery. This happens if the first delivery is still in the socket
 	// of the consumer that stopped reading.
-	firstDeliveries := c.firstDeliveryCounts[key]
+	firstDeliveryCount := c.firstDeliveryCounts[key]
 	if !isFlaggedRedelivered {
-		firstDeliveries++
+		firstDeliveryCount++
 	}
-	c.firstDeliveryCounts[key] = firstDeliveries
-	if err == nil && firstDeliveries > 1 {
+	c.firstDeliveryCounts[key] = firstDeliveryCount
+	if err == nil && firstDeliveryCount > 1 {
 		err = fmt.Errorf("%s was delivered twice without redelivered:true: %s", key, f)
 	}
 	if c.firstErr == nil {
@@ -134,7 +134,7 @@ func messageKey(queue string, round, number int) string {
 }
 
 // waitForAll waits until every message that the current run sent to queue has been delivered.
-func (c *queueConsumers) waitForAll(t *testing.T, queue string, count int) {
+func (c *slowQueueFixture) waitForAll(t *testing.T, queue string, count int) {
 	t.Helper()
 	poll.Until(t, func() error {
 		c.mu.Lock()
@@ -156,16 +156,16 @@ func (c *queueConsumers) waitForAll(t *testing.T, queue string, count int) {
 // that is not nil, and waits until every message has been delivered.
 //
 // It returns the longest time between two deliveries to the same consumer, or between two receipts to the publisher.
-func (c *queueConsumers) run(t *testing.T, burstCount int, afterSending func()) time.Duration {
+func (c *slowQueueFixture) run(t *testing.T, burstCount int, afterSending func()) time.Duration {
 	t.Helper()
 	c.runNumber++
 	start := time.Now()
 	c.mu.Lock()
 	for i := range c.gapMeters {
-		c.gapMeters[i] = gapMeter{lastArrival: start}
+		c.gapMeters[i] = arrivalGapMeter{lastArrival: start}
 	}
 	c.mu.Unlock()
-	receiptMeter := gapMeter{lastArrival: start}
+	receiptGapMeter := arrivalGapMeter{lastArrival: start}
 	var group errorGroup
 	group.start(func() error { return c.publish(burstCount) })
 	group.start(func() error {
@@ -174,14 +174,14 @@ func (c *queueConsumers) run(t *testing.T, burstCount int, afterSending func()) 
 			if want := fmt.Sprint(number); err != nil || f.Command != "RECEIPT" || f.Get("receipt-id") != want {
 				return unexpectedReadError(f, err, "the receipt "+want)
 			}
-			receiptMeter.recordArrival()
+			receiptGapMeter.recordArrival()
 		}
 		return nil
 	})
 	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	maxGap := receiptMeter.maxGap
+	maxGap := receiptGapMeter.maxGap
 	c.mu.Lock()
 	for i := range c.gapMeters {
 		// A gap is measured only when the next message arrives. Pretend that a message arrives now, so that the time
@@ -197,11 +197,11 @@ func (c *queueConsumers) run(t *testing.T, burstCount int, afterSending func()) 
 	return maxGap
 }
 
-func (c *queueConsumers) publish(burstCount int) error {
+func (c *slowQueueFixture) publish(burstCount int) error {
 	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	for number := range burstCount * messagesPerBurst {
-		f := rig.Send(sharedQueue, payload(256, c.runNumber, number), "receipt", fmt.Sprint(number))
+		f := rig.Send(sharedQueue, makeNumberedPayload(256, c.runNumber, number), "receipt", fmt.Sprint(number))
 		if err := c.publisher.Send(f); err != nil {
 			return fmt.Errorf("publishing: %w", err)
 		}
@@ -213,27 +213,27 @@ func (c *queueConsumers) publish(burstCount int) error {
 }
 
 // connectStalledConsumer connects a consumer that does not read. Messages from the bulk queue fill its socket.
-func (c *queueConsumers) connectStalledConsumer(t *testing.T) *rig.Client {
+func (c *slowQueueFixture) connectStalledConsumer(t *testing.T) *rig.Client {
 	t.Helper()
-	for number := range bulkCount {
-		f := rig.Send(bulkQueue, payload(bulkBodySize, c.runNumber+1, number))
-		if number == bulkCount-1 {
+	for number := range bulkMessageCount {
+		f := rig.Send(bulkQueue, makeNumberedPayload(bulkBodySize, c.runNumber+1, number))
+		if number == bulkMessageCount-1 {
 			c.publisher.SendFrameWithReceipt(f)
 		} else if err := c.publisher.Send(f); err != nil {
 			t.Fatal(err)
 		}
 	}
-	slow := rig.Connect(t, c.srv.TCPAddr)
-	slow.SendFrameWithReceipt(rig.Subscribe("shared", sharedQueue, "ack", "auto"))
-	slow.SendFrame(rig.Subscribe("bulk", bulkQueue, "ack", "auto", "prefetch-count", "1000"))
-	return slow
+	stalledConsumer := rig.Connect(t, c.srv.TCPAddr)
+	stalledConsumer.SendFrameWithReceipt(rig.Subscribe("shared", sharedQueue, "ack", "auto"))
+	stalledConsumer.SendFrame(rig.Subscribe("bulk", bulkQueue, "ack", "auto", "prefetch-count", "1000"))
+	return stalledConsumer
 }
 
 // drainStalledConsumer records the messages that reached the socket of the stalled consumer before it was closed.
-func (c *queueConsumers) drainStalledConsumer(t *testing.T, slow *rig.Client) {
+func (c *slowQueueFixture) drainStalledConsumer(t *testing.T, stalledConsumer *rig.Client) {
 	t.Helper()
 	for {
-		f, err := slow.Expect("MESSAGE", poll.Timeout)
+		f, err := stalledConsumer.Expect("MESSAGE", poll.Timeout)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("the connection of a reader that was too slow is still open")
 		}
@@ -249,7 +249,7 @@ func (c *queueConsumers) drainStalledConsumer(t *testing.T, slow *rig.Client) {
 }
 
 // drainBulkQueue consumes the messages that the stalled consumer left in the bulk queue.
-func (c *queueConsumers) drainBulkQueue(t *testing.T) {
+func (c *slowQueueFixture) drainBulkQueue(t *testing.T) {
 	t.Helper()
 	consumer := rig.Connect(t, c.srv.TCPAddr)
 	defer consumer.Close()
@@ -264,14 +264,14 @@ func (c *queueConsumers) drainBulkQueue(t *testing.T) {
 			c.recordDelivery(bulkQueue, f, -1)
 		}
 	})
-	c.waitForAll(t, bulkQueue, bulkCount)
+	c.waitForAll(t, bulkQueue, bulkMessageCount)
 	_ = consumer.Close()
 	if err := group.wait(); err != nil {
 		t.Error(err)
 	}
 }
 
-func (c *queueConsumers) close() error {
+func (c *slowQueueFixture) close() error {
 	c.mu.Lock()
 	c.isClosing = true
 	c.mu.Unlock()

@@ -17,12 +17,12 @@ import (
 
 const (
 	topicBodySize = 1 << 10
-	// stalledSubscriptions is the number of subscriptions of the client that stops reading. The number is high so that
-	// the client's socket fills up quickly.
-	stalledSubscriptions = 80
-	// baselineRunMessages is the number of messages published while all clients read. stalledRunMessages is the number
-	// published while one client does not read, and is enough for the server to disconnect that client.
-	baselineRunMessages, stalledRunMessages = 150, 400
+	// stalledSubscriptionCount is the number of subscriptions of the client that stops reading. The number is high so
+	// that the client's socket fills up quickly.
+	stalledSubscriptionCount = 80
+	// baselineMessageCount is the number of messages published while all clients read. messageCountWithStalledReader is
+	// the number published while one client does not read, and is enough for the server to disconnect that client.
+	baselineMessageCount, messageCountWithStalledReader = 150, 400
 )
 
 // TestSlowTopicReader checks that a topic subscriber that stops reading does not delay 50 other subscribers, with both
@@ -32,8 +32,8 @@ func TestSlowTopicReader(t *testing.T) {
 	tier.Long(t)
 	t.Run("close", func(t *testing.T) {
 		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
-		r := newTopicReaders(t, srv)
-		compareGaps(t, func() time.Duration { return r.run(t, baselineRunMessages) }, func(round int) time.Duration {
+		r := newSlowTopicFixture(t, srv)
+		compareArrivalGaps(t, func() time.Duration { return r.run(t, baselineMessageCount) }, func(round int) time.Duration {
 			return r.runWithStalledReader(t, func(c *stompclient.Conn) {
 				poll.Until(t, func() error {
 					if got := strings.Count(srv.Log(), "client.slow"); got < round {
@@ -48,8 +48,8 @@ func TestSlowTopicReader(t *testing.T) {
 	t.Run("drop", func(t *testing.T) {
 		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "60s",
 			"--limits-slow-consumer", "drop")
-		r := newTopicReaders(t, srv)
-		compareGaps(t, func() time.Duration { return r.run(t, baselineRunMessages) }, func(int) time.Duration {
+		r := newSlowTopicFixture(t, srv)
+		compareArrivalGaps(t, func() time.Duration { return r.run(t, baselineMessageCount) }, func(int) time.Duration {
 			return r.runWithStalledReader(t, func(c *stompclient.Conn) { r.expectDroppedMessages(t, c) })
 		})
 	})
@@ -86,8 +86,8 @@ func expectDisconnected(t *testing.T, c *stompclient.Conn) {
 	}
 }
 
-// topicReaders holds the 50 healthy subscribers and the publisher.
-type topicReaders struct {
+// slowTopicFixture holds the 50 healthy subscribers and the publisher.
+type slowTopicFixture struct {
 	srv       *testserver.Server
 	topic     string
 	publisher *rig.Client
@@ -95,9 +95,9 @@ type topicReaders struct {
 	runNumber int
 }
 
-func newTopicReaders(t *testing.T, srv *testserver.Server) *topicReaders {
+func newSlowTopicFixture(t *testing.T, srv *testserver.Server) *slowTopicFixture {
 	t.Helper()
-	r := &topicReaders{srv: srv, topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
+	r := &slowTopicFixture{srv: srv, topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
 	for range healthyReaderCount {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("s", r.topic))
@@ -108,13 +108,13 @@ func newTopicReaders(t *testing.T, srv *testserver.Server) *topicReaders {
 
 // runWithStalledReader publishes messages while an additional subscriber does not read, and then passes that
 // subscriber's connection to check. It returns the longest time between two messages to a healthy subscriber.
-func (r *topicReaders) runWithStalledReader(t *testing.T, check func(*stompclient.Conn)) time.Duration {
+func (r *slowTopicFixture) runWithStalledReader(t *testing.T, check func(*stompclient.Conn)) time.Duration {
 	t.Helper()
 	c := rig.Connect(t, r.srv.TCPAddr)
-	for i := range stalledSubscriptions {
+	for i := range stalledSubscriptionCount {
 		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i), r.topic))
 	}
-	gap := r.run(t, stalledRunMessages)
+	gap := r.run(t, messageCountWithStalledReader)
 	check(c.Conn)
 	_ = c.Close()
 	return gap
@@ -122,11 +122,11 @@ func (r *topicReaders) runWithStalledReader(t *testing.T, check func(*stompclien
 
 // run publishes count messages and checks that every subscriber receives them in order. It returns the longest time
 // that any subscriber waited between two messages.
-func (r *topicReaders) run(t *testing.T, count int) time.Duration {
+func (r *slowTopicFixture) run(t *testing.T, count int) time.Duration {
 	t.Helper()
 	r.runNumber++
 	var group errorGroup
-	gapMeters := make([]gapMeter, len(r.conns))
+	gapMeters := make([]arrivalGapMeter, len(r.conns))
 	for i, c := range r.conns {
 		group.start(func() error {
 			for number := range count {
@@ -153,11 +153,11 @@ func (r *topicReaders) run(t *testing.T, count int) time.Duration {
 	return maxGap
 }
 
-func (r *topicReaders) publish(count int) error {
+func (r *slowTopicFixture) publish(count int) error {
 	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	for number := range count {
-		if err := r.publisher.Send(rig.Send(r.topic, payload(topicBodySize, r.runNumber, number))); err != nil {
+		if err := r.publisher.Send(rig.Send(r.topic, makeNumberedPayload(topicBodySize, r.runNumber, number))); err != nil {
 			return fmt.Errorf("publishing: %w", err)
 		}
 		<-tick.C
@@ -176,9 +176,9 @@ func checkPayload(f stompclient.Frame, round, number int) error {
 // expectDroppedMessages resumes reading on c, a subscriber that had stopped reading. The server must have
 // limits.slow_consumer set to drop. The method checks that c has missed some messages and received the others in order.
 // It also checks that c still receives new messages.
-func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) {
+func (r *slowTopicFixture) expectDroppedMessages(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
-	const markerNumber = 1 << 20
+	const endMessageNumber = 1 << 20
 	done := make(chan struct{})
 	var group errorGroup
 	group.start(func() error {
@@ -187,13 +187,13 @@ func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) 
 		tick := time.NewTicker(sendInterval)
 		defer tick.Stop()
 		for {
-			if err := r.publisher.Send(rig.Send(r.topic, payload(topicBodySize, r.runNumber, markerNumber))); err != nil {
+			if err := r.publisher.Send(rig.Send(r.topic, makeNumberedPayload(topicBodySize, r.runNumber, endMessageNumber))); err != nil {
 				return err
 			}
 			for _, healthy := range r.conns {
 				f, err := healthy.Expect("MESSAGE", poll.Timeout)
 				if err == nil {
-					err = checkPayload(f, r.runNumber, markerNumber)
+					err = checkPayload(f, r.runNumber, endMessageNumber)
 				}
 				if err != nil {
 					return err
@@ -206,8 +206,8 @@ func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) 
 			}
 		}
 	})
-	received, lastNumber := 0, map[string]int{}
-	for markersSeen := 0; markersSeen < stalledSubscriptions; {
+	receivedCount, lastNumberByID := 0, map[string]int{}
+	for endMessageCount := 0; endMessageCount < stalledSubscriptionCount; {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Errorf("a slow reader under slow_consumer: drop: %v", err)
@@ -219,22 +219,22 @@ func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) 
 			break
 		}
 		id := f.Get("subscription")
-		if previousNumber, found := lastNumber[id]; found && (number < previousNumber || number == previousNumber && number != markerNumber) {
+		if previousNumber, found := lastNumberByID[id]; found && (number < previousNumber || number == previousNumber && number != endMessageNumber) {
 			t.Errorf("subscription %s got message %d after %d", id, number, previousNumber)
 		}
-		if number == markerNumber && lastNumber[id] != markerNumber {
-			markersSeen++
+		if number == endMessageNumber && lastNumberByID[id] != endMessageNumber {
+			endMessageCount++
 		}
-		if number != markerNumber {
-			received++
+		if number != endMessageNumber {
+			receivedCount++
 		}
-		lastNumber[id] = number
+		lastNumberByID[id] = number
 	}
 	close(done)
 	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if total := stalledSubscriptions * stalledRunMessages; received == 0 || received >= total {
-		t.Errorf("a slow reader got %d of %d messages, want some to be dropped", received, total)
+	if deliveryCountWithoutDrops := stalledSubscriptionCount * messageCountWithStalledReader; receivedCount == 0 || receivedCount >= deliveryCountWithoutDrops {
+		t.Errorf("a slow reader got %d of %d messages, want some to be dropped", receivedCount, deliveryCountWithoutDrops)
 	}
 }

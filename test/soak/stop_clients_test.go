@@ -46,9 +46,9 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendFrameWithReceipt(rig.Send("/queue/never", "in a transaction", "transaction", "t"))
 		readingClients = append(readingClients, c)
-		midFrameClient := rig.Connect(t, srv.TCPAddr)
-		midFrameClient.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
-		readingClients = append(readingClients, midFrameClient)
+		partialFrameClient := rig.Connect(t, srv.TCPAddr)
+		partialFrameClient.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
+		readingClients = append(readingClients, partialFrameClient)
 	}
 	silentConn, err := net.Dial("tcp", srv.TCPAddr) // This client never sends anything.
 	if err != nil {

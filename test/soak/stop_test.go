@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-const cleanStopMessages = 300
+const cleanStopMessageCount = 300
 
 // TestCleanStop sends SIGTERM to the server while a consumer has unacked messages. After one or more restarts, these
 // messages must be flagged as redelivered. Messages that were never delivered must not be flagged. Acked messages must
@@ -21,11 +21,11 @@ func TestCleanStop(t *testing.T) {
 	srv := testserver.Start(t)
 	const queue = "/queue/stop"
 	producer := rig.Connect(t, srv.TCPAddr)
-	fillQueue(t, producer, queue, cleanStopMessages, 100)
+	fillQueue(t, producer, queue, cleanStopMessageCount, 100)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("c", queue, "ack", "client-individual", "prefetch-count", "50"))
 	var ackIDs []string
-	read := func(count int) {
+	readMessages := func(count int) {
 		t.Helper()
 		for range count {
 			f := c.ExpectFrame("MESSAGE")
@@ -36,15 +36,15 @@ func TestCleanStop(t *testing.T) {
 			ackIDs = append(ackIDs, f.Get("ack"))
 		}
 	}
-	read(50)
+	readMessages(50)
 	for _, id := range ackIDs[:10] {
 		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
-	read(10)
+	readMessages(10)
 	for _, id := range ackIDs[10:19] {
 		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
-	read(9)
+	readMessages(9)
 	// This BEGIN is sent only for its RECEIPT, which shows that the server has read the ACKs above.
 	c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "unused"))
 	restartCleanly(t, srv, c)
@@ -58,7 +58,7 @@ func TestCleanStop(t *testing.T) {
 	}
 	nextConsumer := rig.Connect(t, srv.TCPAddr)
 	nextConsumer.SendFrameWithReceipt(rig.Subscribe("n", queue, "ack", "auto"))
-	for number := 20; number <= cleanStopMessages; number++ {
+	for number := 20; number <= cleanStopMessageCount; number++ {
 		f, err := nextConsumer.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", number, err)
@@ -97,7 +97,7 @@ func TestStopUnderLoad(t *testing.T) {
 	h := newDeliveryHistory()
 	for round := range 3 {
 		h.receiptCount(true)
-		group := startKillLoad(srv, h, round)
+		group := startProducersAndConsumers(srv, h, round)
 		poll.Until(t, func() error {
 			if n := h.receiptCount(false); n < 500 {
 				return fmt.Errorf("round %d: %d receipts, want 500", round, n)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	txRounds = 100
-	txTopic  = "/topic/tx/shared"
+	transactionRoundCount = 100
+	txTopic               = "/topic/tx/shared"
 )
 
 // TestSameLoginSameTransaction checks that two connections with the same login are isolated from each other. For 100
@@ -42,7 +42,7 @@ func TestSameLoginSameTransaction(t *testing.T) {
 	var group errorGroup
 	for _, c := range clients {
 		group.start(func() error {
-			for round := range txRounds {
+			for round := range transactionRoundCount {
 				if err := c.runRound(round); err != nil {
 					return fmt.Errorf("connection %s, round %d: %w", c.name, round, err)
 				}
@@ -54,7 +54,7 @@ func TestSameLoginSameTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range clients {
-		if err := c.finish(clients); err != nil {
+		if err := c.readAndCheckCommitted(clients); err != nil {
 			t.Errorf("connection %s: %v", c.name, err)
 		}
 	}
@@ -138,8 +138,8 @@ func (c *txClient) runRound(n int) error {
 				rig.Send(c.queue, []byte(body), "transaction", "tx-1"), rig.Send(txTopic, []byte(body), "transaction", "tx-1"))
 		}
 	}
-	finalCommand, commit := "ABORT", n%5 != 2
-	if commit {
+	finalCommand, shouldCommit := "ABORT", n%5 != 2
+	if shouldCommit {
 		finalCommand = "COMMIT"
 	}
 	frames = append(frames, stompclient.New(finalCommand, "transaction", "tx-1"))
@@ -155,7 +155,7 @@ func (c *txClient) runRound(n int) error {
 			}
 		}
 	}
-	if commit {
+	if shouldCommit {
 		c.committedBodies = append(c.committedBodies, bodies...)
 		if n%4 == 3 {
 			c.unackedIDs = c.unackedIDs[ackedCount:]
@@ -164,17 +164,18 @@ func (c *txClient) runRound(n int) error {
 	return nil
 }
 
-// finish reads until the committed messages of both clients have arrived, and checks their content and order.
-func (c *txClient) finish(clients []*txClient) error {
-	wantFromTopic := 0
+// readAndCheckCommitted reads until the committed messages of both clients have arrived, and checks their content and
+// order.
+func (c *txClient) readAndCheckCommitted(clients []*txClient) error {
+	wantTopicMessageCount := 0
 	for _, other := range clients {
-		wantFromTopic += len(other.committedBodies)
+		wantTopicMessageCount += len(other.committedBodies)
 	}
-	for len(c.queueBodies) < len(c.committedBodies) || len(c.topicBodies) < wantFromTopic {
+	for len(c.queueBodies) < len(c.committedBodies) || len(c.topicBodies) < wantTopicMessageCount {
 		f, err := c.conn.Read(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("%d of %d from the queue, %d of %d from the topic: %w",
-				len(c.queueBodies), len(c.committedBodies), len(c.topicBodies), wantFromTopic, err)
+				len(c.queueBodies), len(c.committedBodies), len(c.topicBodies), wantTopicMessageCount, err)
 		}
 		if err := c.recordMessage(f); err != nil {
 			return err
@@ -199,7 +200,7 @@ func (c *txClient) finish(clients []*txClient) error {
 	if err := c.sendAndConfirm(stompclient.New("BEGIN", "transaction", "tx-1"), stompclient.New("ABORT", "transaction", "tx-1")); err != nil {
 		return err
 	}
-	if len(c.queueBodies) != len(c.committedBodies) || len(c.topicBodies) != wantFromTopic {
+	if len(c.queueBodies) != len(c.committedBodies) || len(c.topicBodies) != wantTopicMessageCount {
 		return fmt.Errorf("got more: %q, %q", c.queueBodies, c.topicBodies)
 	}
 	return nil

@@ -20,7 +20,7 @@ func BenchmarkWildcardCost(b *testing.B) {
 	r := newThroughputRun(b, srv)
 	r.measure(b) // Warm up: create the queue and grow the buffers.
 	var baselineRates, wildcardRates []float64
-	runPair := func() {
+	runWithAndWithoutWildcard := func() {
 		baselineRates = append(baselineRates, r.measure(b))
 		c, err := rig.Open(srv.TCPAddr)
 		if err != nil {
@@ -35,11 +35,11 @@ func BenchmarkWildcardCost(b *testing.B) {
 		}
 	}
 	for b.Loop() {
-		runPair()
+		runWithAndWithoutWildcard()
 	}
 	b.StopTimer()
 	for len(wildcardRates) < 5 {
-		runPair()
+		runWithAndWithoutWildcard()
 	}
 	b.ReportMetric(median(baselineRates), "without-msg/s")
 	b.ReportMetric(median(wildcardRates), "with-msg/s")

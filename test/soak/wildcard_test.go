@@ -18,7 +18,7 @@ import (
 
 const (
 	wildcardMessageCount = 600
-	endMarker            = "end"
+	lastMessageBody      = "end"
 )
 
 // wildcardFilters lists subscriptions whose topic name starts with a wildcard. NATS also matches such subscriptions
@@ -55,8 +55,8 @@ func TestLeadingWildcard(t *testing.T) {
 		})
 	}
 	var stop atomic.Bool
-	load := startQueueLoad(t, srv, &stop)
-	load.start(func() error { return publishToReservedSubjects(t, srv, &stop) })
+	queueLoadGroup := startQueueLoad(t, srv, &stop)
+	queueLoadGroup.start(func() error { return publishToReservedSubjects(t, srv, &stop) })
 	publisher := rig.Connect(t, srv.TCPAddr)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	for n := range wildcardMessageCount {
@@ -73,25 +73,25 @@ func TestLeadingWildcard(t *testing.T) {
 		}
 	}
 	stop.Store(true)
-	if err := load.wait(); err != nil {
+	if err := queueLoadGroup.wait(); err != nil {
 		t.Error(err)
 	}
 	// Send an end marker to a one-token topic and to a two-token topic, so that every subscriber receives one and
 	// stops. All other traffic has reached NATS by now. If the server wrongly delivered an internal message, that
 	// message would arrive before the markers.
-	for _, destination := range []string{"/topic/" + endMarker, "/topic/" + endMarker + "/b"} {
-		publisher.SendFrameWithReceipt(rig.Send(destination, []byte(endMarker)))
+	for _, destination := range []string{"/topic/" + lastMessageBody, "/topic/" + lastMessageBody + "/b"} {
+		publisher.SendFrameWithReceipt(rig.Send(destination, []byte(lastMessageBody)))
 	}
 	if err := subscriberGroup.wait(); err != nil {
 		t.Error(err)
 	}
 }
 
-// checkWildcardMessages reads messages from c until the message with the body endMarker arrives. It checks that c
+// checkWildcardMessages reads messages from c until the message with the body lastMessageBody arrives. It checks that c
 // receives exactly the messages of the matching topics, in order for each publisher.
 func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoTokens bool) error {
 	nextNumberBySource := map[string]int{"/topic/a stomp": 0, "/topic/a native": 0, "/topic/a/b stomp": 1, "/topic/a/b native": 1}
-	wantDestination := map[string]bool{"/topic/a": matchesOneToken, "/topic/a/b": matchesTwoTokens}
+	isWantedByDestination := map[string]bool{"/topic/a": matchesOneToken, "/topic/a/b": matchesTwoTokens}
 	for {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
@@ -99,14 +99,14 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 		}
 		destination, _ := f.Lookup("destination")
 		switch body := string(f.Body); {
-		case body == endMarker && strings.HasPrefix(destination, "/topic/"+endMarker):
-			if matchesTwoTokens && destination != "/topic/"+endMarker+"/b" {
+		case body == lastMessageBody && strings.HasPrefix(destination, "/topic/"+lastMessageBody):
+			if matchesTwoTokens && destination != "/topic/"+lastMessageBody+"/b" {
 				// This is the marker of the one-token topic. The subscription also matches two-token topics, so wait
 				// for their marker.
 				continue
 			}
 			for stream, n := range nextNumberBySource {
-				if isWanted := wantDestination[strings.Fields(stream)[0]]; isWanted && n < wildcardMessageCount {
+				if isWanted := isWantedByDestination[strings.Fields(stream)[0]]; isWanted && n < wildcardMessageCount {
 					return fmt.Errorf("of %s the messages from %d on are missing", stream, n)
 				}
 			}
@@ -115,8 +115,8 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 		default:
 			publisher, number, _ := strings.Cut(body, " ")
 			source := destination + " " + publisher
-			n, known := nextNumberBySource[source]
-			if !known || !wantDestination[destination] || number != fmt.Sprint(n) {
+			n, isKnownSource := nextNumberBySource[source]
+			if !isKnownSource || !isWantedByDestination[destination] || number != fmt.Sprint(n) {
 				return fmt.Errorf("got %s, want message %d of %s", f, n, source)
 			}
 			nextNumberBySource[source] += 2
@@ -153,13 +153,13 @@ func startQueueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *er
 	t.Helper()
 	load := &errorGroup{}
 	for _, queue := range []string{"/queue/load/one", "/queue/load/two"} {
-		sent, received := new(atomic.Int64), new(atomic.Int64)
+		sentCount, receivedCount := new(atomic.Int64), new(atomic.Int64)
 		producer := rig.Connect(t, srv.TCPAddr)
 		done := make(chan struct{})
 		for _, mode := range []string{"auto", "client"} {
 			consumer := rig.Connect(t, srv.TCPAddr)
 			consumer.SendFrameWithReceipt(rig.Subscribe("q", queue, "ack", mode, "prefetch-count", "200"))
-			load.start(func() error { return consumeLoad(consumer.Conn, received) })
+			load.start(func() error { return consumeLoad(consumer.Conn, receivedCount) })
 			load.start(func() error {
 				<-done
 				return consumer.Close()
@@ -167,9 +167,9 @@ func startQueueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *er
 		}
 		load.start(func() error {
 			defer close(done)
-			err := produceLoad(producer.Conn, queue, stop, sent)
+			err := produceLoad(producer.Conn, queue, stop, sentCount)
 			if err == nil {
-				err = waitForCount(received, sent)
+				err = waitForCount(receivedCount, sentCount)
 			}
 			return err
 		})

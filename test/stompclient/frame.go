@@ -78,14 +78,14 @@ func (f Frame) Encode(version string) []byte {
 	var b bytes.Buffer
 	b.WriteString(f.Command)
 	b.WriteByte('\n')
-	escape := newEscaper(version)
+	escaper := newEscaper(version)
 	if isNeverEscaped(f.Command) {
-		escape = strings.NewReplacer()
+		escaper = strings.NewReplacer()
 	}
 	for _, h := range f.Headers {
-		b.WriteString(escape.Replace(h.Name))
+		b.WriteString(escaper.Replace(h.Name))
 		b.WriteByte(':')
-		b.WriteString(escape.Replace(h.Value))
+		b.WriteString(escaper.Replace(h.Value))
 		b.WriteByte('\n')
 	}
 	b.WriteByte('\n')

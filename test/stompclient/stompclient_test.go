@@ -43,8 +43,8 @@ func tcpPair(t *testing.T) (client *stompclient.Conn, server net.Conn) {
 	return client, server
 }
 
-// newClientWithInput returns a client whose server writes data and then closes the connection.
-func newClientWithInput(t *testing.T, data string) *stompclient.Conn {
+// newClientThatReceives returns a client whose server writes data and then closes the connection.
+func newClientThatReceives(t *testing.T, data string) *stompclient.Conn {
 	t.Helper()
 	client, server := tcpPair(t)
 	done := make(chan struct{})
@@ -89,7 +89,7 @@ func TestReadUnescapesByVersion(t *testing.T) {
 		{"1.1", `a\cb:c\nd\\e`, `a:b`, "c\nd\\e"},
 		{"1.2", `a\cb:c\r\nd\\e`, `a:b`, "c\r\nd\\e"},
 	} {
-		c := newClientWithInput(t, "CONNECTED\nversion:"+tt.version+"\n\n\x00\n\n\n"+
+		c := newClientThatReceives(t, "CONNECTED\nversion:"+tt.version+"\n\n\x00\n\n\n"+
 			"MESSAGE\n"+tt.line+"\ncontent-length:2\n\n\x00\n\x00\n\n")
 		if _, err := c.Read(poll.Timeout); err != nil {
 			t.Fatal(err)
@@ -145,7 +145,7 @@ func TestReadRejectsMalformedFrames(t *testing.T) {
 	}
 	for name, data := range tests {
 		t.Run(name, func(t *testing.T) {
-			c := newClientWithInput(t, connectedFrameV12+data)
+			c := newClientThatReceives(t, connectedFrameV12+data)
 			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
@@ -154,7 +154,7 @@ func TestReadRejectsMalformedFrames(t *testing.T) {
 			}
 		})
 		t.Run(name+", close expected", func(t *testing.T) {
-			c := newClientWithInput(t, connectedFrameV12+data)
+			c := newClientThatReceives(t, connectedFrameV12+data)
 			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
@@ -190,12 +190,12 @@ func TestConnect(t *testing.T) {
 		{"", ""},
 	} {
 		c, server := tcpPair(t)
-		sent := make(chan []byte, 1)
+		sentBytes := make(chan []byte, 1)
 		go func() {
 			connectLength := len("CONNECT\nhost:h\naccept-version:1.2\n\n\x00")
 			p := make([]byte, connectLength)
 			_, _ = io.ReadFull(server, p)
-			sent <- p
+			sentBytes <- p
 			_, _ = io.WriteString(server, tt.response)
 			_ = server.Close()
 		}()
@@ -206,7 +206,7 @@ func TestConnect(t *testing.T) {
 		if got := c.Version(); got != tt.version {
 			t.Errorf("version: got %q, want %q", got, tt.version)
 		}
-		if got := <-sent; !bytes.HasSuffix(got, []byte("host:h\naccept-version:1.2\n\n\x00")) {
+		if got := <-sentBytes; !bytes.HasSuffix(got, []byte("host:h\naccept-version:1.2\n\n\x00")) {
 			t.Errorf("sent %q", got)
 		}
 	}

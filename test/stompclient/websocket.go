@@ -142,13 +142,13 @@ func (s *webSocketConn) Close() error {
 
 // WriteWebSocketMessage sends p as one binary or text WebSocket message, even if p is not valid UTF-8. On other
 // transports it is the same as Write.
-func (c *Conn) WriteWebSocketMessage(binary bool, p []byte) error {
+func (c *Conn) WriteWebSocketMessage(isBinary bool, p []byte) error {
 	s, ok := c.nc.(*webSocketConn)
 	if !ok {
 		return c.Write(p)
 	}
 	kind := websocket.MessageText
-	if binary {
+	if isBinary {
 		kind = websocket.MessageBinary
 	}
 	return s.send(kind, p)

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// binaries caches the executables that this test process has built, by name.
-var binaries struct {
+// builtBinaries caches the executables that this test process has built, by name.
+var builtBinaries struct {
 	sync.Mutex
 	dir   string
 	paths map[string]string
@@ -34,30 +34,30 @@ func Binary() (string, error) {
 // Build builds the main package pkg and returns the path of the executable, whose file name is name. args are passed to
 // go build. Later calls with the same name return the same executable. Build is safe for concurrent use.
 func Build(name, pkg string, args ...string) (string, error) {
-	binaries.Lock()
-	defer binaries.Unlock()
-	if path, found := binaries.paths[name]; found {
+	builtBinaries.Lock()
+	defer builtBinaries.Unlock()
+	if path, found := builtBinaries.paths[name]; found {
 		return path, nil
 	}
-	if binaries.dir == "" {
+	if builtBinaries.dir == "" {
 		dir, err := os.MkdirTemp("", "natstomp-test-")
 		if err != nil {
 			return "", err
 		}
-		binaries.dir, binaries.paths = dir, map[string]string{}
+		builtBinaries.dir, builtBinaries.paths = dir, map[string]string{}
 	}
-	path := filepath.Join(binaries.dir, name)
+	path := filepath.Join(builtBinaries.dir, name)
 	cmd := exec.Command("go", append(append([]string{"build", "-o", path}, args...), pkg)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", name, err, out)
 	}
-	binaries.paths[name] = path
+	builtBinaries.paths[name] = path
 	return path, nil
 }
 
 // Clean removes the executables that [Build] created. Call it once, after all of their processes have exited.
 func Clean() {
-	if binaries.dir != "" {
-		_ = os.RemoveAll(binaries.dir)
+	if builtBinaries.dir != "" {
+		_ = os.RemoveAll(builtBinaries.dir)
 	}
 }

@@ -55,19 +55,19 @@ func NewPool[S Stopper](tb testing.TB) *Pool[S] {
 // key wait for start to return, and get the same server or error.
 func (p *Pool[S]) Get(key string, start func(dir string) (S, error)) (S, error) {
 	p.mu.Lock()
-	entry := p.serversByKey[key]
-	if entry == nil {
-		entry = &pooledServer[S]{dir: filepath.Join(p.dir, strconv.Itoa(p.nextDirID))}
-		p.serversByKey[key] = entry
+	pooled := p.serversByKey[key]
+	if pooled == nil {
+		pooled = &pooledServer[S]{dir: filepath.Join(p.dir, strconv.Itoa(p.nextDirID))}
+		p.serversByKey[key] = pooled
 		p.nextDirID++
 	}
 	p.mu.Unlock()
-	entry.startOnce.Do(func() {
-		if entry.startErr = os.Mkdir(entry.dir, 0o755); entry.startErr == nil {
-			entry.server, entry.startErr = start(entry.dir)
+	pooled.startOnce.Do(func() {
+		if pooled.startErr = os.Mkdir(pooled.dir, 0o755); pooled.startErr == nil {
+			pooled.server, pooled.startErr = start(pooled.dir)
 		}
 	})
-	return entry.server, entry.startErr
+	return pooled.server, pooled.startErr
 }
 
 // Stop stops the server for key and removes it from the pool. It fails the test if the shutdown is not clean. Get must
@@ -86,12 +86,12 @@ func (e *pooledServer[S]) stop(tb testing.TB, key string) {
 	if e.startErr != nil {
 		return
 	}
-	logLines := 60
+	logLineCount := 60
 	if err := e.server.Stop(); err != nil {
 		tb.Errorf("server %q: %v", key, err)
-		logLines = 3_000 // Enough for a goroutine dump.
+		logLineCount = 3_000 // Enough for a goroutine dump.
 	}
 	if server, ok := any(e.server).(interface{ LogTail(lines int) string }); ok && tb.Failed() {
-		tb.Logf("end of the log of server %q:\n%s", key, server.LogTail(logLines))
+		tb.Logf("end of the log of server %q:\n%s", key, server.LogTail(logLineCount))
 	}
 }

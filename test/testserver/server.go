@@ -189,7 +189,7 @@ func (s *Server) waitForStartup(lines <-chan string) error {
 	deadline := time.NewTimer(startTimeout)
 	defer deadline.Stop()
 	addresses := map[string]string{}
-	for bannerDone := false; !bannerDone; {
+	for hasReadBanner := false; !hasReadBanner; {
 		select {
 		case line, ok := <-lines:
 			if !ok {
@@ -198,7 +198,7 @@ func (s *Server) waitForStartup(lines <-chan string) error {
 			if m := listenerLinePattern.FindStringSubmatch(line); m != nil {
 				addresses[m[1]] = m[2]
 			}
-			bannerDone = line == "ready\n" || strings.HasPrefix(line, "not ready")
+			hasReadBanner = line == "ready\n" || strings.HasPrefix(line, "not ready")
 		case <-deadline.C:
 			return fmt.Errorf("no complete startup banner within %v, found %v", startTimeout, addresses)
 		}

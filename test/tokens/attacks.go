@@ -121,15 +121,15 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	add("J7 claims not UTF-8", SignRaw(t, hmacSigner, header, `{"x":"`+"\xff"+`",`+validClaims[1:]), auth.CodeMalformed)
 
 	addWithClaims := func(name, code string, claims Values) { add(name, Sign(t, now, hmacSigner, nil, claims), code) }
-	unixTimeAfter := func(d time.Duration) int64 { return now.Add(d).Unix() }
+	unixTimeFromNow := func(d time.Duration) int64 { return now.Add(d).Unix() }
 	addWithClaims("J8 exp missing", auth.CodeClaims, Values{"exp": nil})
-	addWithClaims("J8 exp past", auth.CodeExpired, Values{"exp": unixTimeAfter(-31 * time.Second)})
-	addWithClaims("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unixTimeAfter(time.Hour))})
+	addWithClaims("J8 exp past", auth.CodeExpired, Values{"exp": unixTimeFromNow(-31 * time.Second)})
+	addWithClaims("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unixTimeFromNow(time.Hour))})
 	addWithClaims("J8 exp 1e300", auth.CodeClaims, Values{"exp": 1e300})
 	addWithClaims("J8 exp negative", auth.CodeClaims, Values{"exp": -1})
 	addWithClaims("J8 exp null", auth.CodeClaims, Values{"exp": json.RawMessage("null")})
 	addWithClaims("J8 exp 0", auth.CodeClaims, Values{"exp": 0})
-	addWithClaims("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unixTimeAfter(31 * time.Second)})
+	addWithClaims("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unixTimeFromNow(31 * time.Second)})
 	addWithClaims("J9 nbf text", auth.CodeClaims, Values{"nbf": "0"})
 	addWithClaims("J9 nbf 1e300", auth.CodeClaims, Values{"nbf": 1e300})
 	for name, aud := range map[string]any{
@@ -141,7 +141,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for name, iss := range map[string]any{"missing": nil, "wrong": "https://evil.example", "with a slash": "https://issuer.example/", "a list": []string{"https://issuer.example"}} {
 		addWithClaims("J10 iss "+name, auth.CodeClaims, Values{"iss": iss})
 	}
-	addWithClaims("J11 iat in the future", auth.CodeEarly, Values{"iat": unixTimeAfter(31 * time.Second)})
+	addWithClaims("J11 iat in the future", auth.CodeEarly, Values{"iat": unixTimeFromNow(31 * time.Second)})
 	addWithClaims("J11 iat text", auth.CodeClaims, Values{"iat": "now"})
 	for name, sub := range map[string]any{
 		"missing": nil, "empty": "", "a number": 1, "a list": []string{"alice"}, "LF": "a\nb", "CR": "a\rb", "NUL": "a\x00b",
@@ -153,7 +153,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	add("J12 half a surrogate", SignRaw(t, hmacSigner, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeInvalidIdentity)
 	addWithClaims("J12 bad ClientID beside a good sub", auth.CodeInvalidIdentity, Values{"ClientID": ""})
 	addWithClaims("J12 bad client_id beside a good sub", auth.CodeInvalidIdentity, Values{"client_id": 7})
-	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unixTimeAfter(24*time.Hour + 31*time.Second)})
+	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unixTimeFromNow(24*time.Hour + 31*time.Second)})
 	add("J14 crit", Sign(t, now, hmacSigner, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformed)
 	add("J14 crit empty", Sign(t, now, hmacSigner, Values{"crit": []string{}}, nil), auth.CodeMalformed)
 	add("J14 b64", Sign(t, now, hmacSigner, Values{"crit": []string{"b64"}, "b64": false}, nil), auth.CodeMalformed)

@@ -85,7 +85,7 @@ func JWK(kid, alg string, key any) map[string]any {
 	if alg != "" {
 		jwk["alg"] = alg
 	}
-	withMembers := func(members map[string]any) map[string]any {
+	addJWKFields := func(members map[string]any) map[string]any {
 		for name, value := range members {
 			jwk[name] = value
 		}
@@ -93,18 +93,18 @@ func JWK(kid, alg string, key any) map[string]any {
 	}
 	switch k := key.(type) {
 	case *rsa.PrivateKey:
-		return withMembers(map[string]any{"kty": "RSA", "n": b64(k.N.Bytes()), "e": b64(big.NewInt(int64(k.E)).Bytes())})
+		return addJWKFields(map[string]any{"kty": "RSA", "n": b64(k.N.Bytes()), "e": b64(big.NewInt(int64(k.E)).Bytes())})
 	case *ecdsa.PrivateKey:
 		publicPoint, err := k.PublicKey.Bytes()
 		if err != nil {
 			panic(err)
 		}
 		coordinateSize := (len(publicPoint) - 1) / 2
-		return withMembers(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(publicPoint[1 : 1+coordinateSize]), "y": b64(publicPoint[1+coordinateSize:])})
+		return addJWKFields(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(publicPoint[1 : 1+coordinateSize]), "y": b64(publicPoint[1+coordinateSize:])})
 	case ed25519.PrivateKey:
-		return withMembers(map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(k.Public().(ed25519.PublicKey))})
+		return addJWKFields(map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(k.Public().(ed25519.PublicKey))})
 	case []byte:
-		return withMembers(map[string]any{"kty": "oct", "k": b64(k)})
+		return addJWKFields(map[string]any{"kty": "oct", "k": b64(k)})
 	}
 	panic("unsupported key type")
 }

@@ -19,13 +19,13 @@ func TestBench(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := strings.Split(judges.Natstomp+","+*brokersToRecord, ",")
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
+	brokerNames := strings.Split(judges.Natstomp+","+*brokersToRecord, ",")
+	slices.Sort(brokerNames)
+	for _, name := range slices.Compact(brokerNames) {
 		if name == "" {
 			continue
 		}
-		address := serverFor(t, testserver.NewPool[stoppableServer](t), name, &judges.Session{}).Address()
+		address := serverFor(t, testserver.NewPool[stoppableServer](t), name, &judges.ScriptedSession{}).Address()
 		for _, args := range []string{
 			"--pattern topic --subs 2", "--pattern queue --receipts 10 --subs 2 --ack client", "--pattern queue --ack client-individual", "--pattern rpc --pubs 2 --receipts 4",
 		} {

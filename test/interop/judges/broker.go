@@ -18,25 +18,25 @@ const startTimeout = 3 * time.Minute
 
 // Broker is an ActiveMQ or RabbitMQ process from Debian's packages that listens on loopback. It implements [Server].
 type Broker struct {
-	address    string
-	newCommand func() *exec.Cmd
-	logFile    *os.File
-	process    *process
-	epmd       *process // The Erlang port mapper, which RabbitMQ needs. It is nil for ActiveMQ.
+	address          string
+	newCommand       func() *exec.Cmd
+	logFile          *os.File
+	process          *process
+	erlangPortMapper *process // The Erlang port mapper, which RabbitMQ needs. It is nil for ActiveMQ.
 }
 
 var _ Server = (*Broker)(nil)
 
 // StartActiveMQ starts ActiveMQ with all of its data in dir. The caller must Stop it.
 func StartActiveMQ(dir string) (*Broker, error) {
-	config, err := filepath.Abs("brokers/activemq.xml")
+	configPath, err := filepath.Abs("brokers/activemq.xml")
 	if err != nil {
 		return nil, err
 	}
 	b := &Broker{address: freeAddress()}
 	b.newCommand = func() *exec.Cmd {
 		return exec.Command("java", "-Xmx512m", "-Dactivemq.home=/usr/share/activemq", "-Dactivemq.base="+dir,
-			"-Dstomp.address="+b.address, "-jar", "/usr/share/activemq/bin/activemq.jar", "start", "xbean:file:"+config)
+			"-Dstomp.address="+b.address, "-jar", "/usr/share/activemq/bin/activemq.jar", "start", "xbean:file:"+configPath)
 	}
 	return b.openLogAndStart(dir)
 }
@@ -67,7 +67,7 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 		cmd.Env = environment
 		return cmd
 	}
-	if b.epmd, err = startProcess(exec.Command("epmd", "-address", "127.0.0.1", "-port", epmdPort)); err != nil {
+	if b.erlangPortMapper, err = startProcess(exec.Command("epmd", "-address", "127.0.0.1", "-port", epmdPort)); err != nil {
 		return nil, err
 	}
 	return b.openLogAndStart(dir)
@@ -128,7 +128,7 @@ func (b *Broker) Restart() error {
 // Stop stops the broker and waits for its processes to exit.
 func (b *Broker) Stop() error {
 	b.process.stop()
-	b.epmd.stop()
+	b.erlangPortMapper.stop()
 	return b.logFile.Close()
 }
 

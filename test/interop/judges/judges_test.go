@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	rig.Main(m, nil)
 }
 
-func loadSessions(t *testing.T) []*judges.Session {
+func loadSessions(t *testing.T) []*judges.ScriptedSession {
 	t.Helper()
 	sessions, err := judges.Load(os.DirFS("testdata"))
 	if err != nil {
@@ -57,10 +57,10 @@ func TestSessions(t *testing.T) {
 // checkSession runs a scripted session against natstomp and compares the responses with the recorded ones. It starts
 // the next step as soon as the expected responses have arrived. To detect extra frames after the last step, it then
 // sends DISCONNECT on every open connection and expects only a RECEIPT.
-func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
+func checkSession(t *testing.T, s *judges.ScriptedSession, srv judges.Server) {
 	t.Helper()
 	s = s.WithDisconnects()
-	want := func(step int) []string { return s.Steps[step].Responses[judges.Natstomp] }
+	wantResponses := func(stepIndex int) []string { return s.Steps[stepIndex].Responses[judges.Natstomp] }
 	// Once a step has failed, earlierStepFailed makes all later steps finish without waiting for their responses.
 	currentStep, lastResponses, earlierStepFailed := 0, []string(nil), false
 	got, err := judges.Play(s, srv, runID(s, ""), func(step int, got []string) (bool, time.Duration) {
@@ -70,7 +70,7 @@ func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 		}
 		lastResponses = got
 		stepComplete := matchesRecording(s.Steps[step], got)
-		if stepComplete && slices.Contains(orderedConsumerSessions, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
+		if stepComplete && slices.Contains(sessionsNeedingPullOrder, s.Name) && slices.Contains(s.Steps[step].Args, "SUBSCRIBE") {
 			waitForPullRequest(t, srv, runID(s, ""))
 		}
 		return earlierStepFailed || stepComplete, poll.Timeout
@@ -80,7 +80,7 @@ func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 	}
 	for i, responses := range got {
 		if !matchesRecording(s.Steps[i], responses) {
-			t.Errorf("%s\ngot  %s\nwant %s", s.Steps[i], formatResponses(responses), formatResponses(want(i)))
+			t.Errorf("%s\ngot  %s\nwant %s", s.Steps[i], formatResponses(responses), formatResponses(wantResponses(i)))
 			return // Report only the first mismatch, because it usually causes the later ones.
 		}
 	}
@@ -90,17 +90,17 @@ func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 // ignored, because the redelivered message may arrive before the RECEIPT.
 func matchesRecording(st *judges.Step, got []string) bool {
 	want := st.Responses[judges.Natstomp]
-	if slices.Contains(st.Words, "NACK") {
+	if slices.Contains(st.Args, "NACK") {
 		got, want = slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))
 	}
 	return slices.Equal(got, want)
 }
 
-// orderedConsumerSessions lists the scripted sessions in which the first of two subscribers to a queue must receive the
-// first message. natstomp pulls messages from JetStream only after it has sent the RECEIPT for SUBSCRIBE, so the second
-// subscriber could pull first. To prevent that, the test waits for the first subscriber's pull request before it sends
-// the next SUBSCRIBE.
-var orderedConsumerSessions = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
+// sessionsNeedingPullOrder lists the scripted sessions in which the first of two subscribers to a queue must receive
+// the first message. natstomp pulls messages from JetStream only after it has sent the RECEIPT for SUBSCRIBE, so the
+// second subscriber could pull first. To prevent that, the test waits for the first subscriber's pull request before it
+// sends the next SUBSCRIBE.
+var sessionsNeedingPullOrder = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 
 // waitForPullRequest waits until a pull request is pending on the queue's durable consumer.
 func waitForPullRequest(t *testing.T, srv judges.Server, channel string) {
@@ -131,7 +131,7 @@ func TestDifferencesHaveReasons(t *testing.T) {
 		t.Errorf("got %d sessions, want at least %d", got, want)
 	}
 	for _, s := range sessions {
-		for _, err := range s.CheckReasons() {
+		for _, err := range s.CheckDifferenceReasons() {
 			t.Errorf("%s: %v", s.Name, err)
 		}
 	}
@@ -170,29 +170,29 @@ func TestRecord(t *testing.T) {
 	}
 }
 
-func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]string {
+func recordSession(t *testing.T, s *judges.ScriptedSession, srv judges.Server) [][]string {
 	t.Helper()
-	const rounds = 3
-	var got [rounds][][]string
-	var errs [rounds]error
-	playRound := func(i int) {
+	const playCount = 3
+	var got [playCount][][]string
+	var errs [playCount]error
+	playOnce := func(i int) {
 		got[i], errs[i] = judges.Play(s, srv, runID(s, fmt.Sprint("-r", i)), func(step int, got []string) (bool, time.Duration) {
 			st := s.Steps[step]
-			if st.ExpectsResponse() && !slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, st.Conn) }) {
+			if st.ExpectsResponse() && !slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, st.ConnName) }) {
 				return false, 10 * time.Second
 			}
-			return false, recordIdleTimeout
+			return false, recordingIdleTimeout
 		})
 	}
-	var players sync.WaitGroup
-	for i := range rounds {
+	var playersWG sync.WaitGroup
+	for i := range playCount {
 		if s.RestartsServer() {
-			playRound(i)
+			playOnce(i)
 		} else {
-			players.Go(func() { playRound(i) })
+			playersWG.Go(func() { playOnce(i) })
 		}
 	}
-	players.Wait()
+	playersWG.Wait()
 	for i, err := range errs {
 		if err != nil {
 			t.Fatalf("round %d: %v", i, err)
@@ -208,11 +208,11 @@ func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]strin
 	return got[0]
 }
 
-// recordIdleTimeout is how long a broker must stay silent before its responses to a step are considered complete.
-const recordIdleTimeout = 1500 * time.Millisecond
+// recordingIdleTimeout is how long a broker must stay silent before its responses to a step are considered complete.
+const recordingIdleTimeout = 1500 * time.Millisecond
 
 // runID returns a name that is unique to one run of the session. It replaces the placeholder ${id} in the session's
 // steps. suffix distinguishes several runs of the same session on one broker.
-func runID(s *judges.Session, suffix string) string {
+func runID(s *judges.ScriptedSession, suffix string) string {
 	return "judged-" + strings.NewReplacer("/", "-", ".", "-").Replace(s.Name) + suffix
 }

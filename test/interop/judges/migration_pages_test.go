@@ -9,10 +9,10 @@ import (
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
 
-// requiredPageText maps the name of a scripted session to text that the migration guides in docs/ must contain. In
-// these sessions natstomp rejects a frame that another broker accepts. Sessions about unsupported headers are not
+// requiredDocTextBySession maps the name of a scripted session to text that the migration guides in docs/ must contain.
+// In these sessions natstomp rejects a frame that another broker accepts. Sessions about unsupported headers are not
 // listed, because the test searches the guides for the header's name instead.
-var requiredPageText = map[string]string{
+var requiredDocTextBySession = map[string]string{
 	"ack/in-auto-mode":           "such as one in the mode `auto`",
 	"whitespace/ack-mode":        "**Blanks** around the value of a header",
 	"destination/amq-queue":      "`SUBSCRIBE /amq/queue/",
@@ -52,7 +52,7 @@ func TestMigrationPages(t *testing.T) {
 				if !isRejection(step.Responses[judges.Natstomp]) || isRejection(step.Responses[broker]) {
 					continue
 				}
-				requiredTexts := []string{requiredPageText[s.Name]}
+				requiredTexts := []string{requiredDocTextBySession[s.Name]}
 				if requiredTexts[0] == "" {
 					requiredTexts = extensionHeaders(step, ignoredPrefixes)
 				}
@@ -74,7 +74,7 @@ func isRejection(responses []string) bool {
 // ignoredPrefixes. Each name has a leading backquote, as in the migration pages.
 func extensionHeaders(step *judges.Step, ignoredPrefixes []string) []string {
 	var names []string
-	for _, word := range step.Words {
+	for _, word := range step.Args {
 		name, _, ok := strings.Cut(word, ":")
 		if ok && !slices.Contains([]string{"destination", "id", "receipt", "ack", "transaction"}, name) &&
 			!slices.ContainsFunc(ignoredPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {

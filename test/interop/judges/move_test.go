@@ -42,8 +42,8 @@ func TestMoveMessages(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			sourcePool := testserver.NewPool[stoppableServer](t)
-			sourceAddr := serverFor(t, sourcePool, name, &judges.Session{}).Address()
-			targetAddr := serverFor(t, targetPool, judges.Natstomp, &judges.Session{}).Address()
+			sourceAddr := serverFor(t, sourcePool, name, &judges.ScriptedSession{}).Address()
+			targetAddr := serverFor(t, targetPool, judges.Natstomp, &judges.ScriptedSession{}).Address()
 			queue := "/queue/move-from-" + name
 			fillQueue(t, sourceAddr, queue)
 

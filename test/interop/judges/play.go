@@ -30,8 +30,8 @@ type Server interface {
 // After each step, and again after each response, Play calls isComplete with the step's responses so far. If isComplete
 // returns true, Play moves on to the next step. Otherwise Play waits for another response, and moves on if none arrives
 // within the duration that isComplete returned.
-func Play(s *Session, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
-	p := &player{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan connEvent), done: make(chan struct{})}
+func Play(s *ScriptedSession, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
+	p := &sessionPlayer{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan connEvent), done: make(chan struct{})}
 	defer p.closeAll()
 	responses := make([][]string, 0, len(s.Steps))
 	for i, st := range s.Steps {
@@ -43,9 +43,9 @@ func Play(s *Session, srv Server, id string, isComplete func(step int, got []str
 	return responses, nil
 }
 
-// player holds the state of one run of a session.
-type player struct {
-	session *Session
+// sessionPlayer holds the state of one run of a session.
+type sessionPlayer struct {
+	session *ScriptedSession
 	server  Server
 	runID   string
 	conns   map[string]*conn
@@ -61,7 +61,7 @@ type conn struct {
 	nc                net.Conn
 	readDone          chan struct{} // Closed when the reader reaches the end of the connection.
 	version           string
-	closed            bool
+	isClosed          bool
 	lastMessageByBody map[string]*frame.Frame // The most recent MESSAGE for each body.
 }
 
@@ -72,7 +72,7 @@ type connEvent struct {
 	err           error
 }
 
-func (p *player) closeAll() {
+func (p *sessionPlayer) closeAll() {
 	close(p.done)
 	for _, c := range p.conns {
 		_ = c.nc.Close() // The connection may already be closed.
@@ -80,13 +80,13 @@ func (p *player) closeAll() {
 	p.readers.Wait()
 }
 
-func (p *player) openConn(name string) (*conn, error) {
+func (p *sessionPlayer) openConn(name string) (*conn, error) {
 	nc, err := net.DialTimeout("tcp", p.server.Address(), 10*time.Second)
 	if err != nil {
 		return nil, err
 	}
 	if old := p.conns[name]; old != nil {
-		old.closed = true
+		old.isClosed = true
 		_ = old.nc.Close()
 	}
 	c := &conn{name: name, nc: nc, readDone: make(chan struct{}), lastMessageByBody: map[string]*frame.Frame{}}
@@ -95,7 +95,7 @@ func (p *player) openConn(name string) (*conn, error) {
 	return c, nil
 }
 
-func (p *player) readLoop(c *conn) {
+func (p *sessionPlayer) readLoop(c *conn) {
 	r := frame.NewReader(c.nc)
 	for {
 		f, err := r.Read()
@@ -118,7 +118,7 @@ func (p *player) readLoop(c *conn) {
 
 // collectResponses returns the responses to one step. Responses from different connections or subscriptions are ordered
 // by [SortsBefore]. All other responses stay in order of arrival.
-func (p *player) collectResponses(isComplete func([]string) (bool, time.Duration)) []string {
+func (p *sessionPlayer) collectResponses(isComplete func([]string) (bool, time.Duration)) []string {
 	var got []string
 	for {
 		done, idleTimeout := isComplete(got)
@@ -144,16 +144,16 @@ func (p *player) collectResponses(isComplete func([]string) (bool, time.Duration
 
 // formatEvent returns the response line for an event. It returns "" for the end of a connection that is already known
 // to be closed.
-func (p *player) formatEvent(e connEvent) string {
+func (p *sessionPlayer) formatEvent(e connEvent) string {
 	c := e.conn
 	switch {
 	case e.err == nil:
-	case c.closed:
+	case c.isClosed:
 		return ""
 	case errors.Is(e.err, frame.ErrInvalidCommand), errors.Is(e.err, frame.ErrInvalidFrameFormat):
 		return c.name + " " + e.err.Error()
 	default:
-		c.closed = true
+		c.isClosed = true
 		return c.name + " closed"
 	}
 	switch e.receivedFrame.Command {
@@ -165,16 +165,18 @@ func (p *player) formatEvent(e connEvent) string {
 	line := FormatResponse(c.version, e.receivedFrame, func(value string) bool {
 		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
 	})
-	return c.name + "< " + p.restoreIDVariable(line)
+	return c.name + "< " + p.replaceRunIDWithPlaceholder(line)
 }
 
-func (p *player) restoreIDVariable(s string) string { return strings.ReplaceAll(s, p.runID, "${id}") }
+func (p *sessionPlayer) replaceRunIDWithPlaceholder(s string) string {
+	return strings.ReplaceAll(s, p.runID, "${id}")
+}
 
 // variablePattern matches the two kinds of placeholders in a step. ${id} stands for the unique name of the run.
 // ${a.one.ack}, for example, stands for the ack header of the latest MESSAGE with the body "one" on connection a.
 var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
-func (p *player) expandVariables(s string) string {
+func (p *sessionPlayer) expandVariables(s string) string {
 	return variablePattern.ReplaceAllStringFunc(s, func(v string) string {
 		name := v[2 : len(v)-1]
 		if name == "id" {
@@ -188,35 +190,35 @@ func (p *player) expandVariables(s string) string {
 	})
 }
 
-func (p *player) runStep(st *Step) error {
-	switch st.Verb {
+func (p *sessionPlayer) runStep(st *Step) error {
+	switch st.Action {
 	case "wait":
-		d, err := time.ParseDuration(st.Words[0])
+		d, err := time.ParseDuration(st.Args[0])
 		time.Sleep(d)
 		return err
 	case "server":
 		return p.server.Restart()
 	}
-	c := p.conns[st.Conn]
-	if c == nil || st.Verb == "connect" {
+	c := p.conns[st.ConnName]
+	if c == nil || st.Action == "connect" {
 		var err error
-		if c, err = p.openConn(st.Conn); err != nil {
+		if c, err = p.openConn(st.ConnName); err != nil {
 			return err
 		}
 	}
-	switch st.Verb {
+	switch st.Action {
 	case "connect":
-		return p.send(c, slices.Concat(defaultConnectWords, st.Words), "")
+		return p.send(c, slices.Concat(defaultConnectCommandAndHeaders, st.Args), "")
 	case ">":
-		return p.send(c, st.Words, st.Body)
+		return p.send(c, st.Args, st.Body)
 	case ">>":
-		_, _ = c.nc.Write([]byte(p.expandVariables(strings.Join(st.Words, " "))))
+		_, _ = c.nc.Write([]byte(p.expandVariables(strings.Join(st.Args, " "))))
 	case "half":
 		return c.nc.(*net.TCPConn).CloseWrite()
 	case "drop":
 		// Close only the sending side first, and wait for the server to close its side. This ensures that the server
 		// has noticed the disconnect. Otherwise it could deliver the messages of later steps to this connection.
-		c.closed = true
+		c.isClosed = true
 		_ = c.nc.(*net.TCPConn).CloseWrite() // The call fails harmlessly if the server has already closed the connection.
 		select {
 		case <-c.readDone:
@@ -227,13 +229,13 @@ func (p *player) runStep(st *Step) error {
 	return nil
 }
 
-// defaultConnectWords holds the command and headers that a connect step sends. Sessions that test logins or versions
-// spell out their own CONNECT frame instead.
-var defaultConnectWords = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
+// defaultConnectCommandAndHeaders holds the command and headers that a connect step sends. Sessions that test logins or
+// versions spell out their own CONNECT frame instead.
+var defaultConnectCommandAndHeaders = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
 
-func (p *player) send(c *conn, words []string, body string) error {
-	f := stompclient.Frame{Command: words[0], Body: []byte(p.expandVariables(body))}
-	for _, w := range words[1:] {
+func (p *sessionPlayer) send(c *conn, commandAndHeaders []string, body string) error {
+	f := stompclient.Frame{Command: commandAndHeaders[0], Body: []byte(p.expandVariables(body))}
+	for _, w := range commandAndHeaders[1:] {
 		h, err := conformance.ParseHeader(w)
 		if err != nil {
 			return err

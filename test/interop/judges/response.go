@@ -39,14 +39,14 @@ var comparedHeaders = map[string][]string{
 	"ERROR":     {"receipt-id"}, // The message header is not compared, because each broker has its own error texts.
 }
 
-// opaqueHeaders lists the headers whose values a broker may generate itself. Clients do not interpret a generated
-// value, so the recording stores * in its place.
-var opaqueHeaders = []string{"ack", "reply-to", "destination", "expires"}
+// brokerGeneratedHeaders lists the headers whose values a broker may generate itself. Clients do not interpret a
+// generated value, so the recording stores * in its place.
+var brokerGeneratedHeaders = []string{"ack", "reply-to", "destination", "expires"}
 
 // FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
-// version. In the headers listed in opaqueHeaders, values that the broker generated are replaced by *. A value counts
-// as generated if sentByClient returns false for it.
-func FormatResponse(version string, f *frame.Frame, sentByClient func(value string) bool) string {
+// version. In the headers listed in brokerGeneratedHeaders, values that the broker generated are replaced by *. A value
+// counts as generated if wasSentByClient returns false for it.
+func FormatResponse(version string, f *frame.Frame, wasSentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
 		name, value := f.Header.GetAt(i)
@@ -60,7 +60,7 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 		if name == "heart-beat" && value == "0,0" || name == "ack" && version != "1.2" {
 			continue // Skip headers that have no effect: heart-beat:0,0, and ack before STOMP 1.2.
 		}
-		if slices.Contains(opaqueHeaders, name) && !sentByClient(value) {
+		if slices.Contains(brokerGeneratedHeaders, name) && !wasSentByClient(value) {
 			value = "*"
 		}
 		words = append(words, conformance.QuoteWord(strings.ReplaceAll(name, ":", "%3A")+":"+value))
@@ -73,13 +73,13 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 	return line
 }
 
-var responseSourcePattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
+var connAndSubscriptionPattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
 
 // SortsBefore reports whether response a belongs before response b in a recording, regardless of which arrived first.
 // Brokers guarantee no order between connections or between subscriptions. To keep recordings stable, responses are
 // therefore sorted by connection name and then by subscription id.
 func SortsBefore(a, b string) bool {
-	sourceA, sourceB := responseSourcePattern.FindStringSubmatch(a), responseSourcePattern.FindStringSubmatch(b)
+	sourceA, sourceB := connAndSubscriptionPattern.FindStringSubmatch(a), connAndSubscriptionPattern.FindStringSubmatch(b)
 	return sourceA[1] < sourceB[1] || sourceA[1] == sourceB[1] && sourceA[2] != "" && sourceA[2] < sourceB[2]
 }
 
@@ -95,12 +95,12 @@ func ResponsesMatch(natstompResponses, brokerResponses []string) bool {
 func simplifyErrors(responses []string) []string {
 	var out []string
 	for _, response := range responses {
-		conn, content, _ := strings.Cut(response, " ")
-		if n := len(out); content == "closed" && n > 0 && out[n-1] == conn+"< ERROR" {
+		connName, content, _ := strings.Cut(response, " ")
+		if n := len(out); content == "closed" && n > 0 && out[n-1] == connName+"< ERROR" {
 			continue
 		}
 		if strings.HasPrefix(content, "ERROR") {
-			response = conn + " ERROR"
+			response = connName + " ERROR"
 		}
 		out = append(out, response)
 	}

@@ -37,16 +37,16 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 	}
 	var args []string
 	if requireLogin {
-		file := filepath.Join(dir, "users")
+		usersFile := filepath.Join(dir, "users")
 		// The passcode is "guest", which is RabbitMQ's default.
-		if err := os.WriteFile(file, []byte("guest:$2a$04$rOg4RsgsF.pJ6Hj30CYvnO8iIwgKKs5CQl/iGtt1KF0IsQXGAp2Dm:\n"), 0o600); err != nil {
+		if err := os.WriteFile(usersFile, []byte("guest:$2a$04$rOg4RsgsF.pJ6Hj30CYvnO8iIwgKKs5CQl/iGtt1KF0IsQXGAp2Dm:\n"), 0o600); err != nil {
 			return nil, err
 		}
-		policy, err := filepath.Abs("../../../policies/open.csv")
+		policyFile, err := filepath.Abs("../../../policies/open.csv")
 		if err != nil {
 			return nil, err
 		}
-		args = []string{"--auth-mode", "users", "--auth-users-file", file, "--authz-policy", policy}
+		args = []string{"--auth-mode", "users", "--auth-users-file", usersFile, "--authz-policy", policyFile}
 	}
 	s, err := testserver.Launch(dir, args...)
 	return natstompServer{s}, err
@@ -55,7 +55,7 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 // serverFor returns a running instance of the named broker for a scripted session. Most sessions share one instance. A
 // session that restarts the broker gets its own instance. On natstomp, the sessions that need authentication share a
 // second instance that has it enabled.
-func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.Session) judges.Server {
+func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.ScriptedSession) judges.Server {
 	t.Helper()
 	key, requireLogin := brokerName, session.RequiresLogin && brokerName == judges.Natstomp
 	switch {

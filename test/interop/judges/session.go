@@ -21,8 +21,8 @@ const (
 
 var brokerNames = []string{ActiveMQ, RabbitMQ, Natstomp}
 
-// Session is a parsed file from testdata: the steps of the clients and each broker's recorded responses.
-type Session struct {
+// ScriptedSession is a parsed file from testdata: the steps of the clients and each broker's recorded responses.
+type ScriptedSession struct {
 	// Name is the file's path below testdata, without the extension.
 	Name string
 	// RequiresLogin is true if natstomp must check logins during this session, as RabbitMQ always does. Otherwise
@@ -33,22 +33,22 @@ type Session struct {
 	ReferenceBrokers []string
 	Steps            []*Step
 
-	headerLines []string // The comments and settings before the first step.
+	preambleLines []string // The comments and settings before the first step.
 }
 
 // Step is one client action in a session, with each broker's responses to it.
 type Step struct {
-	// Conn is the name of the client connection that performs the step. It is empty if the step only waits or restarts
-	// the server.
-	Conn string
-	// Verb is the kind of step, as written in the session file:
+	// ConnName is the name of the client connection that performs the step. It is empty if the step only waits or
+	// restarts the server.
+	ConnName string
+	// Action is the kind of step, as written in the session file:
 	//   - "connect" opens a connection and sends CONNECT.
 	//   - ">" sends a frame, and ">>" sends raw bytes.
 	//   - "half" closes the sending side of the socket, and "drop" closes the whole socket.
 	//   - "wait" sleeps, and "server" restarts the broker.
-	Verb  string
-	Words []string
-	Body  string
+	Action string
+	Args   []string
+	Body   string
 	// Responses maps each broker's name to its response lines. See [FormatResponse].
 	Responses map[string][]string
 	// DifferenceReason explains why natstomp responds differently from the reference brokers. It comes from the step's
@@ -63,12 +63,12 @@ type Step struct {
 func (st *Step) String() string { return st.sourceLine }
 
 // RestartsServer reports whether the session restarts the broker. A session that does so needs its own broker instance.
-func (s *Session) RestartsServer() bool {
-	return slices.ContainsFunc(s.Steps, func(st *Step) bool { return st.Verb == "server" })
+func (s *ScriptedSession) RestartsServer() bool {
+	return slices.ContainsFunc(s.Steps, func(st *Step) bool { return st.Action == "server" })
 }
 
 // stepsText returns the lines of all steps, which contain every value that the clients send.
-func (s *Session) stepsText() string {
+func (s *ScriptedSession) stepsText() string {
 	var text strings.Builder
 	for _, st := range s.Steps {
 		text.WriteString(st.sourceLine + "\n")
@@ -78,13 +78,13 @@ func (s *Session) stepsText() string {
 
 // ExpectsResponse reports whether every broker must respond to the step, because it connects or requests a receipt.
 func (st *Step) ExpectsResponse() bool {
-	return st.Verb == "connect" || st.Verb == ">" && (st.Words[0] == "CONNECT" || st.Words[0] == "STOMP" ||
-		slices.ContainsFunc(st.Words, func(w string) bool { return strings.HasPrefix(w, "receipt:") }))
+	return st.Action == "connect" || st.Action == ">" && (st.Args[0] == "CONNECT" || st.Args[0] == "STOMP" ||
+		slices.ContainsFunc(st.Args, func(w string) bool { return strings.HasPrefix(w, "receipt:") }))
 }
 
 // Load parses all .txt files in fsys and returns the sessions in lexical order.
-func Load(fsys fs.FS) ([]*Session, error) {
-	var sessions []*Session
+func Load(fsys fs.FS) ([]*ScriptedSession, error) {
+	var sessions []*ScriptedSession
 	err := fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || path.Ext(name) != ".txt" {
 			return err
@@ -106,20 +106,20 @@ var (
 )
 
 // Parse parses the text of one session. A syntax error names its line.
-func Parse(name, text string) (*Session, error) {
-	s := &Session{Name: name, ReferenceBrokers: []string{ActiveMQ, RabbitMQ}}
+func Parse(name, text string) (*ScriptedSession, error) {
+	s := &ScriptedSession{Name: name, ReferenceBrokers: []string{ActiveMQ, RabbitMQ}}
 	for i, line := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
 		if err := s.parseLine(line); err != nil {
 			return nil, fmt.Errorf("%s.txt:%d: %w", name, i+1, err)
 		}
 	}
-	if len(s.headerLines) == 0 || !strings.HasPrefix(s.headerLines[0], "# ") {
+	if len(s.preambleLines) == 0 || !strings.HasPrefix(s.preambleLines[0], "# ") {
 		return nil, fmt.Errorf("%s.txt: the session must start with a comment that describes it", name)
 	}
 	return s, nil
 }
 
-func (s *Session) parseLine(line string) error {
+func (s *ScriptedSession) parseLine(line string) error {
 	var lastStep *Step
 	if n := len(s.Steps); n > 0 {
 		lastStep = s.Steps[n-1]
@@ -132,11 +132,11 @@ func (s *Session) parseLine(line string) error {
 	case m != nil:
 		words, body, _, err := conformance.SplitLine(line[len(m[0]):])
 		s.Steps = append(s.Steps, &Step{
-			Conn: m[1], Verb: m[2] + m[3] + m[4], Words: words, Body: body, Responses: map[string][]string{}, sourceLine: line,
+			ConnName: m[1], Action: m[2] + m[3] + m[4], Args: words, Body: body, Responses: map[string][]string{}, sourceLine: line,
 		})
 		return err
 	case lastStep == nil:
-		s.headerLines = append(s.headerLines, line)
+		s.preambleLines = append(s.preambleLines, line)
 		return s.parseSetting(line)
 	case line != "" && line[0] != '#':
 		return fmt.Errorf("not a step, response or comment: %q", line)
@@ -147,7 +147,7 @@ func (s *Session) parseLine(line string) error {
 }
 
 // parseSetting parses a line that precedes the first step.
-func (s *Session) parseSetting(line string) error {
+func (s *ScriptedSession) parseSetting(line string) error {
 	switch brokerName, ok := strings.CutPrefix(line, "judge: "); {
 	case ok && slices.Contains(s.ReferenceBrokers, brokerName):
 		s.ReferenceBrokers = []string{brokerName}
@@ -179,8 +179,8 @@ func (st *Step) parseResponse(label, text string) error {
 }
 
 // String returns the session in its file format.
-func (s *Session) String() string {
-	lines := slices.Clone(s.headerLines)
+func (s *ScriptedSession) String() string {
+	lines := slices.Clone(s.preambleLines)
 	for _, st := range s.Steps {
 		lines = append(append(append(lines, st.sourceLine), st.responseLines()...), st.trailingLines...)
 	}
@@ -218,60 +218,60 @@ func (st *Step) responseLines() []string {
 
 // WithDisconnects returns a copy of the session with an extra DISCONNECT step for each connection that natstomp leaves
 // open.
-func (s *Session) WithDisconnects() *Session {
+func (s *ScriptedSession) WithDisconnects() *ScriptedSession {
 	openConns := map[string]bool{}
 	for _, st := range s.Steps {
 		for _, response := range st.Responses[Natstomp] {
-			conn, content, _ := strings.Cut(response, " ")
+			connName, content, _ := strings.Cut(response, " ")
 			if strings.HasPrefix(content, "CONNECTED") {
-				openConns[conn[:1]] = true
+				openConns[connName[:1]] = true
 			}
 			if content == "closed" {
-				delete(openConns, conn)
+				delete(openConns, connName)
 			}
 		}
-		if st.Verb == "drop" || st.Verb == "half" {
-			delete(openConns, st.Conn)
+		if st.Action == "drop" || st.Action == "half" {
+			delete(openConns, st.ConnName)
 		}
 	}
 	extendedSession := *s
 	for _, conn := range slices.Sorted(maps.Keys(openConns)) {
 		extendedSession.Steps = append(extendedSession.Steps[:len(extendedSession.Steps):len(extendedSession.Steps)], &Step{
-			Conn: conn, Verb: ">", Words: []string{"DISCONNECT", "receipt:end"}, sourceLine: "final DISCONNECT of " + conn,
+			ConnName: conn, Action: ">", Args: []string{"DISCONNECT", "receipt:end"}, sourceLine: "final DISCONNECT of " + conn,
 			Responses: map[string][]string{Natstomp: {conn + "< RECEIPT receipt-id:end", conn + " closed"}},
 		})
 	}
 	return &extendedSession
 }
 
-// CheckReasons checks that the session file explains each difference between natstomp and the other brokers. A step
-// needs an explanation (a "why" line) if natstomp's responses match none of the reference brokers. CheckReasons returns
-// one error for each missing and each unnecessary explanation.
+// CheckDifferenceReasons checks that the session file explains each difference between natstomp and the other brokers.
+// A step needs an explanation (a "why" line) if natstomp's responses match none of the reference brokers.
+// CheckDifferenceReasons returns one error for each missing and each unnecessary explanation.
 //
 // Once a "why" line explains that natstomp closes a connection, later steps on that connection need no explanation.
-func (s *Session) CheckReasons() []error {
+func (s *ScriptedSession) CheckDifferenceReasons() []error {
 	var errs []error
-	// explainedClosedConns holds the connections that natstomp has closed in a step that has a "why" line.
-	explainedClosedConns := map[string]bool{}
+	// closedConnsWithReason holds the connections that natstomp has closed in a step that has a "why" line.
+	closedConnsWithReason := map[string]bool{}
 	for _, st := range s.Steps {
-		if st.Verb == "connect" {
-			delete(explainedClosedConns, st.Conn)
+		if st.Action == "connect" {
+			delete(closedConnsWithReason, st.ConnName)
 		}
 		natstompResponses := st.Responses[Natstomp]
-		differsFromReferences := !slices.ContainsFunc(s.ReferenceBrokers, func(brokerName string) bool {
-			return ResponsesMatch(natstompResponses, withoutConnections(st.Responses[brokerName], explainedClosedConns))
+		differsFromOtherBrokers := !slices.ContainsFunc(s.ReferenceBrokers, func(brokerName string) bool {
+			return ResponsesMatch(natstompResponses, withoutConnections(st.Responses[brokerName], closedConnsWithReason))
 		})
 		switch {
-		case st.Verb == "connect" && slices.ContainsFunc(brokerNames, func(name string) bool { return st.Responses[name] == nil }):
+		case st.Action == "connect" && slices.ContainsFunc(brokerNames, func(name string) bool { return st.Responses[name] == nil }):
 			errs = append(errs, fmt.Errorf("%s: a broker has no response, so the session must be recorded", st))
-		case differsFromReferences && st.DifferenceReason == "":
+		case differsFromOtherBrokers && st.DifferenceReason == "":
 			errs = append(errs, fmt.Errorf("%s: natstomp differs from all reference brokers, but the step has no why line", st))
-		case !differsFromReferences && st.DifferenceReason != "":
+		case !differsFromOtherBrokers && st.DifferenceReason != "":
 			errs = append(errs, fmt.Errorf("%s: natstomp matches a reference broker, but the step has a why line", st))
-		case differsFromReferences:
+		case differsFromOtherBrokers:
 			for _, response := range natstompResponses {
-				if conn, closed := strings.CutSuffix(response, " closed"); closed {
-					explainedClosedConns[conn] = true
+				if connName, isClosed := strings.CutSuffix(response, " closed"); isClosed {
+					closedConnsWithReason[connName] = true
 				}
 			}
 		}
@@ -280,6 +280,6 @@ func (s *Session) CheckReasons() []error {
 }
 
 // withoutConnections returns a copy of responses without the responses on the given connections.
-func withoutConnections(responses []string, conns map[string]bool) []string {
-	return slices.DeleteFunc(slices.Clone(responses), func(a string) bool { return conns[a[:1]] })
+func withoutConnections(responses []string, excludedConnNames map[string]bool) []string {
+	return slices.DeleteFunc(slices.Clone(responses), func(a string) bool { return excludedConnNames[a[:1]] })
 }

@@ -59,12 +59,12 @@ func TestSyslogNG(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := filepath.Join(dir, "syslog-ng.conf")
+	configPath := filepath.Join(dir, "syslog-ng.conf")
 	configText := strings.NewReplacer("@PORT@", fmt.Sprint(syslogPort), "@STOMP@", stompPort).Replace(string(text))
-	if err := os.WriteFile(config, []byte(configText), 0o600); err != nil {
+	if err := os.WriteFile(configPath, []byte(configText), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	startProcess(t, "syslog-ng-core syslog-ng-mod-stomp", exec.Command("syslog-ng", "--foreground", "--stderr", "--no-caps", "--cfgfile", config,
+	startProcess(t, "syslog-ng-core syslog-ng-mod-stomp", exec.Command("syslog-ng", "--foreground", "--stderr", "--no-caps", "--cfgfile", configPath,
 		"--persist-file", filepath.Join(dir, "persist"), "--pidfile", filepath.Join(dir, "pid"), "--control", filepath.Join(dir, "ctl")))
 
 	var syslogConn net.Conn

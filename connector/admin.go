@@ -20,14 +20,14 @@ import (
 func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.
-	host, _, _ := net.SplitHostPort(cfg.Address)
-	guard := admin.Guard{Host: host, ProtectMetrics: cfg.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
+	listenHost, _, _ := net.SplitHostPort(cfg.Address)
+	accessGuard := admin.Guard{Host: listenHost, ProtectMetrics: cfg.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
 	if len(cfg.Tokens) > 0 {
 		operators, err := auth.NewOperators(cfg.Tokens)
 		if err != nil {
 			return nil, err
 		}
-		guard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
+		accessGuard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
 			name, role, err := operators.Authenticate(ctx, token, clientIP)
 			if err != nil {
 				s.env.Logs.LogLimiter.Logger(s.log, clientIP).Warn("an operator was refused", "remote", clientIP.String())
@@ -35,7 +35,7 @@ func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 			return name, role == auth.RoleOperate, err
 		}
 	}
-	return guard.Handler(next), nil
+	return accessGuard.Handler(next), nil
 }
 
 // initAuthentication creates the client authenticator, the login throttle and the log limiter for failed logins.
@@ -50,16 +50,16 @@ func (s *Server) initAuthentication() error {
 
 // logSuppressedAuthFailures writes one audit record for a series of failed logins that the log limiter suppressed.
 func (s *Server) logSuppressedAuthFailures(summary loglimit.Summary) {
-	s.audit.Warn("client.auth_failed", "remote", summary.Remote(), "code", summary.Event, "repeated", summary.Count)
+	s.auditLog.Warn("client.auth_failed", "remote", summary.Remote(), "code", summary.Event, "repeated", summary.Count)
 }
 
 // Admin returns a handler for the read-only endpoints of the admin listener: /livez, /readyz, /metrics and the
 // read-only part of the admin API. The handler does not authenticate requests, so mount it where only operators can
 // reach it.
-func (s *Server) Admin() http.Handler { return admin.ReadOnly(s.operator.Handler()) }
+func (s *Server) Admin() http.Handler { return admin.ReadOnly(s.adminService.Handler()) }
 
-// newOperator returns the implementation of the admin API for this server.
-func (s *Server) newOperator() *operator.Operator {
+// newAdminService returns the implementation of the admin API for this server.
+func (s *Server) newAdminService() *operator.Operator {
 	settings := make([]admin.Setting, len(s.cfg.Settings))
 	for i, setting := range s.cfg.Settings {
 		settings[i] = admin.Setting(setting)

@@ -23,15 +23,16 @@ func TestOverview(t *testing.T) {
 	roundTrip(t, stompConn, rig.Frame("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
 	roundTrip(t, stompConn, rig.Send("/topic/t", "x"), "MESSAGE")
 	var overview struct {
-		Version    string
-		NotReady   string `json:"not_ready"`
-		Transports map[string]int
-		NATS       struct{ Mode string }
-		Samples    []struct {
-			Connections, Subscriptions int
-			MessagesIn                 int      `json:"messages_in"`
-			Memory                     int      `json:"memory_bytes"`
-			NATS                       *float64 `json:"nats_seconds"`
+		Version                string
+		NotReadyReason         string         `json:"not_ready"`
+		ConnectionsByTransport map[string]int `json:"transports"`
+		NATS                   struct{ Mode string }
+		Samples                []struct {
+			ConnectionCount      int      `json:"connections"`
+			SubscriptionCount    int      `json:"subscriptions"`
+			MessagesIn           int      `json:"messages_in"`
+			MemoryBytes          int      `json:"memory_bytes"`
+			NATSRoundTripSeconds *float64 `json:"nats_seconds"`
 		}
 		Caller struct {
 			ReadOnly bool `json:"reads_only"`
@@ -43,12 +44,12 @@ func TestOverview(t *testing.T) {
 		if err := json.Unmarshal([]byte(adminGet(t, s, "/api/v1/overview", 200)), &overview); err != nil {
 			t.Fatal(err)
 		}
-		return len(overview.Samples) > 0 && overview.Samples[len(overview.Samples)-1].NATS != nil
+		return len(overview.Samples) > 0 && overview.Samples[len(overview.Samples)-1].NATSRoundTripSeconds != nil
 	})
-	if overview.Version != "1.2.3" || overview.NotReady != "" || overview.Transports["tcp"] != 1 || overview.NATS.Mode != "embedded" || !overview.Caller.ReadOnly || len(overview.Samples) == 0 {
+	if overview.Version != "1.2.3" || overview.NotReadyReason != "" || overview.ConnectionsByTransport["tcp"] != 1 || overview.NATS.Mode != "embedded" || !overview.Caller.ReadOnly || len(overview.Samples) == 0 {
 		t.Fatalf("got %+v", overview)
 	}
-	if latestSample := overview.Samples[len(overview.Samples)-1]; latestSample.Connections != 1 || latestSample.Subscriptions != 1 || latestSample.MessagesIn != 1 || latestSample.Memory < 1<<20 || latestSample.NATS == nil || *latestSample.NATS <= 0 {
+	if latestSample := overview.Samples[len(overview.Samples)-1]; latestSample.ConnectionCount != 1 || latestSample.SubscriptionCount != 1 || latestSample.MessagesIn != 1 || latestSample.MemoryBytes < 1<<20 || latestSample.NATSRoundTripSeconds == nil || *latestSample.NATSRoundTripSeconds <= 0 {
 		t.Errorf("got %+v", latestSample)
 	}
 	if got, want := adminGet(t, s, "/api/v1/config", 200), `{"settings":[{"key":"limits.body","value":"1MiB","source":"natstomp.yaml:3"}]}`+"\n"; got != want {
@@ -85,8 +86,8 @@ func TestTopics(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", query, got, want)
 		}
 	}
-	if text := adminGet(t, s, "/api/v1/connections?topic=a.b", 200); strings.Count(text, "remote_addr") != 2 {
-		t.Errorf("got %s, want the two subscribers", text)
+	if responseBody := adminGet(t, s, "/api/v1/connections?topic=a.b", 200); strings.Count(responseBody, "remote_addr") != 2 {
+		t.Errorf("got %s, want the two subscribers", responseBody)
 	}
 }
 
@@ -94,12 +95,12 @@ func TestTopics(t *testing.T) {
 func TestTail(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
-	admin := httptest.NewServer(s.Admin())
-	t.Cleanup(admin.Close)
-	client := admin.Client()
-	requestTail := func(query string) *http.Response {
+	adminServer := httptest.NewServer(s.Admin())
+	t.Cleanup(adminServer.Close)
+	client := adminServer.Client()
+	openTailStream := func(query string) *http.Response {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, admin.URL+"/api/v1/tail?"+query, nil)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, adminServer.URL+"/api/v1/tail?"+query, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,14 +112,14 @@ func TestTail(t *testing.T) {
 		return resp
 	}
 	for _, query := range []string{"destination=/queue/q", "destination=/topic//", "destination=/topic/t&selector=%3D", ""} {
-		if resp := requestTail(query); resp.StatusCode != http.StatusBadRequest {
+		if resp := openTailStream(query); resp.StatusCode != http.StatusBadRequest {
 			t.Errorf("%s: got %s", query, resp.Status)
 		}
 	}
-	lines := bufio.NewScanner(requestTail("destination=/topic/*&selector=n>1").Body)
-	lines.Buffer(nil, 1<<20)
-	if !lines.Scan() || lines.Text() != "" {
-		t.Fatalf("got %q, want an empty line once the subscription is active", lines.Text())
+	lineScanner := bufio.NewScanner(openTailStream("destination=/topic/*&selector=n>1").Body)
+	lineScanner.Buffer(nil, 1<<20)
+	if !lineScanner.Scan() || lineScanner.Text() != "" {
+		t.Fatalf("got %q, want an empty line once the subscription is active", lineScanner.Text())
 	}
 	c := connectViaServe(t, s)
 	// The tail endpoint truncates a body at 16 KiB. The leading "x" makes that cut fall in the middle of a two-byte
@@ -127,25 +128,25 @@ func TestTail(t *testing.T) {
 	roundTrip(t, c, rig.Send("/topic/a", "none", "n", "1", "receipt", "1"), "RECEIPT")
 	roundTrip(t, c, rig.Send("/topic/a", longBody, "n", "2", "receipt", "2"), "RECEIPT")
 	roundTrip(t, c, rig.Send("/topic/b", "\xff", "n", "3", "receipt", "3"), "RECEIPT")
-	type tailEntry struct {
+	type tailedMessage struct {
 		Destination, Body string
 		Headers           map[string]string
 		BinaryBody        []byte `json:"body_base64"`
 		Size              int
 	}
-	var firstEntry, secondEntry tailEntry
-	for _, l := range []*tailEntry{&firstEntry, &secondEntry} {
-		if !lines.Scan() {
-			t.Fatal(lines.Err())
+	var firstMessage, secondMessage tailedMessage
+	for _, l := range []*tailedMessage{&firstMessage, &secondMessage} {
+		if !lineScanner.Scan() {
+			t.Fatal(lineScanner.Err())
 		}
-		if err := json.Unmarshal(lines.Bytes(), l); err != nil {
+		if err := json.Unmarshal(lineScanner.Bytes(), l); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if firstEntry.Destination != "/topic/a" || firstEntry.Headers["n"] != "2" || firstEntry.Size != 20_001 || firstEntry.Body != longBody[:16<<10-1] {
-		t.Errorf("got %s with %d of %d bytes", firstEntry.Destination, len(firstEntry.Body), firstEntry.Size)
+	if firstMessage.Destination != "/topic/a" || firstMessage.Headers["n"] != "2" || firstMessage.Size != 20_001 || firstMessage.Body != longBody[:16<<10-1] {
+		t.Errorf("got %s with %d of %d bytes", firstMessage.Destination, len(firstMessage.Body), firstMessage.Size)
 	}
-	if secondEntry.Destination != "/topic/b" || string(secondEntry.BinaryBody) != "\xff" || secondEntry.Size != 1 {
-		t.Errorf("got %+v", secondEntry)
+	if secondMessage.Destination != "/topic/b" || string(secondMessage.BinaryBody) != "\xff" || secondMessage.Size != 1 {
+		t.Errorf("got %+v", secondMessage)
 	}
 }

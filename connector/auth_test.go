@@ -20,9 +20,9 @@ import (
 )
 
 // writeFile writes text to a file and fails the test on an error.
-func writeFile(t *testing.T, file, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -70,33 +70,33 @@ func TestStopDuringLogin(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	hash := hashPasscode(t, "wonderland")
-	const clients = 20
+	const clientCount = 20
 	var lines strings.Builder
-	for i := range clients {
+	for i := range clientCount {
 		fmt.Fprintf(&lines, "alice%d:%s:\n", i, hash)
 	}
 	file := filepath.Join(t.TempDir(), "users.txt")
 	writeFile(t, file, lines.String())
 	runInMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, srv *node) {
 		var conns []*client
-		for i := range clients {
+		for i := range clientCount {
 			c := srv.openPipe()
 			c.SendCommand("CONNECT", "accept-version", "1.2", "login", fmt.Sprint("alice", i), "passcode", "wonderland")
 			conns = append(conns, c)
 		}
 		srv.stop()
-		interruptedLogins := 0
+		interruptedLoginCount := 0
 		for i, c := range conns {
 			f, err := c.Read(poll.Timeout)
 			if f.Command == "CONNECTED" {
 				continue
 			}
-			interruptedLogins++
+			interruptedLoginCount++
 			if !errors.Is(err, io.EOF) {
 				t.Errorf("client %d: got %s, %v, want a plain close", i, f, err)
 			}
 		}
-		if interruptedLogins == 0 {
+		if interruptedLoginCount == 0 {
 			t.Error("no login was still pending at shutdown, so the test proves nothing")
 		}
 	})
@@ -131,10 +131,10 @@ func TestRevocationClosesStalledClient(t *testing.T) {
 	}, func(t *testing.T, srv *node) {
 		stalledClient := srv.dialUnbuffered()
 		stalledClient.subscribe("/topic/a", "auto")
-		writer := srv.dial()
+		publisher := srv.dial()
 		for i := range 100 {
-			writer.send("/topic/a", []byte(fmt.Sprint(i)), "receipt", "sent")
-			writer.ExpectReceipt("sent")
+			publisher.send("/topic/a", []byte(fmt.Sprint(i)), "receipt", "sent")
+			publisher.ExpectReceipt("sent")
 		}
 		writeFile(t, file, "p, *, events, b, *, allow\n")
 		start := time.Now()
@@ -153,9 +153,9 @@ func TestRevocationClosesStalledClient(t *testing.T) {
 // UNSUBSCRIBE, or by naming another destination.
 func TestDeletingDurableRequiresPermission(t *testing.T) {
 	t.Parallel()
-	const allowBoth = "p, *, events_store, secret, *, allow\np, *, events_store, open, *, allow\n"
+	const policyAllowingBothTopics = "p, *, events_store, secret, *, allow\np, *, events_store, open, *, allow\n"
 	file := filepath.Join(t.TempDir(), "policy.csv")
-	writeFile(t, file, allowBoth)
+	writeFile(t, file, policyAllowingBothTopics)
 	srv := startNode(t, func(cfg *connector.Config) { cfg.Authz.Policy = file })
 	connect := func() *client {
 		return &client{rig.Connect(t, srv.ListenerAddr("tcp"), "login", "anna"), t}
@@ -168,7 +168,7 @@ func TestDeletingDurableRequiresPermission(t *testing.T) {
 	}
 	c := connect()
 	c.subscribe("/topic-store/secret", "client", "durable-subscription-name", "d")
-	loadPolicy(strings.Split(allowBoth, "\n")[1] + "\n")
+	loadPolicy(strings.Split(policyAllowingBothTopics, "\n")[1] + "\n")
 	c.ExpectError("access denied, no right to read /topic-store/secret")
 	for _, destination := range []string{"", "/topic-store/open", "/topic-store/secret"} {
 		c := connect()
@@ -183,7 +183,7 @@ func TestDeletingDurableRequiresPermission(t *testing.T) {
 		c.SendCommand("UNSUBSCRIBE", headers...)
 		c.ExpectError(want)
 	}
-	loadPolicy(allowBoth)
+	loadPolicy(policyAllowingBothTopics)
 	c = connect()
 	c.SendCommand("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "receipt", "deleted")
 	c.ExpectReceipt("deleted")

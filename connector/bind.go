@@ -17,26 +17,26 @@ type listenSpec struct {
 	name string
 	config.Listener
 	tlsFiles listen.TLSFiles // empty for a listener without TLS
-	// needsStallTimeout is true for TLS and WebSocket listeners. Their underlying TCP sockets are wrapped so that a
-	// write fails if it blocks for longer than limits.write_stall.
-	needsStallTimeout bool
+	// needsWriteStallTimeout is true for TLS and WebSocket listeners. Their underlying TCP sockets are wrapped so that
+	// a write fails if it blocks for longer than limits.write_stall.
+	needsWriteStallTimeout bool
 }
 
 func tlsListenSpec(l config.TLSListener) listenSpec {
 	return listenSpec{
-		name:              "tls",
-		Listener:          config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
-		tlsFiles:          listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
-		needsStallTimeout: true,
+		name:                   "tls",
+		Listener:               config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		tlsFiles:               listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
+		needsWriteStallTimeout: true,
 	}
 }
 
 func wsListenSpec(name string, l config.WSListener) listenSpec {
 	return listenSpec{
-		name:              name,
-		Listener:          config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
-		tlsFiles:          listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile},
-		needsStallTimeout: true,
+		name:                   name,
+		Listener:               config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		tlsFiles:               listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile},
+		needsWriteStallTimeout: true,
 	}
 }
 
@@ -54,11 +54,11 @@ func adminListenSpec(l config.AdminListener) listenSpec {
 // writes (limits.write_stall) and TLS.
 func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 	log := s.log.With("listener", spec.name)
-	loggerFor := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }
+	loggerForConn := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }
 	var serverTLS *listen.TLS
 	if spec.tlsFiles.Certificate != "" {
 		var err error
-		if serverTLS, err = listen.NewTLS(spec.tlsFiles, log, loggerFor); err != nil {
+		if serverTLS, err = listen.NewTLS(spec.tlsFiles, log, loggerForConn); err != nil {
 			return nil, fmt.Errorf("listeners.%s: %w", spec.name, err)
 		}
 	}
@@ -68,9 +68,9 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 			spec.name, err, spec.name)
 	}
 	if len(spec.ProxyProtocol) > 0 {
-		l = listen.Proxied(l, mustParseNetworks(spec.ProxyProtocol), loggerFor)
+		l = listen.Proxied(l, mustParseNetworks(spec.ProxyProtocol), loggerForConn)
 	}
-	if spec.needsStallTimeout {
+	if spec.needsWriteStallTimeout {
 		l = listen.WithStallTimeout(l, s.cfg.Limits.WriteStall)
 	}
 	if serverTLS == nil {

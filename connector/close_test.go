@@ -26,13 +26,13 @@ func TestDisconnectDoesNotResetConnection(t *testing.T) {
 	for i := range 50 {
 		c := srv.dial()
 		c.subscribe("/queue/bye", "auto")
-		disconnect := stompclient.New("DISCONNECT", "receipt", "bye").Encode("1.2")
+		disconnectFrame := stompclient.New("DISCONNECT", "receipt", "bye").Encode("1.2")
 		if i%2 == 0 {
 			// Append more heart-beats than the server reads at once, so that the socket has unread input when the
 			// server handles DISCONNECT.
-			disconnect = append(disconnect, bytes.Repeat([]byte("\n"), 256<<10)...)
+			disconnectFrame = append(disconnectFrame, bytes.Repeat([]byte("\n"), 256<<10)...)
 		}
-		if err := c.Write(disconnect); err != nil {
+		if err := c.Write(disconnectFrame); err != nil {
 			t.Fatal(err)
 		}
 		if i%2 == 1 {
@@ -58,7 +58,7 @@ func TestHalfClosedClientGetsResponses(t *testing.T) {
 	srv := startNode(t, nil)
 	for i := range 20 {
 		c := srv.Dial(rig.DialOptions{})
-		var encoded []byte
+		var encodedFrames []byte
 		for _, f := range []stompclient.Frame{
 			stompclient.New("CONNECT", "accept-version", "1.2", "host", "x"),
 			stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/other", "ack", "client", "receipt", "1"),
@@ -66,9 +66,9 @@ func TestHalfClosedClientGetsResponses(t *testing.T) {
 			stompclient.New("SEND", "destination", "/topic/half", "receipt", "3"),
 			stompclient.New("UNSUBSCRIBE", "id", "1", "receipt", "4"),
 		} {
-			encoded = append(encoded, f.Encode("1.2")...)
+			encodedFrames = append(encodedFrames, f.Encode("1.2")...)
 		}
-		if err := c.Write(encoded); err != nil {
+		if err := c.Write(encodedFrames); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.NetConn().(*net.TCPConn).CloseWrite(); err != nil {

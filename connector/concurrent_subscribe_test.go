@@ -14,18 +14,18 @@ import (
 // so the server must wait for that subscription to exist before it publishes any of the messages.
 func TestConcurrentSubscribersSeeOwnMessages(t *testing.T) {
 	t.Parallel()
-	const rounds = 100
+	const roundCount = 100
 	srv := startNode(t, nil)
 	clients := []*client{srv.dial(), srv.dial(), srv.dial()}
-	for round := range rounds {
+	for round := range roundCount {
 		topic, id := fmt.Sprint("/topic/own/", round), fmt.Sprint(round)
 		var wg sync.WaitGroup
 		for i, c := range clients {
 			wg.Go(func() {
 				ownBody := fmt.Sprint(round, " of ", i)
-				burst := stompclient.New("SUBSCRIBE", "id", id, "destination", topic).Encode("1.2")
-				burst = append(burst, stompclient.New("SEND", "destination", topic).WithBody([]byte(ownBody)).Encode("1.2")...)
-				if err := c.Write(burst); err != nil {
+				encodedFrames := stompclient.New("SUBSCRIBE", "id", id, "destination", topic).Encode("1.2")
+				encodedFrames = append(encodedFrames, stompclient.New("SEND", "destination", topic).WithBody([]byte(ownBody)).Encode("1.2")...)
+				if err := c.Write(encodedFrames); err != nil {
 					t.Errorf("client %d: %v", i, err)
 					return
 				}

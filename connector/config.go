@@ -116,13 +116,13 @@ func (c Config) Validate() error {
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
 		RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing,
-		HasLoginHook: c.Hooks.Login != nil, HostExchanges: c.hostExchangeHasFunc(),
+		HasLoginHook: c.Hooks.Login != nil, HostExchanges: c.hasRouteFuncByExchange(),
 	})
 }
 
-// hostExchangeHasFunc returns a map with the same keys as c.Exchanges. Each value reports whether that exchange has a
-// non-nil routing function.
-func (c Config) hostExchangeHasFunc() map[string]bool {
+// hasRouteFuncByExchange returns a map with the same keys as c.Exchanges. Each value reports whether that exchange has
+// a non-nil routing function.
+func (c Config) hasRouteFuncByExchange() map[string]bool {
 	hasFunc := make(map[string]bool, len(c.Exchanges))
 	for name, route := range c.Exchanges {
 		hasFunc[name] = route != nil
@@ -134,11 +134,11 @@ func (c Config) hostExchangeHasFunc() map[string]bool {
 // if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would then
 // let native clients bypass authentication.
 func (c Config) embeddedListenAddress() string {
-	embedded := c.NATS.Embedded
-	if c.Auth.Mode != "none" && len(embedded.Users) == 0 && embedded.ConfigFile == "" {
+	embeddedConfig := c.NATS.Embedded
+	if c.Auth.Mode != "none" && len(embeddedConfig.Users) == 0 && embeddedConfig.ConfigFile == "" {
 		return "off"
 	}
-	return embedded.Listen
+	return embeddedConfig.Listen
 }
 
 // These aliases name the types used in [Config], so that a host application only needs to import this package. See

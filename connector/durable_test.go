@@ -14,15 +14,15 @@ import (
 // subscription. Several clients create and delete subscriptions concurrently.
 func TestDeletingOwnDurableKeepsConnection(t *testing.T) {
 	t.Parallel()
-	const clients = 11
-	rounds := tier.Pick(2, 5, 20)
+	const clientCount = 11
+	roundCount := tier.Pick(2, 5, 20)
 	srv := startNode(t, nil)
 	var wg sync.WaitGroup
-	for i := range clients {
+	for i := range clientCount {
 		c := srv.dial()
 		prefix := []string{"/topic/", "/topic-store/"}[i%2]
 		wg.Go(func() {
-			for round := range rounds {
+			for round := range roundCount {
 				destination := fmt.Sprintf("%sown/%d/%d", prefix, i, round)
 				for _, command := range []string{"SUBSCRIBE", "UNSUBSCRIBE"} {
 					f := stompclient.New(command, "id", "1", "destination", destination, "activemq.subscriptionName", fmt.Sprint(i))

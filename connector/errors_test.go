@@ -24,21 +24,21 @@ import (
 func TestErrorText(t *testing.T) {
 	t.Parallel()
 	storageFullErr := &jetstream.APIError{Code: 500, ErrorCode: 10047, Description: "insufficient storage in /var/lib"}
-	sealedErr := &jetstream.APIError{Code: 400, ErrorCode: 10109, Description: "invalid operation on sealed stream"}
+	sealedStreamErr := &jetstream.APIError{Code: 400, ErrorCode: 10109, Description: "invalid operation on sealed stream"}
 	for _, tt := range []struct {
-		err       error
-		want      string
-		wantKnown bool
+		err            error
+		want           string
+		wantKnownError bool
 	}{
 		{fmt.Errorf("creating stream Q_x: %w", storageFullErr), "NATS refused it (JetStream error 10047)", false},
-		{fmt.Errorf("storing in Q_x: %w", sealedErr), "NATS refused it, the stream is sealed (JetStream error 10109)", false},
+		{fmt.Errorf("storing in Q_x: %w", sealedStreamErr), "NATS refused it, the stream is sealed (JetStream error 10109)", false},
 		{fmt.Errorf("creating stream Q_x: %w", context.DeadlineExceeded), "NATS is not available, try again later", true},
 		{fmt.Errorf("storing in Q_x: %w", stream.ErrQueueFull), "queue full", true},
 		{errors.New("open /var/lib: no such file"), "internal error", false},
 	} {
-		got, known := connector.ErrorText(tt.err)
-		if got != tt.want || known != tt.wantKnown {
-			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, got, known, tt.want, tt.wantKnown)
+		got, isKnownError := connector.ErrorText(tt.err)
+		if got != tt.want || isKnownError != tt.wantKnownError {
+			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, got, isKnownError, tt.want, tt.wantKnownError)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func TestErrorText(t *testing.T) {
 // that no other test triggers.
 func TestErrorTextsNeedNoEscaping(t *testing.T) {
 	t.Parallel()
-	textCount := 0
+	errorTextCount := 0
 	var checkLiterals func(fset *token.FileSet, e ast.Expr)
 	checkLiterals = func(fset *token.FileSet, e ast.Expr) {
 		if concatenation, ok := e.(*ast.BinaryExpr); ok {
@@ -59,17 +59,17 @@ func TestErrorTextsNeedNoEscaping(t *testing.T) {
 		if !ok || lit.Kind != token.STRING || !strings.Contains(lit.Value, " ") {
 			return
 		}
-		textCount++
+		errorTextCount++
 		if text, err := strconv.Unquote(lit.Value); err != nil || strings.ContainsAny(text, `:\`) {
 			t.Errorf("%s: a colon or a backslash in %s", fset.Position(lit.Pos()), lit.Value)
 		}
 	}
 	for _, dir := range []string{".", "frame", "../router", "internal/clienterr", "internal/headers", "internal/session"} {
-		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
+		filePaths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range names {
+		for _, name := range filePaths {
 			if strings.HasSuffix(name, "_test.go") {
 				continue
 			}
@@ -106,7 +106,7 @@ func TestErrorTextsNeedNoEscaping(t *testing.T) {
 			})
 		}
 	}
-	if textCount < 200 {
-		t.Errorf("only %d texts were found", textCount)
+	if errorTextCount < 200 {
+		t.Errorf("only %d texts were found", errorTextCount)
 	}
 }

@@ -70,8 +70,8 @@ func TestCompositeWithAFullQueue(t *testing.T) {
 	c.send("/queue/a,/topic-store/b,/queue/full", body, "receipt", "r")
 	c.ExpectError("queue full")
 	for _, to := range []string{"/queue/a", "/topic-store/b"} {
-		if list, err := srv.History(t.Context(), to, connector.HistoryOptions{}); len(list) > 0 || err != nil {
-			t.Errorf("%s: got %d messages, %v", to, len(list), err)
+		if messages, err := srv.History(t.Context(), to, connector.HistoryOptions{}); len(messages) > 0 || err != nil {
+			t.Errorf("%s: got %d messages, %v", to, len(messages), err)
 		}
 	}
 }

@@ -12,15 +12,15 @@ import (
 
 // withExchanges adds an exchange of each type to cfg.
 func withExchanges(cfg *connector.Config) {
-	bind := func(key string, to ...string) connector.ExchangeBinding {
+	newBinding := func(key string, to ...string) connector.ExchangeBinding {
 		return connector.ExchangeBinding{Key: key, To: to}
 	}
 	cfg.Destinations.Exchanges = []connector.Exchange{
-		{Name: "direct", Bindings: []connector.ExchangeBinding{bind("orders.created", "/queue/notifications"), bind("orders/created", "/topic/audit")}},
-		{Name: "topic", Type: "topic", Bindings: []connector.ExchangeBinding{bind("chat.room.*", "/topic/chat"), bind("#.all", "/topic/audit", "/exchange/fanout/both")}},
-		{Name: "fanout", Type: "fanout", Bindings: []connector.ExchangeBinding{bind("both", "/topic/one", "/topic/two"), bind("", "/topic/every")}},
-		{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{bind("eu", "/queue/a", "/queue/b", "/queue/c")}},
-		{Name: "any", Type: "distribution", Bindings: []connector.ExchangeBinding{bind("eu", "/topic/a", "/topic/b")}},
+		{Name: "direct", Bindings: []connector.ExchangeBinding{newBinding("orders.created", "/queue/notifications"), newBinding("orders/created", "/topic/audit")}},
+		{Name: "topic", Type: "topic", Bindings: []connector.ExchangeBinding{newBinding("chat.room.*", "/topic/chat"), newBinding("#.all", "/topic/audit", "/exchange/fanout/both")}},
+		{Name: "fanout", Type: "fanout", Bindings: []connector.ExchangeBinding{newBinding("both", "/topic/one", "/topic/two"), newBinding("", "/topic/every")}},
+		{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{newBinding("eu", "/queue/a", "/queue/b", "/queue/c")}},
+		{Name: "any", Type: "distribution", Bindings: []connector.ExchangeBinding{newBinding("eu", "/topic/a", "/topic/b")}},
 	}
 }
 
@@ -195,7 +195,7 @@ func TestExchangesAreValidated(t *testing.T) {
 	bind := func(key, to string) []connector.ExchangeBinding {
 		return []connector.ExchangeBinding{{Key: key, To: []string{to}}}
 	}
-	for want, list := range map[string][]connector.Exchange{
+	for want, exchanges := range map[string][]connector.Exchange{
 		"leads back to itself":  {{Name: "a", Bindings: bind("x", "/exchange/b/y")}, {Name: "b", Type: "fanout", Bindings: bind("", "/exchange/a/x")}},
 		"/exchange/a/x leads":   {{Name: "a", Type: "topic", Bindings: bind("#", "/exchange/a/x")}},
 		"[0].type":              {{Name: "a", Type: "headers", Bindings: bind("x", "/topic/y")}},
@@ -208,7 +208,7 @@ func TestExchangesAreValidated(t *testing.T) {
 		"bindings: is empty":    {{Name: "a"}},
 	} {
 		cfg := rig.Config(t.TempDir())
-		cfg.Destinations.Exchanges = list
+		cfg.Destinations.Exchanges = exchanges
 		var fieldErrs connector.FieldErrors
 		if _, err := connector.New(cfg); !errors.As(err, &fieldErrs) || !strings.Contains(err.Error(), "destinations.exchanges") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", want, err)

@@ -25,10 +25,10 @@ func (sub *Subscription) IsClosing() bool { return sub.isClosing.Load() }
 // requeued.
 func (s *Server) SessionCount() int { return len(s.sessions.Conns()) }
 
-// TakeStarved reports whether any subscription has been starved since the previous call of TakeStarved. A subscription
-// is starved when it cannot receive messages because its connection has reached the limit on unacked messages or
-// pending bytes.
-func (s *Server) TakeStarved() (wasStarved bool) {
+// TakeStarvedFlag reports whether any subscription has been starved since the previous call of TakeStarvedFlag. A
+// subscription is starved when it cannot receive messages because its connection has reached the limit on unacked
+// messages or pending bytes.
+func (s *Server) TakeStarvedFlag() (wasStarved bool) {
 	for _, c := range s.sessions.Conns() {
 		wasStarved = c.TakeStarved() || wasStarved
 	}
@@ -36,24 +36,24 @@ func (s *Server) TakeStarved() (wasStarved bool) {
 }
 
 // MaxUnacked returns the largest number and the largest total size of unacked messages on any one connection.
-func (s *Server) MaxUnacked() (messages, bytes int) {
+func (s *Server) MaxUnacked() (messageCount, byteCount int) {
 	for _, c := range s.sessions.Conns() {
 		n, size := c.Unacked()
-		messages, bytes = max(messages, n), max(bytes, size)
+		messageCount, byteCount = max(messageCount, n), max(byteCount, size)
 	}
-	return messages, bytes
+	return messageCount, byteCount
 }
 
-// LateAcks returns the number of ACKs for messages that had already been requeued.
-func (s *Server) LateAcks() uint64 { return s.sessions.Sample().LateAcks }
+// LateAckCount returns the number of ACKs for messages that had already been requeued.
+func (s *Server) LateAckCount() uint64 { return s.sessions.Sample().LateAcks }
 
 // FireExpiryTimers fires the credential expiry timer of every session early, as if the wall clock had been set back.
 func (s *Server) FireExpiryTimers() { s.FireExpiryTimersWithRemaining(0) }
 
 // FireExpiryTimersWithRemaining is like FireExpiryTimers, but first changes each session's credentials to expire after
 // the given duration.
-func (s *Server) FireExpiryTimersWithRemaining(remaining time.Duration) {
+func (s *Server) FireExpiryTimersWithRemaining(remainingLifetime time.Duration) {
 	for _, c := range s.sessions.Conns() {
-		c.FireExpiryTimer(remaining)
+		c.FireExpiryTimer(remainingLifetime)
 	}
 }

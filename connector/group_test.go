@@ -26,27 +26,27 @@ func TestLeavingAGroup(t *testing.T) {
 	srv := startNode(t, nil)
 	var mu sync.Mutex
 	deliveryCounts := map[string]int{}
-	record := func(f stompclient.Frame) {
+	recordDelivery := func(f stompclient.Frame) {
 		mu.Lock()
 		defer mu.Unlock()
 		deliveryCounts[string(f.Body)]++
 	}
-	permanentMember, publisher := srv.dial(), srv.dial()
-	permanentMember.subscribe("/topic/work", "auto", "x-group", "w")
-	var reader, sender sync.WaitGroup
-	reader.Go(func() {
+	permanentGroupMember, publisher := srv.dial(), srv.dial()
+	permanentGroupMember.subscribe("/topic/work", "auto", "x-group", "w")
+	var readerWG, senderWG sync.WaitGroup
+	readerWG.Go(func() {
 		for {
-			f, err := permanentMember.Read(poll.Timeout)
+			f, err := permanentGroupMember.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
 				// Stop reading when the RECEIPT for DISCONNECT arrives at the end of the test, or when the connection
 				// fails.
 				return
 			}
-			record(f)
+			recordDelivery(f)
 		}
 	})
 	sentCount, stopSending := 0, make(chan struct{})
-	sender.Go(func() {
+	senderWG.Go(func() {
 		for ; ; sentCount++ {
 			select {
 			case <-stopSending:
@@ -63,7 +63,7 @@ func TestLeavingAGroup(t *testing.T) {
 			}
 		}
 	})
-	waysToLeave := []func(c *client){
+	leaveGroupFuncs := []func(c *client){
 		func(c *client) { c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "end") },
 		func(c *client) { c.SendCommand("DISCONNECT", "receipt", "end") },
 		func(c *client) {
@@ -76,32 +76,32 @@ func TestLeavingAGroup(t *testing.T) {
 		c := srv.dial()
 		c.subscribe("/topic/work", "auto", "x-group", "w")
 		for range i % 7 {
-			record(c.ExpectFrame("MESSAGE"))
+			recordDelivery(c.ExpectFrame("MESSAGE"))
 		}
-		waysToLeave[i%len(waysToLeave)](c)
+		leaveGroupFuncs[i%len(leaveGroupFuncs)](c)
 		for f := c.ReadAny(); ; f = c.ReadAny() {
 			// The first frame after the messages is a RECEIPT if the client unsubscribed or sent DISCONNECT. It is an
 			// ERROR if the server disconnected the client.
 			if f.Command != "MESSAGE" {
 				break
 			}
-			record(f)
+			recordDelivery(f)
 		}
-		if i%len(waysToLeave) == 0 {
+		if i%len(leaveGroupFuncs) == 0 {
 			c.ExpectIdle()
 		}
 	}
 	close(stopSending)
-	sender.Wait()
+	senderWG.Wait()
 	poll.True(t, "all messages were read or counted as lost", func() bool {
-		lostCount := srv.metric(`natstomp_deliveries_total{pattern="events"}`) - srv.metric(`natstomp_frames_sent_total{command="MESSAGE"}`)
-		lostCount += srv.metric("natstomp_group_drops_total")
+		lostCount := srv.metricValue(`natstomp_deliveries_total{pattern="events"}`) - srv.metricValue(`natstomp_frames_sent_total{command="MESSAGE"}`)
+		lostCount += srv.metricValue("natstomp_group_drops_total")
 		mu.Lock()
 		defer mu.Unlock()
 		return len(deliveryCounts)+lostCount == sentCount
 	})
-	permanentMember.SendCommand("DISCONNECT", "receipt", "end")
-	reader.Wait()
+	permanentGroupMember.SendCommand("DISCONNECT", "receipt", "end")
+	readerWG.Wait()
 	for body, times := range deliveryCounts {
 		if times != 1 {
 			t.Errorf("message %s was read %d times", body, times)
@@ -128,16 +128,16 @@ func (srv *node) kick(c *client) bool {
 	return found && err == nil
 }
 
-// metric returns the value of a sample from /metrics, given its name and labels.
-func (srv *node) metric(sample string) int {
+// metricValue returns the value of a sample from /metrics, given its name and labels.
+func (srv *node) metricValue(nameAndLabels string) int {
 	srv.t.Helper()
 	w := httptest.NewRecorder()
 	srv.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	_, textAfterName, found := strings.Cut(w.Body.String(), "\n"+sample+" ")
+	_, textAfterName, found := strings.Cut(w.Body.String(), "\n"+nameAndLabels+" ")
 	value, _, _ := strings.Cut(textAfterName, "\n")
 	n, err := strconv.ParseFloat(value, 64)
 	if !found || err != nil {
-		srv.t.Fatalf("metric %s: %v", sample, err)
+		srv.t.Fatalf("metric %s: %v", nameAndLabels, err)
 	}
 	return int(n)
 }

@@ -136,8 +136,8 @@ func (c *client) subscribeWithID(id, destination, ackMode string, headers ...str
 func numberedBodies(count, size int) [][]byte {
 	bodies := make([][]byte, count)
 	for i := range bodies {
-		head := fmt.Sprint(i, " ")
-		bodies[i] = append([]byte(head), make([]byte, max(size-len(head), 0))...)
+		numberPrefix := fmt.Sprint(i, " ")
+		bodies[i] = append([]byte(numberPrefix), make([]byte, max(size-len(numberPrefix), 0))...)
 	}
 	return bodies
 }
@@ -152,18 +152,19 @@ func messageNumber(t *testing.T, f stompclient.Frame) int {
 	return n
 }
 
-// expectSequence reads the messages numbered first to last, and fails if any is missing, duplicated or out of order.
-func (c *client) expectSequence(first, last int) {
+// expectSequence reads the messages numbered firstNumber to lastNumber, and fails if any is missing, duplicated or out
+// of order.
+func (c *client) expectSequence(firstNumber, lastNumber int) {
 	c.t.Helper()
-	for want := first; want <= last; want++ {
+	for want := firstNumber; want <= lastNumber; want++ {
 		if got := messageNumber(c.t, c.ExpectFrame("MESSAGE")); got != want {
-			c.t.Fatalf("got message %d, want %d of %d to %d", got, want, first, last)
+			c.t.Fatalf("got message %d, want %d of %d to %d", got, want, firstNumber, lastNumber)
 		}
 	}
 }
 
-// readSkipping returns the next frame whose command differs from the given command.
-func (c *client) readSkipping(command string) stompclient.Frame {
+// readFrameOtherThan returns the next frame whose command differs from the given command.
+func (c *client) readFrameOtherThan(command string) stompclient.Frame {
 	c.t.Helper()
 	for {
 		f, err := c.Read(poll.Timeout)

@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// checkAndGetBodies returns the bodies of the messages. It checks their headers, and that their sequence numbers are
-// ascending and greater than afterSeq.
-func checkAndGetBodies(t *testing.T, messages []connector.Message, afterSeq uint64) (bodies []string) {
+// checkOrderAndGetBodies returns the bodies of the messages. It checks their headers, and that their sequence numbers
+// are ascending and greater than afterSeq.
+func checkOrderAndGetBodies(t *testing.T, messages []connector.Message, afterSeq uint64) (bodies []string) {
 	t.Helper()
 	for _, m := range messages {
 		seq, err := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
@@ -35,38 +35,38 @@ func TestHistory(t *testing.T) {
 			publish(t, s, destination, map[string]string{"n": fmt.Sprint(n), "browser": "end"}, fmt.Sprint(n))
 		}
 		for range 2 { // Read twice to check that History consumes no messages.
-			list, err := s.History(t.Context(), destination, connector.HistoryOptions{})
-			if got := checkAndGetBodies(t, list, 0); err != nil || len(got) != messageCount || got[0] != "0" || got[messageCount-1] != fmt.Sprint(messageCount-1) {
+			messages, err := s.History(t.Context(), destination, connector.HistoryOptions{})
+			if got := checkOrderAndGetBodies(t, messages, 0); err != nil || len(got) != messageCount || got[0] != "0" || got[messageCount-1] != fmt.Sprint(messageCount-1) {
 				t.Fatalf("%s: got %v, %v", destination, got, err)
 			}
-			if list[0].Destination != destination {
-				t.Errorf("got destination %s, want %s", list[0].Destination, destination)
+			if messages[0].Destination != destination {
+				t.Errorf("got destination %s, want %s", messages[0].Destination, destination)
 			}
 		}
 		var pagedBodies []string
 		afterSeq := uint64(0)
 		for {
-			list, err := s.History(t.Context(), destination, connector.HistoryOptions{After: afterSeq, Limit: 70})
-			if err != nil || len(list) > 70 {
-				t.Fatalf("%s: got %d messages, %v", destination, len(list), err)
+			messages, err := s.History(t.Context(), destination, connector.HistoryOptions{After: afterSeq, Limit: 70})
+			if err != nil || len(messages) > 70 {
+				t.Fatalf("%s: got %d messages, %v", destination, len(messages), err)
 			}
-			if len(list) == 0 {
+			if len(messages) == 0 {
 				break
 			}
-			pagedBodies = append(pagedBodies, checkAndGetBodies(t, list, afterSeq)...)
-			afterSeq, _ = strconv.ParseUint(list[len(list)-1].Headers["x-seq"], 10, 64)
+			pagedBodies = append(pagedBodies, checkOrderAndGetBodies(t, messages, afterSeq)...)
+			afterSeq, _ = strconv.ParseUint(messages[len(messages)-1].Headers["x-seq"], 10, 64)
 		}
 		if len(pagedBodies) != messageCount || pagedBodies[messageCount-1] != fmt.Sprint(messageCount-1) {
 			t.Errorf("%s: got %v by pages", destination, pagedBodies)
 		}
 	}
-	if list, err := s.History(t.Context(), "/queue/none", connector.HistoryOptions{}); err != nil || len(list) != 0 {
-		t.Errorf("nonexistent queue: got %v, %v", list, err)
+	if messages, err := s.History(t.Context(), "/queue/none", connector.HistoryOptions{}); err != nil || len(messages) != 0 {
+		t.Errorf("nonexistent queue: got %v, %v", messages, err)
 	}
 	for _, destination := range []string{"/topic/live", "/query/x", "/reply/x", "no//where"} {
 		var clientErr *connector.ClientError
-		if list, err := s.History(t.Context(), destination, connector.HistoryOptions{}); err == nil {
-			t.Errorf("%s: got %v, want an error", destination, list)
+		if messages, err := s.History(t.Context(), destination, connector.HistoryOptions{}); err == nil {
+			t.Errorf("%s: got %v, want an error", destination, messages)
 		} else if t.Log(err); destination == "/topic/live" && !errors.As(err, &clientErr) {
 			t.Errorf("%s: got %v, want a ClientError", destination, err)
 		}

@@ -22,13 +22,13 @@ var hookFailures = map[string]func() error{
 		var e *connector.ClientError
 		return e
 	},
-	"panic in Error": func() error { return (*brokenError)(nil) },
+	"panic in Error": func() error { return (*panickingError)(nil) },
 }
 
-// brokenError is an error whose Error method panics on a nil pointer.
-type brokenError struct{ text string }
+// panickingError is an error whose Error method panics on a nil pointer.
+type panickingError struct{ text string }
 
-func (e *brokenError) Error() string { return e.text }
+func (e *panickingError) Error() string { return e.text }
 
 func TestFailingHooksDeny(t *testing.T) {
 	t.Parallel()
@@ -90,8 +90,8 @@ func TestInvalidHookResultsDeny(t *testing.T) {
 func checkHookFailure(t *testing.T, hookName string, hooks connector.Hooks) {
 	t.Helper()
 	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
-		var seen inbox = make(chan connector.Message, 1)
-		subscribe(t, srv.Server.Server, "/topic/a", nil, seen.handle)
+		var received inbox = make(chan connector.Message, 1)
+		subscribe(t, srv.Server.Server, "/topic/a", nil, received.handle)
 		c := srv.openPipe()
 		if hookName == "Login" {
 			c.SendCommand("CONNECT", "accept-version", "1.2")
@@ -103,7 +103,7 @@ func checkHookFailure(t *testing.T, hookName string, hooks connector.Hooks) {
 			t.Errorf("%s: got %s", hookName, f)
 		}
 		synctest.Wait()
-		if len(seen) > 0 {
+		if len(received) > 0 {
 			t.Errorf("%s: the message was sent", hookName)
 		}
 		if log := srv.Log.String(); !strings.Contains(log, hookName) {

@@ -18,14 +18,14 @@ import (
 // still reach the next consumer.
 func TestBlockedHookDoesNotDelayRequeue(t *testing.T) {
 	t.Parallel()
-	const queue, durable = "/queue/a", "/topic-store/a"
+	const queue, storedTopic = "/queue/a", "/topic-store/a"
 	for name, tt := range map[string]struct {
 		destination    string
 		releaseMessage func(c *client, ids []string)
 	}{
 		"UNSUBSCRIBE":              {queue, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
 		"DISCONNECT":               {queue, func(c *client, _ []string) { c.SendCommand("DISCONNECT") }},
-		"UNSUBSCRIBE of a durable": {durable, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
+		"UNSUBSCRIBE of a durable": {storedTopic, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
 		"NACK":                     {queue, func(c *client, ids []string) { c.SendCommand("NACK", "id", ids[0], "requeue", "false") }},
 		"NACK with a receipt":      {queue, func(c *client, ids []string) { c.SendCommand("NACK", "id", ids[0], "requeue", "false", "receipt", "r") }},
 		"NACK at COMMIT": {queue, func(c *client, ids []string) {
@@ -194,14 +194,14 @@ func TestDisconnectFlushesPublishedMessages(t *testing.T) {
 	}, func(t *testing.T, srv *node) {
 		c := srv.dial()
 		c.subscribe("/topic/notices", "auto")
-		notices := numberedBodies(3, 300<<10) // These messages do not fit in a single socket write.
-		for _, body := range notices {
+		noticeBodies := numberedBodies(3, 300<<10) // These messages do not fit in a single socket write.
+		for _, body := range noticeBodies {
 			publish(t, srv.Server.Server, "/topic/notices", nil, string(body))
 		}
 		if found, err := srv.Disconnect(t.Context(), sessionID, "good bye"); !found || err != nil {
 			t.Fatalf("got %v, %v, want true", found, err)
 		}
-		for range notices {
+		for range noticeBodies {
 			c.ExpectFrame("MESSAGE")
 		}
 		c.ExpectError("good bye")

@@ -35,13 +35,13 @@ func TestLoginByCookie(t *testing.T) {
 			return &connector.User{Name: cookie.Value, Metadata: map[string]string{"tenant": tenant}}, nil
 		}
 	})
-	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	webServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		srv.WebSocket().ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), tenantKey{}, "acme")))
 	}))
-	defer site.Close()
+	defer webServer.Close()
 	dial := func(header http.Header) *rig.Client {
 		t.Helper()
-		conn, err := stompclient.DialWebSocketWithClient(site.Client(), strings.Replace(site.URL, "http", "ws", 1), header)
+		conn, err := stompclient.DialWebSocketWithClient(webServer.Client(), strings.Replace(webServer.URL, "http", "ws", 1), header)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,13 +64,13 @@ func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 	srv := startInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Connected = func(s *connector.Session) {
 			connectedCalls.Add(1)
-			if _, duplicate := openSessions.Swap(s.ID(), s); duplicate {
+			if _, isDuplicate := openSessions.Swap(s.ID(), s); isDuplicate {
 				t.Errorf("%s connected twice", s.ID())
 			}
 		}
 		cfg.Hooks.Disconnected = func(s *connector.Session, _ error) {
 			disconnectedCalls.Add(1)
-			if stored, _ := openSessions.LoadAndDelete(s.ID()); stored != s {
+			if storedSession, _ := openSessions.LoadAndDelete(s.ID()); storedSession != s {
 				t.Errorf("%s disconnected without having connected", s.ID())
 			}
 		}
@@ -82,10 +82,10 @@ func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 	serveErr := make(chan error, 1)
 	go func() { serveErr <- srv.Serve(l) }()
 	var wg sync.WaitGroup
-	const workers, perWorker = 20, 25
-	for range workers {
+	const workerCount, connectionsPerWorker = 20, 25
+	for range workerCount {
 		wg.Go(func() {
-			for n := range perWorker {
+			for n := range connectionsPerWorker {
 				c, err := rig.Open(l.Addr().String())
 				if err != nil {
 					t.Error(err)
@@ -104,7 +104,7 @@ func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 		t.Error(err)
 	}
 	srv.stop()
-	if n := connectedCalls.Load(); n != workers*perWorker || disconnectedCalls.Load() != n {
-		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnectedCalls.Load(), workers*perWorker)
+	if n := connectedCalls.Load(); n != workerCount*connectionsPerWorker || disconnectedCalls.Load() != n {
+		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnectedCalls.Load(), workerCount*connectionsPerWorker)
 	}
 }

@@ -32,8 +32,8 @@ func (r *hookRecorder) record(format string, args ...any) {
 	r.lines = append(r.lines, fmt.Sprintf(format, args...))
 }
 
-// drain returns the lines recorded since the last call.
-func (r *hookRecorder) drain() []string {
+// takeRecordedCalls returns the lines recorded since the last call.
+func (r *hookRecorder) takeRecordedCalls() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	lines := r.lines
@@ -44,7 +44,7 @@ func (r *hookRecorder) drain() []string {
 // expect checks that exactly the given lines were recorded since the last call.
 func (r *hookRecorder) expect(t *testing.T, want ...string) {
 	t.Helper()
-	if got := r.drain(); !slices.Equal(got, want) {
+	if got := r.takeRecordedCalls(); !slices.Equal(got, want) {
 		t.Errorf("got the hook calls\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
@@ -115,9 +115,9 @@ func TestDisconnectedHookReceivesCause(t *testing.T) {
 	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
 		var clientErr *connector.ClientError
 		for _, tt := range []struct {
-			name       string
-			disconnect func(*client)
-			isExpected func(error) bool
+			name            string
+			disconnect      func(*client)
+			isExpectedCause func(error) bool
 		}{
 			{"DISCONNECT", func(c *client) { c.SendWithReceipt("DISCONNECT") }, func(err error) bool { return err == nil }},
 			{"close", func(c *client) { _ = c.Close() }, func(err error) bool { return errors.Is(err, io.EOF) }},
@@ -133,7 +133,7 @@ func TestDisconnectedHookReceivesCause(t *testing.T) {
 			synctest.Wait()
 			tt.disconnect(c)
 			_ = c.Close()
-			if err := <-disconnectErr; !tt.isExpected(err) {
+			if err := <-disconnectErr; !tt.isExpectedCause(err) {
 				t.Errorf("%s: got %v", tt.name, err)
 			}
 		}
@@ -188,9 +188,9 @@ func TestDecisionHooks(t *testing.T) {
 		},
 	}
 	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
-		login := []string{"login", "ann", "passcode", "right", "room", "7", "host", "h"}
+		loginHeaders := []string{"login", "ann", "passcode", "right", "room", "7", "host", "h"}
 		c := srv.openPipe()
-		f := c.Login(login...)
+		f := c.Login(loginHeaders...)
 		if f.Get("role") != "guest" || f.Get("of") != "h" || f.Get("version") != "1.2" || f.Get("evil") != "" || f.Get("session") != "user_ann" {
 			t.Errorf("got %s", f)
 		}
@@ -214,7 +214,7 @@ func TestDecisionHooks(t *testing.T) {
 		}
 		for _, command := range []string{"SEND", "SUBSCRIBE"} {
 			c := srv.openPipe()
-			c.Login(login...)
+			c.Login(loginHeaders...)
 			c.SendCommand(command, "destination", "/topic/secret/plan", "id", "1")
 			c.ExpectError("that is secret")
 		}
@@ -255,10 +255,10 @@ func TestSlowHooks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
 				start := time.Now()
-				done := make(chan time.Duration, 1)
+				slowSessionDuration := make(chan time.Duration, 1)
 				go func() {
 					runSession(srv, "slow")
-					done <- time.Since(start)
+					slowSessionDuration <- time.Since(start)
 				}()
 				for range 100 {
 					runSession(srv, "quick")
@@ -268,7 +268,7 @@ func TestSlowHooks(t *testing.T) {
 				if elapsed := time.Since(start); elapsed > 0 {
 					t.Errorf("other sessions took %v while a hook blocked", elapsed)
 				}
-				if elapsed := <-done; elapsed < hookDelay {
+				if elapsed := <-slowSessionDuration; elapsed < hookDelay {
 					t.Errorf("the session took %v, less than its hook", elapsed)
 				}
 			})
@@ -298,19 +298,19 @@ func runSession(srv *node, login string) {
 func TestDroppedHook(t *testing.T) {
 	t.Parallel()
 	var recorder hookRecorder
-	reportedDrops := 0
+	reportedDropCount := 0
 	hooks := recorder.hooks()
 	hooks.Dropped = func(_ *connector.Session, c connector.ConnectionSubscription, n int) {
 		time.Sleep(10 * time.Second)
-		reportedDrops += n // No lock is needed, as the hooks of a session never run concurrently.
+		reportedDropCount += n // No lock is needed, as the hooks of a session never run concurrently.
 		if n == 0 || c.ID != "1" {
 			t.Errorf("got %d of %+v", n, c)
 		}
 		panic("this panic must not affect the session")
 	}
 	hooks.Unsubscribed = func(_ *connector.Session, c connector.ConnectionSubscription) {
-		if uint64(reportedDrops) != c.Dropped || reportedDrops == 0 {
-			t.Errorf("%d messages were reported, %d dropped", reportedDrops, c.Dropped)
+		if uint64(reportedDropCount) != c.Dropped || reportedDropCount == 0 {
+			t.Errorf("%d messages were reported, %d dropped", reportedDropCount, c.Dropped)
 		}
 		recorder.record("unsubscribed")
 	}
@@ -331,7 +331,7 @@ func TestDroppedHook(t *testing.T) {
 		}
 		_ = c.Close()
 		time.Sleep(time.Minute)
-		if got := recorder.drain(); !slices.Contains(got, "unsubscribed") {
+		if got := recorder.takeRecordedCalls(); !slices.Contains(got, "unsubscribed") {
 			t.Errorf("got %q", got)
 		}
 	})
@@ -343,20 +343,24 @@ func TestHookCallsArePaired(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	openSessions, openSubs := map[string]int{}, map[string]int{}
-	hookCalls := 0
-	count := func(counts map[string]int, id string, delta int) {
+	hookCallCount := 0
+	adjustOpenCount := func(openCountByID map[string]int, id string, delta int) {
 		mu.Lock()
 		defer mu.Unlock()
-		if counts[id] += delta; counts[id] < 0 || counts[id] > 1 {
-			t.Errorf("%s is open %d times", id, counts[id])
+		if openCountByID[id] += delta; openCountByID[id] < 0 || openCountByID[id] > 1 {
+			t.Errorf("%s is open %d times", id, openCountByID[id])
 		}
-		hookCalls++
+		hookCallCount++
 	}
 	hooks := connector.Hooks{
-		Connected:    func(s *connector.Session) { count(openSessions, s.ID(), 1) },
-		Disconnected: func(s *connector.Session, _ error) { count(openSessions, s.ID(), -1) },
-		Subscribed:   func(s *connector.Session, c connector.ConnectionSubscription) { count(openSubs, s.ID()+c.ID, 1) },
-		Unsubscribed: func(s *connector.Session, c connector.ConnectionSubscription) { count(openSubs, s.ID()+c.ID, -1) },
+		Connected:    func(s *connector.Session) { adjustOpenCount(openSessions, s.ID(), 1) },
+		Disconnected: func(s *connector.Session, _ error) { adjustOpenCount(openSessions, s.ID(), -1) },
+		Subscribed: func(s *connector.Session, c connector.ConnectionSubscription) {
+			adjustOpenCount(openSubs, s.ID()+c.ID, 1)
+		},
+		Unsubscribed: func(s *connector.Session, c connector.ConnectionSubscription) {
+			adjustOpenCount(openSubs, s.ID()+c.ID, -1)
+		},
 	}
 	clientCount := tier.Pick(400, 2_000, 10_000)
 	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, srv *node) {
@@ -379,8 +383,8 @@ func TestHookCallsArePaired(t *testing.T) {
 			_ = c.Close()
 		}
 	})
-	if hookCalls != 4*clientCount {
-		t.Errorf("got %d calls, want %d", hookCalls, 4*clientCount)
+	if hookCallCount != 4*clientCount {
+		t.Errorf("got %d calls, want %d", hookCallCount, 4*clientCount)
 	}
 	for _, n := range slices.Concat(slices.Collect(maps.Values(openSessions)), slices.Collect(maps.Values(openSubs))) {
 		if n != 0 {

@@ -103,9 +103,9 @@ func (e *NoResponseError) Error() string {
 // Disconnect returns false if it finds no such session. In that case the error is a *NoResponseError if a node that
 // might have the session did not respond within 2 s.
 func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) {
-	found, unresponsive, err := s.operator.Kick(ctx, id, text)
-	if err == nil && !found && len(unresponsive) > 0 {
-		err = &NoResponseError{Nodes: unresponsive}
+	found, unresponsiveNodes, err := s.adminService.Kick(ctx, id, text)
+	if err == nil && !found && len(unresponsiveNodes) > 0 {
+		err = &NoResponseError{Nodes: unresponsiveNodes}
 	}
 	return found, err
 }
@@ -117,5 +117,5 @@ func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
 	if !s.isRunning() {
 		return nil, ErrStopped
 	}
-	return s.operator.Presence(ctx)
+	return s.adminService.Presence(ctx)
 }

@@ -18,8 +18,8 @@ import (
 // maxRetainedBufferSize is the largest encoding buffer, in bytes, that a pipeClient retains between frames.
 const maxRetainedBufferSize = 64 << 10
 
-// maxIdleClients is the maximum number of idle pipeClients that the Server retains for reuse.
-const maxIdleClients = 16
+// maxIdlePipeClients is the maximum number of idle pipeClients that the Server retains for reuse.
+const maxIdlePipeClients = 16
 
 // ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.
 var ErrStopped = session.ErrStopped
@@ -65,12 +65,12 @@ func newHeader(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// newHostFrame builds a frame from the headers that this package sets (fixedHeaders) and those that the host
-// application supplied (hostHeaders). It returns an error if one of hostHeaders has a reserved name or cannot be
+// newInProcessFrame builds a frame from the headers that this package sets (fixedHeaders) and those that the host
+// application supplied (callerHeaders). It returns an error if one of callerHeaders has a reserved name or cannot be
 // encoded.
-func newHostFrame(command frame.Command, fixedHeaders []frame.Header, hostHeaders map[string]string, body []byte) (*frame.Frame, error) {
+func newInProcessFrame(command frame.Command, fixedHeaders []frame.Header, callerHeaders map[string]string, body []byte) (*frame.Frame, error) {
 	f := &frame.Frame{Command: command, Headers: fixedHeaders, Body: body}
-	for name, value := range hostHeaders {
+	for name, value := range callerHeaders {
 		switch name {
 		case "destination", "id", "receipt", "transaction", "ack", "content-length":
 			return nil, fmt.Errorf("header %s cannot be given", name)
@@ -150,7 +150,7 @@ func (s *Server) Publish(ctx context.Context, destination string, headers map[st
 		return err
 	}
 	fixedHeaders := []frame.Header{newHeader("destination", destination), newHeader("receipt", "1")}
-	f, err := newHostFrame(frame.Send, fixedHeaders, headers, body)
+	f, err := newInProcessFrame(frame.Send, fixedHeaders, headers, body)
 	if err != nil {
 		return fmt.Errorf("publishing to %s: %w", destination, err)
 	}
@@ -197,9 +197,9 @@ func (s *Server) PublishJSON(ctx context.Context, destination string, headers ma
 // acquirePipeClient returns an idle client from the pool, or connects a new one.
 func (s *Server) acquirePipeClient() (*pipeClient, error) {
 	s.mu.Lock()
-	for n := len(s.idleClients); n > 0; n-- {
-		client := s.idleClients[n-1]
-		s.idleClients = s.idleClients[:n-1]
+	for n := len(s.idlePipeClients); n > 0; n-- {
+		client := s.idlePipeClients[n-1]
+		s.idlePipeClients = s.idlePipeClients[:n-1]
 		if !client.session.IsClosing() {
 			s.mu.Unlock()
 			return client, nil
@@ -214,9 +214,9 @@ func (s *Server) acquirePipeClient() (*pipeClient, error) {
 // releasePipeClient returns a client to the pool. It closes the client if the pool is full or the Server is stopping.
 func (s *Server) releasePipeClient(client *pipeClient) {
 	s.mu.Lock()
-	canReuse := len(s.idleClients) < maxIdleClients && !s.env.Stopping.Load()
+	canReuse := len(s.idlePipeClients) < maxIdlePipeClients && !s.env.Stopping.Load()
 	if canReuse {
-		s.idleClients = append(s.idleClients, client)
+		s.idlePipeClients = append(s.idlePipeClients, client)
 	}
 	s.mu.Unlock()
 	if !canReuse {
@@ -224,18 +224,18 @@ func (s *Server) releasePipeClient(client *pipeClient) {
 	}
 }
 
-// closeHostSessions closes the idle in-process clients and asks each Subscription to stop after its current message. It
-// does not wait for the subscriptions to end. It returns them so that the caller can wait.
-func (s *Server) closeHostSessions() []*Subscription {
+// closeInProcessSessions closes the idle in-process clients and asks each Subscription to stop after its current
+// message. It does not wait for the subscriptions to end. It returns them so that the caller can wait.
+func (s *Server) closeInProcessSessions() []*Subscription {
 	s.mu.Lock()
-	idleClients := s.idleClients
-	s.idleClients = nil
+	idlePipeClients := s.idlePipeClients
+	s.idlePipeClients = nil
 	subscriptions := make([]*Subscription, 0, len(s.subscriptions))
 	for sub := range s.subscriptions {
 		subscriptions = append(subscriptions, sub)
 	}
 	s.mu.Unlock()
-	for _, client := range idleClients {
+	for _, client := range idlePipeClients {
 		client.close()
 	}
 	for _, sub := range subscriptions {

@@ -26,9 +26,9 @@ func TestCloseWaitsForRunningHandler(t *testing.T) {
 		publish(t, s, "/queue/work", nil, fmt.Sprint(n))
 	}
 	handlerStarted, releaseHandler := make(chan struct{}), make(chan struct{})
-	var calls atomic.Int32
+	var handlerCallCount atomic.Int32
 	sub := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
-		calls.Add(1)
+		handlerCallCount.Add(1)
 		close(handlerStarted)
 		<-releaseHandler
 		return nil
@@ -54,7 +54,7 @@ func TestCloseWaitsForRunningHandler(t *testing.T) {
 		}
 	}
 	got.expectEmpty(t)
-	if n := calls.Load(); n != 1 {
+	if n := handlerCallCount.Load(); n != 1 {
 		t.Errorf("the closed handler was called %d times, want once", n)
 	}
 	if err := otherSub.Close(); err != nil {
@@ -68,35 +68,35 @@ func TestCallsFailWhenNotRunning(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := func(phase string) {
+	checkCallsFail := func(lifecyclePhase string) {
 		t.Helper()
 		if err := s.Publish(t.Context(), "/topic/x", nil, nil); !errors.Is(err, connector.ErrStopped) {
-			t.Errorf("Publish %s: got %v", phase, err)
+			t.Errorf("Publish %s: got %v", lifecyclePhase, err)
 		}
 		if _, err := s.Subscribe(t.Context(), "/topic/x", nil, nil); !errors.Is(err, connector.ErrStopped) {
-			t.Errorf("Subscribe %s: got %v", phase, err)
+			t.Errorf("Subscribe %s: got %v", lifecyclePhase, err)
 		}
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Serve(l); !errors.Is(err, connector.ErrStopped) {
-			t.Errorf("Serve %s: got %v", phase, err)
+			t.Errorf("Serve %s: got %v", lifecyclePhase, err)
 		}
 		if _, err := net.Dial("tcp", l.Addr().String()); err == nil {
-			t.Errorf("%s the listener is open", phase)
+			t.Errorf("%s the listener is open", lifecyclePhase)
 		}
 		if s.Ready() == nil {
-			t.Errorf("%s the server is ready", phase)
+			t.Errorf("%s the server is ready", lifecyclePhase)
 		}
 	}
-	check("before Start")
+	checkCallsFail("before Start")
 	if err := s.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	publish(t, s, "/topic/x", nil, "")
 	rig.Shutdown(t, s)
-	check("after Shutdown")
+	checkCallsFail("after Shutdown")
 }
 
 // TestShutdownLetsHandlersFinish checks that Shutdown waits for a running handler and acks its message, so that only

@@ -102,7 +102,7 @@ func (sub *Subscription) open(ctx context.Context, headers map[string]string) er
 		newHeader("destination", sub.destination), newHeader("id", "1"),
 		newHeader("ack", "client-individual"), newHeader("receipt", "open"),
 	}
-	f, err := newHostFrame(frame.Subscribe, fixedHeaders, headers, nil)
+	f, err := newInProcessFrame(frame.Subscribe, fixedHeaders, headers, nil)
 	if err != nil {
 		return err
 	}

@@ -92,11 +92,11 @@ func TestHostSubscriptionSeesSender(t *testing.T) {
 func TestHostQueueRedeliversAfterHandlerFailure(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
-	var calls atomic.Int32
+	var handlerCallCount atomic.Int32
 	got := make(inbox, 10)
 	sub := subscribe(t, s, "/queue/orders", nil, func(_ context.Context, m connector.Message) error {
 		got <- m
-		switch calls.Add(1) {
+		switch handlerCallCount.Add(1) {
 		case 1:
 			return errors.New("first attempt fails")
 		case 2:
@@ -142,8 +142,8 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 		t.Error(err)
 	}
 	durableHeaders := map[string]string{"durable-subscription-name": "reader", "x-start": "first"}
-	blockCtx, release := context.WithCancel(t.Context())
-	defer release()
+	blockCtx, unblockHandler := context.WithCancel(t.Context())
+	defer unblockHandler()
 	firstSub := subscribe(t, s, "/topic-store/news", durableHeaders, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "1" {
 			return errors.New("rejected by the handler")
@@ -164,7 +164,7 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 	closeResult := make(chan error, 1)
 	go func() { closeResult <- firstSub.Close() }()
 	poll.True(t, "Close has begun", firstSub.IsClosing)
-	release()
+	unblockHandler()
 	if err := <-closeResult; err != nil {
 		t.Error(err)
 	}
@@ -191,7 +191,7 @@ func TestHostSubscriptionSelector(t *testing.T) {
 func TestHostCallsRejectInvalidArguments(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
-	discard := func(context.Context, connector.Message) error { return nil }
+	discardMessage := func(context.Context, connector.Message) error { return nil }
 	for _, tt := range []struct {
 		name            string
 		call            func() error
@@ -204,15 +204,15 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 		{"NUL", func() error { return s.Publish(t.Context(), "/topic/x", map[string]string{"a": "\x00"}, nil) }, `header "a"`, false},
 		{"too large", func() error { return s.Publish(t.Context(), "/topic/x", nil, make([]byte, 5<<20)) }, "limits.body", true},
 		{"selector", func() error {
-			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"selector": "a=="}, discard)
+			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"selector": "a=="}, discardMessage)
 			return err
 		}, "selector at character 2", true},
 		{"id", func() error {
-			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"id": "a"}, discard)
+			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"id": "a"}, discardMessage)
 			return err
 		}, "header id cannot be given", false},
 		{"queue wildcard", func() error {
-			_, err := s.Subscribe(t.Context(), "/queue/>", nil, discard)
+			_, err := s.Subscribe(t.Context(), "/queue/>", nil, discardMessage)
 			return err
 		}, "/queue/>", true},
 	} {
@@ -227,7 +227,7 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 	if err := s.Publish(canceledCtx, "/topic/x", nil, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("with a canceled context: got %v", err)
 	}
-	if _, err := s.Subscribe(canceledCtx, "/topic/x", nil, discard); !errors.Is(err, context.Canceled) {
+	if _, err := s.Subscribe(canceledCtx, "/topic/x", nil, discardMessage); !errors.Is(err, context.Canceled) {
 		t.Errorf("with a canceled context: got %v", err)
 	}
 	publish(t, s, "/topic/x", nil, "the server still works")
@@ -316,25 +316,25 @@ func TestHostSessionsAreExemptFromLimits(t *testing.T) {
 func TestConcurrentPublish(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
-	var seen sync.Map
+	var seenBodies sync.Map
 	var count atomic.Int32
 	allReceived := make(chan struct{})
-	const publishers, perPublisher = 32, 50
+	const publisherCount, messagesPerPublisher = 32, 50
 	for range 3 {
 		subscribe(t, s, "/queue/many", nil, func(_ context.Context, m connector.Message) error {
-			if _, duplicate := seen.Swap(string(m.Body), true); duplicate {
+			if _, isDuplicate := seenBodies.Swap(string(m.Body), true); isDuplicate {
 				t.Errorf("%s was delivered twice", m.Body)
 			}
-			if count.Add(1) == publishers*perPublisher {
+			if count.Add(1) == publisherCount*messagesPerPublisher {
 				close(allReceived)
 			}
 			return nil
 		})
 	}
 	var wg sync.WaitGroup
-	for p := range publishers {
+	for p := range publisherCount {
 		wg.Go(func() {
-			for n := range perPublisher {
+			for n := range messagesPerPublisher {
 				if err := s.Publish(t.Context(), "/queue/many", nil, fmt.Appendf(nil, "%d-%d", p, n)); err != nil {
 					t.Error(err)
 					return
@@ -346,7 +346,7 @@ func TestConcurrentPublish(t *testing.T) {
 	select {
 	case <-allReceived:
 	case <-time.After(poll.Timeout):
-		t.Errorf("got %d messages, want %d", count.Load(), publishers*perPublisher)
+		t.Errorf("got %d messages, want %d", count.Load(), publisherCount*messagesPerPublisher)
 	}
 }
 

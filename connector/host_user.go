@@ -54,12 +54,12 @@ func (s *Server) publishToRecipient(
 	if err != nil {
 		return 0, err
 	}
-	f, err := newHostFrame(frame.Send, nil, headers, body)
+	f, err := newInProcessFrame(frame.Send, nil, headers, body)
 	if err != nil {
 		return 0, err
 	}
-	if maxBody := int(s.env.MaxBody.Load()); len(body) > maxBody {
-		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBody, len(body))
+	if maxBodyBytes := int(s.env.MaxBody.Load()); len(body) > maxBodyBytes {
+		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBodyBytes, len(body))
 	}
 	m, err := s.userRelay.NewMessage(recipient, isSessionID, userRoute, topicSubject, f.Headers, body)
 	if err != nil {

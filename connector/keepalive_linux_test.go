@@ -31,7 +31,7 @@ func (l recordingListener) Accept() (net.Conn, error) {
 func TestKeepAliveOnWrappedSocket(t *testing.T) {
 	t.Parallel()
 	s := rig.Start(t, nil)
-	pair, err := tls.LoadX509KeyPair(rig.Authority().ServerCertFiles(t))
+	keyPair, err := tls.LoadX509KeyPair(rig.Authority().ServerCertFiles(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestKeepAliveOnWrappedSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	acceptedConns := make(chan *net.TCPConn, 1)
-	wrappedListener := tls.NewListener(listen.WithStallTimeout(recordingListener{l, acceptedConns}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
+	wrappedListener := tls.NewListener(listen.WithStallTimeout(recordingListener{l, acceptedConns}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{keyPair}, MinVersion: tls.VersionTLS12})
 	go func() { _ = s.Serve(wrappedListener) }() // Serve returns when the server stops.
 	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().ClientConfig())
 	if err != nil {

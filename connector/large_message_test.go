@@ -32,26 +32,26 @@ func TestLargeMessageAfterSmallMessages(t *testing.T) {
 func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	// This test does not run in parallel, because sending 100 MiB would slow down other tests.
 	tier.Full(t)
-	const consumers, queues, messages, size = 150, 100, 1_600, 64 << 10
+	const consumerCount, queueCount, messageCount, bodySize = 150, 100, 1_600, 64 << 10
 	srv := startNode(t, nil)
 	producer := srv.dial()
-	bodies := numberedBodies(messages, size)
+	bodies := numberedBodies(messageCount, bodySize)
 	for i, body := range bodies {
-		producer.send(fmt.Sprint("/queue/k", i%queues), body)
+		producer.send(fmt.Sprint("/queue/k", i%queueCount), body)
 	}
 	// Receipts arrive in order, so the RECEIPT for this SEND also confirms that all earlier messages are stored.
 	producer.sendConfirmed("/queue/victim", nil)
-	clients := make([]*client, consumers)
+	clients := make([]*client, consumerCount)
 	for i := range clients {
 		clients[i] = srv.dial()
 	}
 	for i, c := range clients {
-		c.SendCommand("SUBSCRIBE", "id", "1", "destination", fmt.Sprint("/queue/k", i%queues), "ack", "client")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", fmt.Sprint("/queue/k", i%queueCount), "ack", "client")
 	}
-	receivedNumbers := make(chan int, messages)
-	var readers sync.WaitGroup
+	receivedNumbers := make(chan int, messageCount)
+	var readersWG sync.WaitGroup
 	for _, c := range clients {
-		readers.Go(func() {
+		readersWG.Go(func() {
 			for {
 				f, err := c.Read(time.Minute)
 				if err != nil {
@@ -68,7 +68,7 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 		})
 	}
 	seenNumbers := make(map[int]bool)
-	for len(seenNumbers) < messages {
+	for len(seenNumbers) < messageCount {
 		select {
 		case n := <-receivedNumbers:
 			if n < 0 || seenNumbers[n] {
@@ -76,13 +76,13 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 			}
 			seenNumbers[n] = true
 		case <-time.After(poll.Timeout):
-			t.Fatalf("timed out after %s with %d of %d messages; the server logged\n%.2000s", poll.Timeout, len(seenNumbers), messages, srv.Log)
+			t.Fatalf("timed out after %s with %d of %d messages; the server logged\n%.2000s", poll.Timeout, len(seenNumbers), messageCount, srv.Log)
 		}
 	}
 	for _, c := range clients {
 		_ = c.Close() // This stops the client's reader goroutine.
 	}
-	readers.Wait()
+	readersWG.Wait()
 	if text := srv.Log.String(); strings.Contains(text, "nats disconnected") {
 		t.Errorf("the server logged\n%.2000s", text)
 	}
@@ -95,30 +95,30 @@ func TestStalledClientMemoryIsBounded(t *testing.T) {
 	// This test does not run in parallel, because other tests would distort its heap measurement.
 	tier.Full(t)
 	const (
-		subscriptions   = 100
-		messages        = 40
-		size            = 4<<20 - 100
-		maxUnackedBytes = 16<<20 + 4*size // limits.unacked_bytes, plus the large messages that may be in flight.
+		subscriptionCount = 100
+		messageCount      = 40
+		bodySize          = 4<<20 - 100
+		maxUnackedBytes   = 16<<20 + 4*bodySize // limits.unacked_bytes, plus the large messages that may be in flight.
 	)
 	srv := startNode(t, func(cfg *connector.Config) {
-		cfg.Limits.Body = size
+		cfg.Limits.Body = bodySize
 	})
-	producer, bystander := srv.dial(), srv.dial()
-	body := make([]byte, size)
-	for range messages {
+	producer, unaffectedClient := srv.dial(), srv.dial()
+	body := make([]byte, bodySize)
+	for range messageCount {
 		producer.sendConfirmed("/queue/big", body)
 	}
-	bystander.subscribe("/queue/victim", "auto")
+	unaffectedClient.subscribe("/queue/victim", "auto")
 	heapBefore := heapInUse()
 	c := srv.dial()
-	for i := range subscriptions {
+	for i := range subscriptionCount {
 		c.SendCommand("SUBSCRIBE", "id", fmt.Sprint(i), "destination", "/queue/big", "ack", "client")
 	}
-	poll.True(t, "the client's limit is used up", srv.TakeStarved)
+	poll.True(t, "the client's limit is used up", srv.TakeStarvedFlag)
 	heapGrowth := 0
 	for i := range tier.Pick(10, 10, 50) {
 		producer.send("/queue/victim", []byte(fmt.Sprint(i)))
-		bystander.expectSequence(i, i)
+		unaffectedClient.expectSequence(i, i)
 		heapGrowth = max(heapGrowth, heapInUse()-heapBefore)
 		if _, unackedBytes := srv.MaxUnacked(); unackedBytes > maxUnackedBytes {
 			t.Fatalf("the client has %d unacked bytes, want at most %d", unackedBytes, maxUnackedBytes)

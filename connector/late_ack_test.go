@@ -41,14 +41,14 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 				}
 				c.SendCommand(command, "id", firstDelivery.Get("ack"), "receipt", "late")
 				c.ExpectReceipt("late")
-				if got := srv.LateAcks(); got != 1 {
+				if got := srv.LateAckCount(); got != 1 {
 					t.Errorf("%d late ACKs are counted, want 1", got)
 				}
 				c.SendCommand(command, "id", firstDelivery.Get("ack"), "receipt", "twice")
 				if got := c.ExpectError("is settled already").Get("receipt-id"); got != "twice" {
 					t.Errorf("the ERROR has receipt-id %q, want twice", got)
 				}
-				if got := srv.LateAcks(); got != 1 {
+				if got := srv.LateAckCount(); got != 1 {
 					t.Errorf("%d late ACKs are counted after the rejected duplicate, want 1", got)
 				}
 				// Close the consumer without acking the redelivery. The first client's late ACK or NACK must not have
@@ -82,15 +82,15 @@ func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	c.SendCommand("ACK", "id", secondMessage.Get("ack"), "receipt", "both")
 	// Skip any MESSAGE frames that precede the RECEIPT. On a slow machine, the ack timeout of the second message may
 	// expire too, which causes a redelivery.
-	f := c.readSkipping("MESSAGE")
+	f := c.readFrameOtherThan("MESSAGE")
 	if f.Command != "RECEIPT" || f.Get("receipt-id") != "both" {
 		t.Fatalf("got %s, want the RECEIPT", f)
 	}
-	if got := srv.LateAcks(); got == 0 {
+	if got := srv.LateAckCount(); got == 0 {
 		t.Error("no late ACK is counted")
 	}
 	c.SendCommand("ACK", "id", firstMessage.Get("ack"))
-	if f := c.readSkipping("MESSAGE"); f.Command != "ERROR" {
+	if f := c.readFrameOtherThan("MESSAGE"); f.Command != "ERROR" {
 		t.Errorf("got %s for a duplicate ACK, want an ERROR", f)
 	}
 }
@@ -119,7 +119,7 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 					for _, id := range []string{"u", "a", "n"} {
 						c.ExpectReceipt(id)
 					}
-					if got := srv.LateAcks(); got != 3 {
+					if got := srv.LateAckCount(); got != 3 {
 						t.Errorf("%d late ACKs are counted, want 3", got)
 					}
 					if destination == "/queue/cross" {

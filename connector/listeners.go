@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// hostListenerName is the name of the listeners that the host application passes to Serve.
-const hostListenerName = "program"
+// hostAppListenerName is the name of the listeners that the host application passes to Serve.
+const hostAppListenerName = "program"
 
 // maxHTTPHeaderBytes limits the size of the headers of an HTTP request, including cookies and tokens.
 const maxHTTPHeaderBytes = 64 << 10
@@ -23,7 +23,8 @@ const maxHTTPHeaderBytes = 64 << 10
 // acceptRetryDelay is the delay after a failed Accept, for example when the process has run out of file descriptors.
 const acceptRetryDelay = 50 * time.Millisecond
 
-// namedListener is an open listener with its name: the key under listeners in the configuration, or hostListenerName.
+// namedListener is an open listener with its name: the key under listeners in the configuration, or
+// hostAppListenerName.
 type namedListener struct {
 	name string
 	net.Listener
@@ -47,7 +48,7 @@ func (s *Server) openListeners() error {
 		errs = append(errs, s.openHTTPListener(wsListenSpec("wss", cfg.WSS), s.newWebSocketMux(cfg.WSS)))
 	}
 	if isEnabled(cfg.Admin.Address) {
-		handler, err := s.withAdminAuth(s.operator.Handler())
+		handler, err := s.withAdminAuth(s.adminService.Handler())
 		if err == nil {
 			err = s.openHTTPListener(adminListenSpec(cfg.Admin), handler)
 		}
@@ -195,7 +196,7 @@ func (s *Server) Serve(l net.Listener) error {
 		_ = l.Close()
 		return ErrStopped
 	}
-	s.listeners = append(s.listeners, namedListener{hostListenerName, l})
+	s.listeners = append(s.listeners, namedListener{hostAppListenerName, l})
 	s.wg.Add(1)
 	s.mu.Unlock()
 	defer s.wg.Done()

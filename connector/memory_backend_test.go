@@ -30,13 +30,13 @@ type MemoryBackend struct {
 	backend.Backend
 	router *router.Router
 
-	// Confirm lets a test control when a SEND to a queue completes. If it is not nil, it is called for each such SEND,
-	// and the SEND stays unconfirmed until the test calls done.
-	Confirm func(channel string, done func(error))
+	// OnQueueSend lets a test control when a SEND to a queue completes. If it is not nil, it is called for each such
+	// SEND, and the SEND stays unconfirmed until the test calls done.
+	OnQueueSend func(channel string, done func(error))
 
-	mu     sync.Mutex
-	topics []*memoryTopicSubscription // Guarded by mu.
-	queues map[string]*memoryQueue    // Guarded by mu. The key is the channel.
+	mu                 sync.Mutex
+	topicSubscriptions []*memoryTopicSubscription // Guarded by mu.
+	queues             map[string]*memoryQueue    // Guarded by mu. The key is the channel.
 }
 
 // StartInMemory starts a server on a MemoryBackend, without NATS or listeners. Clients connect through Admit. The stop
@@ -46,7 +46,7 @@ func StartInMemory(cfg Config) (s *Server, b *MemoryBackend, stop func() error, 
 		return nil, nil, nil, err
 	}
 	b = &MemoryBackend{router: s.env.Router, queues: make(map[string]*memoryQueue)}
-	s.env.Backend, s.stopBackground = b, func() {}
+	s.env.Backend, s.stopBackgroundTasks = b, func() {}
 	s.natsInitialized.Store(true)
 	s.natsStarted.Store(true)
 	return s, b, func() error {
@@ -84,8 +84,8 @@ func (b *MemoryBackend) SendBatch(sends []bridge.Send, done func(error)) {
 	for _, s := range sends {
 		b.queue(s.Route.Channel).enqueue(newNATSMessage(s.Route.Subject, s.Headers, s.Body))
 	}
-	if b.Confirm != nil {
-		b.Confirm(sends[0].Route.Channel, done)
+	if b.OnQueueSend != nil {
+		b.OnQueueSend(sends[0].Route.Channel, done)
 		return
 	}
 	done(nil)
@@ -111,7 +111,7 @@ func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, deliver
 		return t
 	}
 	b.mu.Lock()
-	b.topics = append(b.topics, t)
+	b.topicSubscriptions = append(b.topicSubscriptions, t)
 	b.mu.Unlock()
 	onSubscribed(nil)
 	return t
@@ -122,14 +122,14 @@ func (*memoryTopicSubscription) IsOrdered() bool { return true }
 func (t *memoryTopicSubscription) Close() {
 	t.backend.mu.Lock()
 	defer t.backend.mu.Unlock()
-	t.backend.topics = slices.DeleteFunc(t.backend.topics, func(other *memoryTopicSubscription) bool { return other == t })
+	t.backend.topicSubscriptions = slices.DeleteFunc(t.backend.topicSubscriptions, func(other *memoryTopicSubscription) bool { return other == t })
 }
 
 // matchesSubject reports whether subject matches filter, which may contain the NATS wildcards * and >.
 func matchesSubject(filter, subject string) bool {
 	for {
-		filterToken, filterTail, filterHasMore := strings.Cut(filter, ".")
-		subjectToken, subjectTail, subjectHasMore := strings.Cut(subject, ".")
+		filterToken, filterRest, filterHasMore := strings.Cut(filter, ".")
+		subjectToken, subjectRest, subjectHasMore := strings.Cut(subject, ".")
 		switch {
 		case filterToken == ">":
 			return true
@@ -138,7 +138,7 @@ func matchesSubject(filter, subject string) bool {
 		case !filterHasMore:
 			return true
 		}
-		filter, subject = filterTail, subjectTail
+		filter, subject = filterRest, subjectRest
 	}
 }
 
@@ -156,7 +156,7 @@ func (s memorySender) Flush(done func(error)) { done(nil) }
 func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
 	m := newNATSMessage(route.Subject, headers, body)
 	s.backend.mu.Lock()
-	topics := slices.Clone(s.backend.topics)
+	topics := slices.Clone(s.backend.topicSubscriptions)
 	s.backend.mu.Unlock()
 	for _, t := range topics {
 		if !matchesSubject(t.subject, m.Subject) || !t.deliveryOpts.Matches(m, nil) {
@@ -176,10 +176,10 @@ func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body
 type memoryQueue struct {
 	backend *MemoryBackend
 
-	mu           sync.Mutex
-	lastSequence uint64           // Guarded by mu. The sequence number of the newest message.
-	messages     []*memoryMessage // Guarded by mu. Ordered by sequence number.
-	pulls        []*memoryPull    // Guarded by mu.
+	mu            sync.Mutex
+	lastSequence  uint64                     // Guarded by mu. The sequence number of the newest message.
+	messages      []*memoryMessage           // Guarded by mu. Ordered by sequence number.
+	subscriptions []*memoryQueueSubscription // Guarded by mu.
 }
 
 type memoryMessage struct {
@@ -204,12 +204,12 @@ func (q *memoryQueue) enqueue(m *nats.Msg) {
 	defer q.mu.Unlock()
 	q.lastSequence++
 	q.messages = append(q.messages, &memoryMessage{Msg: m, Metadata: message.Metadata{Sequence: q.lastSequence, Timestamp: time.Now().UnixMilli()}})
-	q.wakePulls()
+	q.wakeSubscriptions()
 }
 
-// wakePulls makes all subscriptions check for messages. The caller must hold q.mu.
-func (q *memoryQueue) wakePulls() {
-	for _, p := range q.pulls {
+// wakeSubscriptions makes all subscriptions check for messages. The caller must hold q.mu.
+func (q *memoryQueue) wakeSubscriptions() {
+	for _, p := range q.subscriptions {
 		p.Wake()
 	}
 }
@@ -245,7 +245,7 @@ func (q *memoryQueue) requeue(sequence uint64) {
 			m.inFlight = false
 		}
 	}
-	q.wakePulls()
+	q.wakeSubscriptions()
 }
 
 // MemoryBackend stores the name of a delivery's queue in Delivery.Reply. Methods such as Ack use that field to find the
@@ -286,8 +286,8 @@ func (b *MemoryBackend) Requeue(deliveries []stream.Delivery) error {
 	return nil
 }
 
-// memoryPull is a subscription to a memoryQueue.
-type memoryPull struct {
+// memoryQueueSubscription is a subscription to a memoryQueue.
+type memoryQueueSubscription struct {
 	queue            *memoryQueue
 	channel          string
 	deliveryOpts     message.DeliveryOptions
@@ -303,19 +303,19 @@ func (b *MemoryBackend) SubscribeQueue(route router.Route, deliveryOpts message.
 		return nil, errUnsupportedInMemory
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &memoryPull{
+	p := &memoryQueueSubscription{
 		queue: b.queue(route.Channel), channel: route.Channel, deliveryOpts: deliveryOpts.ForRoute(route), ackTimeoutPolicy: ackTimeoutPolicy, receiver: r,
 		wakeup: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
 	}
 	p.queue.mu.Lock()
-	p.queue.pulls = append(p.queue.pulls, p)
+	p.queue.subscriptions = append(p.queue.subscriptions, p)
 	p.queue.mu.Unlock()
 	go p.run(ctx)
 	return p, nil
 }
 
 // run delivers messages while the receiver has credit, and requeues messages whose ack timeout has expired.
-func (p *memoryPull) run(ctx context.Context) {
+func (p *memoryQueueSubscription) run(ctx context.Context) {
 	defer close(p.done)
 	ticker := time.NewTicker(p.ackTimeoutPolicy.CheckInterval)
 	defer ticker.Stop()
@@ -336,8 +336,8 @@ func (p *memoryPull) run(ctx context.Context) {
 }
 
 // deliverNext delivers one message. It returns false if the queue is empty or the receiver cannot accept a message.
-func (p *memoryPull) deliverNext() bool {
-	if messages, bytes := p.receiver.Credit(0); messages <= 0 || bytes <= 0 {
+func (p *memoryQueueSubscription) deliverNext() bool {
+	if messageCredit, byteCredit := p.receiver.Credit(0); messageCredit <= 0 || byteCredit <= 0 {
 		return false
 	}
 	m, ok := p.queue.takeNext()
@@ -356,22 +356,22 @@ func (p *memoryPull) deliverNext() bool {
 	return true
 }
 
-func (p *memoryPull) Halt() { p.cancel() }
+func (p *memoryQueueSubscription) Halt() { p.cancel() }
 
-func (p *memoryPull) Halted() <-chan struct{} { return p.done }
+func (p *memoryQueueSubscription) Halted() <-chan struct{} { return p.done }
 
-func (p *memoryPull) Wake() {
+func (p *memoryQueueSubscription) Wake() {
 	select {
 	case p.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-func (p *memoryPull) Stop(unacked func() []stream.Delivery) {
+func (p *memoryQueueSubscription) Stop(listUnacked func() []stream.Delivery) {
 	p.cancel()
 	<-p.done
 	p.queue.mu.Lock()
-	p.queue.pulls = slices.DeleteFunc(p.queue.pulls, func(other *memoryPull) bool { return other == p })
+	p.queue.subscriptions = slices.DeleteFunc(p.queue.subscriptions, func(other *memoryQueueSubscription) bool { return other == p })
 	p.queue.mu.Unlock()
-	_ = p.queue.backend.Requeue(unacked()) // Never fails.
+	_ = p.queue.backend.Requeue(listUnacked()) // Never fails.
 }

@@ -33,7 +33,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		policyStatus := s.env.Authorizer.Status()
 		m.Policy = metrics.Policy{Epoch: policyStatus.Epoch, Refused: policyStatus.FailedLoads, Rules: policyStatus.Rules}
 	}
-	m.SettingsRefused = s.authSettingsError() != nil
+	m.SettingsRefused = s.authSettingsLoadError() != nil
 	m.StoreAlarm = s.storeError() != nil
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
@@ -42,7 +42,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.DurableDrops = stats.DurableDrops
 		m.OutageDrops, m.Retries, m.LostStreams = stats.Drops, stats.Retries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.Undeliverable
-		m.Queues = s.operator.QueueTotals()
+		m.Queues = s.adminService.QueueTotals()
 		m.NATSServer = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {
 			m.Links[role] = metrics.Link{Connected: c.IsConnected(), Reconnects: c.Stats().Reconnects}

@@ -37,18 +37,18 @@ func adminGet(t *testing.T, s *connector.Server, path string, wantStatus int) st
 // expectMetrics checks that the output of /metrics contains each of the lines.
 func expectMetrics(t *testing.T, s *connector.Server, lines ...string) {
 	t.Helper()
-	scrape := adminGet(t, s, "/metrics", http.StatusOK)
+	metricsText := adminGet(t, s, "/metrics", http.StatusOK)
 	for _, line := range lines {
-		if !strings.Contains(scrape, "\n"+line+"\n") {
-			t.Errorf("no line %q in\n%s", line, filterNatstompMetrics(scrape))
+		if !strings.Contains(metricsText, "\n"+line+"\n") {
+			t.Errorf("no line %q in\n%s", line, filterNatstompMetrics(metricsText))
 		}
 	}
 }
 
 // filterNatstompMetrics returns the lines of a scrape that start with "natstomp_".
-func filterNatstompMetrics(scrape string) string {
+func filterNatstompMetrics(metricsText string) string {
 	var b strings.Builder
-	for line := range strings.Lines(scrape) {
+	for line := range strings.Lines(metricsText) {
 		if strings.HasPrefix(line, "natstomp_") {
 			b.WriteString(line)
 		}
@@ -173,8 +173,8 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
 	c := connectViaServe(t, s)
-	const rounds = 50
-	for n := range rounds {
+	const roundCount = 50
+	for n := range roundCount {
 		id := fmt.Sprint(n)
 		if err := c.Send(stompclient.New("SUBSCRIBE", "id", id, "destination", "/topic/t"+id, "receipt", id)); err != nil {
 			t.Fatal(err)
@@ -190,8 +190,8 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 	}
 	poll.True(t, "all frames are counted", func() bool {
 		scrape := adminGet(t, s, "/metrics", 200)
-		return strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"MESSAGE\"} %d\n", rounds)) &&
-			strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"RECEIPT\"} %d\n", rounds))
+		return strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"MESSAGE\"} %d\n", roundCount)) &&
+			strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"RECEIPT\"} %d\n", roundCount))
 	})
 }
 
@@ -217,9 +217,9 @@ func TestRegisterer(t *testing.T) {
 	if problems, err := testutil.GatherAndLint(registry); err != nil || len(problems) > 0 {
 		t.Errorf("lint: %v %v", problems, err)
 	}
-	seriesBefore := countSeries(t, registry)
-	if seriesBefore == 0 || seriesBefore > 250 {
-		t.Errorf("got %d series", seriesBefore)
+	seriesCountBefore := countSeries(t, registry)
+	if seriesCountBefore == 0 || seriesCountBefore > 250 {
+		t.Errorf("got %d series", seriesCountBefore)
 	}
 	secondConfig := embeddedConfig(t)
 	secondConfig.Registerer = registry
@@ -230,8 +230,8 @@ func TestRegisterer(t *testing.T) {
 	if err := secondServer.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "registering the metrics") {
 		t.Errorf("a second server on one registry: got %v", err)
 	}
-	if n := countSeries(t, registry); n != seriesBefore {
-		t.Errorf("after the second server failed to start: got %d series, want %d", n, seriesBefore)
+	if n := countSeries(t, registry); n != seriesCountBefore {
+		t.Errorf("after the second server failed to start: got %d series, want %d", n, seriesCountBefore)
 	}
 	rig.Shutdown(t, firstServer)
 	if n := countSeries(t, registry); n != 0 {
@@ -277,11 +277,11 @@ func TestConnections(t *testing.T) {
 	}
 	subscribe(t, s, "/topic/x", nil, func(context.Context, connector.Message) error { return nil })
 
-	list := s.Connections()
-	if len(list) != 3 {
-		t.Fatalf("got %d connections, want those of the client, of Publish and of Subscribe: %+v", len(list), list)
+	connections := s.Connections()
+	if len(connections) != 3 {
+		t.Fatalf("got %d connections, want those of the client, of Publish and of Subscribe: %+v", len(connections), connections)
 	}
-	firstConn := list[0]
+	firstConn := connections[0]
 	if firstConn.Session != "ann" || firstConn.Login != "ann" || firstConn.Version != "1.2" || firstConn.Transport != "tcp" ||
 		!strings.HasPrefix(firstConn.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), firstConn.ID+"-") || firstConn.ConnectedAt.Before(testStart) ||
 		firstConn.Unacked != 1 || firstConn.FramesIn != 3 || firstConn.BytesIn == 0 || firstConn.BytesOut == 0 {
@@ -294,8 +294,8 @@ func TestConnections(t *testing.T) {
 	if fmt.Sprint(firstConn.Subscriptions) != fmt.Sprint(wantSubs) {
 		t.Errorf("got %+v, want %+v", firstConn.Subscriptions, wantSubs)
 	}
-	if list[2].Transport != "local" || list[0].ID == list[1].ID {
-		t.Errorf("got %+v", list)
+	if connections[2].Transport != "local" || connections[0].ID == connections[1].ID {
+		t.Errorf("got %+v", connections)
 	}
 
 	var response struct {
@@ -355,7 +355,7 @@ func TestAdminBeforeStart(t *testing.T) {
 // server exports.
 func TestEveryMetricIsDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/monitoring.md")
+	monitoringDoc, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -375,7 +375,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 			labels = append(labels, l.GetName())
 		}
 		exportedMetrics[f.GetName()] = true
-		row := regexp.MustCompile("(?m)^\\| `" + f.GetName() + "` \\| (.*?) ?\\| ").FindStringSubmatch(string(page))
+		row := regexp.MustCompile("(?m)^\\| `" + f.GetName() + "` \\| (.*?) ?\\| ").FindStringSubmatch(string(monitoringDoc))
 		if row == nil {
 			t.Errorf("%s is not documented", f.GetName())
 			continue
@@ -388,8 +388,8 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	}
 	// Cut off the part of the page that documents per-queue metrics. They are served by a separate endpoint and do not
 	// appear in /metrics.
-	serverSection, _, _ := strings.Cut(string(page), "### Single queues")
-	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(serverSection, -1) {
+	serverMetricsSection, _, _ := strings.Cut(string(monitoringDoc), "### Single queues")
+	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(serverMetricsSection, -1) {
 		if !exportedMetrics[m[1]] {
 			t.Errorf("%s is documented and does not exist", m[1])
 		}

@@ -25,19 +25,19 @@ const (
 	// minRetryDelay and maxRetryDelay bound the delay between two attempts of retryWithBackoff.
 	minRetryDelay = 100 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
-	// natsAbandonTimeout is how long Shutdown waits for an unresponsive external NATS server before it aborts the
+	// natsShutdownWaitTimeout is how long Shutdown waits for an unresponsive external NATS server before it aborts the
 	// pending operations.
-	natsAbandonTimeout = 4 * time.Second
-	// externalHeaderReserve is the number of bytes of an external server's max_payload reserved for message headers.
-	externalHeaderReserve = 16 << 10
-	// embeddedHeaderReserve is the number of bytes added to limits.body to get the embedded server's max_payload. The
+	natsShutdownWaitTimeout = 4 * time.Second
+	// externalNATSHeaderBytes is the number of bytes of an external server's max_payload reserved for message headers.
+	externalNATSHeaderBytes = 16 << 10
+	// embeddedNATSHeaderBytes is the number of bytes added to limits.body to get the embedded server's max_payload. The
 	// extra bytes leave room for NATS and STOMP headers.
-	embeddedHeaderReserve = 1 << 20
+	embeddedNATSHeaderBytes = 1 << 20
 	// minNATSStopTimeout is the time that NATS is always given to stop, even if the Shutdown deadline is earlier.
 	minNATSStopTimeout = 5 * time.Second
-	// processExitReserve is the time reserved for the process to exit. NATS must stop this long before the deadline of
+	// timeReservedForExit is the time reserved for the process to exit. NATS must stop this long before the deadline of
 	// the context passed to Shutdown.
-	processExitReserve = 500 * time.Millisecond
+	timeReservedForExit = 500 * time.Millisecond
 )
 
 // natsMode returns "external" or "embedded".
@@ -61,13 +61,13 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		declaredQueues = append(declaredQueues, route)
 	}
 	s.broker.OnReconnect(func(role broker.Role) {
-		s.updateMaxBody()
+		s.updateMaxBodySize()
 		s.bridge.Streams.NotifyReconnect(role == broker.ControlRole)
 		if role == broker.ControlRole {
 			s.nodeGroup.Announce()
 		}
 	})
-	s.updateMaxBody()
+	s.updateMaxBodySize()
 	err := s.tryInitNATS(ctx, declaredQueues)
 	if err == nil || !s.broker.External() {
 		return err
@@ -90,7 +90,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 	if err := s.broker.ProbeJetStream(ctx); err != nil {
 		return err
 	}
-	s.updateMaxBody()
+	s.updateMaxBodySize()
 	if err := s.bridge.InitExternal(ctx); err != nil {
 		return err
 	}
@@ -106,28 +106,28 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 	return nil
 }
 
-// startAbandonTimer starts the timer that limits how long Shutdown waits for an external NATS server. When the timer
+// startNATSAbortTimer starts the timer that limits how long Shutdown waits for an external NATS server. When the timer
 // fires, all operations that still wait for NATS are aborted. The timer fires immediately if NATS is known to be
 // unavailable. With an embedded server the timer has no effect. The caller must stop the timer.
-func (s *Server) startAbandonTimer() *time.Timer {
+func (s *Server) startNATSAbortTimer() *time.Timer {
 	if !s.broker.External() {
 		return time.NewTimer(0)
 	}
-	delay := natsAbandonTimeout
+	delay := natsShutdownWaitTimeout
 	if s.broker.Ready() != nil {
 		delay = 0
 	}
 	return time.AfterFunc(delay, s.bridge.Streams.Abandon)
 }
 
-// updateMaxBody sets the maximum size of a message body to limits.body. It uses a lower value if such a body and its
-// headers would not fit in the max_payload of an external NATS server.
-func (s *Server) updateMaxBody() {
-	maxBody := int64(s.cfg.Limits.Body)
+// updateMaxBodySize sets the maximum size of a message body to limits.body. It uses a lower value if such a body and
+// its headers would not fit in the max_payload of an external NATS server.
+func (s *Server) updateMaxBodySize() {
+	maxBodyBytes := int64(s.cfg.Limits.Body)
 	if maxPayload := s.broker.Data.MaxPayload(); s.broker.External() && maxPayload > 0 {
-		maxBody = min(maxBody, max(maxPayload-externalHeaderReserve, maxPayload/2))
+		maxBodyBytes = min(maxBodyBytes, max(maxPayload-externalNATSHeaderBytes, maxPayload/2))
 	}
-	s.env.MaxBody.Store(maxBody)
+	s.env.MaxBody.Store(maxBodyBytes)
 }
 
 // retryWithBackoff calls try until it succeeds or ctx is done, with growing delays. It logs a warning with the given
@@ -148,21 +148,21 @@ func (s *Server) retryWithBackoff(ctx context.Context, logMessage string, try fu
 		}))
 }
 
-// newDurableFilter returns a function that reports whether durable subscriptions are allowed on a subject. The setting
-// destinations.durable_topics lists the allowed topics. If the list is empty, an embedded NATS server allows all
-// subjects and an external server allows none.
-func (s *Server) newDurableFilter() func(subject string) bool {
-	topics := resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics)
+// newDurableTopicFilter returns a function that reports whether durable subscriptions are allowed on a subject. The
+// setting destinations.durable_topics lists the allowed topics. If the list is empty, an embedded NATS server allows
+// all subjects and an external server allows none.
+func (s *Server) newDurableTopicFilter() func(subject string) bool {
+	allowedSubjects := resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics)
 	return func(subject string) bool {
-		if len(topics) == 0 {
+		if len(allowedSubjects) == 0 {
 			return !s.broker.External()
 		}
-		return slices.ContainsFunc(topics, func(topic string) bool { return router.Covers(topic, subject) })
+		return slices.ContainsFunc(allowedSubjects, func(allowedSubject string) bool { return router.Covers(allowedSubject, subject) })
 	}
 }
 
-// registerService registers this node as a NATS service, so that tools like "nats micro" list it.
-func (s *Server) registerService() {
+// registerNATSService registers this node as a NATS service, so that tools like "nats micro" list it.
+func (s *Server) registerNATSService() {
 	metadata := map[string]string{"stomp": "1.0,1.1,1.2", "durability": s.broker.Durability()}
 	for _, l := range s.Status().Listeners {
 		metadata[l.Name] = l.Address
@@ -178,7 +178,7 @@ func (s *Server) registerService() {
 func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	b, err := broker.Start(ctx, s.cfg.NATS, broker.Options{
 		Logger:     s.log,
-		MaxPayload: int(s.cfg.Limits.Body) + embeddedHeaderReserve,
+		MaxPayload: int(s.cfg.Limits.Body) + embeddedNATSHeaderBytes,
 	})
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		Broker:         b,
 		Router:         s.env.Router,
 		Logger:         s.log,
-		Audit:          s.audit,
+		Audit:          s.auditLog,
 		PublishTimeout: s.cfg.NATS.PublishTimeout,
 		RequestTimeout: s.cfg.RPC.Timeout,
 		Queues: bridge.QueueConfig{
@@ -207,7 +207,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			MaxBytes:     int64(s.cfg.Store.MaxBytes),
 			Subjects:     s.cfg.Destinations.Subjects.Store + ">",
 			Topics:       resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
-			AllowDurable: s.newDurableFilter(),
+			AllowDurable: s.newDurableTopicFilter(),
 			MaxDurables:  s.cfg.Limits.Durables,
 		},
 	})
@@ -216,8 +216,8 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		CleanStart: watermarks.Clean, Timeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
-	s.nodeGroup = nodes.New(b.Control, s.log, s.operator.NodeHandlers())
-	err = s.operator.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
+	s.nodeGroup = nodes.New(b.Control, s.log, s.adminService.NodeHandlers())
+	err = s.adminService.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
 	if err == nil {
 		err = s.bridge.Start(ctx)
 	}
@@ -253,7 +253,7 @@ func (s *Server) stopBridge(ctx context.Context) error {
 	s.redoLog.Stop()
 	watermarks, timeout := s.bridge.Stop(bridgeCtx), minNATSStopTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		timeout = max(timeout, time.Until(deadline)-processExitReserve)
+		timeout = max(timeout, time.Until(deadline)-timeReservedForExit)
 	}
 	return s.broker.Stop(timeout, broker.DeliveryWatermarks{Clean: true, Delivered: watermarks})
 }

@@ -73,9 +73,9 @@ func (s *Server) Reload() error {
 	return err
 }
 
-// authSettingsError returns an error if the policy or the authentication files could not be loaded. The settings in
+// authSettingsLoadError returns an error if the policy or the authentication files could not be loaded. The settings in
 // effect are then missing or out of date.
-func (s *Server) authSettingsError() error {
+func (s *Server) authSettingsLoadError() error {
 	if s.env.Authorizer == nil {
 		return nil
 	}
@@ -103,10 +103,10 @@ func summarizeError(err error) error {
 // accepted, rechecks the permissions of all sessions.
 func (s *Server) onPolicyChange(status authz.Status) {
 	if status.Err != nil {
-		s.audit.Error("policy.refused", "epoch", status.Epoch, "err", status.Err)
+		s.auditLog.Error("policy.refused", "epoch", status.Epoch, "err", status.Err)
 		return
 	}
-	s.audit.Info("policy.reloaded",
+	s.auditLog.Info("policy.reloaded",
 		"epoch", status.Epoch, "origin", status.Origin, "rules", status.Rules, "links", status.RoleBindings)
 	s.sessions.RecheckPermissions()
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// startProxy starts a TCP proxy that sends header to target at the start of each connection. It returns the proxy's
-// address.
-func startProxy(t *testing.T, header, target string) string {
+// startProxy starts a TCP proxy that sends proxyHeader to targetAddr at the start of each connection. It returns the
+// proxy's address.
+func startProxy(t *testing.T, proxyHeader, targetAddr string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,7 +29,7 @@ func startProxy(t *testing.T, header, target string) string {
 			if err != nil {
 				return
 			}
-			server, err := net.Dial("tcp", target)
+			server, err := net.Dial("tcp", targetAddr)
 			if err != nil {
 				t.Error(err)
 				return
@@ -38,7 +38,7 @@ func startProxy(t *testing.T, header, target string) string {
 				wg.Go(func() {
 					if direction[1] == server {
 						// The error is ignored, because a broken connection also ends the io.Copy calls that follow.
-						_, _ = io.WriteString(server, header)
+						_, _ = io.WriteString(server, proxyHeader)
 					}
 					_, _ = io.Copy(direction[1], direction[0]) // This returns when either side closes.
 					_, _ = client.Close(), server.Close()
@@ -65,8 +65,8 @@ func TestClientsBehindProxies(t *testing.T) {
 		l.TCP.ProxyProtocol, l.TLS.ProxyProtocol, l.WS.ProxyProtocol, l.WSS.ProxyProtocol, l.Admin.ProxyProtocol = trustedNetworks, trustedNetworks, trustedNetworks, trustedNetworks, trustedNetworks
 	})
 	const (
-		headerV1 = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
-		headerV2 = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xcb\x00\x71\x07\xc0\x00\x02\x01\x12\x67\xf0\xad"
+		proxyHeaderV1 = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
+		proxyHeaderV2 = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xcb\x00\x71\x07\xc0\x00\x02\x01\x12\x67\xf0\xad"
 	)
 	transport := &http.Transport{TLSClientConfig: issuer.ClientConfig(), DisableKeepAlives: true}
 	httpClient := &http.Client{Transport: transport}
@@ -86,7 +86,7 @@ func TestClientsBehindProxies(t *testing.T) {
 			return stompclient.DialWebSocketWithClient(httpClient, "wss://"+address+"/stomp", nil)
 		},
 	} {
-		for version, header := range map[string]string{"1": headerV1, "2": headerV2} {
+		for version, header := range map[string]string{"1": proxyHeaderV1, "2": proxyHeaderV2} {
 			conn, err := dial(startProxy(t, header, srv.ListenerAddr(listenerName)))
 			if err != nil {
 				t.Fatalf("%s, version %s: %v", listenerName, version, err)
@@ -98,20 +98,20 @@ func TestClientsBehindProxies(t *testing.T) {
 			c.ExpectMessage(strings.Repeat("x", 100_000))
 		}
 	}
-	clients := srv.Connections()
-	for _, c := range clients {
+	connections := srv.Connections()
+	for _, c := range connections {
 		if c.Remote != "203.0.113.7:4711" {
 			t.Errorf("%s: got the address %s", c.Login, c.Remote)
 		}
 	}
-	if log := srv.Log.String(); len(clients) != 8 || strings.Count(log, `"remote":"203.0.113.7:4711"`) < 8 {
-		t.Errorf("got %d connections, and the log\n%s", len(clients), log)
+	if log := srv.Log.String(); len(connections) != 8 || strings.Count(log, `"remote":"203.0.113.7:4711"`) < 8 {
+		t.Errorf("got %d connections, and the log\n%s", len(connections), log)
 	}
 
 	// Requests that reach the admin listener through a proxy count as requests from another machine. They can read the
 	// health probes but need authentication for the admin API.
 	for path, want := range map[string]int{"/readyz": http.StatusOK, "/api/v1/connections": http.StatusUnauthorized} {
-		resp, err := httpClient.Get("http://" + startProxy(t, headerV1, srv.ListenerAddr("admin")) + path)
+		resp, err := httpClient.Get("http://" + startProxy(t, proxyHeaderV1, srv.ListenerAddr("admin")) + path)
 		if err != nil {
 			t.Fatal(err)
 		}

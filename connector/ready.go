@@ -24,12 +24,12 @@ func (s *Server) Ready() error {
 	if err := s.checkAcceptingClients(); err != nil {
 		return err
 	}
-	return s.authSettingsError()
+	return s.authSettingsLoadError()
 }
 
 // checkAcceptingClients returns nil if new clients are accepted, and otherwise the reason why they are not.
 func (s *Server) checkAcceptingClients() error {
-	if err := s.checkAvailable(); err != nil {
+	if err := s.checkCanOpenSessions(); err != nil {
 		return err
 	}
 	if s.env.Draining.Load() {
@@ -38,9 +38,9 @@ func (s *Server) checkAcceptingClients() error {
 	return nil
 }
 
-// checkAvailable returns nil if sessions can be opened, and otherwise the reason why they cannot. It also returns nil
-// on a node that an operator has drained, because the host application can still open sessions there.
-func (s *Server) checkAvailable() error {
+// checkCanOpenSessions returns nil if sessions can be opened, and otherwise the reason why they cannot. It also returns
+// nil on a node that an operator has drained, because the host application can still open sessions there.
+func (s *Server) checkCanOpenSessions() error {
 	switch {
 	case s.env.Stopping.Load():
 		return session.ErrStopping
@@ -60,7 +60,7 @@ func (s *Server) checkAvailable() error {
 func (s *Server) readinessChecks() []admin.Check {
 	return []admin.Check{
 		{Name: "clients", Err: s.checkAcceptingClients()},
-		{Name: "settings", Err: s.authSettingsError()},
+		{Name: "settings", Err: s.authSettingsLoadError()},
 		{Name: "store", Err: s.storeError()},
 	}
 }

@@ -28,23 +28,23 @@ func (srv *node) getReadyz(query string) (int, string) {
 
 // waitForStoreStatus waits until /readyz?store returns the given status and reason. It then checks that the node as a
 // whole is still ready, and that the store alarm metric matches the status.
-func (srv *node) waitForStoreStatus(want int, reason string) {
+func (srv *node) waitForStoreStatus(wantStatus int, reason string) {
 	srv.t.Helper()
 	poll.True(srv.t, "readyz?store", func() bool {
 		status, text := srv.getReadyz("?store")
-		return status == want && strings.Contains(text, reason)
+		return status == wantStatus && strings.Contains(text, reason)
 	})
 	if status, text := srv.getReadyz(""); status != http.StatusOK {
 		srv.t.Errorf("readyz: got %d %s, want 200", status, text)
 	}
-	alarm := "natstomp_store_alarm 0"
-	if want != http.StatusOK {
-		alarm = "natstomp_store_alarm 1"
+	wantAlarmMetric := "natstomp_store_alarm 0"
+	if wantStatus != http.StatusOK {
+		wantAlarmMetric = "natstomp_store_alarm 1"
 	}
 	w := httptest.NewRecorder()
 	srv.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	if !strings.Contains(w.Body.String(), alarm+"\n") {
-		srv.t.Errorf("metrics: want %s", alarm)
+	if !strings.Contains(w.Body.String(), wantAlarmMetric+"\n") {
+		srv.t.Errorf("metrics: want %s", wantAlarmMetric)
 	}
 }
 
@@ -111,14 +111,14 @@ func TestFullDisk(t *testing.T) {
 	srv.waitForStoreStatus(http.StatusOK, "ok")
 	c.sendConfirmed("/queue/b", body)
 
-	fillerPath := filepath.Join(dir, "fill")
-	if err := os.WriteFile(fillerPath, make([]byte, 24<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+	fillerFilePath := filepath.Join(dir, "fill")
+	if err := os.WriteFile(fillerFilePath, make([]byte, 24<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
 	c.send("/queue/b", []byte("x"), "receipt", "r")
 	c.ExpectError(storeFailureText)
 	srv.waitForStoreStatus(http.StatusServiceUnavailable, "is full")
-	if err := os.Remove(fillerPath); err != nil {
+	if err := os.Remove(fillerFilePath); err != nil {
 		t.Fatal(err)
 	}
 	srv.waitForStoreStatus(http.StatusOK, "ok")
@@ -136,8 +136,8 @@ func TestStoreDirectoryRemoved(t *testing.T) {
 	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
 	c := srv.dial()
 	c.sendConfirmed("/queue/a", []byte("x"))
-	store := filepath.Join(dir, "jetstream")
-	if err := os.Rename(store, store+".away"); err != nil {
+	storeDir := filepath.Join(dir, "jetstream")
+	if err := os.Rename(storeDir, storeDir+".away"); err != nil {
 		t.Fatal(err)
 	}
 	srv.waitForStoreStatus(http.StatusServiceUnavailable, "no such file")
@@ -147,14 +147,14 @@ func TestStoreDirectoryRemoved(t *testing.T) {
 	c.SendWithReceipt("SEND", "destination", "/topic/a")
 	c.send("/queue/a", []byte("y"), "receipt", "r")
 	c.ExpectError(storeFailureText)
-	if err := os.Mkdir(store, 0o700); err != nil {
+	if err := os.Mkdir(storeDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	srv.waitForStoreStatus(http.StatusServiceUnavailable, "not the directory that it was")
-	if err := os.Remove(store); err != nil {
+	if err := os.Remove(storeDir); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(store+".away", store); err != nil {
+	if err := os.Rename(storeDir+".away", storeDir); err != nil {
 		t.Fatal(err)
 	}
 	srv.waitForStoreStatus(http.StatusOK, "ok")

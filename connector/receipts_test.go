@@ -20,7 +20,7 @@ func TestReceiptsWaitForEarlierFrames(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			runInMemory(t, nil, func(t *testing.T, srv *node) {
 				var confirmFuncs []func(error)
-				srv.memoryBackend.Confirm = func(_ string, done func(error)) { confirmFuncs = append(confirmFuncs, done) }
+				srv.memoryBackend.OnQueueSend = func(_ string, done func(error)) { confirmFuncs = append(confirmFuncs, done) }
 				c, subscriber := srv.dial(), srv.dial()
 				subscriber.subscribe("/topic/a", "auto")
 				c.send("/queue/a", nil, "receipt", "first")

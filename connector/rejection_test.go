@@ -46,9 +46,9 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	const topic, queue = "/topic/part", "/queue/part"
-	var bulkyHeaders []string // These headers grow to three times their size when they are encoded for NATS.
+	var oversizedHeaders []string // These headers grow to three times their size when they are encoded for NATS.
 	for i := range 50 {
-		bulkyHeaders = append(bulkyHeaders, fmt.Sprint("k ", i), strings.Repeat("%", 8_000))
+		oversizedHeaders = append(oversizedHeaders, fmt.Sprint("k ", i), strings.Repeat("%", 8_000))
 	}
 	for _, tt := range []struct {
 		name         string
@@ -57,11 +57,11 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 	}{
 		{"too large for a topic", func(c *client) {
 			c.send(topic, []byte("small"), "transaction", "t")
-			c.send(topic, make([]byte, 4<<20), append(bulkyHeaders, "transaction", "t")...)
+			c.send(topic, make([]byte, 4<<20), append(oversizedHeaders, "transaction", "t")...)
 		}, "larger than NATS takes"},
 		{"headers too large for a queue", func(c *client) {
 			c.send(topic, []byte("small"), "transaction", "t")
-			c.send(queue, make([]byte, 4<<20), append(bulkyHeaders, "transaction", "t")...)
+			c.send(queue, make([]byte, 4<<20), append(oversizedHeaders, "transaction", "t")...)
 		}, "headers too large"},
 		{"a queue that is full", func(c *client) {
 			c.send(topic, []byte("small"), "transaction", "t")
@@ -95,8 +95,8 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 func TestGroupWithNoLocalIsRejected(t *testing.T) {
 	t.Parallel()
 	srv := startNode(t, nil)
-	c, member := srv.dial(), srv.dial()
-	member.subscribe("/topic/g", "auto", "x-group", "w")
+	c, groupMember := srv.dial(), srv.dial()
+	groupMember.subscribe("/topic/g", "auto", "x-group", "w")
 	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/g", "x-group", "w", "no-local", "true", "receipt", "r")
 	if got := c.ExpectError("x-group and no-local").Get("receipt-id"); got != "r" {
 		t.Errorf("the ERROR has receipt-id %q, want r", got)
@@ -113,7 +113,7 @@ func TestGroupWithNoLocalIsRejected(t *testing.T) {
 	for i := range 20 {
 		producer.send("/topic/g", []byte(fmt.Sprint(i)))
 	}
-	member.expectSequence(0, 19) // The only remaining member receives all messages.
+	groupMember.expectSequence(0, 19) // The only remaining member receives all messages.
 }
 
 // TestUnencodableIDIsRejected checks that the server rejects a receipt, subscription or transaction ID with characters

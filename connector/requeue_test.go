@@ -19,37 +19,37 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	const (
-		messages, size = 100, 32 << 10
-		maxWriteBatch  = 256<<10/size + 1 // The most messages that the server writes to a socket in one batch.
+		messageCount, bodySize = 100, 32 << 10
+		maxMessagesPerWrite    = 256<<10/bodySize + 1 // The most messages that the server writes to a socket in one batch.
 	)
 	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
 		cfg.Limits.WriteStall = time.Hour
 	})
 	producer, slowConsumer, otherConsumer := srv.dial(), srv.dialUnbuffered(), srv.dial()
-	producer.sendConfirmed("/queue/slow", numberedBodies(messages, size)...)
+	producer.sendConfirmed("/queue/slow", numberedBodies(messageCount, bodySize)...)
 	slowConsumer.subscribeWithID("flood", "/topic/flood", "auto")
 	slowConsumer.subscribe("/queue/slow", "auto", "prefetch-count", "100")
-	poll.True(t, "the consumer has reached its limits", srv.TakeStarved)
+	poll.True(t, "the consumer has reached its limits", srv.TakeStarvedFlag)
 	otherConsumer.subscribe("/queue/slow", "client", "prefetch-count", "1000")
 	for range 4 {
 		producer.send("/topic/flood", make([]byte, 1<<20))
 	}
 
 	seenNumbers := make(map[int]bool)
-	// countRequeued counts the messages that the other consumer has received. It does not count the first maxWriteBatch
-	// messages of the queue. The server may already be writing those to the slow client, and then it does not requeue
-	// them.
+	// countRequeued counts the messages that the other consumer has received. It does not count the first
+	// maxMessagesPerWrite messages of the queue. The server may already be writing those to the slow client, and then
+	// it does not requeue them.
 	countRequeued := func() (n int) {
-		for i := maxWriteBatch; i < messages; i++ {
+		for i := maxMessagesPerWrite; i < messageCount; i++ {
 			if seenNumbers[i] {
 				n++
 			}
 		}
 		return n
 	}
-	for countRequeued() < messages-maxWriteBatch {
-		seenNumbers[otherConsumer.nextUnseen(seenNumbers)] = true
+	for countRequeued() < messageCount-maxMessagesPerWrite {
+		seenNumbers[otherConsumer.nextUnseenMessageNumber(seenNumbers)] = true
 	}
 	// The slow client now reads the messages that the server was already writing to its socket.
 	for {
@@ -71,16 +71,16 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	}
 	// Close the connection, because the server would otherwise wait for the client to do so.
 	_ = slowConsumer.Close()
-	for len(seenNumbers) < messages {
-		seenNumbers[otherConsumer.nextUnseen(seenNumbers)] = true
+	for len(seenNumbers) < messageCount {
+		seenNumbers[otherConsumer.nextUnseenMessageNumber(seenNumbers)] = true
 	}
 }
 
-// nextUnseen reads the next message and returns its number, which must not be in seen.
-func (c *client) nextUnseen(seen map[int]bool) int {
+// nextUnseenMessageNumber reads the next message and returns its number, which must not be in seenNumbers.
+func (c *client) nextUnseenMessageNumber(seenNumbers map[int]bool) int {
 	c.t.Helper()
 	n := messageNumber(c.t, c.ExpectFrame("MESSAGE"))
-	if seen[n] {
+	if seenNumbers[n] {
 		c.t.Fatalf("message %d was delivered twice", n)
 	}
 	return n
@@ -90,7 +90,7 @@ func (c *client) nextUnseen(seen map[int]bool) int {
 // connection reset. At the reset, a message may be waiting to be written, partly written, or in flight from NATS.
 func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 	t.Parallel()
-	const messages, readBeforeReset = 3_000, 300
+	const messageCount, messagesReadBeforeReset = 3_000, 300
 	for _, tt := range []struct {
 		name string
 		dial func(*node) *client
@@ -103,22 +103,22 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 			producer := srv.dial()
 			for round := range tier.Pick(1, 1, 3) {
 				queue := fmt.Sprint("/queue/auto", round)
-				producer.sendConfirmed(queue, numberedBodies(messages, 600)...)
+				producer.sendConfirmed(queue, numberedBodies(messageCount, 600)...)
 				c := tt.dial(srv)
 				c.subscribe(queue, "auto", "prefetch-count", "1000")
-				c.expectSequence(0, readBeforeReset-1)
+				c.expectSequence(0, messagesReadBeforeReset-1)
 				if err := c.Reset(); err != nil {
 					t.Fatal(err)
 				}
 				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 				// Send one more message, so that the next consumer receives a message even if none was requeued.
-				producer.sendConfirmed(queue, []byte(fmt.Sprint(messages)))
+				producer.sendConfirmed(queue, []byte(fmt.Sprint(messageCount)))
 				nextConsumer := srv.dial()
 				nextConsumer.subscribe(queue, "auto", "prefetch-count", "1000")
 				// The redelivery does not start at message 0. With ack:auto, the messages that the server had already
 				// written to the previous consumer count as acked.
 				firstNumber := messageNumber(t, nextConsumer.ExpectFrame("MESSAGE"))
-				nextConsumer.expectSequence(firstNumber+1, messages)
+				nextConsumer.expectSequence(firstNumber+1, messageCount)
 				// Closing this connection requeues no messages, because the client uses ack:auto and has read them all.
 				_ = nextConsumer.Close()
 				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
@@ -131,14 +131,14 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 // fetch from NATS returns fewer messages than were requested.
 func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	t.Parallel()
-	const messages = 60
+	const messageCount = 60
 	srv := startNode(t, nil)
 	producer := srv.dial()
-	producer.sendConfirmed("/queue/large", numberedBodies(messages, 100<<10)...)
+	producer.sendConfirmed("/queue/large", numberedBodies(messageCount, 100<<10)...)
 	for range 3 {
 		c := srv.dial()
 		c.subscribe("/queue/large", "client", "prefetch-count", "60")
-		c.expectSequence(0, messages-1)
+		c.expectSequence(0, messageCount-1)
 		_ = c.Close() // Close without an ACK.
 		poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 	}
@@ -159,10 +159,10 @@ func TestUnsubscribeWakesBlockedSubscriptions(t *testing.T) {
 	producer.sendConfirmed("/queue/b", []byte("0"))
 	c.subscribeWithID("a", "/queue/a", "client", "prefetch-count", "0")
 	c.expectSequence(0, maxUnacked-1)
-	srv.TakeStarved()
+	srv.TakeStarvedFlag()
 	startTime := time.Now()
 	c.subscribeWithID("b", "/queue/b", "client")
-	poll.True(t, "a subscription is blocked by the limit", srv.TakeStarved)
+	poll.True(t, "a subscription is blocked by the limit", srv.TakeStarvedFlag)
 	c.SendCommand("UNSUBSCRIBE", "id", "a")
 	if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
 		t.Errorf("got a message of subscription %q, want b", got)

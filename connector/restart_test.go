@@ -23,22 +23,22 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 	// their connections.
 	tier.Full(t)
 	t.Parallel()
-	const consumers, perConsumer = 5, 10
-	store := natstest.StoreDir(t)
-	srv := startNode(t, withStoreDir(store))
+	const consumerCount, messagesPerConsumer = 5, 10
+	storeDir := natstest.StoreDir(t)
+	srv := startNode(t, withStoreDir(storeDir))
 	producer := srv.dial()
 	var clients []*client
-	for range consumers {
+	for range consumerCount {
 		c := srv.dial()
 		c.subscribe("/queue/held", "client", "prefetch-count", "10")
-		producer.sendConfirmed("/queue/held", numberedBodies(perConsumer, 0)...)
-		for range perConsumer {
+		producer.sendConfirmed("/queue/held", numberedBodies(messagesPerConsumer, 0)...)
+		for range messagesPerConsumer {
 			c.ExpectFrame("MESSAGE")
 		}
 		clients = append(clients, c)
 	}
 	// Add idle consumers. A faulty server would deliver the requeued messages to them during the shutdown.
-	for range consumers {
+	for range consumerCount {
 		c := srv.dial()
 		c.subscribe("/queue/held", "client")
 		clients = append(clients, c)
@@ -54,11 +54,11 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 	}
 	<-shutdownDone
 
-	srv = startNode(t, withStoreDir(store))
+	srv = startNode(t, withStoreDir(storeDir))
 	c := srv.dial()
 	c.subscribe("/queue/held", "client")
-	for range consumers {
-		for want := range perConsumer {
+	for range consumerCount {
+		for want := range messagesPerConsumer {
 			f := c.ExpectFrame("MESSAGE")
 			if got := messageNumber(t, f); got != want {
 				t.Fatalf("got message %d, want %d", got, want)
@@ -88,7 +88,7 @@ func TestFailedStartKeepsWatermarks(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = occupiedListener.Close() })
-	failures := []struct {
+	startFailures := []struct {
 		name  string
 		start func(t *testing.T, cfg connector.Config) error
 	}{
@@ -97,11 +97,11 @@ func TestFailedStartKeepsWatermarks(t *testing.T) {
 			return tryStart(t.Context(), t, cfg)
 		}},
 		{"watermarks cannot be saved", func(t *testing.T, cfg connector.Config) error {
-			obstacle := filepath.Join(cfg.NATS.Embedded.StoreDir, watermarksFile+".new")
-			if err := os.Mkdir(obstacle, 0o700); err != nil {
+			blockingDirPath := filepath.Join(cfg.NATS.Embedded.StoreDir, watermarksFile+".new")
+			if err := os.Mkdir(blockingDirPath, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			defer os.Remove(obstacle)
+			defer os.Remove(blockingDirPath)
 			return tryStart(t.Context(), t, cfg)
 		}},
 		{"context canceled", func(t *testing.T, cfg connector.Config) error {
@@ -112,7 +112,7 @@ func TestFailedStartKeepsWatermarks(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name         string
-		prepareStore func(t *testing.T, store string)
+		prepareStore func(t *testing.T, storeDir string)
 		// wantRedelivered holds the expected redelivered flags of two messages. The first message was delivered before
 		// the restart, and the second was not.
 		wantRedelivered [2]bool
@@ -122,20 +122,20 @@ func TestFailedStartKeepsWatermarks(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			store := natstest.StoreDir(t)
-			srv := startNode(t, withStoreDir(store))
+			storeDir := natstest.StoreDir(t)
+			srv := startNode(t, withStoreDir(storeDir))
 			c := srv.dial()
 			c.sendConfirmed("/queue/marks", numberedBodies(2, 0)...)
 			c.subscribe("/queue/marks", "client", "prefetch-count", "1")
 			c.expectSequence(0, 0)
 			srv.Stop()
-			tt.prepareStore(t, store)
-			for _, failure := range failures {
-				if err := failure.start(t, rig.Config(store)); err == nil {
+			tt.prepareStore(t, storeDir)
+			for _, failure := range startFailures {
+				if err := failure.start(t, rig.Config(storeDir)); err == nil {
 					t.Fatalf("%s: the start did not fail", failure.name)
 				}
 			}
-			srv = startNode(t, withStoreDir(store))
+			srv = startNode(t, withStoreDir(storeDir))
 			consumer := srv.dial()
 			consumer.subscribe("/queue/marks", "client")
 			for i, want := range tt.wantRedelivered {
@@ -157,18 +157,18 @@ func withStoreDir(dir string) func(*connector.Config) {
 const watermarksFile = "natstomp-marks.json"
 
 // simulateCrash edits the watermarks file so that it looks as if the process had been killed.
-func simulateCrash(t *testing.T, store string) {
+func simulateCrash(t *testing.T, storeDir string) {
 	t.Helper()
-	path := filepath.Join(store, watermarksFile)
+	path := filepath.Join(storeDir, watermarksFile)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	uncleanText := strings.Replace(string(text), `"clean":true`, `"clean":false`, 1)
-	if uncleanText == string(text) {
+	uncleanShutdownJSON := strings.Replace(string(text), `"clean":true`, `"clean":false`, 1)
+	if uncleanShutdownJSON == string(text) {
 		t.Fatalf("the stop was not clean: %s", text)
 	}
-	if err := os.WriteFile(path, []byte(uncleanText), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(uncleanShutdownJSON), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }

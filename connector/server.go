@@ -33,24 +33,24 @@ import (
 // use.
 type Server struct {
 	// The fields in this group are initialized by New.
-	cfg         Config
-	log         *slog.Logger
-	audit       *slog.Logger
-	logQueues   []*logqueue.Handler // the queues that buffer records for log and audit
-	env         *session.Env        // settings and services that all sessions share
-	sessions    *registry.Registry
-	operator    *operator.Operator
-	policyFile  *authz.File     // nil if authz.policy is not configured
-	memoryGuard *pressure.Guard // nil if memory_limit is not configured
-	sockJS      *listen.SockJS  // the SockJS sessions served by the Server.SockJS handler
+	cfg              Config
+	log              *slog.Logger
+	auditLog         *slog.Logger
+	logQueues        []*logqueue.Handler // the queues that buffer records for log and auditLog
+	env              *session.Env        // settings and services that all sessions share
+	sessions         *registry.Registry
+	adminService     *operator.Operator
+	policyFile       *authz.File     // nil if authz.policy is not configured
+	memoryLimitGuard *pressure.Guard // nil if memory_limit is not configured
+	sockJS           *listen.SockJS  // the SockJS sessions served by the Server.SockJS handler
 
 	// The fields in this group are initialized by Start.
-	broker         *broker.Broker
-	bridge         *bridge.Bridge
-	redoLog        *redo.Log
-	nodeGroup      *nodes.Group
-	userRelay      *user.Relay        // forwards messages for /user destinations to other nodes
-	stopBackground context.CancelFunc // stops the background goroutines
+	broker              *broker.Broker
+	bridge              *bridge.Bridge
+	redoLog             *redo.Log
+	nodeGroup           *nodes.Group
+	userRelay           *user.Relay        // forwards messages for /user destinations to other nodes
+	stopBackgroundTasks context.CancelFunc // stops the background goroutines
 
 	natsStarted     atomic.Bool           // true once Start has connected to NATS
 	natsInitialized atomic.Bool           // true once tryInitNATS has succeeded
@@ -58,13 +58,13 @@ type Server struct {
 	wg              sync.WaitGroup        // tracks accept loops, HTTP servers and background goroutines
 
 	// mu guards the fields in this group.
-	mu            sync.Mutex
-	startCalled   bool
-	listeners     []namedListener
-	httpServers   []*http.Server
-	certificates  []*listen.TLS
-	idleClients   []*pipeClient              // sessions that Publish and History can reuse
-	subscriptions map[*Subscription]struct{} // the active subscriptions of the host application
+	mu              sync.Mutex
+	startCalled     bool
+	listeners       []namedListener
+	httpServers     []*http.Server
+	certificates    []*listen.TLS
+	idlePipeClients []*pipeClient              // sessions that Publish and History can reuse
+	subscriptions   map[*Subscription]struct{} // the active subscriptions of the host application
 }
 
 // New validates cfg and returns a Server that has not been started. It reads the users, key and policy files, but opens
@@ -76,29 +76,29 @@ func New(cfg Config) (*Server, error) {
 	cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
 	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{})}
 	s.log = s.newQueuedLogger(cfg.Logger)
-	s.audit = s.log
+	s.auditLog = s.log
 	if cfg.Audit != nil {
-		s.audit = s.newQueuedLogger(cfg.Audit)
+		s.auditLog = s.newQueuedLogger(cfg.Audit)
 	}
-	s.audit = s.audit.With("stream", "audit")
+	s.auditLog = s.auditLog.With("stream", "audit")
 	var err error
-	if s.env, err = s.newEnv(); err != nil {
+	if s.env, err = s.newSessionEnv(); err != nil {
 		return nil, err
 	}
 	s.sessions = registry.New(s.env)
 	if err := errors.Join(s.initAuthentication(), s.initAuthorization()); err != nil {
 		return nil, err
 	}
-	s.operator = s.newOperator()
-	s.env.RecordRefusal = s.operator.RecordRefusal
+	s.adminService = s.newAdminService()
+	s.env.RecordRefusal = s.adminService.RecordRefusal
 	s.sockJS = s.newSockJS(cfg.Listeners.WS)
-	s.memoryGuard = s.sessions.LimitMemory(cfg.MemoryLimit)
+	s.memoryLimitGuard = s.sessions.LimitMemory(cfg.MemoryLimit)
 	return s, nil
 }
 
-// newEnv builds the configuration and services that all sessions share. New later adds authentication and
+// newSessionEnv builds the configuration and services that all sessions share. New later adds authentication and
 // authorization, and Start adds the backend.
-func (s *Server) newEnv() (*session.Env, error) {
+func (s *Server) newSessionEnv() (*session.Env, error) {
 	cfg := &s.cfg
 	r, err := router.New(resolve.RouterConfig(cfg.Destinations))
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *Server) newEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := resolve.Exchanges(r, cfg.Destinations, cfg.hostExchangeHasFunc())
+	exchanges, err := resolve.Exchanges(r, cfg.Destinations, cfg.hasRouteFuncByExchange())
 	if err != nil {
 		return nil, err
 	}
@@ -118,13 +118,13 @@ func (s *Server) newEnv() (*session.Env, error) {
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 
 		Hooks:          cfg.Hooks.toSessionHooks(),
-		RouteExchange:  s.routeExchange,
+		RouteExchange:  s.callExchangeRouteFunc,
 		NewHandle:      func(c *session.Conn) any { return &Session{c} },
-		CheckAvailable: s.checkAvailable,
+		CheckAvailable: s.checkCanOpenSessions,
 
 		Logs: session.Logs{
 			Log: s.log, LogLimiter: loglimit.NewClientLimiter(s.log),
-			Audit: s.audit, AuditLimiter: loglimit.NewClientLimiter(s.audit),
+			Audit: s.auditLog, AuditLimiter: loglimit.NewClientLimiter(s.auditLog),
 		},
 		Metrics: s.newMetrics(),
 		Tracer:  newTracer(cfg.Tracing, cfg.Version),
@@ -155,22 +155,22 @@ func (s *Server) Start(ctx context.Context) error {
 		return err
 	}
 	var serverCtx context.Context
-	serverCtx, s.stopBackground = context.WithCancel(context.Background())
+	serverCtx, s.stopBackgroundTasks = context.WithCancel(context.Background())
 	if err := s.startBridge(ctx, serverCtx); err != nil {
-		s.stopBackground()
+		s.stopBackgroundTasks()
 		s.env.Metrics.Unregister()
 		s.flushLogs()
 		return err
 	}
-	s.memoryGuard.Start()
+	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
-	s.operator.StartHistory(serverCtx, &s.wg)
+	s.adminService.StartHistory(serverCtx, &s.wg)
 	s.natsStarted.Store(true)
 	if err := s.openListeners(); err != nil {
 		return errors.Join(err, s.Shutdown(ctx))
 	}
-	s.registerService()
+	s.registerNATSService()
 	return nil
 }
 
@@ -185,18 +185,18 @@ func (s *Server) Start(ctx context.Context) error {
 // Call Shutdown exactly once, and only after Start has succeeded.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.env.Stopping.Store(true)
-	s.stopBackground()
-	s.memoryGuard.Stop()
+	s.stopBackgroundTasks()
+	s.memoryLimitGuard.Stop()
 	// The admin listener is not closed yet, so that it can respond to readiness probes during the shutdown.
-	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)
-	defer s.startAbandonTimer().Stop()
+	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
+	defer s.startNATSAbortTimer().Stop()
 	s.sessions.HaltPulls()
 	if !s.broker.External() {
 		s.bridge.Streams.SetServerClosing()
 	}
-	stopAbandonOnCancel := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
+	stopAbortOnCancel := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
 	err := s.closeSessions(ctx)
-	stopAbandonOnCancel()
+	stopAbortOnCancel()
 	s.closeListeners()
 	s.waitForGoroutines()
 	s.env.Metrics.Unregister()
@@ -227,7 +227,7 @@ func newTracer(cfg config.Tracing, version string) trace.Tracer {
 // returns an error if ctx was done first and sessions had to be aborted.
 func (s *Server) closeSessions(ctx context.Context) error {
 	var subscriptions []*Subscription
-	err := s.sessions.CloseAll(ctx, func() { subscriptions = s.closeHostSessions() })
+	err := s.sessions.CloseAll(ctx, func() { subscriptions = s.closeInProcessSessions() })
 	for _, sub := range subscriptions {
 		sub.waitOrCancel(ctx)
 	}
@@ -239,6 +239,6 @@ func (s *Server) closeSessions(ctx context.Context) error {
 // node accepts clients again only after a restart.
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.env.Draining.Store(true)
-	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)
+	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
 	return s.sessions.Drain(ctx)
 }

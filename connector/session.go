@@ -107,17 +107,18 @@ func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpR
 
 // callSend calls the Send hook and copies its changes back to m.
 func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *session.Message) error {
-	hostMessage := newHostMessage(c, m)
-	err := h.Send(ctx, hostMessage.Session, hostMessage)
-	m.Destination, m.Headers, m.Body = hostMessage.Destination, hostMessage.Headers, hostMessage.Body
+	hostAppMessage := newHostAppMessage(c, m)
+	err := h.Send(ctx, hostAppMessage.Session, hostAppMessage)
+	m.Destination, m.Headers, m.Body = hostAppMessage.Destination, hostAppMessage.Headers, hostAppMessage.Body
 	return err
 }
 
-// routeExchange calls the host application's function for an exchange and returns the destinations that it names.
-func (s *Server) routeExchange(c *session.Conn, name string, m *session.Message) []string {
-	return s.cfg.Exchanges[name](newHostMessage(c, m))
+// callExchangeRouteFunc calls the host application's function for an exchange and returns the destinations that it
+// names.
+func (s *Server) callExchangeRouteFunc(c *session.Conn, name string, m *session.Message) []string {
+	return s.cfg.Exchanges[name](newHostAppMessage(c, m))
 }
 
-func newHostMessage(c *session.Conn, m *session.Message) *Message {
+func newHostAppMessage(c *session.Conn, m *session.Message) *Message {
 	return &Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body, Session: sessionOf(c)}
 }

@@ -51,9 +51,9 @@ type sockJSResponse struct {
 }
 
 // do sends a request, given as method and path such as "GET /info". The headers are alternating names and values.
-func (s sockJSEndpoint) do(request string, body io.Reader, headers ...string) sockJSResponse {
+func (s sockJSEndpoint) do(methodAndPath string, body io.Reader, headers ...string) sockJSResponse {
 	s.t.Helper()
-	method, path, _ := strings.Cut(request, " ")
+	method, path, _ := strings.Cut(methodAndPath, " ")
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url+path, body)
 	if err != nil {
 		s.t.Fatal(err)
@@ -69,19 +69,19 @@ func (s sockJSEndpoint) do(request string, body io.Reader, headers ...string) so
 	return sockJSResponse{resp.Body, s.t, resp.StatusCode, resp.Header, bufio.NewReader(resp.Body)}
 }
 
-func (s sockJSEndpoint) send(session, frames string, headers ...string) {
+func (s sockJSEndpoint) send(sessionID, frames string, headers ...string) {
 	s.t.Helper()
 	payload, _ := json.Marshal([]string{frames})
-	if resp := s.do("POST /0/"+session+"/xhr_send", strings.NewReader(string(payload)), headers...); resp.status != http.StatusNoContent {
+	if resp := s.do("POST /0/"+sessionID+"/xhr_send", strings.NewReader(string(payload)), headers...); resp.status != http.StatusNoContent {
 		s.t.Fatalf("xhr_send: got %d", resp.status)
 	}
 }
 
 // openStream opens an xhr_streaming session, and sends CONNECT followed by frames.
-func (s sockJSEndpoint) openStream(session, frames string) sockJSResponse {
+func (s sockJSEndpoint) openStream(sessionID, frames string) sockJSResponse {
 	s.t.Helper()
-	resp := s.do("POST /0/"+session+"/xhr_streaming", nil).readUntil("o\n")
-	s.send(session, connectFrame+frames)
+	resp := s.do("POST /0/"+sessionID+"/xhr_streaming", nil).readUntil("o\n")
+	s.send(sessionID, connectFrame+frames)
 	return resp
 }
 
@@ -108,24 +108,24 @@ func TestSockJSRequests(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	const allowedOrigin = "https://app.example"
-	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{allowedOrigin} })
-	site.do("GET ", nil).readUntil("Welcome to SockJS!")
+	_, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{allowedOrigin} })
+	endpoint.do("GET ", nil).readUntil("Welcome to SockJS!")
 	for request, want := range map[string]int{
 		"GET /": 200, "GET /info?t=1": 200, "OPTIONS /info": 204, "OPTIONS /0/a/xhr_send": 204, "POST /info": 405, "GET /0/a/xhr": 405, "GET /0/a/xhr_send": 405,
 		"POST /0/a/xhr_send": 404, "POST /0/b/xhr": 200, "POST /0/c/xhr_streaming": 200, "GET /0/d/eventsource": 200, "GET /0/e/websocket": 426, "GET /websocket": 426,
 	} {
 		for _, crossOriginHeader := range [][]string{{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"}} {
-			if resp := site.do(request, nil, crossOriginHeader...); resp.status != http.StatusForbidden || resp.header.Get("Access-Control-Allow-Origin") != "" {
+			if resp := endpoint.do(request, nil, crossOriginHeader...); resp.status != http.StatusForbidden || resp.header.Get("Access-Control-Allow-Origin") != "" {
 				t.Errorf("%s with %q: got %d %v", request, crossOriginHeader, resp.status, resp.header)
 			}
 		}
-		resp := site.do(request, nil, "Origin", allowedOrigin)
+		resp := endpoint.do(request, nil, "Origin", allowedOrigin)
 		if resp.status != want || resp.header.Get("Access-Control-Allow-Origin") != allowedOrigin || resp.header.Get("Access-Control-Allow-Credentials") != "true" {
 			t.Errorf("%s: got %d %v, want %d", request, resp.status, resp.header, want)
 		}
 	}
 	for _, path := range []string{"x/info", "/iframe.html", "/0/a/jsonp", "/0/a.b/xhr", "/a/xhr", "/0/a/xhr/x", "/0/" + strings.Repeat("a", 129) + "/xhr"} {
-		if resp := site.do("POST "+path, nil); resp.status != http.StatusNotFound {
+		if resp := endpoint.do("POST "+path, nil); resp.status != http.StatusNotFound {
 			t.Errorf("%s: got %d", path, resp.status)
 		}
 	}
@@ -134,9 +134,9 @@ func TestSockJSRequests(t *testing.T) {
 func TestSockJSSetting(t *testing.T) {
 	t.Parallel()
 	for path, want := range map[string]int{"off": 404, "/ws": 200} {
-		srv, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.SockJS = path })
-		site.url = "http://" + srv.ListenerAddr("ws")
-		if got, defaultPathStatus := site.do("GET /ws/info", nil).status, site.do("GET /sockjs/info", nil).status; got != want || defaultPathStatus != http.StatusNotFound {
+		srv, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.SockJS = path })
+		endpoint.url = "http://" + srv.ListenerAddr("ws")
+		if got, defaultPathStatus := endpoint.do("GET /ws/info", nil).status, endpoint.do("GET /sockjs/info", nil).status; got != want || defaultPathStatus != http.StatusNotFound {
 			t.Errorf("%s: got %d, and %d at the default path", path, got, defaultPathStatus)
 		}
 	}
@@ -165,20 +165,20 @@ func TestSockJSSessionFixation(t *testing.T) {
 			return &connector.User{Name: cookie.Value}, nil
 		}
 	})
-	host := httptest.NewUnstartedServer(srv.SockJS("/chat/"))
-	host.EnableHTTP2 = true
-	host.StartTLS()
-	t.Cleanup(host.Close)
-	site := sockJSEndpoint{t, host.Client(), host.URL + "/chat"}
-	victimStream := site.do("GET /0/a/eventsource", nil, "Cookie", "session=ann").readUntil("data: o\r\n")
-	site.send("a", connectFrame)
+	httpServer := httptest.NewUnstartedServer(srv.SockJS("/chat/"))
+	httpServer.EnableHTTP2 = true
+	httpServer.StartTLS()
+	t.Cleanup(httpServer.Close)
+	endpoint := sockJSEndpoint{t, httpServer.Client(), httpServer.URL + "/chat"}
+	victimStream := endpoint.do("GET /0/a/eventsource", nil, "Cookie", "session=ann").readUntil("data: o\r\n")
+	endpoint.send("a", connectFrame)
 	victimStream.readUntil("log in first").readUntil("c[1008,")
 
-	legitimateStream := site.do("GET /0/b/eventsource", nil).readUntil("data: o\r\n")
-	site.send("b", connectFrame, "Cookie", "session=ann")
+	legitimateStream := endpoint.do("GET /0/b/eventsource", nil).readUntil("data: o\r\n")
+	endpoint.send("b", connectFrame, "Cookie", "session=ann")
 	legitimateStream.readUntil("session:ann")
-	if list := srv.Connections(); len(list) != 1 || list[0].Transport != "sockjs" || !strings.HasPrefix(list[0].Remote, "127.0.0.1:") {
-		t.Errorf("got %+v", list)
+	if connections := srv.Connections(); len(connections) != 1 || connections[0].Transport != "sockjs" || !strings.HasPrefix(connections[0].Remote, "127.0.0.1:") {
+		t.Errorf("got %+v", connections)
 	}
 }
 
@@ -190,30 +190,30 @@ func TestSockJSBehindMiddleware(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, nil)
-	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		srv.SockJS("").ServeHTTP(struct{ http.ResponseWriter }{w}, r)
 	}))
-	t.Cleanup(host.Close)
-	site := sockJSEndpoint{t, host.Client(), host.URL}
-	site.openStream("a", "").drain()
-	site.do("POST /0/a/xhr_streaming", nil).readUntil("CONNECTED")
+	t.Cleanup(httpServer.Close)
+	endpoint := sockJSEndpoint{t, httpServer.Client(), httpServer.URL}
+	endpoint.openStream("a", "").drain()
+	endpoint.do("POST /0/a/xhr_streaming", nil).readUntil("CONNECTED")
 }
 
 func TestSockJSLimits(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
-	firstStream := site.openStream("a", "").readUntil("CONNECTED")
-	site.openStream("b", "").readUntil("connection limit reached").readUntil("c[1008,")
-	site.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
+	_, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
+	firstStream := endpoint.openStream("a", "").readUntil("CONNECTED")
+	endpoint.openStream("b", "").readUntil("connection limit reached").readUntil("c[1008,")
+	endpoint.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
 	firstStream.readUntil("limits.body").readUntil("c[1008,")
 
 	// The server's own listener applies limits.connect_timeout to the HTTP request headers too, which a slow machine
 	// could exceed. The handler is therefore mounted on an HTTP server without timeouts.
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	host := httptest.NewServer(srv.SockJS(""))
-	t.Cleanup(host.Close)
-	sockJSEndpoint{t, host.Client(), host.URL}.do("GET /0/a/eventsource", nil).readUntil("limits.connect_timeout").drain()
+	httpServer := httptest.NewServer(srv.SockJS(""))
+	t.Cleanup(httpServer.Close)
+	sockJSEndpoint{t, httpServer.Client(), httpServer.URL}.do("GET /0/a/eventsource", nil).readUntil("limits.connect_timeout").drain()
 }
 
 // TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages. It also checks that an
@@ -223,17 +223,17 @@ func TestSockJSRequeuesOnClose(t *testing.T) {
 	// their connections.
 	tier.Full(t)
 	t.Parallel()
-	srv, site := startSockJS(t, func(*connector.Config) {})
+	srv, endpoint := startSockJS(t, func(*connector.Config) {})
 	otherConsumer := srv.dial()
 	otherConsumer.sendConfirmed("/queue/a", []byte("held"))
-	_ = site.openStream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").readUntil("held").Close()
+	_ = endpoint.openStream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").readUntil("held").Close()
 	otherConsumer.Subscribe("1", "/queue/a")
 	otherConsumer.ExpectMessage("held")
 
-	site.do("POST /0/b/xhr", nil).drain()
-	site.send("b", connectFrame)
-	site.do("POST /0/b/xhr", nil).readUntil("CONNECTED").drain()
-	site.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
+	endpoint.do("POST /0/b/xhr", nil).drain()
+	endpoint.send("b", connectFrame)
+	endpoint.do("POST /0/b/xhr", nil).readUntil("CONNECTED").drain()
+	endpoint.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
 	otherConsumer.sendConfirmed("/queue/b", []byte("not fetched"))
 	poll.Until(t, func() error {
 		for _, c := range srv.Connections() {
@@ -257,21 +257,21 @@ func TestSockJSShutdown(t *testing.T) {
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
 	var activeRequests atomic.Int32
-	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		activeRequests.Add(1)
 		defer activeRequests.Add(-1)
 		srv.SockJS("").ServeHTTP(w, r)
 	}))
-	t.Cleanup(host.Close)
-	site := sockJSEndpoint{t, host.Client(), host.URL}
-	readingStream := site.openStream("a", "").readUntil("CONNECTED")
-	stalledStream := site.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
+	t.Cleanup(httpServer.Close)
+	endpoint := sockJSEndpoint{t, httpServer.Client(), httpServer.URL}
+	readingStream := endpoint.openStream("a", "").readUntil("CONNECTED")
+	stalledStream := endpoint.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
 	// SockJS encodes each zero byte as a six-byte JSON escape, so this 3 MiB body becomes 18 MiB on the stream.
 	srv.dial().sendConfirmed("/topic/a", make([]byte, 3<<20))
 	if _, err := stalledStream.lines.Peek(1); err != nil {
 		t.Fatal(err)
 	}
-	unfinishedPost, err := net.Dial("tcp", host.Listener.Addr().String())
+	unfinishedPost, err := net.Dial("tcp", httpServer.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -285,7 +285,7 @@ func TestSockJSShutdown(t *testing.T) {
 	readingStream.readUntil(`c[1001,"server shutting down"]`)
 	poll.True(t, "all requests have ended", func() bool { return activeRequests.Load() == 0 })
 	for _, request := range []string{"GET /info", "POST /0/c/xhr", "GET /0/c/websocket"} {
-		if resp := site.do(request, nil); resp.status != http.StatusServiceUnavailable {
+		if resp := endpoint.do(request, nil); resp.status != http.StatusServiceUnavailable {
 			t.Errorf("%s: got %d", request, resp.status)
 		}
 	}

@@ -24,20 +24,20 @@ import (
 
 // startTLSNode starts a node with tls and wss listeners. Their certificate comes from a new issuer that no other test
 // uses.
-func startTLSNode(t *testing.T, configure func(*connector.Config)) (srv *node, issuer *rig.Issuer, files connector.TLSListener) {
+func startTLSNode(t *testing.T, configure func(*connector.Config)) (srv *node, issuer *rig.Issuer, listenerConfig connector.TLSListener) {
 	t.Helper()
 	issuer = rig.NewIssuer()
-	files.CertFile, files.KeyFile = issuer.ServerCertFiles(t)
+	listenerConfig.CertFile, listenerConfig.KeyFile = issuer.ServerCertFiles(t)
 	srv = startNode(t, func(c *connector.Config) {
-		c.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: files.CertFile, KeyFile: files.KeyFile}
+		c.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: listenerConfig.CertFile, KeyFile: listenerConfig.KeyFile}
 		c.Listeners.WSS = connector.WSListener{
-			Address: "127.0.0.1:0", CertFile: files.CertFile, KeyFile: files.KeyFile, Paths: []string{"/stomp"}, Origins: []string{"https://app.example"},
+			Address: "127.0.0.1:0", CertFile: listenerConfig.CertFile, KeyFile: listenerConfig.KeyFile, Paths: []string{"/stomp"}, Origins: []string{"https://app.example"},
 		}
 		if configure != nil {
 			configure(c)
 		}
 	})
-	return srv, issuer, files
+	return srv, issuer, listenerConfig
 }
 
 // dialTLS connects a client to the tls listener and logs in.
@@ -66,9 +66,9 @@ func TestTLSListener(t *testing.T) {
 	tlsConfig := issuer.ClientConfig()
 	firstClient := srv.dialTLS(tlsConfig)
 	checkDelivery(t, firstClient, srv.dial(), "/topic/a")
-	legacyConfig := tlsConfig.Clone()
-	legacyConfig.MinVersion, legacyConfig.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
-	if nc, err := tls.Dial("tcp", srv.ListenerAddr("tls"), legacyConfig); err == nil {
+	oldTLSVersionConfig := tlsConfig.Clone()
+	oldTLSVersionConfig.MinVersion, oldTLSVersionConfig.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
+	if nc, err := tls.Dial("tcp", srv.ListenerAddr("tls"), oldTLSVersionConfig); err == nil {
 		_ = nc.Close()
 		t.Error("TLS 1.1 is accepted")
 	}
@@ -134,8 +134,8 @@ func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv, _, _ := startTLSNode(t, nil)
-	const attempts, maxLogged = 100, 30
-	for range attempts {
+	const attemptCount, maxLogRecords = 100, 30
+	for range attemptCount {
 		nc, err := net.Dial("tcp", srv.ListenerAddr("tls"))
 		if err != nil {
 			t.Fatal(err)
@@ -148,11 +148,11 @@ func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
 	}
 	srv.Stop() // Stopping the server makes it log how many records the rate limiter suppressed.
 	log := srv.Log.String()
-	if n := strings.Count(log, "the client does not speak TLS"); n != maxLogged {
-		t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, attempts, maxLogged)
+	if n := strings.Count(log, "the client does not speak TLS"); n != maxLogRecords {
+		t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, attemptCount, maxLogRecords)
 	}
-	if !strings.Contains(log, fmt.Sprintf(`"repeated":%d`, attempts-maxLogged)) {
-		t.Errorf("the log has no summary of the other %d handshakes", attempts-maxLogged)
+	if !strings.Contains(log, fmt.Sprintf(`"repeated":%d`, attemptCount-maxLogRecords)) {
+		t.Errorf("the log has no summary of the other %d handshakes", attemptCount-maxLogRecords)
 	}
 }
 
@@ -192,12 +192,12 @@ func TestWSSListener(t *testing.T) {
 	if _, text, err := ws.Read(t.Context()); err != nil || !strings.HasPrefix(string(text), "CONNECTED\nversion:1.2\n") {
 		t.Errorf("got %q, %v", text, err)
 	}
-	transports := map[string]int{}
+	countByTransport := map[string]int{}
 	for _, c := range srv.Connections() {
-		transports[c.Transport]++
+		countByTransport[c.Transport]++
 	}
-	if transports["wss"] != 1 {
-		t.Errorf("got the transports %v", transports)
+	if countByTransport["wss"] != 1 {
+		t.Errorf("got the transports %v", countByTransport)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestListenerStartFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer occupiedListener.Close()
-	for name, change := range map[string]func(l *connector.Listeners, optional bool){
+	for name, change := range map[string]func(l *connector.Listeners, isOptional bool){
 		"tls, port taken": func(l *connector.Listeners, optional bool) {
 			l.TLS = connector.TLSListener{Address: occupiedListener.Addr().String(), CertFile: cert, KeyFile: key, Optional: optional}
 		},

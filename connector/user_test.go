@@ -40,13 +40,13 @@ func (srv *node) dialAs(login string) *client {
 func TestUserDestinations(t *testing.T) {
 	t.Parallel()
 	srv, nc := startWithNativeClient(t, nil)
-	phone, laptop, lee := srv.dialAs("ann"), srv.dialAs("ann"), srv.dialAs("ann.lee")
-	for _, c := range []*client{phone, laptop, lee} {
+	annPhone, annLaptop, lee := srv.dialAs("ann"), srv.dialAs("ann"), srv.dialAs("ann.lee")
+	for _, c := range []*client{annPhone, annLaptop, lee} {
 		c.Subscribe("1", "/user/queue/events")
 	}
 	expectOnBothDevices := func(text string) {
 		t.Helper()
-		for _, c := range []*client{phone, laptop} {
+		for _, c := range []*client{annPhone, annLaptop} {
 			if f := c.ExpectMessage(text); f.Get("destination") != "/user/queue/events" || f.Get("subscription") != "1" || f.Get("x") != "1" {
 				t.Errorf("got %s", f)
 			}
@@ -59,7 +59,7 @@ func TestUserDestinations(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	expectNative := func(subject, body string) {
+	expectNativeMessage := func(subject, body string) {
 		t.Helper()
 		if m, err := nativeSub.NextMsg(poll.Timeout); err != nil || m.Subject != subject || string(m.Data) != body {
 			t.Errorf("a native client got %v, %v", m, err)
@@ -70,25 +70,25 @@ func TestUserDestinations(t *testing.T) {
 		t.Errorf("got %d, %v", n, err)
 	}
 	expectOnBothDevices("program")
-	expectNative("stomp.user.ann.queue.events", "program")
+	expectNativeMessage("stomp.user.ann.queue.events", "program")
 
 	if err := nc.PublishMsg(&nats.Msg{Subject: "stomp.user.ann.queue.events", Header: nats.Header{"x": {"1"}}, Data: []byte("native")}); err != nil {
 		t.Fatal(err)
 	}
 	expectOnBothDevices("native")
-	expectNative("stomp.user.ann.queue.events", "native")
+	expectNativeMessage("stomp.user.ann.queue.events", "native")
 
-	phone.Publish("/user/queue/events", "own", "x", "1")
+	annPhone.Publish("/user/queue/events", "own", "x", "1")
 	expectOnBothDevices("own")
 	lee.Publish("/user/queue/events", "lee")
 	lee.ExpectMessage("lee")
-	expectNative("stomp.user.ann.queue.events", "own")
-	expectNative("stomp.user.ann%2Elee.queue.events", "lee")
+	expectNativeMessage("stomp.user.ann.queue.events", "own")
+	expectNativeMessage("stomp.user.ann%2Elee.queue.events", "lee")
 
 	if n, err := srv.PublishToUser(t.Context(), "nobody", "/queue/events", nil, nil); n != 0 || err != nil {
 		t.Errorf("unknown user: got %d, %v", n, err)
 	}
-	for _, c := range []*client{phone, laptop, lee} {
+	for _, c := range []*client{annPhone, annLaptop, lee} {
 		c.ExpectIdle()
 	}
 }
@@ -211,7 +211,7 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 	}
 	bob := secondNode.dialAs("bob")
 	bob.Subscribe("2", "/topic/news")
-	expectOnAll := func(text string) {
+	expectOnAllClients := func(text string) {
 		t.Helper()
 		for _, c := range annClients {
 			c.ExpectMessage(text)
@@ -221,14 +221,14 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 		if n, err := firstNode.PublishToUser(t.Context(), "ann", to, nil, []byte("1"+to)); n != 3 || err != nil {
 			t.Errorf("the first node reached %d local subscriptions, %v", n, err)
 		}
-		expectOnAll("1" + to)
+		expectOnAllClients("1" + to)
 		if n, err := secondNode.PublishToUser(t.Context(), "ann", to, nil, []byte("2"+to)); n != 2 || err != nil {
 			t.Errorf("the second node reached %d local subscriptions, %v", n, err)
 		}
-		expectOnAll("2" + to)
+		expectOnAllClients("2" + to)
 	}
 	annClients[0].Publish("/user/queue/events", "own")
-	expectOnAll("own")
+	expectOnAllClients("own")
 	for _, s := range secondNode.Connections() {
 		n, err := firstNode.PublishToSession(t.Context(), s.ID, "/topic/news", nil, []byte(s.ID))
 		if n != 0 || err != nil {
@@ -277,18 +277,18 @@ func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
 	}
 	expectUsers("ann", "ann bob")
 	for _, tt := range []struct {
-		callingNode *node
-		targetNode  *node
-		target      *client
-		text        string
+		callingNode  *node
+		targetNode   *node
+		targetClient *client
+		text         string
 	}{{firstNode, secondNode, bob, "you were rude, bob"}, {secondNode, firstNode, ann, ""}} {
-		found, err := tt.callingNode.Disconnect(t.Context(), tt.targetNode.connectionID(tt.target), tt.text)
+		found, err := tt.callingNode.Disconnect(t.Context(), tt.targetNode.connectionID(tt.targetClient), tt.text)
 		if !found || err != nil {
 			t.Errorf("got %t, %v", found, err)
 		}
 		if tt.text != "" {
-			tt.target.ExpectError(tt.text)
-		} else if err := tt.target.ExpectClose(poll.Timeout); err != nil {
+			tt.targetClient.ExpectError(tt.text)
+		} else if err := tt.targetClient.ExpectClose(poll.Timeout); err != nil {
 			t.Errorf("with an empty text: %v", err)
 		}
 	}

@@ -11,13 +11,13 @@ import (
 
 // invalidCase is a change to the default configuration, with the exact list of field paths that Validate must report.
 type invalidCase struct {
-	name      string
-	change    func(c *connector.Config)
-	wantPaths []string
+	name         string
+	modifyConfig func(c *connector.Config)
+	wantPaths    []string
 }
 
-// errorsAt returns its arguments as a slice, to keep the tables short.
-func errorsAt(paths ...string) []string { return paths }
+// wantErrorPaths returns its arguments as a slice, to keep the tables short.
+func wantErrorPaths(paths ...string) []string { return paths }
 
 func invalidListenerCases() []invalidCase {
 	const tcp = "listeners.tcp.address"
@@ -26,58 +26,58 @@ func invalidListenerCases() []invalidCase {
 		"61613", "localhost", ":", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:-1", "127.0.0.1:65536", "::1:61613", "127.0.0.1 :1", "a/b:1", "tcp://127.0.0.1:1",
 		"on", "Off", "[::1]:http", "127.0.0.1:1:2", "b\u00fccher:1",
 	} {
-		cases = append(cases, invalidCase{"tcp at " + address, func(c *connector.Config) { c.Listeners.TCP.Address = address }, errorsAt(tcp)})
+		cases = append(cases, invalidCase{"tcp at " + address, func(c *connector.Config) { c.Listeners.TCP.Address = address }, wantErrorPaths(tcp)})
 	}
 	return append(cases,
-		invalidCase{"tcp on a public address", func(c *connector.Config) { c.Listeners.TCP.Address = "0.0.0.0:61613" }, errorsAt(tcp)},
-		invalidCase{"tcp on all addresses", func(c *connector.Config) { c.Listeners.TCP.Address = ":61613" }, errorsAt(tcp)},
-		invalidCase{"tcp on a named host", func(c *connector.Config) { c.Listeners.TCP.Address = "example.org:61613" }, errorsAt(tcp)},
-		invalidCase{"tcp on all IPv6 addresses", func(c *connector.Config) { c.Listeners.TCP.Address = "[::]:61613" }, errorsAt(tcp)},
-		invalidCase{"admin on a public address", func(c *connector.Config) { c.Listeners.Admin.Address = "10.0.0.1:8161" }, errorsAt("listeners.admin.address")},
-		invalidCase{"ws on a public address", func(c *connector.Config) { c.Listeners.WS.Address = "10.0.0.1:1" }, errorsAt("listeners.ws.address")},
-		invalidCase{"ws and tcp on one port", func(c *connector.Config) { c.Listeners.WS.Address = "localhost:61613" }, errorsAt("listeners.ws.address")},
-		invalidCase{"NATS port taken by admin", func(c *connector.Config) { c.NATS.Embedded.Listen = "127.0.0.1:8161" }, errorsAt("nats.embedded.listen")},
+		invalidCase{"tcp on a public address", func(c *connector.Config) { c.Listeners.TCP.Address = "0.0.0.0:61613" }, wantErrorPaths(tcp)},
+		invalidCase{"tcp on all addresses", func(c *connector.Config) { c.Listeners.TCP.Address = ":61613" }, wantErrorPaths(tcp)},
+		invalidCase{"tcp on a named host", func(c *connector.Config) { c.Listeners.TCP.Address = "example.org:61613" }, wantErrorPaths(tcp)},
+		invalidCase{"tcp on all IPv6 addresses", func(c *connector.Config) { c.Listeners.TCP.Address = "[::]:61613" }, wantErrorPaths(tcp)},
+		invalidCase{"admin on a public address", func(c *connector.Config) { c.Listeners.Admin.Address = "10.0.0.1:8161" }, wantErrorPaths("listeners.admin.address")},
+		invalidCase{"ws on a public address", func(c *connector.Config) { c.Listeners.WS.Address = "10.0.0.1:1" }, wantErrorPaths("listeners.ws.address")},
+		invalidCase{"ws and tcp on one port", func(c *connector.Config) { c.Listeners.WS.Address = "localhost:61613" }, wantErrorPaths("listeners.ws.address")},
+		invalidCase{"NATS port taken by admin", func(c *connector.Config) { c.NATS.Embedded.Listen = "127.0.0.1:8161" }, wantErrorPaths("nats.embedded.listen")},
 		invalidCase{
 			"wildcard address conflicts with a specific address",
 			func(c *connector.Config) { c.AllowInsecure = true; c.Listeners.Admin.Address = ":61613" },
-			errorsAt("listeners.admin.address"),
+			wantErrorPaths("listeners.admin.address"),
 		},
-		invalidCase{"tls without files", func(c *connector.Config) { c.Listeners.TLS.Address = "127.0.0.1:61614" }, errorsAt("listeners.tls.cert_file", "listeners.tls.key_file")},
+		invalidCase{"tls without files", func(c *connector.Config) { c.Listeners.TLS.Address = "127.0.0.1:61614" }, wantErrorPaths("listeners.tls.cert_file", "listeners.tls.key_file")},
 		invalidCase{"tls on a public address", func(c *connector.Config) {
 			c.Listeners.TLS = connector.TLSListener{Address: ":61614", CertFile: "a", KeyFile: "b"}
-		}, errorsAt("listeners.tls.address")},
-		invalidCase{"admin certificate alone", func(c *connector.Config) { c.Listeners.Admin.CertFile = "c" }, errorsAt("listeners.admin.key_file")},
-		invalidCase{"admin key alone", func(c *connector.Config) { c.Listeners.Admin.KeyFile = "k" }, errorsAt("listeners.admin.cert_file")},
+		}, wantErrorPaths("listeners.tls.address")},
+		invalidCase{"admin certificate alone", func(c *connector.Config) { c.Listeners.Admin.CertFile = "c" }, wantErrorPaths("listeners.admin.key_file")},
+		invalidCase{"admin key alone", func(c *connector.Config) { c.Listeners.Admin.KeyFile = "k" }, wantErrorPaths("listeners.admin.cert_file")},
 		invalidCase{
 			"admin client CA without TLS", func(c *connector.Config) { c.Listeners.Admin.ClientCAFile = "ca" },
-			errorsAt("listeners.admin.cert_file", "listeners.admin.key_file"),
+			wantErrorPaths("listeners.admin.cert_file", "listeners.admin.key_file"),
 		},
-		invalidCase{"token without hash", func(c *connector.Config) { c.Listeners.Admin.Tokens = []string{"ann:secret:read"} }, errorsAt("listeners.admin.tokens")},
-		invalidCase{"tls key alone", func(c *connector.Config) { c.Listeners.TLS.KeyFile = "k" }, errorsAt("listeners.tls.cert_file")},
-		invalidCase{"wss certificate alone", func(c *connector.Config) { c.Listeners.WSS.CertFile = "k" }, errorsAt("listeners.wss.key_file")},
-		invalidCase{"wss key alone", func(c *connector.Config) { c.Listeners.WSS.KeyFile = "k" }, errorsAt("listeners.wss.cert_file")},
+		invalidCase{"token without hash", func(c *connector.Config) { c.Listeners.Admin.Tokens = []string{"ann:secret:read"} }, wantErrorPaths("listeners.admin.tokens")},
+		invalidCase{"tls key alone", func(c *connector.Config) { c.Listeners.TLS.KeyFile = "k" }, wantErrorPaths("listeners.tls.cert_file")},
+		invalidCase{"wss certificate alone", func(c *connector.Config) { c.Listeners.WSS.CertFile = "k" }, wantErrorPaths("listeners.wss.key_file")},
+		invalidCase{"wss key alone", func(c *connector.Config) { c.Listeners.WSS.KeyFile = "k" }, wantErrorPaths("listeners.wss.cert_file")},
 		invalidCase{"wss with an invalid address", func(c *connector.Config) {
 			c.Listeners.WSS = connector.WSListener{Address: "x", CertFile: "a", KeyFile: "b", Paths: []string{"/"}}
-		}, errorsAt("listeners.wss.address")},
-		invalidCase{"ws with a certificate", func(c *connector.Config) { c.Listeners.WS.CertFile = "k" }, errorsAt("listeners.ws.cert_file")},
-		invalidCase{"ws with a key", func(c *connector.Config) { c.Listeners.WS.KeyFile = "k" }, errorsAt("listeners.ws.key_file")},
-		invalidCase{"ws without path", func(c *connector.Config) { c.Listeners.WS.Paths = nil }, errorsAt("listeners.ws.paths")},
+		}, wantErrorPaths("listeners.wss.address")},
+		invalidCase{"ws with a certificate", func(c *connector.Config) { c.Listeners.WS.CertFile = "k" }, wantErrorPaths("listeners.ws.cert_file")},
+		invalidCase{"ws with a key", func(c *connector.Config) { c.Listeners.WS.KeyFile = "k" }, wantErrorPaths("listeners.ws.key_file")},
+		invalidCase{"ws without path", func(c *connector.Config) { c.Listeners.WS.Paths = nil }, wantErrorPaths("listeners.ws.paths")},
 		invalidCase{"ws paths", func(c *connector.Config) {
 			c.Listeners.WS.Paths = []string{"/a", "b", "/a", "/a b", "/{x}", "/a?b", ""}
-		}, errorsAt("listeners.ws.paths[1]", "listeners.ws.paths[2]", "listeners.ws.paths[3]", "listeners.ws.paths[4]", "listeners.ws.paths[5]", "listeners.ws.paths[6]")},
-		invalidCase{"wss paths", func(c *connector.Config) { c.Listeners.WSS.Paths = []string{"b"} }, errorsAt("listeners.wss.paths[0]")},
+		}, wantErrorPaths("listeners.ws.paths[1]", "listeners.ws.paths[2]", "listeners.ws.paths[3]", "listeners.ws.paths[4]", "listeners.ws.paths[5]", "listeners.ws.paths[6]")},
+		invalidCase{"wss paths", func(c *connector.Config) { c.Listeners.WSS.Paths = []string{"b"} }, wantErrorPaths("listeners.wss.paths[0]")},
 		invalidCase{"ws origins", func(c *connector.Config) {
 			c.Listeners.WS.Origins = []string{"*", "https://a", "https://a:1", "a", "https://a/", "https://u@a", "//a", ":"}
-		}, errorsAt("listeners.ws.origins[3]", "listeners.ws.origins[4]", "listeners.ws.origins[5]", "listeners.ws.origins[6]", "listeners.ws.origins[7]")},
+		}, wantErrorPaths("listeners.ws.origins[3]", "listeners.ws.origins[4]", "listeners.ws.origins[5]", "listeners.ws.origins[6]", "listeners.ws.origins[7]")},
 		invalidCase{"proxies", func(c *connector.Config) {
 			l, networks := &c.Listeners, []string{"10.0.0.0/8", "10.0.0.1"}
 			l.TCP.ProxyProtocol, l.TLS.ProxyProtocol, l.WS.ProxyProtocol, l.WSS.ProxyProtocol, l.Admin.ProxyProtocol = networks, networks, networks, networks, networks
-		}, errorsAt("listeners.tcp.proxy_protocol[1]", "listeners.tls.proxy_protocol[1]", "listeners.ws.proxy_protocol[1]", "listeners.wss.proxy_protocol[1]", "listeners.admin.proxy_protocol[1]")},
-		invalidCase{"ws sockjs", func(c *connector.Config) { c.Listeners.WS.SockJS = "sockjs" }, errorsAt("listeners.ws.sockjs")},
-		invalidCase{"wss sockjs", func(c *connector.Config) { c.Listeners.WSS.SockJS = "/" }, errorsAt("listeners.wss.sockjs")},
-		invalidCase{"ws frame", func(c *connector.Config) { c.Listeners.WS.MaxFrame = 127 }, errorsAt("listeners.ws.max_frame")},
-		invalidCase{"wss frame", func(c *connector.Config) { c.Listeners.WSS.MaxFrame = -1 }, errorsAt("listeners.wss.max_frame")},
-		invalidCase{"wss origins", func(c *connector.Config) { c.Listeners.WSS.Origins = []string{"x"} }, errorsAt("listeners.wss.origins[0]")},
+		}, wantErrorPaths("listeners.tcp.proxy_protocol[1]", "listeners.tls.proxy_protocol[1]", "listeners.ws.proxy_protocol[1]", "listeners.wss.proxy_protocol[1]", "listeners.admin.proxy_protocol[1]")},
+		invalidCase{"ws sockjs", func(c *connector.Config) { c.Listeners.WS.SockJS = "sockjs" }, wantErrorPaths("listeners.ws.sockjs")},
+		invalidCase{"wss sockjs", func(c *connector.Config) { c.Listeners.WSS.SockJS = "/" }, wantErrorPaths("listeners.wss.sockjs")},
+		invalidCase{"ws frame", func(c *connector.Config) { c.Listeners.WS.MaxFrame = 127 }, wantErrorPaths("listeners.ws.max_frame")},
+		invalidCase{"wss frame", func(c *connector.Config) { c.Listeners.WSS.MaxFrame = -1 }, wantErrorPaths("listeners.wss.max_frame")},
+		invalidCase{"wss origins", func(c *connector.Config) { c.Listeners.WSS.Origins = []string{"x"} }, wantErrorPaths("listeners.wss.origins[0]")},
 	)
 }
 
@@ -87,33 +87,33 @@ func invalidAuthCases() []invalidCase {
 		return &c.Auth.JWT
 	}
 	return []invalidCase{
-		{"mode", func(c *connector.Config) { c.Auth.Mode = "open" }, errorsAt("auth.mode")},
-		{"no mode", func(c *connector.Config) { c.Auth.Mode = "" }, errorsAt("auth.mode")},
-		{"users without file", func(c *connector.Config) { c.Auth.Mode = "users" }, errorsAt("auth.users_file")},
-		{"users file in mode none", func(c *connector.Config) { c.Auth.UsersFile = "f" }, errorsAt("auth.users_file")},
-		{"users file in mode jwt", func(c *connector.Config) { jwt(c); c.Auth.UsersFile = "f" }, errorsAt("auth.users_file")},
-		{"jwt without key", func(c *connector.Config) { c.Auth.Mode = "jwt" }, errorsAt("auth.jwt")},
-		{"short secret", func(c *connector.Config) { jwt(c).HMACSecret = "0123456789012345678901234567890" }, errorsAt("auth.jwt.hmac_secret")},
+		{"mode", func(c *connector.Config) { c.Auth.Mode = "open" }, wantErrorPaths("auth.mode")},
+		{"no mode", func(c *connector.Config) { c.Auth.Mode = "" }, wantErrorPaths("auth.mode")},
+		{"users without file", func(c *connector.Config) { c.Auth.Mode = "users" }, wantErrorPaths("auth.users_file")},
+		{"users file in mode none", func(c *connector.Config) { c.Auth.UsersFile = "f" }, wantErrorPaths("auth.users_file")},
+		{"users file in mode jwt", func(c *connector.Config) { jwt(c); c.Auth.UsersFile = "f" }, wantErrorPaths("auth.users_file")},
+		{"jwt without key", func(c *connector.Config) { c.Auth.Mode = "jwt" }, wantErrorPaths("auth.jwt")},
+		{"short secret", func(c *connector.Config) { jwt(c).HMACSecret = "0123456789012345678901234567890" }, wantErrorPaths("auth.jwt.hmac_secret")},
 		{"keys in mode none", func(c *connector.Config) {
 			jwt(c).JWKS = "f"
 			c.Auth.JWT.PublicKeyFiles = []string{"f"}
 			c.Auth.Mode = "none"
-		}, errorsAt("auth.jwt.hmac_secret", "auth.jwt.public_key_files", "auth.jwt.jwks")},
-		{"key files", func(c *connector.Config) { jwt(c).PublicKeyFiles = []string{"a", "", "a"} }, errorsAt("auth.jwt.public_key_files[1]", "auth.jwt.public_key_files[2]")},
-		{"JWKS over http", func(c *connector.Config) { jwt(c).JWKS = "http://example.org/keys" }, errorsAt("auth.jwt.jwks")},
-		{"JWKS without host", func(c *connector.Config) { jwt(c).JWKS = "https:///keys" }, errorsAt("auth.jwt.jwks")},
-		{"JWKS with an invalid URL", func(c *connector.Config) { jwt(c).JWKS = "https://%zz" }, errorsAt("auth.jwt.jwks")},
-		{"leeway", func(c *connector.Config) { jwt(c).Leeway = -1 }, errorsAt("auth.jwt.leeway")},
-		{"lifetime", func(c *connector.Config) { jwt(c).MaxTokenLifetime = -time.Hour }, errorsAt("auth.jwt.max_token_lifetime")},
-		{"cookie", func(c *connector.Config) { jwt(c).Cookie = "a b" }, errorsAt("auth.jwt.cookie")},
-		{"cookie of another mode", func(c *connector.Config) { c.Auth.JWT.Cookie = "token" }, errorsAt("auth.jwt.cookie")},
+		}, wantErrorPaths("auth.jwt.hmac_secret", "auth.jwt.public_key_files", "auth.jwt.jwks")},
+		{"key files", func(c *connector.Config) { jwt(c).PublicKeyFiles = []string{"a", "", "a"} }, wantErrorPaths("auth.jwt.public_key_files[1]", "auth.jwt.public_key_files[2]")},
+		{"JWKS over http", func(c *connector.Config) { jwt(c).JWKS = "http://example.org/keys" }, wantErrorPaths("auth.jwt.jwks")},
+		{"JWKS without host", func(c *connector.Config) { jwt(c).JWKS = "https:///keys" }, wantErrorPaths("auth.jwt.jwks")},
+		{"JWKS with an invalid URL", func(c *connector.Config) { jwt(c).JWKS = "https://%zz" }, wantErrorPaths("auth.jwt.jwks")},
+		{"leeway", func(c *connector.Config) { jwt(c).Leeway = -1 }, wantErrorPaths("auth.jwt.leeway")},
+		{"lifetime", func(c *connector.Config) { jwt(c).MaxTokenLifetime = -time.Hour }, wantErrorPaths("auth.jwt.max_token_lifetime")},
+		{"cookie", func(c *connector.Config) { jwt(c).Cookie = "a b" }, wantErrorPaths("auth.jwt.cookie")},
+		{"cookie of another mode", func(c *connector.Config) { c.Auth.JWT.Cookie = "token" }, wantErrorPaths("auth.jwt.cookie")},
 		{"cookie with all origins allowed", func(c *connector.Config) {
 			jwt(c).Cookie = "token"
 			c.Listeners.WS.Origins = []string{"*"}
-		}, errorsAt("auth.jwt.cookie")},
-		{"no claims", func(c *connector.Config) { jwt(c).ClientIDClaims = nil }, errorsAt("auth.jwt.client_id_claims")},
-		{"claims", func(c *connector.Config) { jwt(c).ClientIDClaims = []string{"", "sub", "sub"} }, errorsAt("auth.jwt.client_id_claims[0]", "auth.jwt.client_id_claims[2]")},
-		{"model without policy", func(c *connector.Config) { c.Authz.Model = "m" }, errorsAt("authz.model")},
+		}, wantErrorPaths("auth.jwt.cookie")},
+		{"no claims", func(c *connector.Config) { jwt(c).ClientIDClaims = nil }, wantErrorPaths("auth.jwt.client_id_claims")},
+		{"claims", func(c *connector.Config) { jwt(c).ClientIDClaims = []string{"", "sub", "sub"} }, wantErrorPaths("auth.jwt.client_id_claims[0]", "auth.jwt.client_id_claims[2]")},
+		{"model without policy", func(c *connector.Config) { c.Authz.Model = "m" }, wantErrorPaths("authz.model")},
 	}
 }
 
@@ -123,93 +123,93 @@ func invalidNATSCases() []invalidCase {
 		return &c.NATS
 	}
 	cases := []invalidCase{
-		{"context", func(c *connector.Config) { c.NATS.Context = "a b" }, errorsAt("nats.context")},
+		{"context", func(c *connector.Config) { c.NATS.Context = "a b" }, wantErrorPaths("nats.context")},
 		{"credentials without an external server", func(c *connector.Config) {
 			n := &c.NATS
 			n.Creds, n.NKey, n.User, n.Password, n.Token = "f", "f", "u", "p", "t"
-		}, errorsAt("nats.creds", "nats.nkey", "nats.user", "nats.token")},
-		{"TLS without an external server", func(c *connector.Config) { c.NATS.TLS.First = true }, errorsAt("nats.tls")},
-		{"CA without an external server", func(c *connector.Config) { c.NATS.TLS.CAFile = "f" }, errorsAt("nats.tls")},
-		{"two credentials", func(c *connector.Config) { n := useExternalNATS(c); n.Creds, n.Token = "f", "t" }, errorsAt("nats.token")},
+		}, wantErrorPaths("nats.creds", "nats.nkey", "nats.user", "nats.token")},
+		{"TLS without an external server", func(c *connector.Config) { c.NATS.TLS.First = true }, wantErrorPaths("nats.tls")},
+		{"CA without an external server", func(c *connector.Config) { c.NATS.TLS.CAFile = "f" }, wantErrorPaths("nats.tls")},
+		{"two credentials", func(c *connector.Config) { n := useExternalNATS(c); n.Creds, n.Token = "f", "t" }, wantErrorPaths("nats.token")},
 		{"all credentials", func(c *connector.Config) {
 			n := useExternalNATS(c)
 			n.URL = "nats://u:p@example.org"
 			n.Creds, n.NKey, n.User, n.Token = "f", "f", "u", "t"
-		}, errorsAt("nats.creds", "nats.nkey", "nats.user", "nats.token")},
-		{"password without user", func(c *connector.Config) { useExternalNATS(c).Password = "p" }, errorsAt("nats.password")},
-		{"client certificate alone", func(c *connector.Config) { useExternalNATS(c).TLS.CertFile = "f" }, errorsAt("nats.tls.key_file")},
-		{"client key alone", func(c *connector.Config) { useExternalNATS(c).TLS.KeyFile = "f" }, errorsAt("nats.tls.cert_file")},
-		{"domain", func(c *connector.Config) { useExternalNATS(c).Domain = "a.b" }, errorsAt("nats.domain")},
-		{"replicas", func(c *connector.Config) { c.NATS.Replicas = "2" }, errorsAt("nats.replicas")},
-		{"nats.durability with the embedded server", func(c *connector.Config) { c.NATS.Durability = "x" }, errorsAt("nats.durability")},
-		{"durability with line end", func(c *connector.Config) { useExternalNATS(c).Durability = "a\nb:c" }, errorsAt("nats.durability")},
-		{"durability with backslash", func(c *connector.Config) { useExternalNATS(c).Durability = `a\n` }, errorsAt("nats.durability")},
-		{"long durability", func(c *connector.Config) { useExternalNATS(c).Durability = strings.Repeat("x", 65) }, errorsAt("nats.durability")},
-		{"publish timeout", func(c *connector.Config) { c.NATS.PublishTimeout = 0 }, errorsAt("nats.publish_timeout")},
-		{"no store", func(c *connector.Config) { c.NATS.Embedded.StoreDir = "" }, errorsAt("nats.embedded.store_dir")},
-		{"embedded durability", func(c *connector.Config) { c.NATS.Embedded.Durability = "disk" }, errorsAt("nats.embedded.durability")},
-		{"embedded listen", func(c *connector.Config) { c.NATS.Embedded.Listen = "4222" }, errorsAt("nats.embedded.listen")},
-		{"embedded listen on a public address", func(c *connector.Config) { c.NATS.Embedded.Listen = "0.0.0.0:4222" }, errorsAt("nats.embedded.listen")},
+		}, wantErrorPaths("nats.creds", "nats.nkey", "nats.user", "nats.token")},
+		{"password without user", func(c *connector.Config) { useExternalNATS(c).Password = "p" }, wantErrorPaths("nats.password")},
+		{"client certificate alone", func(c *connector.Config) { useExternalNATS(c).TLS.CertFile = "f" }, wantErrorPaths("nats.tls.key_file")},
+		{"client key alone", func(c *connector.Config) { useExternalNATS(c).TLS.KeyFile = "f" }, wantErrorPaths("nats.tls.cert_file")},
+		{"domain", func(c *connector.Config) { useExternalNATS(c).Domain = "a.b" }, wantErrorPaths("nats.domain")},
+		{"replicas", func(c *connector.Config) { c.NATS.Replicas = "2" }, wantErrorPaths("nats.replicas")},
+		{"nats.durability with the embedded server", func(c *connector.Config) { c.NATS.Durability = "x" }, wantErrorPaths("nats.durability")},
+		{"durability with line end", func(c *connector.Config) { useExternalNATS(c).Durability = "a\nb:c" }, wantErrorPaths("nats.durability")},
+		{"durability with backslash", func(c *connector.Config) { useExternalNATS(c).Durability = `a\n` }, wantErrorPaths("nats.durability")},
+		{"long durability", func(c *connector.Config) { useExternalNATS(c).Durability = strings.Repeat("x", 65) }, wantErrorPaths("nats.durability")},
+		{"publish timeout", func(c *connector.Config) { c.NATS.PublishTimeout = 0 }, wantErrorPaths("nats.publish_timeout")},
+		{"no store", func(c *connector.Config) { c.NATS.Embedded.StoreDir = "" }, wantErrorPaths("nats.embedded.store_dir")},
+		{"embedded durability", func(c *connector.Config) { c.NATS.Embedded.Durability = "disk" }, wantErrorPaths("nats.embedded.durability")},
+		{"embedded listen", func(c *connector.Config) { c.NATS.Embedded.Listen = "4222" }, wantErrorPaths("nats.embedded.listen")},
+		{"embedded listen on a public address", func(c *connector.Config) { c.NATS.Embedded.Listen = "0.0.0.0:4222" }, wantErrorPaths("nats.embedded.listen")},
 		{"embedded users", func(c *connector.Config) {
 			c.NATS.Embedded.Users = []string{"a:b", "secret", ":p", "u:", "u u:p", "a:c"}
-		}, errorsAt("nats.embedded.users[1]", "nats.embedded.users[2]", "nats.embedded.users[3]", "nats.embedded.users[4]", "nats.embedded.users[5]")},
+		}, wantErrorPaths("nats.embedded.users[1]", "nats.embedded.users[2]", "nats.embedded.users[3]", "nats.embedded.users[4]", "nats.embedded.users[5]")},
 	}
 	for _, list := range []string{
 		"nats://a,", "nats://", "http://a", "nats://a:x", "nats://a:0", "nats://a:99999", "nats://a,,nats://b", "nats://a,ws://b", "nats://a b", "a:b:c",
 	} {
-		cases = append(cases, invalidCase{"url " + list, func(c *connector.Config) { c.NATS.URL = list }, errorsAt("nats.url")})
+		cases = append(cases, invalidCase{"url " + list, func(c *connector.Config) { c.NATS.URL = list }, wantErrorPaths("nats.url")})
 	}
 	return cases
 }
 
 func invalidDestinationCases() []invalidCase {
 	const bindingPath = "destinations.bindings[0]"
-	binding := func(b connector.Binding) func(c *connector.Config) {
+	withBinding := func(b connector.Binding) func(c *connector.Config) {
 		return func(c *connector.Config) { c.Destinations.Bindings = []connector.Binding{b} }
 	}
 	return []invalidCase{
-		{"bare names", func(c *connector.Config) { c.Destinations.BareNames = "queue" }, errorsAt("destinations.bare_names")},
-		{"pattern", func(c *connector.Config) { c.Destinations.DefaultPattern = "topic" }, errorsAt("destinations.default_pattern")},
-		{"topic prefix", func(c *connector.Config) { c.Destinations.Subjects.Topic = "$x." }, errorsAt("destinations.subjects.topic")},
-		{"store prefix", func(c *connector.Config) { c.Destinations.Subjects.Store = "" }, errorsAt("destinations.subjects.store")},
-		{"queue prefix", func(c *connector.Config) { c.Destinations.Subjects.Queue = "q" }, errorsAt("destinations.subjects.queue")},
-		{"command prefix", func(c *connector.Config) { c.Destinations.Subjects.Command = "a..b." }, errorsAt("destinations.subjects.command")},
-		{"query prefix", func(c *connector.Config) { c.Destinations.Subjects.Query = "stomp.store.x." }, errorsAt("destinations.subjects.query")},
-		{"all prefixes", func(c *connector.Config) { c.Destinations.Subjects = connector.Subjects{Topic: "*."} }, errorsAt(
+		{"bare names", func(c *connector.Config) { c.Destinations.BareNames = "queue" }, wantErrorPaths("destinations.bare_names")},
+		{"pattern", func(c *connector.Config) { c.Destinations.DefaultPattern = "topic" }, wantErrorPaths("destinations.default_pattern")},
+		{"topic prefix", func(c *connector.Config) { c.Destinations.Subjects.Topic = "$x." }, wantErrorPaths("destinations.subjects.topic")},
+		{"store prefix", func(c *connector.Config) { c.Destinations.Subjects.Store = "" }, wantErrorPaths("destinations.subjects.store")},
+		{"queue prefix", func(c *connector.Config) { c.Destinations.Subjects.Queue = "q" }, wantErrorPaths("destinations.subjects.queue")},
+		{"command prefix", func(c *connector.Config) { c.Destinations.Subjects.Command = "a..b." }, wantErrorPaths("destinations.subjects.command")},
+		{"query prefix", func(c *connector.Config) { c.Destinations.Subjects.Query = "stomp.store.x." }, wantErrorPaths("destinations.subjects.query")},
+		{"all prefixes", func(c *connector.Config) { c.Destinations.Subjects = connector.Subjects{Topic: "*."} }, wantErrorPaths(
 			"destinations.subjects.topic", "destinations.subjects.store", "destinations.subjects.queue",
 			"destinations.subjects.command", "destinations.subjects.query",
 		)},
-		{"empty binding", binding(connector.Binding{}), errorsAt(bindingPath+".destination", bindingPath)},
-		{"binding without a target", binding(connector.Binding{Destination: "/queue/a"}), errorsAt(bindingPath)},
-		{"binding of a bad destination", binding(connector.Binding{Destination: "/queue/a\tb", Subject: "a"}), errorsAt(bindingPath + ".destination")},
-		{"binding of a pattern", binding(connector.Binding{Destination: "/topic/a/*", Subject: "a"}), errorsAt(bindingPath + ".destination")},
-		{"binding of a reply address", binding(connector.Binding{Destination: "/reply/a", Subject: "a"}), errorsAt(bindingPath + ".destination")},
-		{"binding to a wildcard", binding(connector.Binding{Destination: "/topic/a", Subject: "a.*"}), errorsAt(bindingPath + ".subject")},
-		{"binding to an empty token", binding(connector.Binding{Destination: "/topic/a", Subject: "a..b"}), errorsAt(bindingPath + ".subject")},
-		{"consumer without stream", binding(connector.Binding{Destination: "/queue/a", Subject: "a", Consumer: "c"}), errorsAt(bindingPath + ".consumer")},
-		{"names", binding(connector.Binding{Destination: "/queue/a", Stream: "a.b", Consumer: "c d"}), errorsAt(bindingPath+".stream", bindingPath+".consumer")},
-		{"topic with a stream", binding(connector.Binding{Destination: "/topic/a", Subject: "a", Stream: "S"}), errorsAt(bindingPath + ".stream")},
-		{"query with a stream", binding(connector.Binding{Destination: "/query/a", Stream: "S"}), errorsAt(bindingPath+".stream", bindingPath+".subject")},
-		{"store without a stream", binding(connector.Binding{Destination: "/topic-store/a", Subject: "a"}), errorsAt(bindingPath + ".stream")},
-		{"prefix without a subject", binding(connector.Binding{Destination: "/queue/a/", Stream: "S"}), errorsAt(bindingPath + ".subject")},
-		{"prefix with a consumer", binding(connector.Binding{Destination: "/queue/a/", Subject: "a", Stream: "S", Consumer: "c"}), errorsAt(bindingPath + ".consumer")},
-		{"binding to the API", binding(connector.Binding{Destination: "/topic/a/", Subject: "$JS.API"}), errorsAt(bindingPath)},
-		{"binding into another pattern", binding(connector.Binding{Destination: "/topic/a", Subject: "stomp.queue.a"}), errorsAt(bindingPath)},
+		{"empty binding", withBinding(connector.Binding{}), wantErrorPaths(bindingPath+".destination", bindingPath)},
+		{"binding without a target", withBinding(connector.Binding{Destination: "/queue/a"}), wantErrorPaths(bindingPath)},
+		{"binding of a bad destination", withBinding(connector.Binding{Destination: "/queue/a\tb", Subject: "a"}), wantErrorPaths(bindingPath + ".destination")},
+		{"binding of a pattern", withBinding(connector.Binding{Destination: "/topic/a/*", Subject: "a"}), wantErrorPaths(bindingPath + ".destination")},
+		{"binding of a reply address", withBinding(connector.Binding{Destination: "/reply/a", Subject: "a"}), wantErrorPaths(bindingPath + ".destination")},
+		{"binding to a wildcard", withBinding(connector.Binding{Destination: "/topic/a", Subject: "a.*"}), wantErrorPaths(bindingPath + ".subject")},
+		{"binding to an empty token", withBinding(connector.Binding{Destination: "/topic/a", Subject: "a..b"}), wantErrorPaths(bindingPath + ".subject")},
+		{"consumer without stream", withBinding(connector.Binding{Destination: "/queue/a", Subject: "a", Consumer: "c"}), wantErrorPaths(bindingPath + ".consumer")},
+		{"names", withBinding(connector.Binding{Destination: "/queue/a", Stream: "a.b", Consumer: "c d"}), wantErrorPaths(bindingPath+".stream", bindingPath+".consumer")},
+		{"topic with a stream", withBinding(connector.Binding{Destination: "/topic/a", Subject: "a", Stream: "S"}), wantErrorPaths(bindingPath + ".stream")},
+		{"query with a stream", withBinding(connector.Binding{Destination: "/query/a", Stream: "S"}), wantErrorPaths(bindingPath+".stream", bindingPath+".subject")},
+		{"store without a stream", withBinding(connector.Binding{Destination: "/topic-store/a", Subject: "a"}), wantErrorPaths(bindingPath + ".stream")},
+		{"prefix without a subject", withBinding(connector.Binding{Destination: "/queue/a/", Stream: "S"}), wantErrorPaths(bindingPath + ".subject")},
+		{"prefix with a consumer", withBinding(connector.Binding{Destination: "/queue/a/", Subject: "a", Stream: "S", Consumer: "c"}), wantErrorPaths(bindingPath + ".consumer")},
+		{"binding to the API", withBinding(connector.Binding{Destination: "/topic/a/", Subject: "$JS.API"}), wantErrorPaths(bindingPath)},
+		{"binding into another pattern", withBinding(connector.Binding{Destination: "/topic/a", Subject: "stomp.queue.a"}), wantErrorPaths(bindingPath)},
 		{"binding twice by an alias", func(c *connector.Config) {
 			c.Destinations.Bindings = []connector.Binding{{Destination: "/queue/a", Stream: "S"}, {Destination: "/queues/a", Stream: "T"}}
-		}, errorsAt("destinations.bindings[1]")},
+		}, wantErrorPaths("destinations.bindings[1]")},
 		{"binding twice", func(c *connector.Config) {
 			c.Destinations.Bindings = []connector.Binding{{Destination: "/queue/a", Stream: "S"}, {Destination: "/queue/a", Stream: "T"}}
-		}, errorsAt("destinations.bindings[1]")},
+		}, wantErrorPaths("destinations.bindings[1]")},
 		{"stored topics", func(c *connector.Config) {
 			c.Destinations.StoredTopics = []string{"/topic/a/>", "/topic/>/a", "/queue/a", "", "/topic/a/>", "/topic/>"}
-		}, errorsAt("destinations.stored_topics[1]", "destinations.stored_topics[2]", "destinations.stored_topics[3]", "destinations.stored_topics[4]", "destinations.stored_topics[5]")},
+		}, wantErrorPaths("destinations.stored_topics[1]", "destinations.stored_topics[2]", "destinations.stored_topics[3]", "destinations.stored_topics[4]", "destinations.stored_topics[5]")},
 		{"durable topics", func(c *connector.Config) {
 			c.Destinations.DurableTopics = []string{"/topic/>", "/queue/a"}
-		}, errorsAt("destinations.durable_topics[1]")},
+		}, wantErrorPaths("destinations.durable_topics[1]")},
 		{"exchange", func(c *connector.Config) {
 			c.Destinations.Exchanges = []connector.Exchange{{Name: "a/b", Type: "headers", Choose: "last", Bindings: []connector.ExchangeBinding{{To: []string{"/reply/a"}}}}}
-		}, errorsAt(
+		}, wantErrorPaths(
 			"destinations.exchanges[0].name", "destinations.exchanges[0].type", "destinations.exchanges[0].choose",
 			"destinations.exchanges[0].bindings[0].key", "destinations.exchanges[0].bindings[0].to[0]",
 		)},
@@ -218,85 +218,85 @@ func invalidDestinationCases() []invalidCase {
 
 func invalidLimitCases() []invalidCase {
 	cases := []invalidCase{
-		{"connections", func(c *connector.Config) { c.Limits.Connections = -1 }, errorsAt("limits.connections")},
-		{"connections per user", func(c *connector.Config) { c.Limits.ConnectionsPerUser = -1 }, errorsAt("limits.connections_per_user")},
-		{"connect timeout", func(c *connector.Config) { c.Limits.ConnectTimeout = 0 }, errorsAt("limits.connect_timeout")},
-		{"negative heartbeat", func(c *connector.Config) { c.Limits.Heartbeat = -time.Second }, errorsAt("limits.heartbeat")},
-		{"heartbeat in microseconds", func(c *connector.Config) { c.Limits.Heartbeat = 1500 * time.Microsecond }, errorsAt("limits.heartbeat")},
-		{"subscribers", func(c *connector.Config) { c.Limits.Subscribers = -1 }, errorsAt("limits.subscribers")},
-		{"subscriptions", func(c *connector.Config) { c.Limits.Subscriptions = -1 }, errorsAt("limits.subscriptions")},
-		{"transactions", func(c *connector.Config) { c.Limits.Transactions = -1 }, errorsAt("limits.transactions")},
-		{"no transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 0 }, errorsAt("limits.transaction_frames")},
-		{"transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 901 }, errorsAt("limits.transaction_frames")},
-		{"transaction bytes", func(c *connector.Config) { c.Limits.TransactionBytes = 0 }, errorsAt("limits.transaction_bytes")},
-		{"negative unacked", func(c *connector.Config) { c.Limits.Unacked = -1 }, errorsAt("limits.unacked")},
-		{"negative unacked bytes", func(c *connector.Config) { c.Limits.UnackedBytes = -1 }, errorsAt("limits.unacked_bytes")},
-		{"both unacked off", func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = 0, 0 }, errorsAt("limits.unacked")},
-		{"rpc pending", func(c *connector.Config) { c.Limits.RPCPending = 0 }, errorsAt("limits.rpc_pending")},
-		{"queues", func(c *connector.Config) { c.Limits.Queues = -1 }, errorsAt("limits.queues")},
-		{"durables", func(c *connector.Config) { c.Limits.Durables = -1 }, errorsAt("limits.durables")},
-		{"no destination", func(c *connector.Config) { c.Limits.Destination = 0 }, errorsAt("limits.destination")},
-		{"destination", func(c *connector.Config) { c.Limits.Destination = 513 }, errorsAt("limits.destination")},
-		{"id", func(c *connector.Config) { c.Limits.ID = 0 }, errorsAt("limits.id")},
-		{"headers", func(c *connector.Config) { c.Limits.Headers = 0 }, errorsAt("limits.headers")},
-		{"header line", func(c *connector.Config) { c.Limits.HeaderLine = 0 }, errorsAt("limits.header_line")},
-		{"header bytes", func(c *connector.Config) { c.Limits.HeaderBytes = 0 }, errorsAt("limits.header_bytes")},
-		{"passcode", func(c *connector.Config) { c.Limits.Passcode = 0 }, errorsAt("limits.passcode")},
-		{"frame before connect", func(c *connector.Config) { c.Limits.FrameBeforeConnect = c.Limits.Passcode - 1 }, errorsAt("limits.frame_before_connect")},
-		{"no body", func(c *connector.Config) { c.Limits.Body = 0 }, errorsAt("limits.body")},
-		{"body", func(c *connector.Config) { c.Limits.Body, c.Limits.PendingBytes = 30<<20+1, 64<<20 }, errorsAt("limits.body")},
-		{"no pending bytes", func(c *connector.Config) { c.Limits.PendingBytes = 0 }, errorsAt("limits.pending_bytes")},
-		{"pending bytes", func(c *connector.Config) { c.Limits.PendingBytes = c.Limits.Body - 1 }, errorsAt("limits.pending_bytes")},
-		{"slow consumer", func(c *connector.Config) { c.Limits.SlowConsumer = "wait" }, errorsAt("limits.slow_consumer")},
-		{"write stall", func(c *connector.Config) { c.Limits.WriteStall = 0 }, errorsAt("limits.write_stall")},
-		{"frames per second", func(c *connector.Config) { c.Limits.FramesPerSecond = -1 }, errorsAt("limits.frames_per_second")},
-		{"publish window", func(c *connector.Config) { c.Limits.PublishWindow = 0 }, errorsAt("limits.publish_window")},
-		{"memory limit", func(c *connector.Config) { c.MemoryLimit = 1 << 20 }, errorsAt("memory_limit")},
-		{"negative memory limit", func(c *connector.Config) { c.MemoryLimit = -1 }, errorsAt("memory_limit")},
-		{"rpc timeout", func(c *connector.Config) { c.RPC.Timeout = 0 }, errorsAt("rpc.timeout")},
-		{"rpc timeout in microseconds", func(c *connector.Config) { c.RPC.Timeout = 1500 * time.Microsecond }, errorsAt("rpc.timeout")},
-		{"remember", func(c *connector.Config) { c.Transactions.Remember = time.Millisecond }, errorsAt("transactions.remember")},
-		{"level", func(c *connector.Config) { c.Log.Level = "trace" }, errorsAt("log.level")},
-		{"format", func(c *connector.Config) { c.Log.Format = "xml" }, errorsAt("log.format")},
-		{"collector without a scheme", func(c *connector.Config) { c.Tracing.Endpoint = "collector:4318" }, errorsAt("tracing.endpoint")},
-		{"store age", func(c *connector.Config) { c.Store.MaxAge = time.Millisecond }, errorsAt("store.max_age")},
-		{"store bytes", func(c *connector.Config) { c.Store.MaxBytes = 1 << 20 }, errorsAt("store.max_bytes")},
+		{"connections", func(c *connector.Config) { c.Limits.Connections = -1 }, wantErrorPaths("limits.connections")},
+		{"connections per user", func(c *connector.Config) { c.Limits.ConnectionsPerUser = -1 }, wantErrorPaths("limits.connections_per_user")},
+		{"connect timeout", func(c *connector.Config) { c.Limits.ConnectTimeout = 0 }, wantErrorPaths("limits.connect_timeout")},
+		{"negative heartbeat", func(c *connector.Config) { c.Limits.Heartbeat = -time.Second }, wantErrorPaths("limits.heartbeat")},
+		{"heartbeat in microseconds", func(c *connector.Config) { c.Limits.Heartbeat = 1500 * time.Microsecond }, wantErrorPaths("limits.heartbeat")},
+		{"subscribers", func(c *connector.Config) { c.Limits.Subscribers = -1 }, wantErrorPaths("limits.subscribers")},
+		{"subscriptions", func(c *connector.Config) { c.Limits.Subscriptions = -1 }, wantErrorPaths("limits.subscriptions")},
+		{"transactions", func(c *connector.Config) { c.Limits.Transactions = -1 }, wantErrorPaths("limits.transactions")},
+		{"no transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 0 }, wantErrorPaths("limits.transaction_frames")},
+		{"transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 901 }, wantErrorPaths("limits.transaction_frames")},
+		{"transaction bytes", func(c *connector.Config) { c.Limits.TransactionBytes = 0 }, wantErrorPaths("limits.transaction_bytes")},
+		{"negative unacked", func(c *connector.Config) { c.Limits.Unacked = -1 }, wantErrorPaths("limits.unacked")},
+		{"negative unacked bytes", func(c *connector.Config) { c.Limits.UnackedBytes = -1 }, wantErrorPaths("limits.unacked_bytes")},
+		{"both unacked off", func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = 0, 0 }, wantErrorPaths("limits.unacked")},
+		{"rpc pending", func(c *connector.Config) { c.Limits.RPCPending = 0 }, wantErrorPaths("limits.rpc_pending")},
+		{"queues", func(c *connector.Config) { c.Limits.Queues = -1 }, wantErrorPaths("limits.queues")},
+		{"durables", func(c *connector.Config) { c.Limits.Durables = -1 }, wantErrorPaths("limits.durables")},
+		{"no destination", func(c *connector.Config) { c.Limits.Destination = 0 }, wantErrorPaths("limits.destination")},
+		{"destination", func(c *connector.Config) { c.Limits.Destination = 513 }, wantErrorPaths("limits.destination")},
+		{"id", func(c *connector.Config) { c.Limits.ID = 0 }, wantErrorPaths("limits.id")},
+		{"headers", func(c *connector.Config) { c.Limits.Headers = 0 }, wantErrorPaths("limits.headers")},
+		{"header line", func(c *connector.Config) { c.Limits.HeaderLine = 0 }, wantErrorPaths("limits.header_line")},
+		{"header bytes", func(c *connector.Config) { c.Limits.HeaderBytes = 0 }, wantErrorPaths("limits.header_bytes")},
+		{"passcode", func(c *connector.Config) { c.Limits.Passcode = 0 }, wantErrorPaths("limits.passcode")},
+		{"frame before connect", func(c *connector.Config) { c.Limits.FrameBeforeConnect = c.Limits.Passcode - 1 }, wantErrorPaths("limits.frame_before_connect")},
+		{"no body", func(c *connector.Config) { c.Limits.Body = 0 }, wantErrorPaths("limits.body")},
+		{"body", func(c *connector.Config) { c.Limits.Body, c.Limits.PendingBytes = 30<<20+1, 64<<20 }, wantErrorPaths("limits.body")},
+		{"no pending bytes", func(c *connector.Config) { c.Limits.PendingBytes = 0 }, wantErrorPaths("limits.pending_bytes")},
+		{"pending bytes", func(c *connector.Config) { c.Limits.PendingBytes = c.Limits.Body - 1 }, wantErrorPaths("limits.pending_bytes")},
+		{"slow consumer", func(c *connector.Config) { c.Limits.SlowConsumer = "wait" }, wantErrorPaths("limits.slow_consumer")},
+		{"write stall", func(c *connector.Config) { c.Limits.WriteStall = 0 }, wantErrorPaths("limits.write_stall")},
+		{"frames per second", func(c *connector.Config) { c.Limits.FramesPerSecond = -1 }, wantErrorPaths("limits.frames_per_second")},
+		{"publish window", func(c *connector.Config) { c.Limits.PublishWindow = 0 }, wantErrorPaths("limits.publish_window")},
+		{"memory limit", func(c *connector.Config) { c.MemoryLimit = 1 << 20 }, wantErrorPaths("memory_limit")},
+		{"negative memory limit", func(c *connector.Config) { c.MemoryLimit = -1 }, wantErrorPaths("memory_limit")},
+		{"rpc timeout", func(c *connector.Config) { c.RPC.Timeout = 0 }, wantErrorPaths("rpc.timeout")},
+		{"rpc timeout in microseconds", func(c *connector.Config) { c.RPC.Timeout = 1500 * time.Microsecond }, wantErrorPaths("rpc.timeout")},
+		{"remember", func(c *connector.Config) { c.Transactions.Remember = time.Millisecond }, wantErrorPaths("transactions.remember")},
+		{"level", func(c *connector.Config) { c.Log.Level = "trace" }, wantErrorPaths("log.level")},
+		{"format", func(c *connector.Config) { c.Log.Format = "xml" }, wantErrorPaths("log.format")},
+		{"collector without a scheme", func(c *connector.Config) { c.Tracing.Endpoint = "collector:4318" }, wantErrorPaths("tracing.endpoint")},
+		{"store age", func(c *connector.Config) { c.Store.MaxAge = time.Millisecond }, wantErrorPaths("store.max_age")},
+		{"store bytes", func(c *connector.Config) { c.Store.MaxBytes = 1 << 20 }, wantErrorPaths("store.max_bytes")},
 	}
 	return append(cases, invalidQueueCases()...)
 }
 
 func invalidQueueCases() []invalidCase {
-	setting := func(s connector.QueueSetting) func(c *connector.Config) {
+	withQueueSetting := func(s connector.QueueSetting) func(c *connector.Config) {
 		return func(c *connector.Config) { c.Queues.Settings = []connector.QueueSetting{s} }
 	}
 	const settingPath = "queues.settings[0]"
 	return []invalidCase{
-		{"ack timeout", func(c *connector.Config) { c.Queues.AckTimeout = 0 }, errorsAt("queues.ack_timeout")},
-		{"deliveries", func(c *connector.Config) { c.Queues.MaxDeliveries = 0 }, errorsAt("queues.max_deliveries")},
-		{"returns", func(c *connector.Config) { c.Queues.MaxReturns = 0 }, errorsAt("queues.max_returns")},
-		{"delay", func(c *connector.Config) { c.Queues.RedeliveryDelay = -1 }, errorsAt("queues.redelivery_delay")},
-		{"largest delay", func(c *connector.Config) { c.Queues.RedeliveryDelayMax = time.Millisecond }, errorsAt("queues.redelivery_delay_max")},
-		{"prefetch", func(c *connector.Config) { c.Queues.Prefetch = 0 }, errorsAt("queues.prefetch")},
-		{"bytes", func(c *connector.Config) { c.Queues.MaxBytes = 1 << 20 }, errorsAt("queues.max_bytes")},
-		{"negative bytes", func(c *connector.Config) { c.Queues.MaxBytes = -1 }, errorsAt("queues.max_bytes")},
-		{"expires", func(c *connector.Config) { c.Queues.Expires = time.Millisecond }, errorsAt("queues.expires")},
-		{"negative expires", func(c *connector.Config) { c.Queues.Expires = -1 }, errorsAt("queues.expires")},
-		{"dedup window", func(c *connector.Config) { c.Queues.DedupWindow = 14 * time.Second }, errorsAt("queues.dedup_window")},
+		{"ack timeout", func(c *connector.Config) { c.Queues.AckTimeout = 0 }, wantErrorPaths("queues.ack_timeout")},
+		{"deliveries", func(c *connector.Config) { c.Queues.MaxDeliveries = 0 }, wantErrorPaths("queues.max_deliveries")},
+		{"returns", func(c *connector.Config) { c.Queues.MaxReturns = 0 }, wantErrorPaths("queues.max_returns")},
+		{"delay", func(c *connector.Config) { c.Queues.RedeliveryDelay = -1 }, wantErrorPaths("queues.redelivery_delay")},
+		{"largest delay", func(c *connector.Config) { c.Queues.RedeliveryDelayMax = time.Millisecond }, wantErrorPaths("queues.redelivery_delay_max")},
+		{"prefetch", func(c *connector.Config) { c.Queues.Prefetch = 0 }, wantErrorPaths("queues.prefetch")},
+		{"bytes", func(c *connector.Config) { c.Queues.MaxBytes = 1 << 20 }, wantErrorPaths("queues.max_bytes")},
+		{"negative bytes", func(c *connector.Config) { c.Queues.MaxBytes = -1 }, wantErrorPaths("queues.max_bytes")},
+		{"expires", func(c *connector.Config) { c.Queues.Expires = time.Millisecond }, wantErrorPaths("queues.expires")},
+		{"negative expires", func(c *connector.Config) { c.Queues.Expires = -1 }, wantErrorPaths("queues.expires")},
+		{"dedup window", func(c *connector.Config) { c.Queues.DedupWindow = 14 * time.Second }, wantErrorPaths("queues.dedup_window")},
 		{"declare", func(c *connector.Config) {
 			c.Queues.Declare = []string{"a.b", "/queue/c", "a/b", "", "/topic/a", "/queue/", "a.*", "a.b", "a\tb"}
-		}, errorsAt("queues.declare[2]", "queues.declare[3]", "queues.declare[4]", "queues.declare[5]", "queues.declare[6]", "queues.declare[7]", "queues.declare[8]")},
+		}, wantErrorPaths("queues.declare[2]", "queues.declare[3]", "queues.declare[4]", "queues.declare[5]", "queues.declare[6]", "queues.declare[7]", "queues.declare[8]")},
 		{"auto delete", func(c *connector.Config) {
 			c.Queues.AutoDelete = []string{"a.*", ">", "*.b", "a>", ">.a", "a.#", "a.**", "/queue/a", "", "a..b"}
-		}, errorsAt("queues.auto_delete[3]", "queues.auto_delete[4]", "queues.auto_delete[5]", "queues.auto_delete[6]", "queues.auto_delete[7]", "queues.auto_delete[8]", "queues.auto_delete[9]")},
-		{"empty setting", setting(connector.QueueSetting{}), errorsAt(settingPath + ".queue")},
-		{"setting for a bad queue", setting(connector.QueueSetting{Queue: "a\tb"}), errorsAt(settingPath + ".queue")},
-		{"exclusive and prioritized", setting(connector.QueueSetting{Queue: "a", Exclusive: true, Prioritized: true}), errorsAt(settingPath + ".prioritized")},
-		{"setting with all fields invalid", setting(connector.QueueSetting{Queue: "a", AckTimeout: -1, MaxDeliveries: -1, MaxBytes: 5, MaxAge: time.Millisecond, Expires: -1}), errorsAt(
+		}, wantErrorPaths("queues.auto_delete[3]", "queues.auto_delete[4]", "queues.auto_delete[5]", "queues.auto_delete[6]", "queues.auto_delete[7]", "queues.auto_delete[8]", "queues.auto_delete[9]")},
+		{"empty setting", withQueueSetting(connector.QueueSetting{}), wantErrorPaths(settingPath + ".queue")},
+		{"setting for a bad queue", withQueueSetting(connector.QueueSetting{Queue: "a\tb"}), wantErrorPaths(settingPath + ".queue")},
+		{"exclusive and prioritized", withQueueSetting(connector.QueueSetting{Queue: "a", Exclusive: true, Prioritized: true}), wantErrorPaths(settingPath + ".prioritized")},
+		{"setting with all fields invalid", withQueueSetting(connector.QueueSetting{Queue: "a", AckTimeout: -1, MaxDeliveries: -1, MaxBytes: 5, MaxAge: time.Millisecond, Expires: -1}), wantErrorPaths(
 			settingPath+".ack_timeout", settingPath+".max_deliveries", settingPath+".max_bytes", settingPath+".max_age", settingPath+".expires",
 		)},
 		{"settings twice", func(c *connector.Config) {
 			c.Queues.Settings = []connector.QueueSetting{{Queue: "a"}, {Queue: "b"}, {Queue: "a"}}
-		}, errorsAt("queues.settings[2]")},
+		}, wantErrorPaths("queues.settings[2]")},
 	}
 }
 

@@ -26,7 +26,7 @@ func TestValidateReportsEachError(t *testing.T) {
 	t.Parallel()
 	for _, tt := range allInvalidCases() {
 		c := connector.DefaultConfig()
-		tt.change(&c)
+		tt.modifyConfig(&c)
 		if got := errorPaths(t, c); !slices.Equal(got, tt.wantPaths) {
 			t.Errorf("%s: got errors at %q, want %q\n%v", tt.name, got, tt.wantPaths, c.Validate())
 		}

@@ -7,15 +7,15 @@ import (
 
 // Bearer returns the token in a WebSocket handshake, or "" if there is none. It uses the Authorization header if its
 // scheme is Bearer (RFC 6750, 2.1), and otherwise the named cookie. An empty cookie name disables the cookie lookup.
-func Bearer(r *http.Request, cookie string) string {
+func Bearer(r *http.Request, cookieName string) string {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimLeft(token, " ")
 	}
-	if cookie == "" {
+	if cookieName == "" {
 		return ""
 	}
-	c, err := r.Cookie(cookie)
+	c, err := r.Cookie(cookieName)
 	if err != nil {
 		return ""
 	}

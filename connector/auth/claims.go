@@ -13,7 +13,7 @@ const maxRoles = 256
 type claims map[string]any
 
 // time returns the named claim, such as "exp", as a time. checkTimeClaims must have validated the claim.
-func (c claims) time(name string) time.Time {
+func (c claims) timeClaim(name string) time.Time {
 	seconds, _ := c[name].(float64)
 	wholeSeconds, fraction := math.Modf(seconds)
 	return time.Unix(int64(wholeSeconds), int64(fraction*1e9))
@@ -60,9 +60,9 @@ func (c claims) isRefreshToken() bool {
 //
 // A malformed role is an error. Skipping it would be unsafe, because a deny rule for that role would no longer apply to
 // the client.
-func (c claims) roles(claim string) ([]string, error) {
-	value, ok := c.lookup(claim)
-	if !ok || value == nil || claim == "" {
+func (c claims) roles(claimName string) ([]string, error) {
+	value, ok := c.lookup(claimName)
+	if !ok || value == nil || claimName == "" {
 		return nil, nil
 	}
 	var roles []string
@@ -93,11 +93,11 @@ func (c claims) roles(claim string) ([]string, error) {
 
 // lookup finds a claim by its exact name, or else by a dotted path: "realm_access.roles" is the member "roles" of
 // "realm_access".
-func (c claims) lookup(claim string) (any, bool) {
-	if value, ok := c[claim]; ok {
+func (c claims) lookup(claimPath string) (any, bool) {
+	if value, ok := c[claimPath]; ok {
 		return value, true
 	}
-	name, remainingPath, ok := strings.Cut(claim, ".")
+	name, remainingPath, ok := strings.Cut(claimPath, ".")
 	if !ok {
 		return nil, false
 	}

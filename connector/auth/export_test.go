@@ -39,10 +39,10 @@ func (s *Service) CachedLogins() (n int, digests []byte) {
 // CountBcryptComparisons returns a counter of all bcrypt comparisons from now on.
 func (s *Service) CountBcryptComparisons() *atomic.Int64 {
 	var n atomic.Int64
-	compare := s.users.compareHash
+	originalCompareHash := s.users.compareHash
 	s.users.compareHash = func(hash, passcode []byte) error {
 		n.Add(1)
-		return compare(hash, passcode)
+		return originalCompareHash(hash, passcode)
 	}
 	return &n
 }
@@ -51,7 +51,7 @@ func (s *Service) CountBcryptComparisons() *atomic.Int64 {
 type FairSemaphore struct{ *fairSemaphore }
 
 // NewFairSemaphore returns a semaphore with the given number of slots.
-func NewFairSemaphore(slots int) FairSemaphore { return FairSemaphore{newFairSemaphore(slots)} }
+func NewFairSemaphore(slotCount int) FairSemaphore { return FairSemaphore{newFairSemaphore(slotCount)} }
 
 // WaiterCount returns the number of blocked Acquire calls.
 func (s FairSemaphore) WaiterCount() int {
@@ -64,12 +64,12 @@ func (s FairSemaphore) WaiterCount() int {
 	return n
 }
 
-// QueueCounts returns the lengths of waitersByAddr and addrOrder. Each of them has one entry per client address with
-// waiting callers.
-func (s FairSemaphore) QueueCounts() (queueCount, orderLen int) {
+// QueueCounts returns the lengths of waitersByAddr and roundRobinAddrs. Each of them has one entry per client address
+// with waiting callers.
+func (s FairSemaphore) QueueCounts() (queueCount, addrOrderLen int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.waitersByAddr), len(s.addrOrder)
+	return len(s.waitersByAddr), len(s.roundRobinAddrs)
 }
 
 // Acquire waits for a slot.
@@ -80,5 +80,5 @@ func (s FairSemaphore) Acquire(ctx context.Context, clientAddr netip.Addr) error
 // Release frees a slot.
 func (s FairSemaphore) Release() { s.release() }
 
-// Loopback is a client address for tests.
-var Loopback = netip.MustParseAddr("127.0.0.1")
+// LoopbackAddr is a client address for tests.
+var LoopbackAddr = netip.MustParseAddr("127.0.0.1")

@@ -12,14 +12,14 @@ import (
 // tries many passwords from one address therefore delays another client by at most one check. Memory use is
 // proportional to the number of waiting callers.
 type fairSemaphore struct {
-	mu            sync.Mutex
-	freeSlots     int                          // guarded by mu; number of unused slots
-	waitersByAddr map[netip.Addr][]chan<- bool // guarded by mu; the waiters of each address, oldest first
-	addrOrder     []netip.Addr                 // guarded by mu; the waiting addresses, in order of service
+	mu              sync.Mutex
+	freeSlotCount   int                          // guarded by mu; number of unused slots
+	waitersByAddr   map[netip.Addr][]chan<- bool // guarded by mu; the waiters of each address, oldest first
+	roundRobinAddrs []netip.Addr                 // guarded by mu; the waiting addresses, in order of service
 }
 
-func newFairSemaphore(slots int) *fairSemaphore {
-	return &fairSemaphore{freeSlots: slots, waitersByAddr: make(map[netip.Addr][]chan<- bool)}
+func newFairSemaphore(slotCount int) *fairSemaphore {
+	return &fairSemaphore{freeSlotCount: slotCount, waitersByAddr: make(map[netip.Addr][]chan<- bool)}
 }
 
 // acquire waits for a slot. If it returns nil, the caller must call release.
@@ -27,13 +27,13 @@ func (s *fairSemaphore) acquire(ctx context.Context, clientAddr netip.Addr) erro
 	clientAddr = sourceNetwork(clientAddr)
 	slotGranted := make(chan bool, 1)
 	s.mu.Lock()
-	if s.freeSlots > 0 {
-		s.freeSlots--
+	if s.freeSlotCount > 0 {
+		s.freeSlotCount--
 		s.mu.Unlock()
 		return nil
 	}
 	if len(s.waitersByAddr[clientAddr]) == 0 {
-		s.addrOrder = append(s.addrOrder, clientAddr)
+		s.roundRobinAddrs = append(s.roundRobinAddrs, clientAddr)
 	}
 	s.waitersByAddr[clientAddr] = append(s.waitersByAddr[clientAddr], slotGranted)
 	s.mu.Unlock()
@@ -67,20 +67,20 @@ func (s *fairSemaphore) setQueue(clientAddr netip.Addr, queue []chan<- bool) {
 		return
 	}
 	delete(s.waitersByAddr, clientAddr)
-	s.addrOrder = slices.DeleteFunc(s.addrOrder, func(a netip.Addr) bool { return a == clientAddr })
+	s.roundRobinAddrs = slices.DeleteFunc(s.roundRobinAddrs, func(a netip.Addr) bool { return a == clientAddr })
 }
 
 // release hands the caller's slot to the next waiter, or frees it if there is none.
 func (s *fairSemaphore) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.addrOrder) == 0 {
-		s.freeSlots++
+	if len(s.roundRobinAddrs) == 0 {
+		s.freeSlotCount++
 		return
 	}
-	nextAddr := s.addrOrder[0]
+	nextAddr := s.roundRobinAddrs[0]
 	queue := s.waitersByAddr[nextAddr]
 	queue[0] <- true // Never blocks: the channel is buffered and gets only one value.
-	s.addrOrder = append(s.addrOrder[1:], nextAddr)
+	s.roundRobinAddrs = append(s.roundRobinAddrs[1:], nextAddr)
 	s.setQueue(nextAddr, queue[1:])
 }

@@ -37,17 +37,17 @@ func (c *fakeClock) advance(d time.Duration) {
 }
 
 // writeTempFile creates a file in a temporary directory and returns its path.
-func writeTempFile(t *testing.T, name string, text []byte) string {
+func writeTempFile(t *testing.T, name string, content []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
-	replaceFile(t, path, text)
+	replaceFile(t, path, content)
 	return path
 }
 
 // replaceFile replaces a file atomically.
-func replaceFile(t *testing.T, path string, text []byte) {
+func replaceFile(t *testing.T, path string, content []byte) {
 	t.Helper()
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
+	if err := os.WriteFile(path+".new", content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Rename(path+".new", path); err != nil {
@@ -64,14 +64,14 @@ type (
 const hmacSecret = tokens.Secret
 
 var (
-	signers      = tokens.Signers
-	newECKey     = tokens.NewECKey
-	publicPEM    = tokens.PublicPEM
-	jwk          = tokens.JWK
-	jwks         = tokens.KeySet
-	signToken    = tokens.Sign
-	jwtConfig    = tokens.Config
-	encodeBase64 = tokens.Base64
+	signersByAlgorithm = tokens.Signers
+	newECKey           = tokens.NewECKey
+	encodePublicKeyPEM = tokens.PublicPEM
+	newJWK             = tokens.JWK
+	encodeJWKS         = tokens.KeySet
+	signToken          = tokens.Sign
+	jwtConfig          = tokens.Config
+	encodeBase64       = tokens.Base64
 )
 
 func mustNewService(t *testing.T, cfg auth.Config, c *fakeClock) *auth.Service {

@@ -30,7 +30,7 @@ import (
 
 func discardLogger() *log.Logger { return log.New(io.Discard, "", 0) }
 
-func privatePEM(t *testing.T, key any) []byte {
+func encodePrivateKeyPEM(t *testing.T, key any) []byte {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -111,7 +111,7 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 	usersService := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	jwtService := mustNewService(t, jwtConfig(t), c)
 	noAuthService := mustNewService(t, auth.Config{Mode: auth.ModeNone}, c)
-	validToken := signToken(t, c.Now(), signers()["HS256"], nil, nil)
+	validToken := signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, nil)
 	for _, tt := range []struct {
 		name string
 		s    *auth.Service
@@ -154,20 +154,20 @@ func TestCheckNameRandomInput(t *testing.T) {
 			b.WriteString(nameFragments[r.IntN(len(nameFragments))])
 		}
 		name := b.String()
-		valid := name != "" && len(name) <= 256 && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl) &&
+		wantValid := name != "" && len(name) <= 256 && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl) &&
 			!strings.ContainsRune(name, '\ufffd') && !strings.HasPrefix(name, "role:") && name != "*" && name != ">"
-		if err := auth.CheckName(name); (err == nil) != valid {
-			t.Fatalf("%q: got %v, want valid %t", name, err, valid)
+		if err := auth.CheckName(name); (err == nil) != wantValid {
+			t.Fatalf("%q: got %v, want valid %t", name, err, wantValid)
 		}
-		if valid {
+		if wantValid {
 			acceptedCount++
 		}
-		session := auth.Identity{Name: name}.Session()
-		if !printablePattern.MatchString(session) {
-			t.Fatalf("%q: got the session %q", name, session)
+		sessionName := auth.Identity{Name: name}.Session()
+		if !printablePattern.MatchString(sessionName) {
+			t.Fatalf("%q: got the session %q", name, sessionName)
 		}
-		if name != "" && len(name) <= 256 && utf8.ValidString(name) && utf8.RuneCountInString(session) != utf8.RuneCountInString(name) {
-			t.Fatalf("%q: got the session %q of another length", name, session)
+		if name != "" && len(name) <= 256 && utf8.ValidString(name) && utf8.RuneCountInString(sessionName) != utf8.RuneCountInString(name) {
+			t.Fatalf("%q: got the session %q of another length", name, sessionName)
 		}
 	}
 	if acceptedCount < 1_000 {
@@ -189,7 +189,7 @@ func TestTokenPreservesName(t *testing.T) {
 			}
 		}
 		name := string(runes)
-		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": name})})
+		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"sub": name})})
 		if want := auth.CheckName(name) == nil; (err == nil) != want || want && i.Name != name {
 			t.Fatalf("%q: got %q, %v", name, i.Name, err)
 		}
@@ -322,9 +322,9 @@ func FuzzToken(f *testing.F) {
 	}
 	f.Add("a.b.c")
 	f.Add(encodeBase64(`{"alg":"HS256"}`) + "." + encodeBase64(`{"sub":"a","exp":1893553445}`) + ".c2ln")
-	f.Fuzz(func(t *testing.T, text string) {
-		if i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text}); err == nil {
-			t.Errorf("%q: accepted as %+v", text, i)
+	f.Fuzz(func(t *testing.T, token string) {
+		if i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: token}); err == nil {
+			t.Errorf("%q: accepted as %+v", token, i)
 		}
 	})
 }
@@ -332,8 +332,8 @@ func FuzzToken(f *testing.F) {
 // FuzzUsersFile checks that parsing a users file never panics and that errors never contain a hash.
 func FuzzUsersFile(f *testing.F) {
 	f.Add([]byte("a:$2a$04$abcdefghijklmnopqrstuuJH3l3m4o5p6q7r8s9t0u1v2w3x4y5z6:r,s\n"))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		path := writeTempFile(t, "users", text)
+	f.Fuzz(func(t *testing.T, fileContent []byte) {
+		path := writeTempFile(t, "users", fileContent)
 		_, err := auth.New(auth.Config{Mode: auth.ModeUsers, UsersFile: path})
 		if err != nil && bytes.Contains([]byte(err.Error()), []byte("$2a$")) {
 			t.Errorf("got %v", err)

@@ -15,11 +15,11 @@ import (
 // parseJWKS returns the keys of a JSON Web Key Set (RFC 7517). As section 5 of the RFC recommends, it skips keys of
 // unknown types and keys that are not for signatures. It also skips HMAC secrets unless allowSecrets is set. A set
 // without a usable key is an error.
-func parseJWKS(text []byte, allowSecrets bool) ([]jwtKey, error) {
+func parseJWKS(jwksJSON []byte, allowSecrets bool) ([]jwtKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := json.Unmarshal(text, &set); err != nil {
+	if err := json.Unmarshal(jwksJSON, &set); err != nil {
 		return nil, errors.New("is no JSON Web Key Set")
 	}
 	if len(set.Keys) > maxKeys {
@@ -42,8 +42,8 @@ func parseJWKS(text []byte, allowSecrets bool) ([]jwtKey, error) {
 }
 
 // parseJWK parses one key. A key without "alg" gets the default algorithm of its type.
-func parseJWK(text []byte, allowSecrets bool) (jwtKey, error) {
-	parsedSet, err := keyfunc.NewJWKJSON(text)
+func parseJWK(jwkJSON []byte, allowSecrets bool) (jwtKey, error) {
+	parsedSet, err := keyfunc.NewJWKJSON(jwkJSON)
 	if err != nil {
 		// Do not wrap the original error, because it may quote the key.
 		return jwtKey{}, errors.New("cannot be read")
@@ -64,14 +64,14 @@ func parseJWK(text []byte, allowSecrets bool) (jwtKey, error) {
 	case len(ops) > 0 && !slices.Contains(ops, "verify"):
 		return jwtKey{}, errors.New("is not to verify with")
 	}
-	value := storedKeys[0].Key()
-	if privateKey, ok := value.(interface{ Public() crypto.PublicKey }); ok {
-		value = privateKey.Public()
+	keyMaterial := storedKeys[0].Key()
+	if privateKey, ok := keyMaterial.(interface{ Public() crypto.PublicKey }); ok {
+		keyMaterial = privateKey.Public()
 	}
-	if _, isSecret := value.([]byte); isSecret && !allowSecrets {
+	if _, isSecret := keyMaterial.([]byte); isSecret && !allowSecrets {
 		return jwtKey{}, errors.New("is a secret, which has no place at a URL")
 	}
-	k, err := newKey(jwk.ALG.String(), value)
+	k, err := newKey(jwk.ALG.String(), keyMaterial)
 	k.id = jwk.KID
 	return k, err
 }

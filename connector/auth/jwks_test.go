@@ -97,8 +97,8 @@ func timeoutContext(t *testing.T) context.Context {
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	oldSigner, newSigner := signers()["RS256"], signers()["ES256"]
-	i := newFakeIssuer(t, jwks(t, jwk("old", "", oldSigner.Key)))
+	oldSigner, newSigner := signersByAlgorithm()["RS256"], signersByAlgorithm()["ES256"]
+	i := newFakeIssuer(t, encodeJWKS(t, newJWK("old", "", oldSigner.Key)))
 	s := mustNewService(t, i.config(t), c)
 	if s.Ready() == nil {
 		t.Error("ready without keys")
@@ -113,7 +113,7 @@ func TestKeyRotation(t *testing.T) {
 	if err := s.Ready(); err != nil {
 		t.Error(err)
 	}
-	i.serveKeySet(jwks(t, jwk("fresh", "", newSigner.Key)))
+	i.serveKeySet(encodeJWKS(t, newJWK("fresh", "", newSigner.Key)))
 	// A token with an unknown key ID makes the service fetch the key set again, and is then accepted.
 	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: freshKeyToken}); err != nil {
 		t.Fatalf("got %v (%s)", err, refusalReason(err))
@@ -124,7 +124,7 @@ func TestKeyRotation(t *testing.T) {
 	if code := requireRefused(t, s, auth.Credentials{Passcode: oldKeyToken}); code != auth.CodeKey {
 		t.Errorf("rotated out: got code %s", code)
 	}
-	i.serveKeySet(jwks(t, jwk("old", "", oldSigner.Key)))
+	i.serveKeySet(encodeJWKS(t, newJWK("old", "", oldSigner.Key)))
 	if err := s.Reload(); err != nil {
 		t.Error(err)
 	}
@@ -138,12 +138,12 @@ func TestKeyRotation(t *testing.T) {
 func TestLoginWaitsForFirstFetch(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	key := signers()["ES256"]
+	key := signersByAlgorithm()["ES256"]
 	i := newFakeIssuer(t, nil)
 	unblock := make(chan struct{})
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 		<-unblock
-		_, _ = w.Write(jwks(t, jwk("a", "", key.Key)))
+		_, _ = w.Write(encodeJWKS(t, newJWK("a", "", key.Key)))
 	})
 	s := mustNewService(t, i.config(t), c)
 	runService(t, s)
@@ -175,13 +175,13 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	key := signers()["ES256"]
-	i := newFakeIssuer(t, jwks(t, jwk("known", "ES256", key.Key)))
-	attackerServer := newFakeIssuer(t, jwks(t, jwk("unknown", "ES256", key.Key)))
+	key := signersByAlgorithm()["ES256"]
+	i := newFakeIssuer(t, encodeJWKS(t, newJWK("known", "ES256", key.Key)))
+	attackerServer := newFakeIssuer(t, encodeJWKS(t, newJWK("unknown", "ES256", key.Key)))
 	s := mustNewService(t, i.config(t), c)
 	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
-	for minute := int64(0); minute < 3; minute++ {
+	for elapsedMinutes := int64(0); elapsedMinutes < 3; elapsedMinutes++ {
 		var wg sync.WaitGroup
 		for n := range tier.Pick(100, 200, 1000) {
 			token := signToken(t, c.Now(), key, jsonFields{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
@@ -192,8 +192,8 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if got, want := i.requestCount.Load(), 2+minute; got != want {
-			t.Fatalf("minute %d: the issuer was asked %d times, want %d", minute, got, want)
+		if got, want := i.requestCount.Load(), 2+elapsedMinutes; got != want {
+			t.Fatalf("minute %d: the issuer was asked %d times, want %d", elapsedMinutes, got, want)
 		}
 		requireAccepted(t, s, signToken(t, c.Now(), key, jsonFields{"kid": "known"}, nil))
 		c.advance(time.Minute)
@@ -210,9 +210,9 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	for _, kid := range []any{"key", nil} {
-		oldSigner, newSigner, wrongSigner := signers()["ES256"], signers()["ES256"], signers()["ES256"]
+		oldSigner, newSigner, wrongSigner := signersByAlgorithm()["ES256"], signersByAlgorithm()["ES256"], signersByAlgorithm()["ES256"]
 		newSigner.Key, wrongSigner.Key = tokens.NewECKey(elliptic.P256()), tokens.NewECKey(elliptic.P256())
-		i := newFakeIssuer(t, jwks(t, jwk("key", "", oldSigner.Key)))
+		i := newFakeIssuer(t, encodeJWKS(t, newJWK("key", "", oldSigner.Key)))
 		s := mustNewService(t, i.config(t), c)
 		runService(t, s)
 		poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
@@ -220,7 +220,7 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, tokenHeader, nil)}); err != nil {
 			t.Fatalf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 		}
-		i.serveKeySet(jwks(t, jwk("key", "", newSigner.Key)))
+		i.serveKeySet(encodeJWKS(t, newJWK("key", "", newSigner.Key)))
 		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, tokenHeader, nil)}); err != nil {
 			t.Errorf("kid %v, new key: got %v (%s)", kid, err, refusalReason(err))
 		}
@@ -228,7 +228,7 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 		unblock := make(chan struct{})
 		i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 			<-unblock
-			_, _ = w.Write(jwks(t, jwk("key", "", newSigner.Key)))
+			_, _ = w.Write(encodeJWKS(t, newJWK("key", "", newSigner.Key)))
 		})
 		var wg sync.WaitGroup
 		for range 100 {
@@ -252,8 +252,8 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 func TestStaleKeysAreUsedForADay(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	key := signers()["EdDSA"]
-	i := newFakeIssuer(t, jwks(t, jwk("a", "", key.Key)))
+	key := signersByAlgorithm()["EdDSA"]
+	i := newFakeIssuer(t, encodeJWKS(t, newJWK("a", "", key.Key)))
 	s := mustNewService(t, i.config(t), c)
 	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
@@ -263,7 +263,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 		"no keys":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"keys":[]}`)) },
 		"no JSON":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`<html>`)) },
 		"a secret": func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(jwks(t, jwk("a", "HS256", []byte(hmacSecret))))
+			_, _ = w.Write(encodeJWKS(t, newJWK("a", "HS256", []byte(hmacSecret))))
 		},
 		"2 MiB":      func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(bytes.Repeat([]byte(" "), 2<<20)) },
 		"a redirect": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "http://"+r.Host, http.StatusFound) },
@@ -308,7 +308,7 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 			t.Errorf("%s: got no error", url)
 		}
 	}
-	i := newFakeIssuer(t, jwks(t, jwk("a", "", signers()["EdDSA"].Key)))
+	i := newFakeIssuer(t, encodeJWKS(t, newJWK("a", "", signersByAlgorithm()["EdDSA"].Key)))
 	cfg = i.config(t)
 	cfg.JWT.RootCAs = x509.NewCertPool()
 	s := mustNewService(t, cfg, c)
@@ -323,9 +323,9 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 func TestKeySetFile(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	oldSigner, newSigner := signers()["RS256"], signers()["ES384"]
-	path := writeTempFile(t, "set.json", jwks(t, jwk("old", "", oldSigner.Key),
-		map[string]any{"kty": "future"}, map[string]any{"kty": "RSA"}, jwk("e", "RSA-OAEP", signers()["RS384"].Key)))
+	oldSigner, newSigner := signersByAlgorithm()["RS256"], signersByAlgorithm()["ES384"]
+	path := writeTempFile(t, "set.json", encodeJWKS(t, newJWK("old", "", oldSigner.Key),
+		map[string]any{"kty": "future"}, map[string]any{"kty": "RSA"}, newJWK("e", "RSA-OAEP", signersByAlgorithm()["RS384"].Key)))
 	cfg := jwtConfig(t)
 	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, path
 	s := mustNewService(t, cfg, c)
@@ -334,7 +334,7 @@ func TestKeySetFile(t *testing.T) {
 	replaceFile(t, path, []byte(`{"keys":[]}`))
 	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
 	requireAccepted(t, s, signToken(t, c.Now(), oldSigner, nil, nil))
-	replaceFile(t, path, jwks(t, jwk("fresh", "", newSigner.Key)))
+	replaceFile(t, path, encodeJWKS(t, newJWK("fresh", "", newSigner.Key)))
 	poll.True(t, "rotation", func() bool {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, nil, nil)})
 		return err == nil
@@ -348,7 +348,7 @@ func TestKeySetFile(t *testing.T) {
 func TestKeyConfigErrors(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	rsaSigner, ecSigner := signers()["RS256"], signers()["ES256"]
+	rsaSigner, ecSigner := signersByAlgorithm()["RS256"], signersByAlgorithm()["ES256"]
 	for _, tt := range []struct {
 		name         string
 		modifyConfig func(*auth.JWT)
@@ -359,21 +359,23 @@ func TestKeyConfigErrors(t *testing.T) {
 		{"short for HS512", func(j *auth.JWT) { j.HMACSecret = func() string { return "HS512:" + hmacSecret[:63] } }, "fewer than the 64"},
 		{"no file", func(j *auth.JWT) { j.PublicKeyFiles = []string{"missing.pem"} }, "missing.pem"},
 		{"no PEM", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", []byte("canary"))} }, "has no PEM block"},
-		{"private", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", privatePEM(t, ecSigner.Key))} }, "block 1 is a private key"},
+		{"private", func(j *auth.JWT) {
+			j.PublicKeyFiles = []string{writeTempFile(t, "a", encodePrivateKeyPEM(t, ecSigner.Key))}
+		}, "block 1 is a private key"},
 		{"other algorithm", func(j *auth.JWT) {
-			j.PublicKeyFiles = []string{"RS256:" + writeTempFile(t, "a", publicPEM(t, ecSigner.Public()))}
+			j.PublicKeyFiles = []string{"RS256:" + writeTempFile(t, "a", encodePublicKeyPEM(t, ecSigner.Public()))}
 		}, "does not fit RS256"},
 		{"wrong curve", func(j *auth.JWT) {
-			j.PublicKeyFiles = []string{"ES384:" + writeTempFile(t, "a", publicPEM(t, ecSigner.Public()))}
+			j.PublicKeyFiles = []string{"ES384:" + writeTempFile(t, "a", encodePublicKeyPEM(t, ecSigner.Public()))}
 		}, "does not fit ES384"},
 		{"small", func(j *auth.JWT) {
-			j.PublicKeyFiles = []string{writeTempFile(t, "a", publicPEM(t, undersizedRSAKey(t)))}
+			j.PublicKeyFiles = []string{writeTempFile(t, "a", encodePublicKeyPEM(t, undersizedRSAKey(t)))}
 		}, "1024 bits"},
 		{"no set", func(j *auth.JWT) { j.JWKS = "missing.json" }, "missing.json"},
 		{"broken set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{")) }, "is no JSON Web Key Set"},
 		{"empty set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{}")) }, "no key that can be used"},
 		{"several errors", func(j *auth.JWT) {
-			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", publicPEM(t, rsaSigner.Public()))}
+			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", encodePublicKeyPEM(t, rsaSigner.Public()))}
 		}, "missing.pem"},
 	} {
 		cfg := auth.Config{Mode: auth.ModeJWT}
@@ -392,11 +394,11 @@ func TestKeyConfigErrors(t *testing.T) {
 func TestCertificateAsKey(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	key := signers()["ES256"]
-	pemData := append(publicPEM(t, signers()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
+	key := signersByAlgorithm()["ES256"]
+	pemData := append(encodePublicKeyPEM(t, signersByAlgorithm()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
 	s := mustNewService(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", pemData)}, ClientIDClaims: []string{"sub"}}}, c)
 	for _, alg := range []string{"ES256", "RS256"} {
-		requireAccepted(t, s, signToken(t, c.Now(), signers()[alg], jsonFields{"kid": "any"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), signersByAlgorithm()[alg], jsonFields{"kid": "any"}, nil))
 	}
 }
 
@@ -405,7 +407,7 @@ func TestCertificateAsKey(t *testing.T) {
 func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	oldKeySet, newSigner := jwks(t, jwk("old", "", signers()["RS256"].Key)), signers()["ES256"]
+	oldKeySet, newSigner := encodeJWKS(t, newJWK("old", "", signersByAlgorithm()["RS256"].Key)), signersByAlgorithm()["ES256"]
 	i := newFakeIssuer(t, nil)
 	fetchStarted := make(chan struct{})
 	verifyStarted, signalVerifyStarted := context.WithCancel(t.Context())
@@ -429,7 +431,7 @@ func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	}
 	runService(t, s)
 	<-fetchStarted
-	i.serveKeySet(jwks(t, jwk("fresh", "", newSigner.Key)))
+	i.serveKeySet(encodeJWKS(t, newJWK("fresh", "", newSigner.Key)))
 	token := signToken(t, c.Now(), newSigner, jsonFields{"kid": "fresh"}, nil)
 	isVerifying.Store(true)
 	requireAccepted(t, s, token)

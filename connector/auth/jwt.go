@@ -68,7 +68,7 @@ func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Iden
 	if err != nil {
 		return Identity{}, err
 	}
-	expires := claims.time("exp")
+	expires := claims.timeClaim("exp")
 	if maxLifetime := v.cfg.MaxTokenLifetime; maxLifetime > 0 && expires.Sub(v.now()) > maxLifetime+v.cfg.Leeway {
 		return Identity{}, newRefusedError(CodeClaims, "token expires later than max_token_lifetime allows")
 	}
@@ -124,16 +124,16 @@ func isKeyError(err error) bool {
 // the token have a key ID and the IDs differ. The jku, jwk, x5u and x5c headers are ignored, so a token cannot choose
 // where keys come from.
 func (v *tokenVerifier) verifyWithKeys(rawToken string, keys []jwtKey, h tokenHeader) (claims, error) {
-	var candidates jwt.VerificationKeySet
+	var candidateKeys jwt.VerificationKeySet
 	for _, k := range keys {
 		if k.algorithm == h.algorithm && (h.keyID == nil || k.id == "" || k.id == *h.keyID) {
-			candidates.Keys = append(candidates.Keys, k.value)
+			candidateKeys.Keys = append(candidateKeys.Keys, k.value)
 		}
 	}
-	if len(candidates.Keys) == 0 {
+	if len(candidateKeys.Keys) == 0 {
 		return nil, newRefusedError(CodeKey, "token: no key for it")
 	}
-	token, err := v.parser.ParseWithClaims(rawToken, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidates, nil })
+	token, err := v.parser.ParseWithClaims(rawToken, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidateKeys, nil })
 	if err != nil {
 		return nil, translateJWTError(err)
 	}
@@ -144,7 +144,7 @@ func (v *tokenVerifier) verifyWithKeys(rawToken string, keys []jwtKey, h tokenHe
 // because it may quote the token.
 func translateJWTError(err error) error {
 	for _, e := range []struct {
-		target       error
+		jwtErr       error
 		code, reason string
 	}{
 		{jwt.ErrTokenMalformed, CodeMalformed, "token: malformed"},
@@ -158,7 +158,7 @@ func translateJWTError(err error) error {
 		{jwt.ErrTokenNotValidYet, CodeEarly, "token: nbf is in the future"},
 		{jwt.ErrTokenUsedBeforeIssued, CodeEarly, "token: iat is in the future"},
 	} {
-		if errors.Is(err, e.target) {
+		if errors.Is(err, e.jwtErr) {
 			return newRefusedError(e.code, e.reason)
 		}
 	}
@@ -185,12 +185,12 @@ func checkTokenFormat(rawToken string) (tokenHeader, error) {
 	case strings.Count(rawToken, ".") != 2 || strings.ContainsFunc(rawToken, isInvalidTokenChar):
 		return tokenHeader{}, newRefusedError(CodeMalformed, "token: is no signed JSON Web Token")
 	}
-	parts := strings.Split(rawToken, ".")
-	headerFields, err := decodeObject(parts[0])
+	segments := strings.Split(rawToken, ".")
+	headerFields, err := decodeJSONSegment(segments[0])
 	if err != nil {
 		return tokenHeader{}, err
 	}
-	payload, err := decodeObject(parts[1])
+	payload, err := decodeJSONSegment(segments[1])
 	if err != nil {
 		return tokenHeader{}, err
 	}
@@ -205,18 +205,18 @@ func checkTokenFormat(rawToken string) (tokenHeader, error) {
 // token.
 func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
-// decodeObject decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
-func decodeObject(part string) (map[string]json.RawMessage, error) {
+// decodeJSONSegment decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
+func decodeJSONSegment(segment string) (map[string]json.RawMessage, error) {
 	malformedErr := newRefusedError(CodeMalformed, "token: malformed")
-	text, err := base64.RawURLEncoding.Strict().DecodeString(part)
-	if err != nil || !utf8.Valid(text) {
+	jsonText, err := base64.RawURLEncoding.Strict().DecodeString(segment)
+	if err != nil || !utf8.Valid(jsonText) {
 		return nil, malformedErr
 	}
-	dec := json.NewDecoder(bytes.NewReader(text))
+	dec := json.NewDecoder(bytes.NewReader(jsonText))
 	if firstToken, err := dec.Token(); err != nil || firstToken != json.Delim('{') {
 		return nil, malformedErr
 	}
-	members := make(map[string]json.RawMessage)
+	jsonMembers := make(map[string]json.RawMessage)
 	for dec.More() {
 		name, err := dec.Token()
 		key, ok := name.(string)
@@ -224,10 +224,10 @@ func decodeObject(part string) (map[string]json.RawMessage, error) {
 		if err != nil || !ok || dec.Decode(&value) != nil {
 			return nil, malformedErr
 		}
-		if _, isDuplicate := members[key]; isDuplicate {
+		if _, isDuplicate := jsonMembers[key]; isDuplicate {
 			return nil, newRefusedError(CodeMalformed, "token: a name is given twice")
 		}
-		members[key] = value
+		jsonMembers[key] = value
 	}
 	if _, err := dec.Token(); err != nil {
 		return nil, malformedErr
@@ -235,7 +235,7 @@ func decodeObject(part string) (map[string]json.RawMessage, error) {
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return nil, malformedErr
 	}
-	return members, nil
+	return jsonMembers, nil
 }
 
 // checkHeader returns the algorithm and the key ID from a token's header. It returns an error if the algorithm is

@@ -42,9 +42,9 @@ func TestEveryAlgorithm(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	for alg, key := range signers() {
-		for name, head := range map[string]jsonFields{"with": {"kid": alg}, "without": nil} {
-			i := requireAccepted(t, s, signToken(t, c.Now(), key, head, jsonFields{"roles": []string{"a", "b"}}))
+	for alg, key := range signersByAlgorithm() {
+		for name, header := range map[string]jsonFields{"with": {"kid": alg}, "without": nil} {
+			i := requireAccepted(t, s, signToken(t, c.Now(), key, header, jsonFields{"roles": []string{"a", "b"}}))
 			if i.Name != "alice" || i.Source != auth.SourceToken || strings.Join(i.Roles, " ") != "a b" {
 				t.Errorf("%s %s kid: got %+v", alg, name, i)
 			}
@@ -56,7 +56,7 @@ func TestBorderlineTokensAreAccepted(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	hmacSigner, unixTimeIn := signers()["HS256"], func(d time.Duration) int64 { return c.Now().Add(d).Unix() }
+	hmacSigner, unixTimeIn := signersByAlgorithm()["HS256"], func(d time.Duration) int64 { return c.Now().Add(d).Unix() }
 	for name, change := range map[string]jsonFields{
 		"exp past within leeway":       {"exp": unixTimeIn(-29 * time.Second)},
 		"exp with a fraction":          {"exp": float64(unixTimeIn(time.Hour)) + 0.5},
@@ -85,7 +85,7 @@ func TestTokenCanBeReused(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	token := signToken(t, c.Now(), signers()["ES256"], nil, jsonFields{"jti": "1"})
+	token := signToken(t, c.Now(), signersByAlgorithm()["ES256"], nil, jsonFields{"jti": "1"})
 	if a, b := requireAccepted(t, s, token), requireAccepted(t, s, token); a.Name != b.Name {
 		t.Errorf("got %q and %q", a.Name, b.Name)
 	}
@@ -96,7 +96,7 @@ func TestTokenExpiresDuringConnect(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	exp := c.Now().Add(time.Second)
-	token := signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"exp": exp.Unix()})
+	token := signToken(t, c.Now(), signersByAlgorithm()["RS256"], nil, jsonFields{"exp": exp.Unix()})
 	want := exp.Add(30 * time.Second)
 	c.advance(31*time.Second - time.Nanosecond)
 	i := requireAccepted(t, s, token) // This is the last nanosecond in which the token is valid.
@@ -104,8 +104,8 @@ func TestTokenExpiresDuringConnect(t *testing.T) {
 		t.Errorf("got expiry %v, want %v", i.Expires, want)
 	}
 	c.advance(time.Nanosecond)
-	if remaining := i.Expires.Sub(c.Now()); remaining > 0 {
-		t.Errorf("got %v left, want none", remaining)
+	if remainingLifetime := i.Expires.Sub(c.Now()); remainingLifetime > 0 {
+		t.Errorf("got %v left, want none", remainingLifetime)
 	}
 	if code := requireRefused(t, s, auth.Credentials{Passcode: token}); code != auth.CodeExpired {
 		t.Errorf("got code %s", code)
@@ -118,13 +118,13 @@ func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": nil})
+	anonymousToken := signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"sub": nil})
 	for _, creds := range []auth.Credentials{{Login: "alice", Passcode: anonymousToken}, {ClientID: "alice", Passcode: anonymousToken}, {Login: "alice", Token: anonymousToken}} {
 		if code := requireRefused(t, s, creds); code != auth.CodeInvalidIdentity {
 			t.Errorf("%+v: got code %s", creds, code)
 		}
 	}
-	i, err := s.Authenticate(t.Context(), auth.Credentials{Login: "root", Passcode: signToken(t, c.Now(), signers()["HS256"], nil, nil)})
+	i, err := s.Authenticate(t.Context(), auth.Credentials{Login: "root", Passcode: signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, nil)})
 	if err != nil || i.Name != "alice" {
 		t.Errorf("got %q, %v, want alice", i.Name, err)
 	}
@@ -163,7 +163,7 @@ func TestClaims(t *testing.T) {
 	} {
 		cfg.JWT.RolesClaim = tt.rolesClaim
 		s := mustNewService(t, cfg, c)
-		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, tt.payload)})
+		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, tt.payload)})
 		if (err != nil) != tt.wantRefused || i.Name != tt.wantName || strings.Join(i.Roles, "|") != tt.wantRoles {
 			t.Errorf("%s of %v: got %q, %v, %v (%s), want %q, %q", tt.rolesClaim, tt.payload, i.Name, i.Roles, err, refusalReason(err), tt.wantName, tt.wantRoles)
 		}
@@ -178,10 +178,10 @@ func TestRefusalDoesNotLeakToken(t *testing.T) {
 	const canary = "canary7f3a"
 	for _, text := range []string{
 		canary, canary + "." + canary + "." + canary,
-		signToken(t, c.Now(), signers()["HS256"], jsonFields{"kid": canary}, jsonFields{"sub": canary + "\n"}),
-		signToken(t, c.Now(), signers()["HS256"], jsonFields{"alg": canary}, nil),
-		signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"exp": canary}),
-		signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"iss": canary}),
+		signToken(t, c.Now(), signersByAlgorithm()["HS256"], jsonFields{"kid": canary}, jsonFields{"sub": canary + "\n"}),
+		signToken(t, c.Now(), signersByAlgorithm()["HS256"], jsonFields{"alg": canary}, nil),
+		signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"exp": canary}),
+		signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"iss": canary}),
 	} {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text})
 		if err == nil || strings.Contains(fmt.Sprintf("%+v %#v %s", err, err, refusalReason(err)), canary) {
@@ -194,16 +194,16 @@ func TestRefresh(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	currentIdentity := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"roles": "old"}))
+	currentIdentity := requireAccepted(t, s, signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"roles": "old"}))
 	c.advance(30 * time.Minute)
-	refreshedIdentity, err := s.Refresh(t.Context(), currentIdentity, signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"roles": "new"}))
+	refreshedIdentity, err := s.Refresh(t.Context(), currentIdentity, signToken(t, c.Now(), signersByAlgorithm()["RS256"], nil, jsonFields{"roles": "new"}))
 	if err != nil || !refreshedIdentity.Expires.After(currentIdentity.Expires) || strings.Join(refreshedIdentity.Roles, " ") != "new" {
 		t.Errorf("got %+v, %v", refreshedIdentity, err)
 	}
 	for name, text := range map[string]string{
-		"of another identity": signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": "bob"}),
-		"different case":      signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": "Alice"}),
-		"expired":             signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"exp": c.Now().Add(-time.Minute).Unix()}),
+		"of another identity": signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"sub": "bob"}),
+		"different case":      signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"sub": "Alice"}),
+		"expired":             signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"exp": c.Now().Add(-time.Minute).Unix()}),
 		"none":                "",
 	} {
 		if _, err := s.Refresh(t.Context(), currentIdentity, text); err == nil || err.Error() != auth.RefusedText {
@@ -214,7 +214,7 @@ func TestRefresh(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := noAuthService.Refresh(t.Context(), auth.Identity{Name: "alice"}, signToken(t, c.Now(), signers()["HS256"], nil, nil)); err == nil {
+	if _, err := noAuthService.Refresh(t.Context(), auth.Identity{Name: "alice"}, signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, nil)); err == nil {
 		t.Error("without tokens: got no refusal")
 	}
 }

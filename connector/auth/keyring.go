@@ -16,8 +16,8 @@ const (
 	refreshInterval = 5 * time.Minute
 	// retryInterval is the delay before the next fetch after a failed one.
 	retryInterval = 30 * time.Second
-	// minOnDemandInterval is the minimum time between fetches that are triggered by tokens with an unknown key.
-	minOnDemandInterval = time.Minute
+	// minOnDemandFetchInterval is the minimum time between fetches that are triggered by tokens with an unknown key.
+	minOnDemandFetchInterval = time.Minute
 	// maxKeyAge is how long fetched keys stay in use while newer ones cannot be fetched.
 	maxKeyAge = 24 * time.Hour
 )
@@ -44,18 +44,18 @@ type keyring struct {
 }
 
 // openKeyring returns a keyring for a file path or a URL. It reads a file immediately. A URL is fetched later, by run.
-func openKeyring(source string, client *jwksFetcher, now func() time.Time, log *slog.Logger) (*keyring, error) {
+func openKeyring(pathOrURL string, fetcher *jwksFetcher, now func() time.Time, log *slog.Logger) (*keyring, error) {
 	k := &keyring{now: now, log: log, fetchRequests: make(chan struct{}, 1), loadDone: make(chan struct{})}
-	if !strings.Contains(source, "://") {
-		k.file.path = source
+	if !strings.Contains(pathOrURL, "://") {
+		k.file.path = pathOrURL
 		return k, k.load(context.Background())
 	}
-	u, err := url.Parse(source)
+	u, err := url.Parse(pathOrURL)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
 		return nil, errors.New("jwks: is neither a file nor an https URL")
 	}
 	k.url = u
-	k.fetch = func(ctx context.Context) ([]byte, error) { return client.get(ctx, u) }
+	k.fetch = func(ctx context.Context) ([]byte, error) { return fetcher.get(ctx, u) }
 	return k, nil
 }
 
@@ -170,7 +170,7 @@ func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 		k.mu.Unlock()
 		return true
 	case !k.hasAttemptedLoad || k.isFetching: // A fetch is in progress, or the first one is about to start.
-	case k.now().Sub(k.lastOnDemandFetch) >= minOnDemandInterval:
+	case k.now().Sub(k.lastOnDemandFetch) >= minOnDemandFetchInterval:
 		// Set isFetching now, although the run goroutine has not started the fetch yet. Later calls of refetch then
 		// wait for this fetch.
 		k.lastOnDemandFetch, k.isFetching = k.now(), true

@@ -48,8 +48,8 @@ func CutAlgorithm(text string) (algorithm, rest string) {
 }
 
 // newKey pairs a public key or a secret with an algorithm. An empty algorithm selects the default for the key type.
-func newKey(algorithm string, value any) (jwtKey, error) {
-	supportedAlgorithms, err := algorithmsFor(value)
+func newKey(algorithm string, keyMaterial any) (jwtKey, error) {
+	supportedAlgorithms, err := algorithmsFor(keyMaterial)
 	switch {
 	case err != nil:
 		return jwtKey{}, err
@@ -58,15 +58,15 @@ func newKey(algorithm string, value any) (jwtKey, error) {
 	case !slices.Contains(supportedAlgorithms, algorithm):
 		return jwtKey{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(supportedAlgorithms, ", "))
 	}
-	if secret, ok := value.([]byte); ok && len(secret) < minSecretLenByAlgorithm[algorithm] {
+	if secret, ok := keyMaterial.([]byte); ok && len(secret) < minSecretLenByAlgorithm[algorithm] {
 		return jwtKey{}, fmt.Errorf("has %d octets, fewer than the %d of %s", len(secret), minSecretLenByAlgorithm[algorithm], algorithm)
 	}
-	return jwtKey{algorithm: algorithm, value: value}, nil
+	return jwtKey{algorithm: algorithm, value: keyMaterial}, nil
 }
 
 // algorithmsFor returns the algorithms that a key can be used with, the default first.
-func algorithmsFor(value any) ([]string, error) {
-	switch k := value.(type) {
+func algorithmsFor(keyMaterial any) ([]string, error) {
+	switch k := keyMaterial.(type) {
 	case []byte:
 		return []string{"HS256", "HS384", "HS512"}, nil
 	case *rsa.PublicKey:
@@ -86,14 +86,14 @@ func algorithmsFor(value any) ([]string, error) {
 }
 
 // parsePEM returns all public keys in a PEM file, including those in certificates.
-func parsePEM(algorithm string, text []byte) ([]jwtKey, error) {
+func parsePEM(algorithm string, pemData []byte) ([]jwtKey, error) {
 	var keys []jwtKey
 	for n := 1; ; n++ {
-		block, rest := pem.Decode(text)
+		block, rest := pem.Decode(pemData)
 		if block == nil {
 			break
 		}
-		text = rest
+		pemData = rest
 		value, err := parsePublicKey(block)
 		var k jwtKey
 		if err == nil {

@@ -36,17 +36,17 @@ func CheckName(name string) error {
 // checkNameOrRole applies the rules that client names and roles have in common: the text must be 1 to 256 bytes of
 // UTF-8, without control characters or U+FFFD. It does not reject the prefix "role:", which is forbidden only in client
 // names.
-func checkNameOrRole(text string) error {
+func checkNameOrRole(nameOrRole string) error {
 	switch {
-	case text == "":
+	case nameOrRole == "":
 		return errors.New("is empty")
-	case len(text) > maxNameLen:
+	case len(nameOrRole) > maxNameLen:
 		return errors.New("has more than 256 octets")
-	case !utf8.ValidString(text):
+	case !utf8.ValidString(nameOrRole):
 		return errors.New("is no UTF-8")
-	case strings.ContainsFunc(text, unicode.IsControl):
+	case strings.ContainsFunc(nameOrRole, unicode.IsControl):
 		return errors.New("has a control character")
-	case strings.ContainsRune(text, utf8.RuneError):
+	case strings.ContainsRune(nameOrRole, utf8.RuneError):
 		return errors.New("has the replacement character")
 	}
 	return nil

@@ -24,37 +24,37 @@ const (
 type Operators struct{ users *userStore }
 
 // NewOperators parses entries of the form "name:bcrypt hash:role".
-func NewOperators(entries []string) (*Operators, error) {
-	byName, err := parseOperators(entries)
+func NewOperators(tokenEntries []string) (*Operators, error) {
+	operatorsByName, err := parseOperators(tokenEntries)
 	if err != nil {
 		return nil, err
 	}
-	u := &userStore{now: time.Now, bcryptSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
+	u := &userStore{now: time.Now, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // Never fails.
-	return &Operators{u}, u.replaceUsers(byName)
+	return &Operators{u}, u.replaceUsers(operatorsByName)
 }
 
-// CheckOperators returns the error that NewOperators would return for entries. The error never contains a hash.
-func CheckOperators(entries []string) error {
-	_, err := parseOperators(entries)
+// CheckOperators returns the error that NewOperators would return for tokenEntries. The error never contains a hash.
+func CheckOperators(tokenEntries []string) error {
+	_, err := parseOperators(tokenEntries)
 	return err
 }
 
-func parseOperators(entries []string) (map[string]user, error) {
-	byName := make(map[string]user)
-	for _, entry := range entries {
+func parseOperators(tokenEntries []string) (map[string]user, error) {
+	operatorsByName := make(map[string]user)
+	for _, entry := range tokenEntries {
 		name, u, err := parseUser(entry)
 		switch {
 		case err != nil:
 			return nil, err
 		case len(u.roles) != 1 || u.roles[0] != RoleRead && u.roles[0] != RoleOperate:
 			return nil, errors.New("the third field of " + name + " is neither read nor operate")
-		case byName[name].hash != nil:
+		case operatorsByName[name].hash != nil:
 			return nil, errors.New("there are two tokens of " + name)
 		}
-		byName[name] = u
+		operatorsByName[name] = u
 	}
-	return byName, nil
+	return operatorsByName, nil
 }
 
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or

@@ -10,8 +10,8 @@ import (
 
 func TestOperators(t *testing.T) {
 	t.Parallel()
-	readEntry, operateEntry := "ann:"+bcryptHash(t, "one")+":read", "ben:"+bcryptHash(t, "two:three")+":operate"
-	o, err := auth.NewOperators([]string{readEntry, operateEntry})
+	readTokenEntry, operateTokenEntry := "ann:"+bcryptHash(t, "one")+":read", "ben:"+bcryptHash(t, "two:three")+":operate"
+	o, err := auth.NewOperators([]string{readTokenEntry, operateTokenEntry})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestOperators(t *testing.T) {
 		}
 	}
 	for _, bad := range [][]string{
-		{"ann"}, {"ann:secret:read"}, {strings.TrimSuffix(readEntry, ":read")}, {readEntry + ",operate"}, {readEntry, readEntry}, {strings.TrimSuffix(readEntry, "read") + "write"}, {":" + bcryptHash(t, "x") + ":read"},
+		{"ann"}, {"ann:secret:read"}, {strings.TrimSuffix(readTokenEntry, ":read")}, {readTokenEntry + ",operate"}, {readTokenEntry, readTokenEntry}, {strings.TrimSuffix(readTokenEntry, "read") + "write"}, {":" + bcryptHash(t, "x") + ":read"},
 	} {
 		if err := auth.CheckOperators(bad); err == nil || strings.Contains(err.Error(), "$2a$") {
 			t.Errorf("%q: got %v", bad, err)

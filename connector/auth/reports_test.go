@@ -17,11 +17,11 @@ func TestAllRefusalsHaveSameText(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	validToken := signToken(t, c.Now(), signers()["RS256"], nil, nil)
+	validToken := signToken(t, c.Now(), signersByAlgorithm()["RS256"], nil, nil)
 	for name, passcode := range map[string]string{
 		"alg none":                       encodeBase64(`{"alg":"none"}`) + validToken[len(encodeBase64(`{"alg":"RS256","typ":"JWT"}`)):],
-		"alg in lower case":              signToken(t, c.Now(), signers()["RS256"], jsonFields{"alg": "rs256"}, nil),
-		"HS256 with the public key":      signToken(t, c.Now(), signer{Algorithm: "HS256", Key: publicPEM(t, signers()["RS256"].Public())}, nil, nil),
+		"alg in lower case":              signToken(t, c.Now(), signersByAlgorithm()["RS256"], jsonFields{"alg": "rs256"}, nil),
+		"HS256 with the public key":      signToken(t, c.Now(), signer{Algorithm: "HS256", Key: encodePublicKeyPEM(t, signersByAlgorithm()["RS256"].Public())}, nil, nil),
 		"empty passcode":                 "",
 		"a passcode that is not a token": "guest",
 	} {
@@ -47,7 +47,7 @@ func TestAudienceList(t *testing.T) {
 		"empty list": {[]string{}, false}, "list of others": {[]string{"other"}, false}, "missing": {nil, false}, "list with an empty string": {[]string{""}, false},
 		"among others": {[]string{"ours", "natstomp"}, true}, "alone": {"natstomp", true},
 	} {
-		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"aud": tt.aud})})
+		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"aud": tt.aud})})
 		if (err == nil) != tt.wantAccepted {
 			t.Errorf("%s: got %v", name, err)
 		}
@@ -60,16 +60,16 @@ func TestLoginRetryLoopIsThrottled(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
-	undelayedCount := 0
+	undelayedAttemptCount := 0
 	for range 10 { // Each iteration simulates one second.
 		for range 1_000 {
-			if throttle.RecordFailure(auth.Loopback) == 0 {
-				undelayedCount++
+			if throttle.RecordFailure(auth.LoopbackAddr) == 0 {
+				undelayedAttemptCount++
 			}
 		}
 		c.advance(time.Second)
 	}
-	if undelayedCount > 10 {
-		t.Errorf("%d refusals were not delayed", undelayedCount)
+	if undelayedAttemptCount > 10 {
+		t.Errorf("%d refusals were not delayed", undelayedAttemptCount)
 	}
 }

@@ -146,9 +146,9 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 }
 
 // Refresh verifies a new token with which a logged-in client extends its session, and returns the token's identity. The
-// name in the token must equal current.Name. Refresh returns a *RefusedError if the token is invalid, the name differs,
-// or the mode is not ModeJWT. The caller should then leave the session unchanged.
-func (s *Service) Refresh(ctx context.Context, current Identity, token string) (Identity, error) {
+// name in the token must equal currentIdentity.Name. Refresh returns a *RefusedError if the token is invalid, the name
+// differs, or the mode is not ModeJWT. The caller should then leave the session unchanged.
+func (s *Service) Refresh(ctx context.Context, currentIdentity Identity, token string) (Identity, error) {
 	if s.tokenVerifier == nil {
 		return Identity{}, newRefusedError(CodeNoToken, "tokens are not used")
 	}
@@ -156,7 +156,7 @@ func (s *Service) Refresh(ctx context.Context, current Identity, token string) (
 	switch {
 	case err != nil:
 		return Identity{}, err
-	case refreshedIdentity.Name != current.Name:
+	case refreshedIdentity.Name != currentIdentity.Name:
 		return Identity{}, newRefusedError(CodeInvalidIdentity, "token: of another identity")
 	}
 	return refreshedIdentity, nil

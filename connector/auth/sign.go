@@ -31,19 +31,19 @@ func (k SigningKey) String() string {
 // GoString returns the same text as String, so that %#v does not reveal the secret.
 func (k SigningKey) GoString() string { return k.String() }
 
-// NewSigningKey parses text as a PEM private key. If text is not PEM, it is used as an HMAC secret.
+// NewSigningKey parses keyText as a PEM private key. If keyText is not PEM, it is used as an HMAC secret.
 //
 // An empty algorithm selects a default. A secret may name its algorithm in a prefix, as in the hmac_secret setting.
 // Otherwise the key type selects HS256, RS256, ES256, ES384, ES512 or EdDSA.
-func NewSigningKey(algorithm string, text []byte) (SigningKey, error) {
+func NewSigningKey(algorithm string, keyText []byte) (SigningKey, error) {
 	if algorithm != "" {
 		if _, isSupported := minSecretLenByAlgorithm[algorithm]; !isSupported {
 			return SigningKey{}, fmt.Errorf("there is no algorithm %q", algorithm)
 		}
 	}
-	block, _ := pem.Decode(text)
+	block, _ := pem.Decode(keyText)
 	if block == nil {
-		prefix, secret := CutAlgorithm(string(text))
+		prefix, secret := CutAlgorithm(string(keyText))
 		if algorithm == "" {
 			algorithm = prefix
 		}

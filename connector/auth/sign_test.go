@@ -16,10 +16,10 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	for alg, keyPair := range signers() {
+	for alg, keyPair := range signersByAlgorithm() {
 		keyText := []byte(hmacSecret)
 		if _, isHMAC := keyPair.Key.([]byte); !isHMAC {
-			keyText = privatePEM(t, keyPair.Key)
+			keyText = encodePrivateKeyPEM(t, keyPair.Key)
 		}
 		key, err := auth.NewSigningKey(alg, keyText)
 		if err != nil {
@@ -72,13 +72,13 @@ func TestSigningRejectsInvalidInput(t *testing.T) {
 		}
 	}
 	for name, text := range map[string]string{
-		"short": "canary", "public": string(publicPEM(t, signers()["ES256"].Public())), "broken": "-----BEGIN PRIVATE KEY-----\nY2FuYXJ5\n-----END PRIVATE KEY-----\n",
+		"short": "canary", "public": string(encodePublicKeyPEM(t, signersByAlgorithm()["ES256"].Public())), "broken": "-----BEGIN PRIVATE KEY-----\nY2FuYXJ5\n-----END PRIVATE KEY-----\n",
 	} {
 		if _, err := auth.NewSigningKey("", []byte(text)); err == nil || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	if _, err := auth.NewSigningKey("RS256", privatePEM(t, signers()["ES256"].Key)); err == nil {
+	if _, err := auth.NewSigningKey("RS256", encodePrivateKeyPEM(t, signersByAlgorithm()["ES256"].Key)); err == nil {
 		t.Error("an EC key for RS256: got no error")
 	}
 	for _, text := range []string{"", "a.b", "a.b.c", "e30.x.", "e30.e30.x.y"} {

@@ -9,8 +9,8 @@ import (
 const (
 	// undelayedFailuresPerSecond is how many failed logins per second from one address get a response without delay.
 	undelayedFailuresPerSecond = 5
-	// maxDelay is the longest delay of the response to a failed login.
-	maxDelay = time.Second
+	// maxLoginDelay is the longest delay of the response to a failed login.
+	maxLoginDelay = time.Second
 	// maxTrackedAddresses is the maximum number of client addresses that a LoginThrottle tracks separately, to bound
 	// its memory. All further addresses are throttled together, as if they were one address.
 	maxTrackedAddresses = 10_000
@@ -23,7 +23,7 @@ type LoginThrottle struct {
 
 	mu           sync.Mutex
 	bucketFullAt map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
-	lastCleanup  time.Time                // guarded by mu; when removeIdle last ran
+	lastCleanup  time.Time                // guarded by mu; when removeIdleAddresses last ran
 }
 
 // NewLoginThrottle returns an empty LoginThrottle.
@@ -36,7 +36,7 @@ func newLoginThrottle(now func() time.Time) *LoginThrottle {
 // RecordFailure records a failed login from an address and returns how long to delay the response. The delay is 0 for
 // the first five failures in a second and then grows up to one second. IPv6 addresses are grouped by their /64.
 func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
-	const costPerFailure = time.Second / undelayedFailuresPerSecond
+	const refillTimePerFailure = time.Second / undelayedFailuresPerSecond
 	key := sourceNetwork(clientAddr)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,7 +44,7 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	bucketFullAt, isTracked := t.bucketFullAt[key]
 	if !isTracked && len(t.bucketFullAt) >= maxTrackedAddresses {
 		if now.Sub(t.lastCleanup) >= time.Second {
-			t.removeIdle(now)
+			t.removeIdleAddresses(now)
 		}
 		if len(t.bucketFullAt) >= maxTrackedAddresses {
 			key = netip.Addr{} // While the table is full, new addresses share one entry.
@@ -56,16 +56,16 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	}
 	// Each failure takes a token from the address's bucket, which postpones the time at which the bucket is full again.
 	// That time is capped at two seconds from now, so throttling ends at most two seconds after the last failure.
-	bucketFullAt = bucketFullAt.Add(costPerFailure)
-	if latestFullAt := now.Add(time.Second + maxDelay); bucketFullAt.After(latestFullAt) {
-		bucketFullAt = latestFullAt
+	bucketFullAt = bucketFullAt.Add(refillTimePerFailure)
+	if maxBucketFullAt := now.Add(time.Second + maxLoginDelay); bucketFullAt.After(maxBucketFullAt) {
+		bucketFullAt = maxBucketFullAt
 	}
 	t.bucketFullAt[key] = bucketFullAt
 	return max(0, bucketFullAt.Sub(now)-time.Second)
 }
 
-// removeIdle removes the addresses whose token bucket is full again. The caller holds t.mu.
-func (t *LoginThrottle) removeIdle(now time.Time) {
+// removeIdleAddresses removes the addresses whose token bucket is full again. The caller holds t.mu.
+func (t *LoginThrottle) removeIdleAddresses(now time.Time) {
 	t.lastCleanup = now
 	for key, bucketFullAt := range t.bucketFullAt {
 		if !bucketFullAt.After(now) {

@@ -19,10 +19,10 @@ const loginCacheTTL = 5 * time.Minute
 
 // userStore verifies passcodes against the users file.
 type userStore struct {
-	file        watchedFile
-	now         func() time.Time
-	bcryptSlots *fairSemaphore
-	digestKey   [32]byte // random HMAC key for the digests in loginCache
+	file            watchedFile
+	now             func() time.Time
+	bcryptSemaphore *fairSemaphore
+	digestKey       [32]byte // random HMAC key for the digests in loginCache
 
 	compareHash func(hash, passcode []byte) error
 
@@ -40,7 +40,7 @@ type cachedLogin struct {
 
 // openUserStore reads the users file and returns a store for it.
 func openUserStore(path string, now func() time.Time) (*userStore, error) {
-	u := &userStore{file: watchedFile{path: path}, now: now, bcryptSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
+	u := &userStore{file: watchedFile{path: path}, now: now, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // crypto/rand.Read never returns an error.
 	return u, u.reload()
 }
@@ -55,26 +55,26 @@ func readUsers(file *watchedFile) (map[string]user, error) {
 
 // reload reads the file again. On error the previous users stay in use.
 func (u *userStore) reload() error {
-	byName, err := readUsers(&u.file)
+	usersByName, err := readUsers(&u.file)
 	if err != nil {
 		return err
 	}
-	return u.replaceUsers(byName)
+	return u.replaceUsers(usersByName)
 }
 
 // replaceUsers installs a new set of users. It keeps the cached logins of users whose hash is unchanged.
-func (u *userStore) replaceUsers(byName map[string]user) error {
-	cost := bcrypt.MinCost
-	for _, account := range byName {
+func (u *userStore) replaceUsers(usersByName map[string]user) error {
+	bcryptCost := bcrypt.MinCost
+	for _, account := range usersByName {
 		// bcrypt.Cost cannot fail here, because every hash was validated when it was parsed.
 		if c, err := bcrypt.Cost(account.hash); err == nil {
-			cost = max(cost, c)
+			bcryptCost = max(bcryptCost, c)
 		}
 	}
 	// The passcode of an unknown user is compared with this dummy hash, which has the highest bcrypt cost in the users
 	// file. Refusing an unknown user then takes at least as long as refusing a wrong passcode. An attacker therefore
 	// cannot recognize unknown names by a fast response.
-	dummyHash, err := bcrypt.GenerateFromPassword(u.digestKey[:], cost)
+	dummyHash, err := bcrypt.GenerateFromPassword(u.digestKey[:], bcryptCost)
 	if err != nil {
 		return fmt.Errorf("users file: %w", err)
 	}
@@ -82,11 +82,11 @@ func (u *userStore) replaceUsers(byName map[string]user) error {
 	defer u.mu.Unlock()
 	cache := make(map[string]cachedLogin)
 	for name, v := range u.loginCache {
-		if account, ok := byName[name]; ok && bytes.Equal(account.hash, u.usersByName[name].hash) {
+		if account, ok := usersByName[name]; ok && bytes.Equal(account.hash, u.usersByName[name].hash) {
 			cache[name] = v
 		}
 	}
-	u.usersByName, u.loginCache, u.dummyHash = byName, cache, dummyHash
+	u.usersByName, u.loginCache, u.dummyHash = usersByName, cache, dummyHash
 	return nil
 }
 
@@ -111,14 +111,14 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 	return account.identity(c.Login), nil
 }
 
-// checkPasscode runs the expensive bcrypt comparison, after waiting for a free slot in bcryptSlots. It skips the
+// checkPasscode runs the expensive bcrypt comparison, after waiting for a free slot in bcryptSemaphore. It skips the
 // comparison if another call verified the same credentials during the wait. This is common after a restart, when many
 // clients with the same login reconnect at once.
 func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byte, digest [sha256.Size]byte) error {
-	if err := u.bcryptSlots.acquire(ctx, c.Remote); err != nil {
+	if err := u.bcryptSemaphore.acquire(ctx, c.Remote); err != nil {
 		return newRefusedError(CodeUnavailable, "gave up waiting for the check of a passcode")
 	}
-	defer u.bcryptSlots.release()
+	defer u.bcryptSemaphore.release()
 	if u.isCached(c.Login, digest) {
 		return nil
 	}

@@ -224,7 +224,7 @@ func TestUsersFileErrors(t *testing.T) {
 func TestFairSemaphoreRoundRobin(t *testing.T) {
 	t.Parallel()
 	sem := auth.NewFairSemaphore(1)
-	attackerAddr, clientAddr := auth.Loopback, auth.Loopback.Next()
+	attackerAddr, clientAddr := auth.LoopbackAddr, auth.LoopbackAddr.Next()
 	if err := sem.Acquire(t.Context(), attackerAddr); err != nil {
 		t.Fatal(err)
 	}
@@ -266,7 +266,7 @@ func TestFairSemaphoreRoundRobin(t *testing.T) {
 func TestFairSemaphoreCancel(t *testing.T) {
 	t.Parallel()
 	sem := auth.NewFairSemaphore(1)
-	if err := sem.Acquire(t.Context(), auth.Loopback); err != nil {
+	if err := sem.Acquire(t.Context(), auth.LoopbackAddr); err != nil {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
@@ -274,7 +274,7 @@ func TestFairSemaphoreCancel(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		wg.Go(func() {
 			defer cancel()
-			if err := sem.Acquire(ctx, auth.Loopback); err == nil {
+			if err := sem.Acquire(ctx, auth.LoopbackAddr); err == nil {
 				sem.Release()
 			}
 		})
@@ -284,7 +284,7 @@ func TestFairSemaphoreCancel(t *testing.T) {
 	if queueCount, roundRobinLen := sem.QueueCounts(); queueCount != 0 || roundRobinLen != 0 {
 		t.Errorf("got %d queues and %d turns left", queueCount, roundRobinLen)
 	}
-	if err := sem.Acquire(t.Context(), auth.Loopback); err != nil {
+	if err := sem.Acquire(t.Context(), auth.LoopbackAddr); err != nil {
 		t.Errorf("the slot was lost: %v", err)
 	}
 }
@@ -297,10 +297,10 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 	s := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	var wg sync.WaitGroup
 	var refusedCount atomic.Int64
-	attempts := tier.Pick(200, 200, 1000)
-	for n := range attempts {
+	attemptCount := tier.Pick(200, 200, 1000)
+	for n := range attemptCount {
 		wg.Go(func() {
-			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", Remote: auth.Loopback}
+			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", Remote: auth.LoopbackAddr}
 			if _, err := s.Authenticate(context.Background(), bad); err == nil {
 				t.Error("accepted")
 			}
@@ -308,9 +308,9 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 		})
 	}
 	refusedCountBeforeLogin := refusedCount.Load()
-	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", Remote: auth.Loopback.Next()})
-	if refusedWhileWaiting := refusedCount.Load() - refusedCountBeforeLogin; err != nil || refusedWhileWaiting > int64(attempts/2) {
-		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusedWhileWaiting)
+	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", Remote: auth.LoopbackAddr.Next()})
+	if refusalsDuringLogin := refusedCount.Load() - refusedCountBeforeLogin; err != nil || refusalsDuringLogin > int64(attemptCount/2) {
+		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusalsDuringLogin)
 	}
 	wg.Wait()
 }

@@ -28,11 +28,11 @@ func (u user) identity(name string) Identity {
 // parseUsers parses a users file. Each line has the form "name:bcrypt hash:role,role", where the roles are optional.
 // Empty lines and lines that start with # are skipped. The error lists every problem with its file name and line
 // number, and never contains a hash.
-func parseUsers(file string, text []byte) (map[string]user, error) {
+func parseUsers(fileName string, content []byte) (map[string]user, error) {
 	users := make(map[string]user)
 	lineByName := make(map[string]int)
 	var errs []error
-	for i, line := range bytes.Split(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\n")) {
+	for i, line := range bytes.Split(bytes.TrimPrefix(content, []byte("\ufeff")), []byte("\n")) {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 		if len(bytes.TrimSpace(line)) == 0 || line[0] == '#' {
 			continue
@@ -42,13 +42,13 @@ func parseUsers(file string, text []byte) (map[string]user, error) {
 			err = fmt.Errorf("names a user of line %d again", firstLine)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: line %d: %w", file, i+1, err))
+			errs = append(errs, fmt.Errorf("%s: line %d: %w", fileName, i+1, err))
 			continue
 		}
 		users[name], lineByName[name] = u, i+1
 	}
 	if len(users) == 0 && len(errs) == 0 {
-		errs = append(errs, fmt.Errorf("%s: line 1: there is no user", file))
+		errs = append(errs, fmt.Errorf("%s: line 1: there is no user", fileName))
 	}
 	return users, errors.Join(errs...)
 }

@@ -22,10 +22,10 @@ type watchedFile struct {
 	path string
 
 	mu sync.Mutex
-	// loadedInfo is the file's metadata at the last read, or at the last poll that reported a change. It is nil if the
-	// file was missing then. It is guarded by mu.
-	loadedInfo os.FileInfo
-	polledInfo os.FileInfo // guarded by mu; the file's metadata at the previous poll
+	// infoAtLastRead is the file's metadata at the last read, or at the last poll that reported a change. It is nil if
+	// the file was missing then. It is guarded by mu.
+	infoAtLastRead os.FileInfo
+	infoAtLastPoll os.FileInfo // guarded by mu; the file's metadata at the previous poll
 }
 
 // read returns the file's contents. It also records the file's metadata, so that pollChanged can detect later changes.
@@ -47,7 +47,7 @@ func (w *watchedFile) read() ([]byte, error) {
 		return nil, fmt.Errorf("%s: has more than %d octets", w.path, maxFileSize)
 	}
 	w.mu.Lock()
-	w.loadedInfo = info
+	w.infoAtLastRead = info
 	w.mu.Unlock()
 	return text, nil
 }
@@ -61,13 +61,13 @@ func (w *watchedFile) pollChanged() bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	isUnchangedSinceLastPoll := isSameFileVersion(info, w.polledInfo)
-	w.polledInfo = info
-	if !isUnchangedSinceLastPoll || isSameFileVersion(info, w.loadedInfo) {
+	isUnchangedSinceLastPoll := isSameFileVersion(info, w.infoAtLastPoll)
+	w.infoAtLastPoll = info
+	if !isUnchangedSinceLastPoll || isSameFileVersion(info, w.infoAtLastRead) {
 		return false
 	}
 	// Record the new metadata now, so that the change is reported only once even if the caller fails to load the file.
-	w.loadedInfo = info
+	w.infoAtLastRead = info
 	return true
 }
 

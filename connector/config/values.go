@@ -92,11 +92,11 @@ func bytesPerUnit(unit string) (int64, error) {
 // Secret is a string that is redacted when it is formatted, encoded or logged, on its own or inside a struct, slice or
 // map. It appears as "***", or as "" if it is empty. Use Reveal to get the value.
 //
-// A Secret is not redacted by the verbs %p and %w, whose misuse go vet reports, or when it is the key of a map that is
-// encoded as JSON.
+// A Secret is not redacted when it is a JSON map key, or when it is formatted with %p or %w. go vet reports such uses
+// of those verbs.
 type Secret string
 
-const redacted = "***"
+const redactedText = "***"
 
 var (
 	_ fmt.Formatter  = Secret("")
@@ -111,7 +111,7 @@ func (s Secret) String() string {
 	if s == "" {
 		return ""
 	}
-	return redacted
+	return redactedText
 }
 
 // GoString returns the redacted text, like String.

@@ -36,13 +36,13 @@ func TestSizeText(t *testing.T) {
 		if err := got.UnmarshalText([]byte(text)); err != nil || got != want {
 			t.Errorf("UnmarshalText(%q): got %d, %v, want %d", text, got, err, want)
 		}
-		shortest, err := want.MarshalText()
+		shortestText, err := want.MarshalText()
 		if err != nil {
 			t.Errorf("MarshalText of %d: %v", want, err)
 		}
 		var parsed config.Size
-		if err := parsed.UnmarshalText(shortest); err != nil || parsed != want {
-			t.Errorf("%d is written as %q, which is read as %d, %v", want, shortest, parsed, err)
+		if err := parsed.UnmarshalText(shortestText); err != nil || parsed != want {
+			t.Errorf("%d is written as %q, which is read as %d, %v", want, shortestText, parsed, err)
 		}
 	}
 }
@@ -114,19 +114,19 @@ type structWithSecret struct {
 func TestSecretIsNeverFormatted(t *testing.T) {
 	t.Parallel()
 	s := config.Secret(secretText)
-	section := structWithSecret{Name: "n", Key: s}
+	configSection := structWithSecret{Name: "n", Key: s}
 	for _, verb := range []string{
 		"%v", "%+v", "%#v", "%s", "%q", "%x", "%X", "% x", "%d", "%T", "%t", "%e", "%g", "%c", "%U", "%o", "%b", "%20s", "%-20s", "%.3s",
 	} {
 		for name, value := range map[string]any{
-			"value": s, "pointer": &s, "struct": section, "struct pointer": &section, "list": []config.Secret{s},
+			"value": s, "pointer": &s, "struct": configSection, "struct pointer": &configSection, "list": []config.Secret{s},
 			"map": map[string]config.Secret{"k": s}, "any": []any{s},
 		} {
 			checkNoLeak(t, fmt.Sprintf(verb, value), name+" with "+verb)
 		}
 	}
-	checkNoLeak(t, fmt.Sprint(s, section), "Sprint")
-	checkNoLeak(t, fmt.Sprintln(&section), "Sprintln")
+	checkNoLeak(t, fmt.Sprint(s, configSection), "Sprint")
+	checkNoLeak(t, fmt.Sprintln(&configSection), "Sprintln")
 	checkNoLeak(t, s.String()+s.GoString(), "String and GoString")
 	checkNoLeak(t, fmt.Errorf("bad key %v", s).Error(), "Errorf")
 	if got, want := fmt.Sprintf("%s|%q|%d", s, s, s), "***|***|***"; got != want {

@@ -17,14 +17,14 @@ func TestDecodeDoesNotAllocate(t *testing.T) {
 		name  string
 		input []byte
 	}{
-		{"small", benchSend(16)},
-		{"256", benchSend(256)},
-		{"4096", benchSend(4096)},
-		{"60000", benchSend(60000)},
+		{"small", encodedBenchmarkSend(16)},
+		{"256", encodedBenchmarkSend(256)},
+		{"4096", encodedBenchmarkSend(4096)},
+		{"60000", encodedBenchmarkSend(60000)},
 		{"without content-length", []byte("SEND\ndestination:/topic/a\n\nbody\x00")},
 		{"escapes", []byte("SEND\nx\\cy:a\\nb\\\\c\\rd\n\nbody\x00")},
 		{"CRLF", []byte("SEND\r\na:1\r\n\r\nbody\x00\r\n")},
-		{"mixed sizes", append(benchSend(10), append(benchSend(9000), "\n\nACK\nid:1\n\n\x00"...)...)},
+		{"mixed sizes", append(encodedBenchmarkSend(10), append(encodedBenchmarkSend(9000), "\n\nACK\nid:1\n\n\x00"...)...)},
 		{"64 headers, then few", []byte("SEND\n" + string(bytes.Repeat([]byte("a:1\n"), 64)) + "\n\x00ACK\nid:1\n\n\x00")},
 	} {
 		for _, readSize := range []int{100, 1000, 1 << 20} {

@@ -62,23 +62,23 @@ func TestAppend(t *testing.T) {
 				"RECEIPT\na\\c:1\nb:x\\ny\nc:x\\rz\nd:\\\\\\c\ng:2\n\n\x00\n",
 			},
 		},
-		{"CONNECT is not escaped", frame.Frame{Command: frame.Connect, Headers: specialHeaders}, inAllVersions("CONNECT\nd:\\:\ng:2\n\n\x00\n")},
-		{"STOMP is not escaped", frame.Frame{Command: frame.Stomp, Headers: specialHeaders}, inAllVersions("STOMP\nd:\\:\ng:2\n\n\x00\n")},
-		{"CONNECTED is not escaped", frame.Frame{Command: frame.Connected, Headers: specialHeaders}, inAllVersions("CONNECTED\nd:\\:\ng:2\n\n\x00\n")},
-		{"MESSAGE with a body", frame.Frame{Command: frame.Message, Headers: headers("a", "1"), Body: []byte("x\x00\n")}, inAllVersions("MESSAGE\na:1\ncontent-length:3\n\nx\x00\n\x00\n")},
-		{"MESSAGE without a body", frame.Frame{Command: frame.Message}, inAllVersions("MESSAGE\ncontent-length:0\n\n\x00\n")},
-		{"ERROR without a body", frame.Frame{Command: frame.Error}, inAllVersions("ERROR\ncontent-length:0\n\n\x00\n")},
-		{"SEND with a body", frame.Frame{Command: frame.Send, Body: []byte("x")}, inAllVersions("SEND\ncontent-length:1\n\nx\x00\n")},
-		{"SEND without a body", frame.Frame{Command: frame.Send, Headers: headers("content-length", "9")}, inAllVersions("SEND\n\n\x00\n")},
+		{"CONNECT is not escaped", frame.Frame{Command: frame.Connect, Headers: specialHeaders}, sameForAllVersions("CONNECT\nd:\\:\ng:2\n\n\x00\n")},
+		{"STOMP is not escaped", frame.Frame{Command: frame.Stomp, Headers: specialHeaders}, sameForAllVersions("STOMP\nd:\\:\ng:2\n\n\x00\n")},
+		{"CONNECTED is not escaped", frame.Frame{Command: frame.Connected, Headers: specialHeaders}, sameForAllVersions("CONNECTED\nd:\\:\ng:2\n\n\x00\n")},
+		{"MESSAGE with a body", frame.Frame{Command: frame.Message, Headers: headers("a", "1"), Body: []byte("x\x00\n")}, sameForAllVersions("MESSAGE\na:1\ncontent-length:3\n\nx\x00\n\x00\n")},
+		{"MESSAGE without a body", frame.Frame{Command: frame.Message}, sameForAllVersions("MESSAGE\ncontent-length:0\n\n\x00\n")},
+		{"ERROR without a body", frame.Frame{Command: frame.Error}, sameForAllVersions("ERROR\ncontent-length:0\n\n\x00\n")},
+		{"SEND with a body", frame.Frame{Command: frame.Send, Body: []byte("x")}, sameForAllVersions("SEND\ncontent-length:1\n\nx\x00\n")},
+		{"SEND without a body", frame.Frame{Command: frame.Send, Headers: headers("content-length", "9")}, sameForAllVersions("SEND\n\n\x00\n")},
 		{
 			"content-length is replaced",
 			frame.Frame{Command: frame.Message, Headers: headers("content-length", "9", "a", "1", "content-length", "8"), Body: []byte("x")},
-			inAllVersions("MESSAGE\na:1\ncontent-length:1\n\nx\x00\n"),
+			sameForAllVersions("MESSAGE\na:1\ncontent-length:1\n\nx\x00\n"),
 		},
-		{"body of ACK is omitted", frame.Frame{Command: frame.Ack, Headers: headers("content-length", "1"), Body: []byte("x")}, inAllVersions("ACK\n\n\x00\n")},
-		{"repeated headers", frame.Frame{Command: frame.Ack, Headers: headers("a", "1", "a", "2")}, inAllVersions("ACK\na:1\na:2\n\n\x00\n")},
-		{"unknown command", frame.Frame{Headers: headers("a", "1"), Body: []byte("x")}, inAllVersions("")},
-		{"command out of range", frame.Frame{Command: 200}, inAllVersions("")},
+		{"body of ACK is omitted", frame.Frame{Command: frame.Ack, Headers: headers("content-length", "1"), Body: []byte("x")}, sameForAllVersions("ACK\n\n\x00\n")},
+		{"repeated headers", frame.Frame{Command: frame.Ack, Headers: headers("a", "1", "a", "2")}, sameForAllVersions("ACK\na:1\na:2\n\n\x00\n")},
+		{"unknown command", frame.Frame{Headers: headers("a", "1"), Body: []byte("x")}, sameForAllVersions("")},
+		{"command out of range", frame.Frame{Command: 200}, sameForAllVersions("")},
 	} {
 		for i, v := range allVersions {
 			if got, want := string(frame.Append([]byte("start;"), v, &test.f)), "start;"+test.want[i]; got != want {
@@ -91,7 +91,7 @@ func TestAppend(t *testing.T) {
 	}
 }
 
-func inAllVersions(s string) [3]string { return [3]string{s, s, s} }
+func sameForAllVersions(s string) [3]string { return [3]string{s, s, s} }
 
 // TestAppendToFullSlice passes AppendHeader a slice with little spare capacity and a header whose last byte cannot be
 // encoded. It checks that the partly appended header is removed, even if appending it reallocated the slice.

@@ -27,8 +27,8 @@ func (r *repeatReader) Read(p []byte) (int, error) {
 
 var _ io.Reader = (*repeatReader)(nil)
 
-// benchSend returns a SEND frame with three headers and a body of n bytes.
-func benchSend(n int) []byte {
+// encodedBenchmarkSend returns a SEND frame with three headers and a body of n bytes.
+func encodedBenchmarkSend(n int) []byte {
 	return []byte("SEND\ndestination:/topic/orders.eu.berlin\ncontent-type:application/json\ncontent-length:" +
 		strconv.Itoa(n) + "\n\n" + string(bytes.Repeat([]byte("x"), n)) + "\x00\n")
 }
@@ -39,11 +39,11 @@ func BenchmarkDecode(b *testing.B) {
 		input []byte
 	}{
 		{"heartbeat-and-ack", []byte("\nACK\nid:m-1234567\n\n\x00\n")},
-		{"send-small", benchSend(16)},
-		{"send-256", benchSend(256)},
-		{"send-4096", benchSend(4096)},
-		{"send-256-escaped", bytes.Replace(benchSend(256), []byte("\n\n"), []byte("\nx-id:ID\\cab-1234\\c5\\\\6\n\n"), 1)},
-		{"send-256-without-length", bytes.Replace(benchSend(256), []byte("content-length:256"), []byte("priority:5"), 1)},
+		{"send-small", encodedBenchmarkSend(16)},
+		{"send-256", encodedBenchmarkSend(256)},
+		{"send-4096", encodedBenchmarkSend(4096)},
+		{"send-256-escaped", bytes.Replace(encodedBenchmarkSend(256), []byte("\n\n"), []byte("\nx-id:ID\\cab-1234\\c5\\\\6\n\n"), 1)},
+		{"send-256-without-length", bytes.Replace(encodedBenchmarkSend(256), []byte("content-length:256"), []byte("priority:5"), 1)},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
 			d := frame.NewDecoder(&repeatReader{data: bench.input}, benchLimits)

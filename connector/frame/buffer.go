@@ -6,12 +6,12 @@ import (
 )
 
 const (
-	minBufferSize      = 4 << 10  // The initial buffer size, and the size for an idle connection.
-	maxBulkBufferSize  = 64 << 10 // The largest size to which a stream of small frames can grow the buffer.
-	smallSizeThreshold = 2 << 10  // A read or a frame of up to this many bytes counts as small.
-	smallReadsToShrink = 8        // The buffer shrinks after this many consecutive small reads.
-	// bufferSlack is the number of spare bytes that the buffer gets when it grows to the full size of a frame.
-	bufferSlack = 2 << 10
+	minBufferSize           = 4 << 10  // The initial buffer size, and the size for an idle connection.
+	maxSmallFrameBufferSize = 64 << 10 // The largest size to which a stream of small frames can grow the buffer.
+	smallSizeThreshold      = 2 << 10  // A read or a frame of up to this many bytes counts as small.
+	smallReadsBeforeShrink  = 8        // The buffer shrinks after this many consecutive small reads.
+	// spareBufferBytes is the number of spare bytes that the buffer gets when it grows to the full size of a frame.
+	spareBufferBytes = 2 << 10
 
 	// maxEmptyReads is the number of consecutive reads without data after which the decoder gives up with
 	// io.ErrNoProgress.
@@ -40,11 +40,12 @@ var ErrIdle = errors.New("nothing to read for a while")
 
 // buffer holds the bytes that have been read but not yet decoded.
 //
-// The buffer doubles in two cases. If a read filled it and yielded complete frames, it grows up to maxBulkBufferSize,
-// so that the next read returns more frames. If a single frame fills it, it grows as far as that frame requires.
+// The buffer doubles in two cases. If a read filled it and yielded complete frames, it grows up to
+// maxSmallFrameBufferSize, so that the next read returns more frames. If a single frame fills it, it grows as far as
+// that frame requires.
 //
-// A buffer that has grown beyond maxBulkBufferSize shrinks back to that size at the first read after the large frame.
-// The buffer shrinks to minBufferSize after smallReadsToShrink consecutive small reads, such as heart-beats.
+// A buffer that has grown beyond maxSmallFrameBufferSize shrinks back to that size at the first read after the large
+// frame. The buffer shrinks to minBufferSize after smallReadsBeforeShrink consecutive small reads, such as heart-beats.
 type buffer struct {
 	r       io.Reader
 	limiter MemoryLimiter // Nil if r does not implement MemoryLimiter.
@@ -108,7 +109,7 @@ func (b *buffer) makeRoom(maxFrameSize int) error {
 	}
 	frameSize := 0
 	if b.end-b.start == len(b.data) { // A single frame fills the buffer.
-		frameSize = max(size, maxFrameSize+bufferSlack)
+		frameSize = max(size, maxFrameSize+spareBufferBytes)
 	}
 	return b.resize(size, frameSize)
 }
@@ -150,12 +151,12 @@ func (b *buffer) nextSize(maxFrameSize int) int {
 	case bufferedBytes == size:
 		// The current frame fills the buffer, so the buffer must grow. It grows by at most a factor of two per step.
 		// Jumping to the frame's declared content-length would let a peer use up memory without sending the data.
-		return max(min(2*size, maxFrameSize+bufferSlack), size+1)
-	case size > maxBulkBufferSize && bufferedBytes < maxBulkBufferSize:
-		return maxBulkBufferSize
-	case size < maxBulkBufferSize && b.lastReadFilledBuffer && b.framesSinceRead > 0:
-		return min(2*size, maxBulkBufferSize)
-	case size > minBufferSize && size <= maxBulkBufferSize && b.smallReadCount >= smallReadsToShrink && bufferedBytes <= smallSizeThreshold:
+		return max(min(2*size, maxFrameSize+spareBufferBytes), size+1)
+	case size > maxSmallFrameBufferSize && bufferedBytes < maxSmallFrameBufferSize:
+		return maxSmallFrameBufferSize
+	case size < maxSmallFrameBufferSize && b.lastReadFilledBuffer && b.framesSinceRead > 0:
+		return min(2*size, maxSmallFrameBufferSize)
+	case size > minBufferSize && size <= maxSmallFrameBufferSize && b.smallReadCount >= smallReadsBeforeShrink && bufferedBytes <= smallSizeThreshold:
 		return minBufferSize
 	default:
 		return size

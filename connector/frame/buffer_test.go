@@ -12,8 +12,8 @@ import (
 
 const kib = 1 << 10
 
-// encodedSend returns the bytes of a SEND frame with a content-length header and a body of n bytes.
-func encodedSend(n int) []byte {
+// encodeSendFrame returns the bytes of a SEND frame with a content-length header and a body of n bytes.
+func encodeSendFrame(n int) []byte {
 	return []byte("SEND\ncontent-length:" + strconv.Itoa(n) + "\n\n" + strings.Repeat("b", n) + "\x00\n")
 }
 
@@ -39,7 +39,7 @@ func TestBufferGrowsForBulkAndShrinksWhenIdle(t *testing.T) {
 	if got := d.BufferSize(); got != 4*kib {
 		t.Errorf("at the start: got %d bytes, want %d", got, 4*kib)
 	}
-	s.add([]byte(strings.Repeat(string(encodedSend(100)), 3000)))
+	s.add([]byte(strings.Repeat(string(encodeSendFrame(100)), 3000)))
 	for range 3000 {
 		decodeNext(t, d, &f, 100)
 	}
@@ -47,7 +47,7 @@ func TestBufferGrowsForBulkAndShrinksWhenIdle(t *testing.T) {
 		t.Errorf("after 400 KiB in full reads: got %d bytes, want %d", got, 64*kib)
 	}
 	for i := range 20 {
-		s.add(encodedSend(10))
+		s.add(encodeSendFrame(10))
 		decodeNext(t, d, &f, 10)
 		if got := d.BufferSize(); i < 5 && got != 64*kib {
 			t.Errorf("after %d small reads: got %d bytes, want still %d", i+1, got, 64*kib)
@@ -63,7 +63,7 @@ func TestBufferStaysSmallForSmallReads(t *testing.T) {
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	for range 1000 {
-		s.add(encodedSend(3000))
+		s.add(encodeSendFrame(3000))
 		decodeNext(t, d, &f, 3000)
 	}
 	if got := d.BufferSize(); got != 4*kib {
@@ -76,12 +76,12 @@ func TestBufferShrinksAfterALargeFrame(t *testing.T) {
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	for _, bodyLen := range []int{100 * kib, 1 << 20, 3_333_333} {
-		s.add(encodedSend(bodyLen))
+		s.add(encodeSendFrame(bodyLen))
 		decodeNext(t, d, &f, bodyLen)
 		if got := d.BufferSize(); got < bodyLen || got > bodyLen+8*kib {
 			t.Errorf("with a frame of %d: got %d bytes, want little more than the frame", bodyLen, got)
 		}
-		s.add(encodedSend(10))
+		s.add(encodeSendFrame(10))
 		decodeNext(t, d, &f, 10)
 		if got := d.BufferSize(); got > 64*kib {
 			t.Errorf("after a frame of %d: got %d bytes, want at most %d", bodyLen, got, 64*kib)
@@ -90,7 +90,7 @@ func TestBufferShrinksAfterALargeFrame(t *testing.T) {
 	for range 10 {
 		s.add([]byte("\n"))
 	}
-	s.add(encodedSend(10))
+	s.add(encodeSendFrame(10))
 	decodeNext(t, d, &f, 10)
 	if got := d.BufferSize(); got != 4*kib {
 		t.Errorf("after heart-beats: got %d bytes, want %d", got, 4*kib)
@@ -102,7 +102,7 @@ func TestBufferShrinksAfterALargeFrame(t *testing.T) {
 func TestBufferShrinksBeforeNextRead(t *testing.T) {
 	s := &appendableReader{}
 	s.err = io.EOF
-	s.add(encodedSend(1 << 20))
+	s.add(encodeSendFrame(1 << 20))
 	freeBytes := 0
 	d := frame.NewDecoder(readerFunc(func(p []byte) (int, error) {
 		freeBytes = len(p)
@@ -131,7 +131,7 @@ func TestHeaderCapacityIsReleased(t *testing.T) {
 	if got := len(f.Headers); got != 5000 {
 		t.Fatalf("got %d headers, want 5000", got)
 	}
-	s.add(encodedSend(1))
+	s.add(encodeSendFrame(1))
 	decodeNext(t, d, &f, 1)
 	if got := d.HeaderCapacity(); got > 64 {
 		t.Errorf("after 5000 headers: got capacity %d, want at most 64", got)

@@ -9,7 +9,7 @@ import (
 // appends the offsets of the name and the value to d.headerSpans.
 func (d *Decoder) decodeHeader(lineStart, lineEnd int) error {
 	if len(d.headerSpans) >= d.limits.Headers {
-		return &LimitError{Name: limitHeaders, Max: d.limits.Headers, Got: len(d.headerSpans) + 1}
+		return &LimitError{Name: limitNameHeaders, Max: d.limits.Headers, Got: len(d.headerSpans) + 1}
 	}
 	line := d.in.data[d.in.start+lineStart : d.in.start+lineEnd]
 	// The first colon separates the name from the value. Further colons are accepted as part of the value, because many
@@ -103,7 +103,7 @@ func (d *Decoder) decodeBody() error {
 		return err
 	}
 	if nul < 0 {
-		return &LimitError{Name: limitBody, Max: d.limits.Body}
+		return &LimitError{Name: limitNameBody, Max: d.limits.Body}
 	}
 	d.bodySpan.start, d.bodySpan.end, d.pos = d.pos, nul, nul+1
 	return nil
@@ -117,7 +117,7 @@ func (d *Decoder) discardBody() error {
 		return err
 	}
 	if nul < 0 {
-		return &LimitError{Name: limitHeaderLine, Max: d.limits.HeaderLine, Bodiless: d.command}
+		return &LimitError{Name: limitNameHeaderLine, Max: d.limits.HeaderLine, Bodiless: d.command}
 	}
 	d.bodySpan.start, d.bodySpan.end, d.pos = d.pos, d.pos, nul+1
 	return nil
@@ -133,16 +133,16 @@ func (d *Decoder) decodeSizedBody() error {
 	}
 	if length > maxContentLength {
 		if d.limits.Body < unlimited {
-			return &LimitError{Name: limitBody, Max: d.limits.Body}
+			return &LimitError{Name: limitNameBody, Max: d.limits.Body}
 		}
 		return syntaxErrorf("content-length %s of %s is too large", quoteInput(value), d.command)
 	}
 	if length > d.limits.Body {
-		return &LimitError{Name: limitBody, Max: d.limits.Body, Got: length}
+		return &LimitError{Name: limitNameBody, Max: d.limits.Body, Got: length}
 	}
 	end := d.pos + length
 	if end >= d.limits.Frame {
-		return &LimitError{Name: limitFrame, Max: d.limits.Frame, Got: end + 1}
+		return &LimitError{Name: limitNameFrame, Max: d.limits.Frame, Got: end + 1}
 	}
 	if err := d.readAtLeast(end + 1); err != nil {
 		return err

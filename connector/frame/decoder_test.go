@@ -28,7 +28,7 @@ func (c decodeCase) run(t *testing.T) {
 	}
 	for _, v := range versions {
 		t.Run(c.name+"/"+v.String(), func(t *testing.T) {
-			got := checkSplits(t, v, frame.Limits{}, []byte(c.in))
+			got := checkChunkedDecoding(t, v, frame.Limits{}, []byte(c.in))
 			if !slices.Equal(got.frames, c.want) {
 				t.Errorf("frames: got %q, want %q", got.frames, c.want)
 			}
@@ -44,14 +44,14 @@ func (c decodeCase) run(t *testing.T) {
 }
 
 var (
-	onlyV11             = []frame.Version{frame.V11}
-	onlyV12             = []frame.Version{frame.V12}
-	escapingVersions    = []frame.Version{frame.V11, frame.V12}
-	trimmingVersions    = []frame.Version{noVersion, frame.V10} // These versions trim spaces after a header's colon.
-	nonEscapingVersions = []frame.Version{noVersion, frame.V10}
+	onlyV11               = []frame.Version{frame.V11}
+	onlyV12               = []frame.Version{frame.V12}
+	escapingVersions      = []frame.Version{frame.V11, frame.V12}
+	spaceTrimmingVersions = []frame.Version{noVersion, frame.V10} // These versions trim spaces after a header's colon.
+	nonEscapingVersions   = []frame.Version{noVersion, frame.V10}
 )
 
-const leadingNULMessage = "NUL where a command should begin (an empty frame, or a PROXY protocol header, which is not expected here)"
+const leadingNULErrorText = "NUL where a command should begin (an empty frame, or a PROXY protocol header, which is not expected here)"
 
 func TestDecodeFrames(t *testing.T) {
 	for _, c := range []decodeCase{
@@ -73,7 +73,7 @@ func TestDecodeFrames(t *testing.T) {
 		{name: "line feeds at the end of a sized body are body", in: "SEND\ncontent-length:3\n\nx\n\n\x00", want: []string{`SEND{"content-length":"3"}"x\n\n"`}},
 		{name: "first colon splits", in: "SUBSCRIBE\nselector:k='x:1:2'\n\n\x00", want: []string{`SUBSCRIBE{"selector":"k='x:1:2'"}""`}},
 		{name: "spaces are preserved", versions: escapingVersions, in: "SEND\n a : b \t\n\n x \x00", want: []string{`SEND{" a ":" b \t"}" x "`}},
-		{name: "spaces after the colon", versions: trimmingVersions, in: "SEND\n a :  b \t\nc: \ncontent-length: 3\n\n x \x00", want: []string{`SEND{" a ":"b \t" "c":"" "content-length":"3"}" x "`}},
+		{name: "spaces after the colon", versions: spaceTrimmingVersions, in: "SEND\n a :  b \t\nc: \ncontent-length: 3\n\n x \x00", want: []string{`SEND{" a ":"b \t" "c":"" "content-length":"3"}" x "`}},
 		{name: "spaces in a CONNECT with accept-version", in: "CONNECT\nlogin: a\naccept-version: 1.2\n\n\x00", versions: []frame.Version{noVersion}, want: []string{`CONNECT{"login":" a" "accept-version":" 1.2"}""`}},
 		{name: "empty value", in: "SEND\na:\n\n\x00", want: []string{`SEND{"a":""}""`}},
 		{name: "repeated headers are preserved", in: "SEND\na:1\na:2\na:1\n\n\x00", want: []string{`SEND{"a":"1" "a":"2" "a":"1"}""`}},
@@ -92,7 +92,7 @@ func TestDecodeBetweenFrames(t *testing.T) {
 		{name: "two carriage returns", in: "\r\r\n", err: "carriage return without line feed between frames"},
 		{name: "carriage return at the end of the stream", in: "\n\r", err: io.ErrUnexpectedEOF.Error()},
 		{name: "leading space", in: " SEND\n\n\x00", err: `unknown command " SEND"`},
-		{name: "second NUL", in: "SEND\n\n\x00\x00", want: []string{`SEND{}""`}, err: leadingNULMessage},
+		{name: "second NUL", in: "SEND\n\n\x00\x00", want: []string{`SEND{}""`}, err: leadingNULErrorText},
 	} {
 		c.run(t)
 	}
@@ -170,7 +170,7 @@ func TestDecodeOtherProtocols(t *testing.T) {
 		{name: "TLS without an early NUL", in: "\x16\x03\x01\x02\x01" + path, err: `no command, the line "?????` + path[:27] + `..." is longer than 32 octets; this looks like a TLS handshake on a listener without TLS`},
 		{name: "PROXY 1", in: "PROXY TCP4 1.2.3.4 5.6.7.8 1 2\r\nSTOMP\n\n\x00", err: `unknown command "PROXY TCP4 1.2.3.4 5.6.7.8 1 2"; this looks like a PROXY protocol header, which is not expected here`},
 		{name: "PROXY 1 of usual length", in: "PROXY TCP4 192.168.100.100 192.168.100.101 56324 61613\r\n", err: `no command, the line "PROXY TCP4 192.168.100.100 192.1..." is longer than 32 octets; this looks like a PROXY protocol header, which is not expected here`},
-		{name: "PROXY 2", in: "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c", err: leadingNULMessage},
+		{name: "PROXY 2", in: "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c", err: leadingNULErrorText},
 		{name: "garbage", in: strings.Repeat("\xff\xfe", 40), err: `no command, the line "` + strings.Repeat(`??`, 16) + `..." is longer than 32 octets`},
 		{name: "line of 32 bytes", in: path[:32] + "\n", err: `unknown command "` + path[:32] + `"`},
 		{name: "line of 33 bytes", in: path[:33], err: `no command, the line "` + path[:32] + `..." is longer than 32 octets`},
@@ -181,7 +181,7 @@ func TestDecodeOtherProtocols(t *testing.T) {
 }
 
 func TestDecodeContentLength(t *testing.T) {
-	notANumber := func(v string) string {
+	notANumberErrorText := func(v string) string {
 		return `content-length "` + v + `" of SEND is not a number of octets`
 	}
 	for _, c := range []decodeCase{
@@ -196,16 +196,16 @@ func TestDecodeContentLength(t *testing.T) {
 		{name: "length includes the NUL", in: "SEND\ncontent-length:6\n\nhello\x00SEND\n\n\x00", err: "SEND frame has no NUL after its body, its content-length of 6 is wrong"},
 		{name: "too small", in: "SEND\ncontent-length:4\n\nhello\x00", err: "SEND frame has no NUL after its body, its content-length of 4 is wrong"},
 		{name: "too large for the stream", in: "SEND\ncontent-length:9\n\nhello\x00", err: io.ErrUnexpectedEOF.Error()},
-		{name: "negative", in: "SEND\ncontent-length:-1\n\nx\x00", err: notANumber("-1")},
-		{name: "plus", in: "SEND\ncontent-length:+1\n\nx\x00", err: notANumber("+1")},
-		{name: "leading space", versions: escapingVersions, in: "SEND\ncontent-length: 1\n\nx\x00", err: notANumber(" 1")},
-		{name: "trailing space", in: "SEND\ncontent-length:1 \n\nx\x00", err: notANumber("1 ")},
-		{name: "empty", in: "SEND\ncontent-length:\n\nx\x00", err: notANumber("")},
-		{name: "hexadecimal", in: "SEND\ncontent-length:0x1\n\nx\x00", err: notANumber("0x1")},
-		{name: "exponent", in: "SEND\ncontent-length:1e9\n\nx\x00", err: notANumber("1e9")},
-		{name: "underscore", in: "SEND\ncontent-length:1_0\n\nx\x00", err: notANumber("1_0")},
-		{name: "other digits", in: "SEND\ncontent-length:٣\n\nx\x00", err: notANumber("٣")},
-		{name: "repeated, the first is invalid", in: "SEND\ncontent-length:x\ncontent-length:1\n\nx\x00", err: notANumber("x")},
+		{name: "negative", in: "SEND\ncontent-length:-1\n\nx\x00", err: notANumberErrorText("-1")},
+		{name: "plus", in: "SEND\ncontent-length:+1\n\nx\x00", err: notANumberErrorText("+1")},
+		{name: "leading space", versions: escapingVersions, in: "SEND\ncontent-length: 1\n\nx\x00", err: notANumberErrorText(" 1")},
+		{name: "trailing space", in: "SEND\ncontent-length:1 \n\nx\x00", err: notANumberErrorText("1 ")},
+		{name: "empty", in: "SEND\ncontent-length:\n\nx\x00", err: notANumberErrorText("")},
+		{name: "hexadecimal", in: "SEND\ncontent-length:0x1\n\nx\x00", err: notANumberErrorText("0x1")},
+		{name: "exponent", in: "SEND\ncontent-length:1e9\n\nx\x00", err: notANumberErrorText("1e9")},
+		{name: "underscore", in: "SEND\ncontent-length:1_0\n\nx\x00", err: notANumberErrorText("1_0")},
+		{name: "other digits", in: "SEND\ncontent-length:٣\n\nx\x00", err: notANumberErrorText("٣")},
+		{name: "repeated, the first is invalid", in: "SEND\ncontent-length:x\ncontent-length:1\n\nx\x00", err: notANumberErrorText("x")},
 		{name: "2^63", in: "SEND\ncontent-length:9223372036854775808\n\nx\x00", err: `content-length "9223372036854775808" of SEND is too large`},
 		{name: "2^63-1", in: "SEND\ncontent-length:9223372036854775807\n\nx\x00", err: `content-length "9223372036854775807" of SEND is too large`},
 		{name: "2^64+1", in: "SEND\ncontent-length:18446744073709551617\n\nx\x00", err: `content-length "18446744073709551617" of SEND is too large`},
@@ -248,7 +248,7 @@ func TestDecodeErrorReturnsPartialFrame(t *testing.T) {
 		{"end inside the body", "SEND\nreceipt:1\n\nab", `SEND{"receipt":"1"}""`, frame.Limits{}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got := checkSplits(t, frame.V12, test.limits, []byte("ACK\nid:1\n\n\x00"+test.in))
+			got := checkChunkedDecoding(t, frame.V12, test.limits, []byte("ACK\nid:1\n\n\x00"+test.in))
 			if got.partialFrame != test.want {
 				t.Errorf("got %s with %v, want %s", got.partialFrame, got.err, test.want)
 			}
@@ -320,17 +320,17 @@ func TestDecodeReaderErrors(t *testing.T) {
 		}
 	}
 	t.Run("error with the last bytes of a frame", func(t *testing.T) {
-		reads := 0
+		readCount := 0
 		d := frame.NewDecoder(readerFunc(func(p []byte) (int, error) {
-			reads++
+			readCount++
 			return copy(p, in[:len(in)/2]), errRead
 		}), frame.Limits{})
 		var f frame.Frame
 		if err := d.Decode(&f); err != nil || formatFrame(&f) != `SEND{}"a"` {
 			t.Errorf("got %s, %v, want the frame before the error", formatFrame(&f), err)
 		}
-		if err := d.Decode(&f); !errors.Is(err, errRead) || reads != 1 {
-			t.Errorf("got %v after %d reads, want %v after 1", err, reads, errRead)
+		if err := d.Decode(&f); !errors.Is(err, errRead) || readCount != 1 {
+			t.Errorf("got %v after %d reads, want %v after 1", err, readCount, errRead)
 		}
 	})
 	t.Run("empty reads", func(t *testing.T) {

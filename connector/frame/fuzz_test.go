@@ -51,11 +51,11 @@ func FuzzDecode(f *testing.F) {
 			}
 		}
 		checkDecodeError(t, got.err, hasLimits)
-		for _, f := range got.clones {
+		for _, f := range got.clonedFrames {
 			want := expectedRoundTrip(v, f)
-			roundTrip := decodeAll(v, frame.Limits{}, [][]byte{frame.Append(nil, v, &f)})
-			if !errors.Is(roundTrip.err, io.EOF) || !slices.Equal(roundTrip.frames, []string{formatFrame(&want)}) {
-				t.Errorf("round trip: got %v, want %s", roundTrip, formatFrame(&want))
+			roundTripResult := decodeAll(v, frame.Limits{}, [][]byte{frame.Append(nil, v, &f)})
+			if !errors.Is(roundTripResult.err, io.EOF) || !slices.Equal(roundTripResult.frames, []string{formatFrame(&want)}) {
+				t.Errorf("round trip: got %v, want %s", roundTripResult, formatFrame(&want))
 			}
 		}
 	})
@@ -82,8 +82,8 @@ func checkDecodeError(t *testing.T, err error, hasLimits bool) {
 	}
 }
 
-// specEscapes lists the escape sequences that each version of the specification defines.
-var specEscapes = map[frame.Version]map[string]string{
+// specEscapesByVersion lists the escape sequences that each version of the specification defines.
+var specEscapesByVersion = map[frame.Version]map[string]string{
 	frame.V10: {},
 	frame.V11: {`\n`: "\n", `\c`: ":", `\\`: `\`},
 	frame.V12: {`\r`: "\r", `\n`: "\n", `\c`: ":", `\\`: `\`},
@@ -98,7 +98,7 @@ func referenceUnescape(v frame.Version, s string) (string, bool) {
 		return s, true
 	}
 	unescaped := escapePattern.ReplaceAllStringFunc(s, func(p string) string {
-		c, found := specEscapes[v][p]
+		c, found := specEscapesByVersion[v][p]
 		ok = ok && found
 		return c
 	})
@@ -124,13 +124,13 @@ func FuzzEscape(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name, value string) {
 		for _, v := range allVersions {
 			line := frame.AppendHeader(nil, v, name, value)
-			representable := name != "" && !strings.Contains(name+value, "\x00") &&
+			isRepresentable := name != "" && !strings.Contains(name+value, "\x00") &&
 				(v == frame.V12 || !strings.Contains(name+value, "\r")) &&
 				(v != frame.V10 || !strings.Contains(name, ":") && !strings.Contains(name+value, "\n"))
-			if got := frame.Representable(v, name, value); got != representable || (len(line) > 0) != representable {
-				t.Errorf("%v: got Representable %t and line %q, want %t", v, got, line, representable)
+			if got := frame.Representable(v, name, value); got != isRepresentable || (len(line) > 0) != isRepresentable {
+				t.Errorf("%v: got Representable %t and line %q, want %t", v, got, line, isRepresentable)
 			}
-			if representable {
+			if isRepresentable {
 				want := decodeResult{frames: []string{"RECEIPT{" + strconv.Quote(name) + ":" + strconv.Quote(trimForVersion(v, value)) + `}""`}, partialFrame: `unknown{}""`, err: io.EOF}
 				if got := decodeAll(v, frame.Limits{}, [][]byte{[]byte("RECEIPT\n"), line, []byte("\n\x00")}); got.String() != want.String() {
 					t.Errorf("%v: got %v, want %v", v, got, want)
@@ -160,9 +160,9 @@ func FuzzHeartbeat(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		var want frame.Heartbeat
 		if m := heartbeatPattern.FindStringSubmatch(value); m != nil {
-			out, outErr := strconv.ParseInt(m[1], 10, 32)
-			in, inErr := strconv.ParseInt(m[2], 10, 32)
-			if outErr == nil && inErr == nil {
+			out, outIntervalErr := strconv.ParseInt(m[1], 10, 32)
+			in, inIntervalErr := strconv.ParseInt(m[2], 10, 32)
+			if outIntervalErr == nil && inIntervalErr == nil {
 				want = frame.Heartbeat{Out: int(out), In: int(in)}
 			}
 		}

@@ -16,12 +16,12 @@ type Heartbeat struct {
 // by a comma. Spaces and tabs around the numbers are ignored. Any other value, including the empty string of a missing
 // header, yields the zero Heartbeat.
 func ParseHeartbeat(value string) Heartbeat {
-	outText, inText, _ := strings.Cut(value, ",")
-	out, ok := parseMilliseconds(outText)
+	outIntervalText, inIntervalText, _ := strings.Cut(value, ",")
+	out, ok := parseMilliseconds(outIntervalText)
 	if !ok {
 		return Heartbeat{}
 	}
-	in, ok := parseMilliseconds(inText)
+	in, ok := parseMilliseconds(inIntervalText)
 	if !ok {
 		return Heartbeat{}
 	}

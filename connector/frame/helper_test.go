@@ -49,7 +49,7 @@ func splitIntoBytes(data []byte) [][]byte {
 // decodeResult is the result of decoding a whole input stream.
 type decodeResult struct {
 	frames       []string // The decoded frames, formatted by formatFrame.
-	clones       []frame.Frame
+	clonedFrames []frame.Frame
 	partialFrame string // The contents of the frame when Decode returned err.
 	err          error
 }
@@ -72,7 +72,7 @@ func decodeAll(v frame.Version, l frame.Limits, chunks [][]byte) decodeResult {
 			return result
 		}
 		result.frames = append(result.frames, formatFrame(&f))
-		result.clones = append(result.clones, f.Clone())
+		result.clonedFrames = append(result.clonedFrames, f.Clone())
 	}
 }
 
@@ -91,20 +91,20 @@ func formatFrame(f *frame.Frame) string {
 	return b.String()
 }
 
-// checkSplits decodes input in three ways: in a single read, byte by byte, and split in two at every offset. It checks
-// that all results are equal and returns the common result.
-func checkSplits(t *testing.T, v frame.Version, l frame.Limits, input []byte) decodeResult {
+// checkChunkedDecoding decodes input in three ways: in a single read, byte by byte, and split in two at every offset.
+// It checks that all results are equal and returns the common result.
+func checkChunkedDecoding(t *testing.T, v frame.Version, l frame.Limits, input []byte) decodeResult {
 	t.Helper()
 	want := decodeAll(v, l, [][]byte{input})
-	compare := func(description string, chunks [][]byte) {
+	checkSameResult := func(description string, chunks [][]byte) {
 		t.Helper()
 		if got := decodeAll(v, l, chunks); got.String() != want.String() {
 			t.Errorf("%s: got %v, want the result of a single read: %v", description, got, want)
 		}
 	}
-	compare("byte by byte", splitIntoBytes(input))
+	checkSameResult("byte by byte", splitIntoBytes(input))
 	for i := 1; i < len(input); i++ {
-		compare(fmt.Sprintf("cut at %d", i), [][]byte{input[:i], input[i:]})
+		checkSameResult(fmt.Sprintf("cut at %d", i), [][]byte{input[:i], input[i:]})
 	}
 	return want
 }

@@ -24,11 +24,11 @@ type Limits struct {
 
 // The values of [LimitError.Name].
 const (
-	limitHeaders     = "headers"
-	limitHeaderLine  = "header_line"
-	limitHeaderBytes = "header_bytes"
-	limitBody        = "body"
-	limitFrame       = "frame_before_connect"
+	limitNameHeaders     = "headers"
+	limitNameHeaderLine  = "header_line"
+	limitNameHeaderBytes = "header_bytes"
+	limitNameBody        = "body"
+	limitNameFrame       = "frame_before_connect"
 )
 
 // unlimited is larger than any real length, but small enough that adding a few bytes to it cannot overflow.
@@ -62,7 +62,7 @@ type LimitError struct {
 // Error returns a message that names the limit and is safe to send to a client.
 func (e *LimitError) Error() string {
 	unit := "octets"
-	if e.Name == limitHeaders {
+	if e.Name == limitNameHeaders {
 		unit = "headers"
 	}
 	if e.Bodiless != Unknown {

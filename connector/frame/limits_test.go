@@ -60,7 +60,7 @@ func TestLimits(t *testing.T) {
 		{"line ends between frames do not count", noVersion, frame.Limits{Frame: 14}, strings.Repeat("\n", 99) + "SEND\n\n\x00" + strings.Repeat("\r\n", 99), nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got := checkSplits(t, test.version, test.limits, []byte(test.in))
+			got := checkChunkedDecoding(t, test.version, test.limits, []byte(test.in))
 			if test.want == nil {
 				if !errors.Is(got.err, io.EOF) {
 					t.Errorf("got %v, want no error", got.err)

@@ -10,16 +10,16 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// limiterReader is an appendableReader that implements MemoryLimiter. When its chunks run out, it returns ErrIdle once
-// and io.EOF after that.
-type limiterReader struct {
+// memoryLimitingReader is an appendableReader that implements MemoryLimiter. When its chunks run out, it returns
+// ErrIdle once and io.EOF after that.
+type memoryLimitingReader struct {
 	appendableReader
 	reportedIdle bool
 	reservations [][2]int // The arguments of each call to Reserve.
 	reserveErr   error
 }
 
-func (r *limiterReader) Read(p []byte) (int, error) {
+func (r *memoryLimitingReader) Read(p []byte) (int, error) {
 	if len(r.chunks) == 0 && !r.reportedIdle {
 		r.reportedIdle = true
 		return 0, frame.ErrIdle
@@ -28,17 +28,17 @@ func (r *limiterReader) Read(p []byte) (int, error) {
 	return r.appendableReader.Read(p)
 }
 
-func (r *limiterReader) Reserve(size, frameSize int) error {
+func (r *memoryLimitingReader) Reserve(size, frameSize int) error {
 	r.reservations = append(r.reservations, [2]int{size, frameSize})
 	return r.reserveErr
 }
 
 func TestDecoderReservesMemory(t *testing.T) {
 	const bodyLen = 100 * kib
-	reader := &limiterReader{}
+	reader := &memoryLimitingReader{}
 	d := frame.NewDecoder(reader, frame.Limits{})
 	var f frame.Frame
-	reader.add(encodedSend(bodyLen))
+	reader.add(encodeSendFrame(bodyLen))
 	decodeNext(t, d, &f, bodyLen)
 	if len(reader.reservations) == 0 {
 		t.Fatal("the decoder reserved no memory")
@@ -49,13 +49,13 @@ func TestDecoderReservesMemory(t *testing.T) {
 		}
 	}
 	reader.reservations = nil
-	reader.add(encodedSend(10))
+	reader.add(encodeSendFrame(10))
 	decodeNext(t, d, &f, 10)
 	if want := [][2]int{{64 * kib, 0}}; !slices.Equal(reader.reservations, want) {
 		t.Errorf("after a large frame: got %v, want %v", reader.reservations, want)
 	}
 	reader.reserveErr = errors.New("no memory")
-	reader.add(encodedSend(bodyLen))
+	reader.add(encodeSendFrame(bodyLen))
 	if err := d.Decode(&f); !errors.Is(err, reader.reserveErr) {
 		t.Errorf("got %v, want %v", err, reader.reserveErr)
 	}
@@ -64,7 +64,7 @@ func TestDecoderReservesMemory(t *testing.T) {
 func TestBufferSizeWhenIdle(t *testing.T) {
 	for _, test := range []struct {
 		name            string
-		partialLen      int // The number of bytes of the next frame that arrive before the reader is idle.
+		partialFrameLen int // The number of bytes of the next frame that arrive before the reader is idle.
 		wantReservation [2]int
 	}{
 		{"between frames", 0, [2]int{4 * kib, 0}},
@@ -72,16 +72,16 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 		{"large partial frame", 10 * kib, [2]int{64 * kib, 64 * kib}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			reader := &limiterReader{}
-			reader.add([]byte(strings.Repeat(string(encodedSend(100)), 3000)))
+			reader := &memoryLimitingReader{}
+			reader.add([]byte(strings.Repeat(string(encodeSendFrame(100)), 3000)))
 			d := frame.NewDecoder(reader, frame.Limits{})
 			var f frame.Frame
 			for range 3000 {
 				decodeNext(t, d, &f, 100)
 			}
 			reader.reservations = nil
-			if test.partialLen > 0 {
-				reader.add(encodedSend(20 * kib)[:test.partialLen])
+			if test.partialFrameLen > 0 {
+				reader.add(encodeSendFrame(20 * kib)[:test.partialFrameLen])
 			}
 			if err := d.Decode(&f); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
@@ -96,10 +96,10 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 // TestIdlePreservesPartialFrame checks that a frame is decoded correctly if the reader becomes idle in the middle of it
 // and the buffer shrinks.
 func TestIdlePreservesPartialFrame(t *testing.T) {
-	manySmallFrames := []byte(strings.Repeat(string(encodedSend(100)), 3000))
-	followingFrames := append(encodedSend(3000), encodedSend(500)...)
+	manySmallFrames := []byte(strings.Repeat(string(encodeSendFrame(100)), 3000))
+	followingFrames := append(encodeSendFrame(3000), encodeSendFrame(500)...)
 	for cut := 1; cut < len(followingFrames); cut += 61 {
-		reader := &limiterReader{}
+		reader := &memoryLimitingReader{}
 		reader.add(manySmallFrames)
 		r := readerFunc(func(p []byte) (int, error) {
 			n, err := reader.Read(p)

@@ -81,7 +81,7 @@ func TestAppendDecodeRoundTrip(t *testing.T) {
 	for _, v := range append([]frame.Version{noVersion}, allVersions...) {
 		t.Run(v.String(), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(v), 2026))
-			generatedHeaders, encodedHeaders := 0, 0
+			generatedHeaderCount, encodedHeaderCount := 0, 0
 			for range 300 {
 				var encoded []byte
 				var want []string
@@ -90,8 +90,8 @@ func TestAppendDecodeRoundTrip(t *testing.T) {
 					encoded = frame.Append(encoded, v, &f)
 					expected := expectedRoundTrip(v, f)
 					want = append(want, formatFrame(&expected))
-					generatedHeaders += len(f.Headers)
-					encodedHeaders += len(expected.Headers)
+					generatedHeaderCount += len(f.Headers)
+					encodedHeaderCount += len(expected.Headers)
 				}
 				got := decodeAll(v, frame.Limits{}, splitRandomly(rng, encoded))
 				if !errors.Is(got.err, io.EOF) || len(got.frames) != len(want) {
@@ -103,8 +103,8 @@ func TestAppendDecodeRoundTrip(t *testing.T) {
 					}
 				}
 			}
-			if encodedHeaders < generatedHeaders/4 {
-				t.Errorf("%d of %d headers were written, want enough for the test to be meaningful", encodedHeaders, generatedHeaders)
+			if encodedHeaderCount < generatedHeaderCount/4 {
+				t.Errorf("%d of %d headers were written, want enough for the test to be meaningful", encodedHeaderCount, generatedHeaderCount)
 			}
 		})
 	}

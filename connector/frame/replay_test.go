@@ -29,11 +29,11 @@ func loadCaptures(t *testing.T) map[string][]recordedConn {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	captures := map[string][]recordedConn{}
-	lines := bufio.NewScanner(file)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		fields := strings.Split(lines.Text(), "\t")
+	connsByCapture := map[string][]recordedConn{}
+	lineScanner := bufio.NewScanner(file)
+	lineScanner.Buffer(nil, 1<<20)
+	for lineScanner.Scan() {
+		fields := strings.Split(lineScanner.Text(), "\t")
 		if fields[0] == "capture" {
 			continue
 		}
@@ -41,25 +41,25 @@ func loadCaptures(t *testing.T) map[string][]recordedConn {
 		if err != nil || strconv.Itoa(len(text)) != fields[3] {
 			t.Fatalf("%s: got %d bytes, %v, want %s", fields[0], len(text), err, fields[3])
 		}
-		connections := captures[fields[0]]
+		connections := connsByCapture[fields[0]]
 		if len(connections) == 0 || strings.HasPrefix(text, "CONNECT\n") || strings.HasPrefix(text, "STOMP\n") {
 			connections = append(connections, nil)
 		}
 		connections[len(connections)-1] = append(connections[len(connections)-1], []byte(text))
-		captures[fields[0]] = connections
+		connsByCapture[fields[0]] = connections
 	}
-	if err := lines.Err(); err != nil {
+	if err := lineScanner.Err(); err != nil {
 		t.Fatal(err)
 	}
-	return captures
+	return connsByCapture
 }
 
 // defaultLimits are the server's default limits after CONNECT.
 var defaultLimits = frame.Limits{Headers: 64, HeaderLine: 32 << 10, HeaderBytes: 60 << 10, Body: 4 << 20}
 
-// decodeLikeServer decodes chunks with the limits that the server uses before and after CONNECT. If negotiate is false,
-// it does not set a version, so only the framing is tested.
-func decodeLikeServer(t *testing.T, chunks [][]byte, negotiate bool) decodeResult {
+// decodeLikeServer decodes chunks with the limits that the server uses before and after CONNECT. If shouldSetVersion is
+// false, it does not set a version, so only the framing is tested.
+func decodeLikeServer(t *testing.T, chunks [][]byte, shouldSetVersion bool) decodeResult {
 	t.Helper()
 	limits := defaultLimits
 	limits.Frame = 32 << 10
@@ -76,35 +76,35 @@ func decodeLikeServer(t *testing.T, chunks [][]byte, negotiate bool) decodeResul
 			if !ok || len(result.frames) > 0 {
 				t.Errorf("got %s as frame %d, want a version in common in the first", formatFrame(&f), len(result.frames))
 			}
-			if negotiate {
+			if shouldSetVersion {
 				d.SetVersion(v)
 			}
 			d.SetLimits(defaultLimits)
 		}
 		result.frames = append(result.frames, formatFrame(&f))
-		result.clones = append(result.clones, f.Clone())
+		result.clonedFrames = append(result.clonedFrames, f.Clone())
 	}
 }
 
 const (
-	noColonMessage        = `header line "f" of SEND has no colon`
-	undefinedEscapePrefix = `undefined escape in header "x-bs" of SEND, a backslash before "d"; STOMP `
+	noColonErrorText           = `header line "f" of SEND has no colon`
+	undefinedEscapeErrorPrefix = `undefined escape in header "x-bs" of SEND, a backslash before "d"; STOMP `
 )
 
 // wantCaptureErrors lists the recorded client sessions that contain an invalid SEND frame: one with an unescaped LF or
 // backslash in a header value. Each entry has two expected errors, for decoding without and with a negotiated STOMP
 // version.
 var wantCaptureErrors = map[string]struct{ errWithoutVersion, errWithVersion string }{
-	"gozirra-session":         {"", undefinedEscapePrefix + "1.1 was agreed on"},
-	"netstomp-1.2-session":    {noColonMessage, noColonMessage},
-	"netstomp-def-session":    {noColonMessage, noColonMessage},
-	"phpext-1.2-session-lf":   {noColonMessage, undefinedEscapePrefix + "1.2 was agreed on"},
-	"phpext-def-session-nolf": {noColonMessage, noColonMessage},
-	"rubystomp-1.0-session":   {noColonMessage, noColonMessage},
-	"stompjs2-tcp-session":    {noColonMessage, undefinedEscapePrefix + "1.1 was agreed on"},
-	"stomppy8-1.0-session":    {noColonMessage, noColonMessage},
-	"webstomp-ws-session":     {noColonMessage, noColonMessage},
-	"webstomp-ws-v12-session": {noColonMessage, undefinedEscapePrefix + "1.2 was agreed on"},
+	"gozirra-session":         {"", undefinedEscapeErrorPrefix + "1.1 was agreed on"},
+	"netstomp-1.2-session":    {noColonErrorText, noColonErrorText},
+	"netstomp-def-session":    {noColonErrorText, noColonErrorText},
+	"phpext-1.2-session-lf":   {noColonErrorText, undefinedEscapeErrorPrefix + "1.2 was agreed on"},
+	"phpext-def-session-nolf": {noColonErrorText, noColonErrorText},
+	"rubystomp-1.0-session":   {noColonErrorText, noColonErrorText},
+	"stompjs2-tcp-session":    {noColonErrorText, undefinedEscapeErrorPrefix + "1.1 was agreed on"},
+	"stomppy8-1.0-session":    {noColonErrorText, noColonErrorText},
+	"webstomp-ws-session":     {noColonErrorText, noColonErrorText},
+	"webstomp-ws-v12-session": {noColonErrorText, undefinedEscapeErrorPrefix + "1.2 was agreed on"},
 }
 
 // wantConnectionCounts lists the captures that have more than one connection.
@@ -132,16 +132,16 @@ func TestReplayOfRealClients(t *testing.T) {
 
 // checkReplay decodes c in its recorded chunks, in a single read and byte by byte. If wantErr is not empty, it expects
 // a SyntaxError with that text in a SEND frame. Otherwise it expects the whole input to be decoded.
-func checkReplay(t *testing.T, c recordedConn, negotiate bool, wantErr string) {
+func checkReplay(t *testing.T, c recordedConn, shouldSetVersion bool, wantErr string) {
 	t.Helper()
 	input := bytes.Join(c, nil)
-	got := decodeLikeServer(t, c, negotiate)
+	got := decodeLikeServer(t, c, shouldSetVersion)
 	for _, chunks := range [][][]byte{{input}, splitIntoBytes(input)} {
-		if rechunkedResult := decodeLikeServer(t, chunks, negotiate); rechunkedResult.String() != got.String() {
+		if rechunkedResult := decodeLikeServer(t, chunks, shouldSetVersion); rechunkedResult.String() != got.String() {
 			t.Errorf("in %d chunks: got %v, want the result for the recorded chunks: %v", len(chunks), rechunkedResult, got)
 		}
 	}
-	for _, f := range got.clones {
+	for _, f := range got.clonedFrames {
 		if f.Command == frame.Send && f.Get("destination") == "" {
 			t.Errorf("got %s, want a destination", formatFrame(&f))
 		}
@@ -157,7 +157,7 @@ func checkReplay(t *testing.T, c recordedConn, negotiate bool, wantErr string) {
 		return
 	}
 	nulCount := len(got.frames)
-	for _, f := range got.clones {
+	for _, f := range got.clonedFrames {
 		nulCount += bytes.Count(f.Body, []byte{0})
 	}
 	if want := bytes.Count(input, []byte{0}); !errors.Is(got.err, io.EOF) || nulCount != want {

@@ -6,9 +6,9 @@ import (
 	"io"
 )
 
-// maxCommandLine is the maximum length in bytes of a frame's command line. It is more than twice the length of the
-// longest command.
-const maxCommandLine = 32
+// maxCommandLineLength is the maximum length in bytes of a frame's command line. It is more than twice the length of
+// the longest command.
+const maxCommandLineLength = 32
 
 // The functions in this file locate the parts of a frame as its bytes arrive. Their results, including errors, depend
 // only on the bytes and never on how the stream is split into reads.
@@ -46,7 +46,7 @@ func (d *Decoder) bufferedFrameBytes() []byte {
 // caller knows.
 func (d *Decoder) readMore(maxFrameSize int) error {
 	if d.in.end-d.in.start >= d.limits.Frame {
-		return &LimitError{Name: limitFrame, Max: d.limits.Frame}
+		return &LimitError{Name: limitNameFrame, Max: d.limits.Frame}
 	}
 	err := d.in.fill(min(maxFrameSize, d.limits.Frame+1))
 	if errors.Is(err, io.EOF) {
@@ -59,7 +59,7 @@ func (d *Decoder) readMore(maxFrameSize int) error {
 func (d *Decoder) decodeCommand() error {
 	for {
 		b := d.bufferedFrameBytes()
-		line := b[:min(len(b), maxCommandLine+1)]
+		line := b[:min(len(b), maxCommandLineLength+1)]
 		end := bytes.IndexByte(line, '\n')
 		if end >= 0 {
 			line = line[:end]
@@ -73,10 +73,10 @@ func (d *Decoder) decodeCommand() error {
 				d.pos = end + 1
 			}
 		}
-		if nul := bytes.IndexByte(line, 0); nul >= 0 || end >= 0 || len(line) > maxCommandLine {
+		if nul := bytes.IndexByte(line, 0); nul >= 0 || end >= 0 || len(line) > maxCommandLineLength {
 			return d.commandError(line, nul, end >= 0)
 		}
-		if err := d.readMore(maxCommandLine + 2); err != nil {
+		if err := d.readMore(maxCommandLineLength + 2); err != nil {
 			return err
 		}
 	}
@@ -94,7 +94,7 @@ func (d *Decoder) commandError(line []byte, nulIndex int, isComplete bool) error
 	case isComplete:
 		return syntaxErrorf("unknown command %s%s", quoteInput(trimCR(line)), wrongProtocolHint(line))
 	default:
-		return syntaxErrorf("no command, the line %s is longer than %d octets%s", quoteInput(line), maxCommandLine, wrongProtocolHint(line))
+		return syntaxErrorf("no command, the line %s is longer than %d octets%s", quoteInput(line), maxCommandLineLength, wrongProtocolHint(line))
 	}
 }
 
@@ -141,9 +141,9 @@ func (d *Decoder) readHeaderLine() (lineStart, lineEnd int, err error) {
 // instead.
 func (d *Decoder) lineTooLongError(limit int) error {
 	if limit < d.limits.HeaderLine {
-		return &LimitError{Name: limitHeaderBytes, Max: d.limits.HeaderBytes}
+		return &LimitError{Name: limitNameHeaderBytes, Max: d.limits.HeaderBytes}
 	}
-	return &LimitError{Name: limitHeaderLine, Max: limit}
+	return &LimitError{Name: limitNameHeaderLine, Max: limit}
 }
 
 // trimCR removes the CR of a CRLF line end. Only STOMP 1.2 allows CRLF, but clients send it in all versions and other

@@ -31,7 +31,7 @@ func (v Version) String() string {
 // tabs. Empty and unknown elements are ignored. An empty list, as for a missing header, means STOMP 1.0.
 func Negotiate(acceptVersion string) (Version, bool) {
 	var highestVersion Version
-	hasElement := false
+	hasListedVersion := false
 	for element := range strings.SplitSeq(acceptVersion, ",") {
 		switch strings.Trim(element, " \t") {
 		case "":
@@ -43,9 +43,9 @@ func Negotiate(acceptVersion string) (Version, bool) {
 		case "1.2":
 			highestVersion = max(highestVersion, V12)
 		}
-		hasElement = true
+		hasListedVersion = true
 	}
-	if !hasElement {
+	if !hasListedVersion {
 		return V10, true // A missing header means 1.0 (STOMP 1.1, "Protocol Negotiation").
 	}
 	return highestVersion, highestVersion != 0

@@ -21,9 +21,9 @@ const maxQueuedRecords = 16_384
 // as the target accepts a record again. Handler is safe for concurrent use. Create it with New.
 type Handler struct {
 	// The fields in this group do not change after the Handler is created.
-	queue        *queue                          // shared with all handlers derived through WithAttrs and WithGroup
-	parent       *Handler                        // the handler this one was derived from; nil if created by New
-	deriveTarget func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
+	queue             *queue                          // shared with all handlers derived through WithAttrs and WithGroup
+	parent            *Handler                        // the handler this one was derived from; nil if created by New
+	applyAttrsOrGroup func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
 
 	// next is the target handler that writes the records. Only the queue's writer goroutine accesses it. In a derived
 	// Handler, next is created on first use.
@@ -64,18 +64,18 @@ func (h *Handler) Enabled(ctx context.Context, level slog.Level) bool {
 
 // WithAttrs implements slog.Handler.
 func (h *Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &Handler{queue: h.queue, parent: h, deriveTarget: func(next slog.Handler) slog.Handler { return next.WithAttrs(attrs) }}
+	return &Handler{queue: h.queue, parent: h, applyAttrsOrGroup: func(next slog.Handler) slog.Handler { return next.WithAttrs(attrs) }}
 }
 
 // WithGroup implements slog.Handler.
 func (h *Handler) WithGroup(name string) slog.Handler {
-	return &Handler{queue: h.queue, parent: h, deriveTarget: func(next slog.Handler) slog.Handler { return next.WithGroup(name) }}
+	return &Handler{queue: h.queue, parent: h, applyAttrsOrGroup: func(next slog.Handler) slog.Handler { return next.WithGroup(name) }}
 }
 
 // targetHandler returns the wrapped handler that writes h's records, creating it on first use.
 func (h *Handler) targetHandler() slog.Handler {
 	if h.next == nil {
-		h.next = h.deriveTarget(h.parent.targetHandler())
+		h.next = h.applyAttrsOrGroup(h.parent.targetHandler())
 	}
 	return h.next
 }
@@ -139,13 +139,13 @@ func (q *queue) writeLoop() {
 		// batch.
 		q.pendingRecords, q.unreportedDrops = nil, 0
 		q.mu.Unlock()
-		failedWrites, lastWriteOK := uint64(0), false
+		failedWriteCount, lastWriteOK := uint64(0), false
 		for _, e := range batch {
 			if lastWriteOK = writeRecord(e.handler, e.record); !lastWriteOK {
-				failedWrites++
+				failedWriteCount++
 			}
 		}
-		unreportedDrops += failedWrites
+		unreportedDrops += failedWriteCount
 		if unreportedDrops > 0 && lastWriteOK {
 			r := slog.NewRecord(time.Now(), slog.LevelWarn, "log records were dropped: the log did not take them", 0)
 			r.AddAttrs(slog.Uint64("dropped", unreportedDrops))
@@ -154,7 +154,7 @@ func (q *queue) writeLoop() {
 			}
 		}
 		q.mu.Lock()
-		q.droppedTotal += failedWrites
+		q.droppedTotal += failedWriteCount
 		q.unreportedDrops += unreportedDrops
 		q.mu.Unlock()
 	}

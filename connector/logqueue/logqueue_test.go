@@ -72,8 +72,8 @@ func TestBlockedWriter(t *testing.T) {
 		out := faultyWriter{unblock: make(chan struct{})}
 		h := logqueue.New(textHandler(&out))
 		log := slog.New(h)
-		const lines = 40_000
-		for i := range lines {
+		const lineCount = 40_000
+		for i := range lineCount {
 			log.Info("line", "n", i)
 			if i == 0 {
 				// Wait until the writer goroutine has taken the first record and blocked. The test expects one
@@ -85,9 +85,9 @@ func TestBlockedWriter(t *testing.T) {
 		if h.Flush(time.Second) {
 			t.Error("flushed though nothing was written")
 		}
-		dropped := int(h.Dropped())
-		if dropped == 0 || dropped == lines {
-			t.Errorf("%d of %d records were dropped", dropped, lines)
+		droppedCount := int(h.Dropped())
+		if droppedCount == 0 || droppedCount == lineCount {
+			t.Errorf("%d of %d records were dropped", droppedCount, lineCount)
 		}
 		close(out.unblock)
 		if !h.Flush(time.Second) {
@@ -96,10 +96,10 @@ func TestBlockedWriter(t *testing.T) {
 		log.Info("after")
 		h.Flush(time.Second)
 		var want strings.Builder
-		for i := range lines - dropped {
+		for i := range lineCount - droppedCount {
 			fmt.Fprintf(&want, "level=INFO msg=line n=%d\n", i)
 		}
-		fmt.Fprintf(&want, "level=WARN msg=\"log records were dropped: the log did not take them\" dropped=%d\nlevel=INFO msg=after\n", dropped)
+		fmt.Fprintf(&want, "level=WARN msg=\"log records were dropped: the log did not take them\" dropped=%d\nlevel=INFO msg=after\n", droppedCount)
 		if got := out.String(); got != want.String() {
 			t.Errorf("the output ends with\n%s", got[max(0, len(got)-300):])
 		}
@@ -111,16 +111,16 @@ func TestBlockedWriter(t *testing.T) {
 func TestBurst(t *testing.T) {
 	out := faultyWriter{unblock: make(chan struct{})}
 	h := logqueue.New(textHandler(&out))
-	const clients = 10_000
-	for range clients {
+	const clientCount = 10_000
+	for range clientCount {
 		slog.New(h).Info("client.disconnected")
 	}
 	close(out.unblock)
 	if !h.Flush(time.Minute) {
 		t.Fatal("not flushed")
 	}
-	if n, droppedCount := strings.Count(out.String(), "client.disconnected"), h.Dropped(); n != clients || droppedCount != 0 {
-		t.Errorf("got %d lines of %d, %d were dropped", n, clients, droppedCount)
+	if n, droppedCount := strings.Count(out.String(), "client.disconnected"), h.Dropped(); n != clientCount || droppedCount != 0 {
+		t.Errorf("got %d lines of %d, %d were dropped", n, clientCount, droppedCount)
 	}
 }
 

@@ -24,18 +24,18 @@ func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 			continue // Validation has already reported this topic.
 		}
 		subjects = append(subjects, route.Subject)
-		if parent, ok := r.ParentRoute(route); ok {
-			subjects = append(subjects, parent.Subject)
+		if parentRoute, ok := r.ParentRoute(route); ok {
+			subjects = append(subjects, parentRoute.Subject)
 		}
 	}
 	return subjects
 }
 
 // Exchanges compiles the exchanges in the configuration into an exchange.Set. It also adds an exchange for each key of
-// hostExchanges. Those exchanges have no bindings, because a function of the host application routes their messages.
-func Exchanges(r *router.Router, d config.Destinations, hostExchanges map[string]bool) (exchange.Set, error) {
+// hostAppExchanges. Those exchanges have no bindings, because a function of the host application routes their messages.
+func Exchanges(r *router.Router, d config.Destinations, hostAppExchanges map[string]bool) (exchange.Set, error) {
 	var specs []exchange.Spec
-	for name := range hostExchanges {
+	for name := range hostAppExchanges {
 		specs = append(specs, exchange.Spec{Name: name, Dynamic: true})
 	}
 	for _, e := range d.Exchanges {

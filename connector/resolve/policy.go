@@ -17,11 +17,11 @@ func PolicyTarget(d config.Destinations, action authz.Action, destination string
 	if err != nil {
 		return "", "", err
 	}
-	use := router.Subscribe
+	routeUse := router.Subscribe
 	if action == authz.Write {
-		use = router.Send
+		routeUse = router.Send
 	}
-	route, err := r.Parse(destination, use)
+	route, err := r.Parse(destination, routeUse)
 	if err != nil || route.Pattern.IsPrivate() {
 		return "", route.Channel, err
 	}
@@ -29,9 +29,9 @@ func PolicyTarget(d config.Destinations, action authz.Action, destination string
 }
 
 // CheckPolicy validates the text of a policy against the model that cfg selects. It returns an *authz.PolicyError that
-// lists all problems in the policy, or another error if the model cannot be loaded. The origin identifies the policy in
+// lists all problems in the policy, or another error if the model cannot be loaded. sourceName identifies the policy in
 // error messages.
-func CheckPolicy(cfg config.Authz, origin string, text []byte) error {
+func CheckPolicy(cfg config.Authz, sourceName string, policyText []byte) error {
 	model, err := PolicyModel(cfg)
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func CheckPolicy(cfg config.Authz, origin string, text []byte) error {
 	if err != nil {
 		return fmt.Errorf("authz.model: %w", err)
 	}
-	return authorizer.Load(origin, text)
+	return authorizer.Load(sourceName, policyText)
 }
 
 // PolicyModel returns the text of the configured Casbin model file, or "" if the built-in model is used.

@@ -90,8 +90,8 @@ func IsAutoDelete(q *config.Queues, channel string) bool {
 }
 
 // BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. declaredQueues is
-// the result of DeclaredQueues, and isExternal is true if an external NATS server is used.
-func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternal bool) func(channel string) bridge.QueueSettings {
+// the result of DeclaredQueues, and isExternalNATS is true if an external NATS server is used.
+func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) bridge.QueueSettings {
 	return func(channel string) bridge.QueueSettings {
 		setting := QueueSettingFor(q, channel)
 		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, Expires: setting.Expires, Declared: declaredQueues[channel]}
@@ -99,7 +99,7 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 			result.AutoDelete = AutoDeleteDelay
 		}
 		if setting.MaxBytes == config.Auto {
-			if result.MaxBytes = embeddedQueueMaxBytes; isExternal {
+			if result.MaxBytes = embeddedQueueMaxBytes; isExternalNATS {
 				result.MaxBytes = 0
 			}
 		}
@@ -116,15 +116,15 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 // DeclaredQueues converts the entries of the setting queues.declare to a set of channels, which are queue names without
 // the /queue/ prefix. Each entry may be written as a destination or as a channel.
 func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
-	declared := make(map[string]bool, len(names))
+	declaredChannels := make(map[string]bool, len(names))
 	for _, name := range names {
 		route, err := DeclaredRoute(r, name)
 		if err != nil {
 			return nil, err
 		}
-		declared[route.Channel] = true
+		declaredChannels[route.Channel] = true
 	}
-	return declared, nil
+	return declaredChannels, nil
 }
 
 // DeclaredRoute returns the route of a queue that is listed in the setting queues.declare. It is like QueueRoute, but

@@ -25,7 +25,7 @@ func TestQueueSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	declared, err := DeclaredQueues(r, q.Declare)
+	declaredChannels, err := DeclaredQueues(r, q.Declare)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestQueueSettings(t *testing.T) {
 		"kept":     {MaxBytes: gib, Declared: true},
 		"kept.too": {MaxBytes: gib, Declared: true},
 	} {
-		if got := BridgeQueueSettings(&q, declared, false)(channel); got != want {
+		if got := BridgeQueueSettings(&q, declaredChannels, false)(channel); got != want {
 			t.Errorf("%s: got %+v, want %+v", channel, got, want)
 		}
 	}
@@ -68,8 +68,8 @@ func TestQueuesOnExternalNATSAreUnlimitedByDefault(t *testing.T) {
 
 func TestMatchesQueuePattern(t *testing.T) {
 	for _, tt := range []struct {
-		pattern               string
-		matching, nonMatching []string
+		pattern                               string
+		matchingChannels, nonMatchingChannels []string
 	}{
 		{"a.b", []string{"a.b"}, []string{"a", "a.b.c", "b.a"}},
 		{"*", []string{"a", "errors-user1"}, []string{"a.b"}},
@@ -80,8 +80,8 @@ func TestMatchesQueuePattern(t *testing.T) {
 		{"a*a", []string{"aa", "aba"}, []string{"a"}},
 		{"x.*-q.>", []string{"x.a-q.b"}, []string{"x.a-q", "x.q.b"}},
 	} {
-		for _, channel := range append(tt.matching, tt.nonMatching...) {
-			if got, want := matchesQueuePattern(tt.pattern, channel), slices.Contains(tt.matching, channel); got != want {
+		for _, channel := range append(tt.matchingChannels, tt.nonMatchingChannels...) {
+			if got, want := matchesQueuePattern(tt.pattern, channel), slices.Contains(tt.matchingChannels, channel); got != want {
 				t.Errorf("%s matches %s: got %t, want %t", tt.pattern, channel, got, want)
 			}
 		}

@@ -40,7 +40,7 @@ func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 
 // initAuthentication creates the client authenticator, the login throttle and the log limiter for failed logins.
 func (s *Server) initAuthentication() error {
-	cfg := resolve.Auth(s.cfg.Auth)
+	cfg := resolve.AuthConfig(s.cfg.Auth)
 	cfg.Logger, cfg.OnUsersReload = s.log, s.sessions.RecheckUsers
 	var err error
 	s.env.Logins, err = auth.New(cfg)

@@ -9,8 +9,8 @@ import (
 
 // authFailureCodes lists the label values of the metric that counts failed logins.
 var authFailureCodes = []string{
-	auth.CodePasscode, auth.CodeNoToken, auth.CodeMalformed, auth.CodeKey, auth.CodeSignature,
-	auth.CodeExpired, auth.CodeEarly, auth.CodeClaims, auth.CodeInvalidIdentity, auth.CodeUnavailable,
+	auth.CodeBadPasscode, auth.CodeNoToken, auth.CodeMalformedToken, auth.CodeUnknownKey, auth.CodeBadSignature,
+	auth.CodeExpired, auth.CodeNotYetValid, auth.CodeInvalidClaims, auth.CodeInvalidIdentity, auth.CodeUnavailable,
 }
 
 // newMetrics creates the server's Prometheus metrics.

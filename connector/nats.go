@@ -54,7 +54,7 @@ func (s *Server) natsMode() string {
 func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	var declaredQueues []router.Route
 	for _, name := range s.cfg.Queues.Declare {
-		route, err := resolve.DeclaredRoute(s.env.Router, name)
+		route, err := resolve.DeclaredQueueRoute(s.env.Router, name)
 		if err != nil {
 			return err
 		}

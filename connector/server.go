@@ -108,7 +108,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := resolve.Exchanges(r, cfg.Destinations, cfg.hasRouteFuncByExchange())
+	exchanges, err := resolve.CompileExchanges(r, cfg.Destinations, cfg.hasRouteFuncByExchange())
 	if err != nil {
 		return nil, err
 	}

@@ -78,7 +78,7 @@ func TestDocumentedUsers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := auth.New(resolve.Auth(config.Config.Auth))
+	s, err := auth.New(resolve.AuthConfig(config.Config.Auth))
 	if err != nil {
 		t.Fatal(err)
 	}

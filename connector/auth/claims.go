@@ -73,19 +73,19 @@ func (c claims) roles(claimName string) ([]string, error) {
 		for _, element := range v {
 			role, ok := element.(string)
 			if !ok {
-				return nil, newRefusedError(CodeClaims, "token: a role is no text")
+				return nil, newRefusedError(CodeInvalidClaims, "token: a role is no text")
 			}
 			roles = append(roles, role)
 		}
 	default:
-		return nil, newRefusedError(CodeClaims, "token: the roles are neither a list nor a text")
+		return nil, newRefusedError(CodeInvalidClaims, "token: the roles are neither a list nor a text")
 	}
 	if len(roles) > maxRoles {
-		return nil, newRefusedError(CodeClaims, "token: there are more than 256 roles")
+		return nil, newRefusedError(CodeInvalidClaims, "token: there are more than 256 roles")
 	}
 	for _, role := range roles {
 		if err := checkNameOrRole(role); err != nil {
-			return nil, newRefusedError(CodeClaims, "token: a role "+err.Error())
+			return nil, newRefusedError(CodeInvalidClaims, "token: a role "+err.Error())
 		}
 	}
 	return roles, nil

@@ -93,7 +93,7 @@ func requireAccepted(t *testing.T, s *auth.Service, token string) auth.Identity 
 	return i
 }
 
-// requireRefused fails the test unless the credentials are refused with RefusedText, and returns the refusal's code.
+// requireRefused fails the test unless the credentials are refused with AuthFailedText, and returns the refusal's code.
 func requireRefused(t *testing.T, s *auth.Service, c auth.Credentials) string {
 	t.Helper()
 	i, err := s.Authenticate(t.Context(), c)
@@ -101,8 +101,8 @@ func requireRefused(t *testing.T, s *auth.Service, c auth.Credentials) string {
 	if !errors.As(err, &r) {
 		t.Fatalf("got %+v, %v, want a refusal", i, err)
 	}
-	if err.Error() != auth.RefusedText || r.Reason == "" || r.Code == "" {
-		t.Errorf("got %q with code %q and reason %q, want %q with both", err, r.Code, r.Reason, auth.RefusedText)
+	if err.Error() != auth.AuthFailedText || r.Reason == "" || r.Code == "" {
+		t.Errorf("got %q with code %q and reason %q, want %q with both", err, r.Code, r.Reason, auth.AuthFailedText)
 	}
 	if i.Name != "" || i.Roles != nil {
 		t.Errorf("got %+v together with a refusal", i)

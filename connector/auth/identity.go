@@ -14,12 +14,12 @@ type Credentials struct {
 	Login string
 	// Passcode is the passcode header of CONNECT: a password, or a token in ModeJWT.
 	Passcode string
-	// Token is the token that Bearer found in the WebSocket handshake. It is used in ModeJWT if Passcode is empty.
+	// Token is the token that BearerToken found in the WebSocket handshake. It is used in ModeJWT if Passcode is empty.
 	Token string
 	// Certificate is the client certificate, already verified by TLS, or nil.
 	Certificate *x509.Certificate
-	// Remote is the client's address. Password checks are scheduled fairly across addresses.
-	Remote netip.Addr
+	// RemoteIP is the client's address. Password checks are scheduled fairly across addresses.
+	RemoteIP netip.Addr
 }
 
 // Source says how an Identity was established.
@@ -35,14 +35,14 @@ const (
 	SourceToken Source = "jwt"
 	// SourceCertificate means that the name comes from a client certificate.
 	SourceCertificate Source = "certificate"
-	// SourceHost means that the host application supplied the identity.
-	SourceHost Source = "program"
+	// SourceHostApp means that the host application supplied the identity.
+	SourceHostApp Source = "program"
 )
 
 // Identity describes an authenticated client. The policy, durable subscriptions and the audit log use its Name.
 type Identity struct {
 	// Name is the client's name in UTF-8, exactly as it was presented. The name satisfies CheckName, except with
-	// SourceNone, where it is not validated. It may be empty if Source is SourceNone or SourceHost.
+	// SourceNone, where it is not validated. It may be empty if Source is SourceNone or SourceHostApp.
 	Name string
 	// Roles are the roles from the token or the users file, without the "role:" prefix.
 	Roles []string
@@ -55,8 +55,8 @@ type Identity struct {
 	passwordHashFingerprint [8]byte // fingerprint of the user's bcrypt hash; lets Recheck detect a password change
 }
 
-// RefusedText is the message sent to every refused client, regardless of the reason.
-const RefusedText = "authentication failed"
+// AuthFailedText is the message sent to every refused client, regardless of the reason.
+const AuthFailedText = "authentication failed"
 
 // RefusedError is the error for a failed authentication.
 type RefusedError struct {
@@ -69,19 +69,19 @@ type RefusedError struct {
 
 // The values of RefusedError.Code.
 const (
-	CodePasscode        = "passcode"    // unknown user or wrong passcode
+	CodeBadPasscode     = "passcode"    // unknown user or wrong passcode
 	CodeNoToken         = "no_token"    // no token was presented
-	CodeMalformed       = "malformed"   // not a token, or a token with an unacceptable format or header
-	CodeKey             = "key"         // no key matches the token
-	CodeSignature       = "signature"   // the token was signed with another key, or modified
+	CodeMalformedToken  = "malformed"   // not a token, or a token with an unacceptable format or header
+	CodeUnknownKey      = "key"         // no key matches the token
+	CodeBadSignature    = "signature"   // the token was signed with another key, or modified
 	CodeExpired         = "expired"     // the token has expired
-	CodeEarly           = "early"       // the token is not valid yet
-	CodeClaims          = "claims"      // wrong audience or issuer, invalid claim, or excessive lifetime
+	CodeNotYetValid     = "early"       // the token is not valid yet
+	CodeInvalidClaims   = "claims"      // wrong audience or issuer, invalid claim, or excessive lifetime
 	CodeInvalidIdentity = "identity"    // the identity is missing, invalid or not the expected one
 	CodeUnavailable     = "unavailable" // the credentials could not be checked
 )
 
-// Error returns RefusedText, which is safe to send to the client.
-func (*RefusedError) Error() string { return RefusedText }
+// Error returns AuthFailedText, which is safe to send to the client.
+func (*RefusedError) Error() string { return AuthFailedText }
 
 func newRefusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }

@@ -140,7 +140,7 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 	}
 }
 
-// TestCheckNameRandomInput checks with random names that CheckName accepts exactly the valid ones and that Session
+// TestCheckNameRandomInput checks with random names that CheckName accepts exactly the valid ones and that SessionName
 // always returns printable text.
 func TestCheckNameRandomInput(t *testing.T) {
 	t.Parallel()
@@ -162,7 +162,7 @@ func TestCheckNameRandomInput(t *testing.T) {
 		if wantValid {
 			acceptedCount++
 		}
-		sessionName := auth.Identity{Name: name}.Session()
+		sessionName := auth.Identity{Name: name}.SessionName()
 		if !printablePattern.MatchString(sessionName) {
 			t.Fatalf("%q: got the session %q", name, sessionName)
 		}
@@ -200,7 +200,7 @@ func TestSessionWithoutName(t *testing.T) {
 	t.Parallel()
 	seenSessionNames := make(map[string]bool)
 	for range 1_000 {
-		s := auth.Identity{}.Session()
+		s := auth.Identity{}.SessionName()
 		if !regexp.MustCompile(`^stomp-[0-9a-f]{32}$`).MatchString(s) || seenSessionNames[s] {
 			t.Fatalf("got %q", s)
 		}
@@ -227,7 +227,7 @@ func TestBearer(t *testing.T) {
 		}
 		r.Header.Set("Authorization", tt.authorization)
 		r.Header.Set("Cookie", tt.cookieHeader)
-		if got := auth.Bearer(r, tt.cookieName); got != tt.want {
+		if got := auth.BearerToken(r, tt.cookieName); got != tt.want {
 			t.Errorf("%+v: got %q", tt, got)
 		}
 	}

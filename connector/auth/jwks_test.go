@@ -121,7 +121,7 @@ func TestKeyRotation(t *testing.T) {
 	if got := i.requestCount.Load(); got != 2 {
 		t.Errorf("the issuer was asked %d times, want 2", got)
 	}
-	if code := requireRefused(t, s, auth.Credentials{Passcode: oldKeyToken}); code != auth.CodeKey {
+	if code := requireRefused(t, s, auth.Credentials{Passcode: oldKeyToken}); code != auth.CodeUnknownKey {
 		t.Errorf("rotated out: got code %s", code)
 	}
 	i.serveKeySet(encodeJWKS(t, newJWK("old", "", oldSigner.Key)))
@@ -289,7 +289,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 		t.Error("ready with keys that are too old")
 	}
 	i.serveError()
-	if code := requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); code != auth.CodeKey {
+	if code := requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); code != auth.CodeUnknownKey {
 		t.Errorf("got code %s", code)
 	}
 }

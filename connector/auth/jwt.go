@@ -70,7 +70,7 @@ func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Iden
 	}
 	expires := claims.timeClaim("exp")
 	if maxLifetime := v.cfg.MaxTokenLifetime; maxLifetime > 0 && expires.Sub(v.now()) > maxLifetime+v.cfg.Leeway {
-		return Identity{}, newRefusedError(CodeClaims, "token expires later than max_token_lifetime allows")
+		return Identity{}, newRefusedError(CodeInvalidClaims, "token expires later than max_token_lifetime allows")
 	}
 	name, err := claims.clientName(v.cfg.ClientIDClaims)
 	if err != nil {
@@ -117,7 +117,7 @@ func (v *tokenVerifier) keys() []jwtKey {
 // isKeyError reports whether a different key might verify the token.
 func isKeyError(err error) bool {
 	var r *RefusedError
-	return errors.As(err, &r) && (r.Code == CodeKey || r.Code == CodeSignature)
+	return errors.As(err, &r) && (r.Code == CodeUnknownKey || r.Code == CodeBadSignature)
 }
 
 // verifyWithKeys verifies a token against each key that has the token's algorithm. A key is skipped if both the key and
@@ -131,7 +131,7 @@ func (v *tokenVerifier) verifyWithKeys(rawToken string, keys []jwtKey, h tokenHe
 		}
 	}
 	if len(candidateKeys.Keys) == 0 {
-		return nil, newRefusedError(CodeKey, "token: no key for it")
+		return nil, newRefusedError(CodeUnknownKey, "token: no key for it")
 	}
 	token, err := v.parser.ParseWithClaims(rawToken, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidateKeys, nil })
 	if err != nil {
@@ -147,22 +147,22 @@ func translateJWTError(err error) error {
 		jwtErr       error
 		code, reason string
 	}{
-		{jwt.ErrTokenMalformed, CodeMalformed, "token: malformed"},
-		{jwt.ErrTokenSignatureInvalid, CodeSignature, "token: wrong signature"},
-		{jwt.ErrTokenUnverifiable, CodeKey, "token: no key for it"},
-		{jwt.ErrTokenRequiredClaimMissing, CodeClaims, "token: exp, iss or aud is missing"},
-		{jwt.ErrInvalidType, CodeClaims, "token: a claim is of the wrong type"},
-		{jwt.ErrTokenInvalidIssuer, CodeClaims, "token: of another issuer"},
-		{jwt.ErrTokenInvalidAudience, CodeClaims, "token: for another audience"},
+		{jwt.ErrTokenMalformed, CodeMalformedToken, "token: malformed"},
+		{jwt.ErrTokenSignatureInvalid, CodeBadSignature, "token: wrong signature"},
+		{jwt.ErrTokenUnverifiable, CodeUnknownKey, "token: no key for it"},
+		{jwt.ErrTokenRequiredClaimMissing, CodeInvalidClaims, "token: exp, iss or aud is missing"},
+		{jwt.ErrInvalidType, CodeInvalidClaims, "token: a claim is of the wrong type"},
+		{jwt.ErrTokenInvalidIssuer, CodeInvalidClaims, "token: of another issuer"},
+		{jwt.ErrTokenInvalidAudience, CodeInvalidClaims, "token: for another audience"},
 		{jwt.ErrTokenExpired, CodeExpired, "token: expired"},
-		{jwt.ErrTokenNotValidYet, CodeEarly, "token: nbf is in the future"},
-		{jwt.ErrTokenUsedBeforeIssued, CodeEarly, "token: iat is in the future"},
+		{jwt.ErrTokenNotValidYet, CodeNotYetValid, "token: nbf is in the future"},
+		{jwt.ErrTokenUsedBeforeIssued, CodeNotYetValid, "token: iat is in the future"},
 	} {
 		if errors.Is(err, e.jwtErr) {
 			return newRefusedError(e.code, e.reason)
 		}
 	}
-	return newRefusedError(CodeMalformed, "token: not accepted")
+	return newRefusedError(CodeMalformedToken, "token: not accepted")
 }
 
 // tokenHeader holds the fields of a token's header that select the key.
@@ -181,9 +181,9 @@ func checkTokenFormat(rawToken string) (tokenHeader, error) {
 	case rawToken == "":
 		return tokenHeader{}, newRefusedError(CodeNoToken, "no token")
 	case len(rawToken) > maxTokenSize:
-		return tokenHeader{}, newRefusedError(CodeMalformed, "token: longer than 16 KiB")
+		return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: longer than 16 KiB")
 	case strings.Count(rawToken, ".") != 2 || strings.ContainsFunc(rawToken, isInvalidTokenChar):
-		return tokenHeader{}, newRefusedError(CodeMalformed, "token: is no signed JSON Web Token")
+		return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: is no signed JSON Web Token")
 	}
 	segments := strings.Split(rawToken, ".")
 	headerFields, err := decodeJSONSegment(segments[0])
@@ -207,7 +207,7 @@ func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
 // decodeJSONSegment decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
 func decodeJSONSegment(segment string) (map[string]json.RawMessage, error) {
-	malformedErr := newRefusedError(CodeMalformed, "token: malformed")
+	malformedErr := newRefusedError(CodeMalformedToken, "token: malformed")
 	jsonText, err := base64.RawURLEncoding.Strict().DecodeString(segment)
 	if err != nil || !utf8.Valid(jsonText) {
 		return nil, malformedErr
@@ -225,7 +225,7 @@ func decodeJSONSegment(segment string) (map[string]json.RawMessage, error) {
 			return nil, malformedErr
 		}
 		if _, isDuplicate := jsonMembers[key]; isDuplicate {
-			return nil, newRefusedError(CodeMalformed, "token: a name is given twice")
+			return nil, newRefusedError(CodeMalformedToken, "token: a name is given twice")
 		}
 		jsonMembers[key] = value
 	}
@@ -243,28 +243,28 @@ func decodeJSONSegment(segment string) (map[string]json.RawMessage, error) {
 func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
 	for _, name := range []string{"crit", "b64", "enc", "zip"} {
 		if _, ok := headerFields[name]; ok {
-			return tokenHeader{}, newRefusedError(CodeMalformed, "token: its header has "+name)
+			return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: its header has "+name)
 		}
 	}
 	var h tokenHeader
 	var typ, cty string
 	for name, dst := range map[string]any{"alg": &h.algorithm, "kid": &h.keyID, "typ": &typ, "cty": &cty} {
 		if value, ok := headerFields[name]; ok && json.Unmarshal(value, dst) != nil {
-			return tokenHeader{}, newRefusedError(CodeMalformed, "token: "+name+" of its header is no text")
+			return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: "+name+" of its header is no text")
 		}
 	}
 	if _, isSupported := minSecretLenByAlgorithm[h.algorithm]; !isSupported {
-		return tokenHeader{}, newRefusedError(CodeMalformed, "token: its algorithm is not accepted")
+		return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: its algorithm is not accepted")
 	}
 	// The typ header must be absent or name a JWT or an access token. Other types, such as logout tokens, must not be
 	// usable for logging in (RFC 8725, 3.11).
 	switch strings.TrimPrefix(strings.ToLower(typ), "application/") {
 	case "", "jwt", "at+jwt":
 	default:
-		return tokenHeader{}, newRefusedError(CodeMalformed, "token: it is of another type")
+		return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: it is of another type")
 	}
 	if cty != "" {
-		return tokenHeader{}, newRefusedError(CodeMalformed, "token: there is another one in it")
+		return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: there is another one in it")
 	}
 	return h, nil
 }
@@ -282,7 +282,7 @@ func checkTimeClaims(payload map[string]json.RawMessage) error {
 		}
 		var seconds *float64
 		if json.Unmarshal(value, &seconds) != nil || seconds == nil || *seconds < 0 || *seconds > maxUnixTime {
-			return newRefusedError(CodeClaims, "token: "+name+" is no time")
+			return newRefusedError(CodeInvalidClaims, "token: "+name+" is no time")
 		}
 	}
 	return nil

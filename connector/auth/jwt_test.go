@@ -206,7 +206,7 @@ func TestRefresh(t *testing.T) {
 		"expired":             signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, jsonFields{"exp": c.Now().Add(-time.Minute).Unix()}),
 		"none":                "",
 	} {
-		if _, err := s.Refresh(t.Context(), currentIdentity, text); err == nil || err.Error() != auth.RefusedText {
+		if _, err := s.Refresh(t.Context(), currentIdentity, text); err == nil || err.Error() != auth.AuthFailedText {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

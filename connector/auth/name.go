@@ -52,10 +52,10 @@ func checkNameOrRole(nameOrRole string) error {
 	return nil
 }
 
-// Session returns a printable form of the name for the session header of CONNECTED. It uses the first 256 bytes and
+// SessionName returns a printable form of the name for the session header of CONNECTED. It uses the first 256 bytes and
 // replaces characters outside [A-Za-z0-9_-] with "_". For an empty name, each call returns "stomp-" and 128 new random
 // bits in hex. Different names can give the same result, so the result must not be used to identify a client.
-func (i Identity) Session() string {
+func (i Identity) SessionName() string {
 	if i.Name == "" {
 		var b [16]byte
 		_, _ = rand.Read(b[:]) // Never fails.

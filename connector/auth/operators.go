@@ -67,9 +67,9 @@ func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr n
 	if _, isKnownName := slices.BinarySearch(names, givenName); hasName && isKnownName {
 		names, token = []string{givenName}, secret
 	}
-	err = newRefusedError(CodePasscode, "there is no such token")
+	err = newRefusedError(CodeBadPasscode, "there is no such token")
 	for _, name := range names {
-		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, Remote: clientAddr})
+		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, RemoteIP: clientAddr})
 		if authErr == nil {
 			return i.Name, i.Roles[0], nil
 		}

@@ -105,8 +105,8 @@ func newService(cfg Config, now func() time.Time) (*Service, error) {
 	return s, nil
 }
 
-// Check validates cfg and its files. It returns the errors that New would return.
-func Check(cfg Config) error {
+// CheckConfig validates cfg and its files. It returns the errors that New would return.
+func CheckConfig(cfg Config) error {
 	switch cfg.Mode {
 	case ModeUsers:
 		_, err := readUsers(&watchedFile{path: cfg.UsersFile})

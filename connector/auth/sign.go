@@ -105,8 +105,8 @@ type TokenSpec struct {
 	RolesClaim string
 	// Issuer and Audience are omitted from the token if they are empty.
 	Issuer, Audience string
-	// Issued and Expires become the iat and exp claims, truncated to seconds. Both are required.
-	Issued, Expires time.Time
+	// IssuedAt and Expires become the iat and exp claims, truncated to seconds. Both are required.
+	IssuedAt, Expires time.Time
 	// KeyID becomes the kid header. It is omitted if empty.
 	KeyID string
 }
@@ -118,7 +118,7 @@ func (k SigningKey) Sign(spec TokenSpec) (string, error) {
 		return "", fmt.Errorf("the identity %w", err)
 	case len(spec.Roles) > 0 && spec.RolesClaim == "":
 		return "", errors.New("there is no claim for roles")
-	case !spec.Expires.After(spec.Issued):
+	case !spec.Expires.After(spec.IssuedAt):
 		return "", errors.New("the token would expire before it is made")
 	}
 	for _, role := range spec.Roles {
@@ -129,7 +129,7 @@ func (k SigningKey) Sign(spec TokenSpec) (string, error) {
 	if spec.NameClaim == "" {
 		spec.NameClaim = "sub"
 	}
-	payload := jwt.MapClaims{spec.NameClaim: spec.Name, "iat": spec.Issued.Unix(), "exp": spec.Expires.Unix()}
+	payload := jwt.MapClaims{spec.NameClaim: spec.Name, "iat": spec.IssuedAt.Unix(), "exp": spec.Expires.Unix()}
 	if len(spec.Roles) > 0 {
 		payload[spec.RolesClaim] = spec.Roles
 	}
@@ -153,9 +153,9 @@ func (k SigningKey) Sign(spec TokenSpec) (string, error) {
 	return text, nil
 }
 
-// Inspect returns the header and the claims of a token as JSON. It does not verify the token, so the result is
+// DecodeUnverified returns the header and the claims of a token as JSON. It does not verify the token, so the result is
 // untrusted.
-func Inspect(token string) (header, claims json.RawMessage, err error) {
+func DecodeUnverified(token string) (header, claims json.RawMessage, err error) {
 	parts := strings.Split(token, ".")
 	if len(parts) != 3 {
 		return nil, nil, fmt.Errorf("is no signed JSON Web Token: it has %d parts, not 3", len(parts))

@@ -30,7 +30,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 		}
 		spec := auth.TokenSpec{
 			Name: "häns", Roles: []string{"a", "b c"}, RolesClaim: "roles", Issuer: "https://issuer.example", Audience: "natstomp",
-			Issued: c.Now(), Expires: c.Now().Add(time.Hour), KeyID: alg,
+			IssuedAt: c.Now(), Expires: c.Now().Add(time.Hour), KeyID: alg,
 		}
 		signedToken, err := key.Sign(spec)
 		if err != nil {
@@ -40,7 +40,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 		if i.Name != "häns" || strings.Join(i.Roles, "|") != "a|b c" || !i.Expires.Equal(spec.Expires.Add(30*time.Second)) {
 			t.Errorf("%s: got %+v", alg, i)
 		}
-		header, claims, err := auth.Inspect(signedToken)
+		header, claims, err := auth.DecodeUnverified(signedToken)
 		if err != nil || !json.Valid(header) || !strings.Contains(string(claims), "häns") || !strings.Contains(string(header), alg) {
 			t.Errorf("%s: got %s, %s, %v", alg, header, claims, err)
 		}
@@ -54,7 +54,7 @@ func TestSigningRejectsInvalidInput(t *testing.T) {
 	if err != nil || key.String() != "HS512" {
 		t.Fatalf("got %v, %v", key, err)
 	}
-	validSpec := auth.TokenSpec{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
+	validSpec := auth.TokenSpec{Name: "a", IssuedAt: now, Expires: now.Add(time.Hour)}
 	for name, change := range map[string]func(*auth.TokenSpec){
 		"no name":         func(d *auth.TokenSpec) { d.Name = "" },
 		"role":            func(d *auth.TokenSpec) { d.Name = "role:a" },
@@ -82,7 +82,7 @@ func TestSigningRejectsInvalidInput(t *testing.T) {
 		t.Error("an EC key for RS256: got no error")
 	}
 	for _, text := range []string{"", "a.b", "a.b.c", "e30.x.", "e30.e30.x.y"} {
-		if _, _, err := auth.Inspect(text); err == nil {
+		if _, _, err := auth.DecodeUnverified(text); err == nil {
 			t.Errorf("%q: got no error", text)
 		}
 	}

@@ -106,7 +106,7 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 		}
 	}
 	if !userExists {
-		return Identity{}, newRefusedError(CodePasscode, "unknown user")
+		return Identity{}, newRefusedError(CodeBadPasscode, "unknown user")
 	}
 	return account.identity(c.Login), nil
 }
@@ -115,7 +115,7 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 // comparison if another call verified the same credentials during the wait. This is common after a restart, when many
 // clients with the same login reconnect at once.
 func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byte, digest [sha256.Size]byte) error {
-	if err := u.bcryptSemaphore.acquire(ctx, c.Remote); err != nil {
+	if err := u.bcryptSemaphore.acquire(ctx, c.RemoteIP); err != nil {
 		return newRefusedError(CodeUnavailable, "gave up waiting for the check of a passcode")
 	}
 	defer u.bcryptSemaphore.release()
@@ -123,7 +123,7 @@ func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byt
 		return nil
 	}
 	if u.compareHash(hash, []byte(c.Passcode)) != nil {
-		return newRefusedError(CodePasscode, "unknown user or wrong passcode")
+		return newRefusedError(CodeBadPasscode, "unknown user or wrong passcode")
 	}
 	u.cacheLogin(c.Login, hash, digest)
 	return nil
@@ -162,7 +162,7 @@ func (u *userStore) recheck(i Identity) (Identity, error) {
 	u.mu.Unlock()
 	updatedIdentity := account.identity(i.Name)
 	if !userExists || updatedIdentity.passwordHashFingerprint != i.passwordHashFingerprint {
-		return Identity{}, newRefusedError(CodePasscode, "user removed, or passcode changed")
+		return Identity{}, newRefusedError(CodeBadPasscode, "user removed, or passcode changed")
 	}
 	return updatedIdentity, nil
 }

@@ -59,7 +59,7 @@ func TestUsers(t *testing.T) {
 		{"alice", "wonderland\x00"},
 		{"# comment", ""},
 	} {
-		if code := requireRefused(t, s, auth.Credentials{Login: tt.login, Passcode: tt.passcode}); code != auth.CodePasscode {
+		if code := requireRefused(t, s, auth.Credentials{Login: tt.login, Passcode: tt.passcode}); code != auth.CodeBadPasscode {
 			t.Errorf("%q %q: got code %s", tt.login, tt.passcode, code)
 		}
 	}
@@ -300,7 +300,7 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 	attemptCount := tier.Pick(200, 200, 1000)
 	for n := range attemptCount {
 		wg.Go(func() {
-			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", Remote: auth.LoopbackAddr}
+			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", RemoteIP: auth.LoopbackAddr}
 			if _, err := s.Authenticate(context.Background(), bad); err == nil {
 				t.Error("accepted")
 			}
@@ -308,7 +308,7 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 		})
 	}
 	refusedCountBeforeLogin := refusedCount.Load()
-	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", Remote: auth.LoopbackAddr.Next()})
+	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", RemoteIP: auth.LoopbackAddr.Next()})
 	if refusalsDuringLogin := refusedCount.Load() - refusedCountBeforeLogin; err != nil || refusalsDuringLogin > int64(attemptCount/2) {
 		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusalsDuringLogin)
 	}

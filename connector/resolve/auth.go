@@ -5,8 +5,8 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// Auth converts the auth section to the configuration of package auth. It leaves Logger and OnUsersReload unset.
-func Auth(a config.Auth) auth.Config {
+// AuthConfig converts the auth section to the configuration of package auth. It leaves Logger and OnUsersReload unset.
+func AuthConfig(a config.Auth) auth.Config {
 	jwt := a.JWT
 	return auth.Config{
 		Mode:      auth.Mode(a.Mode),

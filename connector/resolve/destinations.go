@@ -31,9 +31,10 @@ func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 	return subjects
 }
 
-// Exchanges compiles the exchanges in the configuration into an exchange.Set. It also adds an exchange for each key of
-// hostAppExchanges. Those exchanges have no bindings, because a function of the host application routes their messages.
-func Exchanges(r *router.Router, d config.Destinations, hostAppExchanges map[string]bool) (exchange.Set, error) {
+// CompileExchanges compiles the exchanges in the configuration into an exchange.Set. It also adds an exchange for each
+// key of hostAppExchanges. Those exchanges have no bindings, because a function of the host application routes their
+// messages.
+func CompileExchanges(r *router.Router, d config.Destinations, hostAppExchanges map[string]bool) (exchange.Set, error) {
 	var specs []exchange.Spec
 	for name := range hostAppExchanges {
 		specs = append(specs, exchange.Spec{Name: name, Dynamic: true})

@@ -9,10 +9,11 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// PolicyTarget returns the resource and the channel that a policy rule must match to allow an action on a destination.
-// The action is authz.Write for sending and authz.Read for subscribing. An empty resource means that the destination
-// needs no permission. For an invalid destination, the error is the one that a SEND or SUBSCRIBE frame would cause.
-func PolicyTarget(d config.Destinations, action authz.Action, destination string) (resource, channel string, err error) {
+// PolicyResourceAndChannel returns the resource and the channel that a policy rule must match to allow an action on a
+// destination. The action is authz.Write for sending and authz.Read for subscribing. An empty resource means that the
+// destination needs no permission. For an invalid destination, the error is the one that a SEND or SUBSCRIBE frame
+// would cause.
+func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destination string) (resource, channel string, err error) {
 	r, err := router.New(RouterConfig(d))
 	if err != nil {
 		return "", "", err

@@ -118,7 +118,7 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	declaredChannels := make(map[string]bool, len(names))
 	for _, name := range names {
-		route, err := DeclaredRoute(r, name)
+		route, err := DeclaredQueueRoute(r, name)
 		if err != nil {
 			return nil, err
 		}
@@ -127,9 +127,9 @@ func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	return declaredChannels, nil
 }
 
-// DeclaredRoute returns the route of a queue that is listed in the setting queues.declare. It is like QueueRoute, but
-// its error starts with "queues.declare:".
-func DeclaredRoute(r *router.Router, name string) (router.Route, error) {
+// DeclaredQueueRoute returns the route of a queue that is listed in the setting queues.declare. It is like QueueRoute,
+// but its error starts with "queues.declare:".
+func DeclaredQueueRoute(r *router.Router, name string) (router.Route, error) {
 	route, err := QueueRoute(r, name)
 	if err != nil {
 		err = fmt.Errorf("queues.declare: %w", err)

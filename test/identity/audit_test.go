@@ -36,7 +36,7 @@ func TestAuditLog(t *testing.T) {
 
 	rejectedClient := srv.dial(rig.DialOptions{})
 	rejectedClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	rejectedClient.ExpectError(auth.RefusedText)
+	rejectedClient.ExpectError(auth.AuthFailedText)
 	clientByLogMessage["client.auth_failed"] = rejectedClient
 
 	deniedClient := loginAs("denied/one")
@@ -170,7 +170,7 @@ func TestLogInjection(t *testing.T) {
 				for _, sub := range []string{"a\nb", "a\x1b[31mb"} {
 					c := srv.dial(rig.DialOptions{})
 					c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", newToken(t, tokens.Values{"sub": sub}))
-					c.ExpectError(auth.RefusedText)
+					c.ExpectError(auth.AuthFailedText)
 				}
 			}
 			header := http.Header{"Origin": {"http://evil\x1b[31m"}}

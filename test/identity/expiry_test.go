@@ -230,7 +230,7 @@ func TestRefresh(t *testing.T) {
 	} {
 		d := srv.login("passcode", newTokenFor(distantExpiry, "alice", "reader"))
 		d.Publish(refreshDest, body, "receipt", "r")
-		if got := d.ExpectError(auth.RefusedText); got.Get("receipt-id") != "r" {
+		if got := d.ExpectError(auth.AuthFailedText); got.Get("receipt-id") != "r" {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}

@@ -98,7 +98,7 @@ func TestUnknownKeyID(t *testing.T) {
 	c := srv.dial(rig.DialOptions{})
 	// The issuer has removed the key that signed firstToken, so this login must fail.
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", firstToken)
-	c.ExpectError(auth.RefusedText)
+	c.ExpectError(auth.AuthFailedText)
 	connectedClient.ExpectIdle() // An open session stays valid until its token expires.
 	issuerServer.setKeys(nil)
 	if err := srv.Reload(); err != nil {

@@ -168,7 +168,7 @@ func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrierName stri
 		return
 	}
 	defer attempt.conn.Close()
-	want := auth.RefusedText
+	want := auth.AuthFailedText
 	if carrierName == "passcode" && len(attempt.token) > 16<<10 {
 		want = "header line before CONNECTED too long, limits.passcode is 16384"
 	}
@@ -222,7 +222,7 @@ func TestIdentityOfToken(t *testing.T) {
 	for _, login := range []string{"", "root", "alice", "role:admin"} {
 		c := srv.dial(rig.DialOptions{})
 		c.SendCommand("CONNECT", "accept-version", "1.2", "login", login, "client-id", "root", "passcode", newToken(t, tokens.Values{"sub": nil}))
-		c.ExpectError(auth.RefusedText)
+		c.ExpectError(auth.AuthFailedText)
 	}
 	for _, sub := range []string{"a$$/topic/a", "a*", "a>", "a.b", "a/b", "é日", strings.Repeat("a", 256)} {
 		c := srv.dial(rig.DialOptions{})
@@ -266,14 +266,14 @@ func TestOriginAndCookie(t *testing.T) {
 	} {
 		c := srv.dial(rig.DialOptions{Listener: "ws", Header: header})
 		c.SendCommand("CONNECT", "accept-version", "1.2")
-		if got := c.ExpectError("").Get("message"); got != auth.RefusedText {
+		if got := c.ExpectError("").Get("message"); got != auth.AuthFailedText {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
 	// The WebSocket handshake carries a valid token, but CONNECT has an invalid passcode. The login must fail.
 	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + newToken(t, nil)}}})
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	c.ExpectError(auth.RefusedText)
+	c.ExpectError(auth.AuthFailedText)
 }
 
 // TestSameTokenTwice checks that two connections with the same token are independent sessions.
@@ -310,7 +310,7 @@ func TestExpiryDuringConnect(t *testing.T) {
 	if err := c.Write([]byte("\n\n\x00")); err != nil {
 		t.Fatal(err)
 	}
-	c.ExpectError(auth.RefusedText)
+	c.ExpectError(auth.AuthFailedText)
 	expiry = time.Now().Truncate(time.Second).Add(2 * time.Second)
 	token = newToken(t, tokens.Values{"exp": expiry.Unix()})
 	<-time.After(time.Until(expiry) - 30*time.Millisecond)
@@ -329,7 +329,7 @@ func TestExpiryDuringConnect(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if got := f.Get("message"); f.Command != "ERROR" || got != auth.RefusedText && got != "token expired" {
+		if got := f.Get("message"); f.Command != "ERROR" || got != auth.AuthFailedText && got != "token expired" {
 			t.Errorf("got %s", f)
 		}
 		if err := attempt.conn.ExpectClose(poll.Timeout); err != nil {

@@ -203,5 +203,5 @@ func TestReportLargeToken(t *testing.T) {
 	}
 	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + oversizedToken}}})
 	c.SendCommand("CONNECT", "accept-version", "1.2")
-	c.ExpectError(auth.RefusedText)
+	c.ExpectError(auth.AuthFailedText)
 }

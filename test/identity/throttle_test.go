@@ -22,7 +22,7 @@ func (srv *server) failLogin(localAddr net.Addr, headerPairs ...string) time.Dur
 	defer c.Close()
 	start := time.Now()
 	c.SendCommand("CONNECT", append(headerPairs, "accept-version", "1.2")...)
-	c.ExpectError(auth.RefusedText)
+	c.ExpectError(auth.AuthFailedText)
 	return time.Since(start)
 }
 
@@ -96,7 +96,7 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 		transport := []string{"tcp", "tls", "ws", "wss"}[i%4]
 		c := srv.dial(rig.DialOptions{Listener: transport})
 		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-		c.ExpectError(auth.RefusedText)
+		c.ExpectError(auth.AuthFailedText)
 		_ = c.Close()
 	}
 	for range connectionLimit - 1 {

@@ -51,7 +51,7 @@ func TestUsers(t *testing.T) {
 		} {
 			c := srv.dial(rig.DialOptions{Listener: transport})
 			c.SendCommand("CONNECT", append(credentials, "accept-version", "1.2")...)
-			if got := c.ExpectError("").Get("message"); got != auth.RefusedText {
+			if got := c.ExpectError("").Get("message"); got != auth.AuthFailedText {
 				t.Errorf("over %s, %q: got %q", transport, credentials, got)
 			}
 		}
@@ -78,7 +78,7 @@ func TestUsers(t *testing.T) {
 	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	a.ExpectError(auth.RefusedText)
+	a.ExpectError(auth.AuthFailedText)
 	c.ExpectError("access denied, no right to read /topic/any")
 	b.Publish("/topic/own/bob", "still there")
 	if got := b.ExpectFrame("MESSAGE"); string(got.Body) != "still there" {
@@ -87,14 +87,14 @@ func TestUsers(t *testing.T) {
 	b.ExpectIdle()
 	oldPasscodeClient := srv.dial(rig.DialOptions{})
 	oldPasscodeClient.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "secret-a")
-	oldPasscodeClient.ExpectError(auth.RefusedText)
+	oldPasscodeClient.ExpectError(auth.AuthFailedText)
 	srv.login("login", "alice", "passcode", "secret-new").ExpectIdle()
 
 	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader"))
 	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	b.ExpectError(auth.RefusedText)
+	b.ExpectError(auth.AuthFailedText)
 }
 
 // TestUsersFileIsWatched checks that the server applies a change to the users file without a call to Reload.
@@ -108,7 +108,7 @@ func TestUsersFileIsWatched(t *testing.T) {
 	})
 	a, b := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b")
 	rig.ReplaceFile(t, file, aliceLine)
-	b.ExpectError(auth.RefusedText)
+	b.ExpectError(auth.AuthFailedText)
 	a.ExpectIdle()
 }
 
@@ -161,10 +161,10 @@ func TestClientCertificate(t *testing.T) {
 	tokenClient.ExpectError("access denied")
 	badPasscodeClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
 	badPasscodeClient.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	badPasscodeClient.ExpectError(auth.RefusedText)
+	badPasscodeClient.ExpectError(auth.AuthFailedText)
 	roleNamedCertClient := srv.dial(dialOptionsWithCert("role:admin"))
 	roleNamedCertClient.SendCommand("CONNECT", "accept-version", "1.2")
-	roleNamedCertClient.ExpectError(auth.RefusedText)
+	roleNamedCertClient.ExpectError(auth.AuthFailedText)
 	for name, cert := range map[string]tls.Certificate{
 		"an untrusted certificate": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", certExpiry),
 		"an expired certificate":   rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(-time.Second)),

@@ -53,13 +53,13 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 
 	for _, alg := range []string{"none", "None", "nOnE", "NONE", "", "hs256", "ES256K", "HS256 "} {
 		header := Base64(fmt.Sprintf(`{"alg":%q,"typ":"JWT"}`, alg))
-		add("J1 alg "+alg, header+"."+Base64(validClaims)+".", auth.CodeMalformed)
+		add("J1 alg "+alg, header+"."+Base64(validClaims)+".", auth.CodeMalformedToken)
 		signedToken := Sign(t, now, hmacSigner, nil, nil)
-		add("J1 alg "+alg+" with a signature", header+"."+Base64(validClaims)+signedToken[strings.LastIndex(signedToken, "."):], auth.CodeMalformed)
+		add("J1 alg "+alg+" with a signature", header+"."+Base64(validClaims)+signedToken[strings.LastIndex(signedToken, "."):], auth.CodeMalformedToken)
 	}
-	add("J1 no alg", SignRaw(t, hmacSigner, `{"typ":"JWT"}`, validClaims), auth.CodeMalformed)
-	add("J1 alg null", SignRaw(t, hmacSigner, `{"alg":null}`, validClaims), auth.CodeMalformed)
-	add("J1 alg list", SignRaw(t, hmacSigner, `{"alg":["HS256"]}`, validClaims), auth.CodeMalformed)
+	add("J1 no alg", SignRaw(t, hmacSigner, `{"typ":"JWT"}`, validClaims), auth.CodeMalformedToken)
+	add("J1 alg null", SignRaw(t, hmacSigner, `{"alg":null}`, validClaims), auth.CodeMalformedToken)
+	add("J1 alg list", SignRaw(t, hmacSigner, `{"alg":["HS256"]}`, validClaims), auth.CodeMalformedToken)
 
 	for name, key := range publicKeyEncodings(t) {
 		for _, alg := range []string{"HS256", "HS384", "HS512"} {
@@ -72,7 +72,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 		add("J3 "+alg+" by the key of RS256, with a matching kid", Sign(t, now, Signer{alg, rsaSigner.Key}, Values{"kid": alg}, nil), "")
 	}
 	add("J3 RS256 by the key of RS512", Sign(t, now, Signer{"RS256", Signers()["RS512"].Key}, Values{"kid": "RS512"}, nil), "")
-	add("J3 RS256 by the key of PS256", Sign(t, now, Signer{"RS256", Signers()["PS256"].Key}, nil, nil), auth.CodeSignature)
+	add("J3 RS256 by the key of PS256", Sign(t, now, Signer{"RS256", Signers()["PS256"].Key}, nil, nil), auth.CodeBadSignature)
 	add("J3 HS384 by the secret of HS512", Sign(t, now, hmacSigner, Values{"alg": "HS384"}, nil), "")
 
 	for alg := range Signers() {
@@ -92,8 +92,8 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for _, kid := range []string{"../../../dev/null", "' OR 1=1 --", "RS384\x00", strings.Repeat("k", 64<<10), "of another issuer"} {
 		add("J5 kid "+kid[:min(len(kid), 20)], Sign(t, now, Signers()["RS384"], Values{"kid": kid}, nil), "")
 	}
-	add("J5 kid number", Sign(t, now, rsaSigner, Values{"kid": 7}, nil), auth.CodeMalformed)
-	add("J5 kid of another key", Sign(t, now, Signers()["RS384"], Values{"kid": "PS384"}, nil), auth.CodeKey)
+	add("J5 kid number", Sign(t, now, rsaSigner, Values{"kid": 7}, nil), auth.CodeMalformedToken)
+	add("J5 kid of another key", Sign(t, now, Signers()["RS384"], Values{"kid": "PS384"}, nil), auth.CodeUnknownKey)
 
 	for alg, s := range Signers() {
 		kid := Values{"kid": alg}
@@ -103,46 +103,46 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 		alteredToken := []byte(validToken)
 		alteredToken[lastDotIndex+5] ^= 1
 		add("J6 altered signature "+alg, string(alteredToken), "")
-		add("J6 no signature "+alg, validToken[:lastDotIndex+1], auth.CodeSignature)
-		add("J6 no third part "+alg, validToken[:lastDotIndex], auth.CodeMalformed)
+		add("J6 no signature "+alg, validToken[:lastDotIndex+1], auth.CodeBadSignature)
+		add("J6 no third part "+alg, validToken[:lastDotIndex], auth.CodeMalformedToken)
 		add("J6 short signature "+alg, validToken[:len(validToken)-4], "")
-		add("J6 signature of another token "+alg, validToken[:lastDotIndex]+otherUserToken[strings.LastIndex(otherUserToken, "."):], auth.CodeSignature)
+		add("J6 signature of another token "+alg, validToken[:lastDotIndex]+otherUserToken[strings.LastIndex(otherUserToken, "."):], auth.CodeBadSignature)
 		header, _, _ := strings.Cut(validToken, ".")
-		add("J7 altered payload "+alg, header+"."+Base64(mergeJSON(t, Values{"sub": "root", "exp": now.Add(time.Hour).Unix()}, nil))+validToken[lastDotIndex:], auth.CodeSignature)
-		add("J7 trailing space "+alg, validToken+" ", auth.CodeMalformed)
-		add("J7 trailing newline "+alg, validToken+"\n", auth.CodeMalformed)
-		add("J7 padded "+alg, validToken+"=", auth.CodeMalformed)
+		add("J7 altered payload "+alg, header+"."+Base64(mergeJSON(t, Values{"sub": "root", "exp": now.Add(time.Hour).Unix()}, nil))+validToken[lastDotIndex:], auth.CodeBadSignature)
+		add("J7 trailing space "+alg, validToken+" ", auth.CodeMalformedToken)
+		add("J7 trailing newline "+alg, validToken+"\n", auth.CodeMalformedToken)
+		add("J7 padded "+alg, validToken+"=", auth.CodeMalformedToken)
 	}
 	header := `{"alg":"HS256"}`
-	add("J7 sub twice", SignRaw(t, hmacSigner, header, `{"sub":"bob",`+validClaims[1:]), auth.CodeMalformed)
-	add("J7 alg twice", SignRaw(t, hmacSigner, `{"alg":"none","alg":"HS256"}`, validClaims), auth.CodeMalformed)
-	add("J7 data after the claims", SignRaw(t, hmacSigner, header, validClaims+`{}`), auth.CodeMalformed)
-	add("J7 claims not an object", SignRaw(t, hmacSigner, header, `["alice"]`), auth.CodeMalformed)
-	add("J7 claims not UTF-8", SignRaw(t, hmacSigner, header, `{"x":"`+"\xff"+`",`+validClaims[1:]), auth.CodeMalformed)
+	add("J7 sub twice", SignRaw(t, hmacSigner, header, `{"sub":"bob",`+validClaims[1:]), auth.CodeMalformedToken)
+	add("J7 alg twice", SignRaw(t, hmacSigner, `{"alg":"none","alg":"HS256"}`, validClaims), auth.CodeMalformedToken)
+	add("J7 data after the claims", SignRaw(t, hmacSigner, header, validClaims+`{}`), auth.CodeMalformedToken)
+	add("J7 claims not an object", SignRaw(t, hmacSigner, header, `["alice"]`), auth.CodeMalformedToken)
+	add("J7 claims not UTF-8", SignRaw(t, hmacSigner, header, `{"x":"`+"\xff"+`",`+validClaims[1:]), auth.CodeMalformedToken)
 
 	addWithClaims := func(name, code string, claims Values) { add(name, Sign(t, now, hmacSigner, nil, claims), code) }
 	unixTimeFromNow := func(d time.Duration) int64 { return now.Add(d).Unix() }
-	addWithClaims("J8 exp missing", auth.CodeClaims, Values{"exp": nil})
+	addWithClaims("J8 exp missing", auth.CodeInvalidClaims, Values{"exp": nil})
 	addWithClaims("J8 exp past", auth.CodeExpired, Values{"exp": unixTimeFromNow(-31 * time.Second)})
-	addWithClaims("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unixTimeFromNow(time.Hour))})
-	addWithClaims("J8 exp 1e300", auth.CodeClaims, Values{"exp": 1e300})
-	addWithClaims("J8 exp negative", auth.CodeClaims, Values{"exp": -1})
-	addWithClaims("J8 exp null", auth.CodeClaims, Values{"exp": json.RawMessage("null")})
-	addWithClaims("J8 exp 0", auth.CodeClaims, Values{"exp": 0})
-	addWithClaims("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unixTimeFromNow(31 * time.Second)})
-	addWithClaims("J9 nbf text", auth.CodeClaims, Values{"nbf": "0"})
-	addWithClaims("J9 nbf 1e300", auth.CodeClaims, Values{"nbf": 1e300})
+	addWithClaims("J8 exp text", auth.CodeInvalidClaims, Values{"exp": fmt.Sprint(unixTimeFromNow(time.Hour))})
+	addWithClaims("J8 exp 1e300", auth.CodeInvalidClaims, Values{"exp": 1e300})
+	addWithClaims("J8 exp negative", auth.CodeInvalidClaims, Values{"exp": -1})
+	addWithClaims("J8 exp null", auth.CodeInvalidClaims, Values{"exp": json.RawMessage("null")})
+	addWithClaims("J8 exp 0", auth.CodeInvalidClaims, Values{"exp": 0})
+	addWithClaims("J9 nbf in the future", auth.CodeNotYetValid, Values{"nbf": unixTimeFromNow(31 * time.Second)})
+	addWithClaims("J9 nbf text", auth.CodeInvalidClaims, Values{"nbf": "0"})
+	addWithClaims("J9 nbf 1e300", auth.CodeInvalidClaims, Values{"nbf": 1e300})
 	for name, aud := range map[string]any{
 		"missing": nil, "wrong": "other", "empty": "", "empty list": []string{}, "list without ours": []string{"a", "b"},
 		"a prefix": "natstom", "in capitals": "NATSTOMP", "a number": 7,
 	} {
-		addWithClaims("J10 aud "+name, auth.CodeClaims, Values{"aud": aud})
+		addWithClaims("J10 aud "+name, auth.CodeInvalidClaims, Values{"aud": aud})
 	}
 	for name, iss := range map[string]any{"missing": nil, "wrong": "https://evil.example", "with a slash": "https://issuer.example/", "a list": []string{"https://issuer.example"}} {
-		addWithClaims("J10 iss "+name, auth.CodeClaims, Values{"iss": iss})
+		addWithClaims("J10 iss "+name, auth.CodeInvalidClaims, Values{"iss": iss})
 	}
-	addWithClaims("J11 iat in the future", auth.CodeEarly, Values{"iat": unixTimeFromNow(31 * time.Second)})
-	addWithClaims("J11 iat text", auth.CodeClaims, Values{"iat": "now"})
+	addWithClaims("J11 iat in the future", auth.CodeNotYetValid, Values{"iat": unixTimeFromNow(31 * time.Second)})
+	addWithClaims("J11 iat text", auth.CodeInvalidClaims, Values{"iat": "now"})
 	for name, sub := range map[string]any{
 		"missing": nil, "empty": "", "a number": 1, "a list": []string{"alice"}, "LF": "a\nb", "CR": "a\rb", "NUL": "a\x00b",
 		"DEL": "a\x7fb", "C1": "a\u0085b", "tab": "\t", "role": "role:admin", "star": "*", "greater": ">", "long": strings.Repeat("a", 10<<10),
@@ -153,25 +153,25 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	add("J12 half a surrogate", SignRaw(t, hmacSigner, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeInvalidIdentity)
 	addWithClaims("J12 bad ClientID beside a good sub", auth.CodeInvalidIdentity, Values{"ClientID": ""})
 	addWithClaims("J12 bad client_id beside a good sub", auth.CodeInvalidIdentity, Values{"client_id": 7})
-	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unixTimeFromNow(24*time.Hour + 31*time.Second)})
-	add("J14 crit", Sign(t, now, hmacSigner, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformed)
-	add("J14 crit empty", Sign(t, now, hmacSigner, Values{"crit": []string{}}, nil), auth.CodeMalformed)
-	add("J14 b64", Sign(t, now, hmacSigner, Values{"crit": []string{"b64"}, "b64": false}, nil), auth.CodeMalformed)
-	add("J14 b64 without crit", Sign(t, now, hmacSigner, Values{"b64": false}, nil), auth.CodeMalformed)
+	addWithClaims("J13 exp too far", auth.CodeInvalidClaims, Values{"exp": unixTimeFromNow(24*time.Hour + 31*time.Second)})
+	add("J14 crit", Sign(t, now, hmacSigner, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformedToken)
+	add("J14 crit empty", Sign(t, now, hmacSigner, Values{"crit": []string{}}, nil), auth.CodeMalformedToken)
+	add("J14 b64", Sign(t, now, hmacSigner, Values{"crit": []string{"b64"}, "b64": false}, nil), auth.CodeMalformedToken)
+	add("J14 b64 without crit", Sign(t, now, hmacSigner, Values{"b64": false}, nil), auth.CodeMalformedToken)
 	for _, typ := range []string{"logout+jwt", "dpop+jwt", "JWE", "application/secevent+jwt"} {
-		add("J15 typ "+typ, Sign(t, now, hmacSigner, Values{"typ": typ}, nil), auth.CodeMalformed)
+		add("J15 typ "+typ, Sign(t, now, hmacSigner, Values{"typ": typ}, nil), auth.CodeMalformedToken)
 	}
 	addWithClaims("J15 refresh token", auth.CodeInvalidIdentity, Values{"typ": "Refresh"})
 	addWithClaims("J15 refresh token", auth.CodeInvalidIdentity, Values{"token_use": "refresh"})
-	addWithClaims("J16 17 KiB", auth.CodeMalformed, Values{"x": strings.Repeat("x", 13<<10)})
-	add("J16 dots", strings.Repeat(".", 1<<20), auth.CodeMalformed)
-	add("J16 few dots", strings.Repeat(".", 1<<10), auth.CodeMalformed)
+	addWithClaims("J16 17 KiB", auth.CodeMalformedToken, Values{"x": strings.Repeat("x", 13<<10)})
+	add("J16 dots", strings.Repeat(".", 1<<20), auth.CodeMalformedToken)
+	add("J16 few dots", strings.Repeat(".", 1<<10), auth.CodeMalformedToken)
 	add("J16 deep", SignRaw(t, hmacSigner, header, `{"x":`+strings.Repeat("[", 5_000)+strings.Repeat("]", 5_000)+`,"alg":"x"}`), "")
-	add("J16 deep and open", SignRaw(t, hmacSigner, header, strings.Repeat(`{"x":`, 2_000)), auth.CodeMalformed)
-	add("J17 five parts", "a.b.c.d.e", auth.CodeMalformed)
-	add("J17 cty", Sign(t, now, hmacSigner, Values{"cty": "JWT"}, nil), auth.CodeMalformed)
-	add("J17 enc", Sign(t, now, hmacSigner, Values{"enc": "A128GCM"}, nil), auth.CodeMalformed)
-	add("J17 a token in a token", SignRaw(t, hmacSigner, header, Sign(t, now, hmacSigner, nil, nil)), auth.CodeMalformed)
+	add("J16 deep and open", SignRaw(t, hmacSigner, header, strings.Repeat(`{"x":`, 2_000)), auth.CodeMalformedToken)
+	add("J17 five parts", "a.b.c.d.e", auth.CodeMalformedToken)
+	add("J17 cty", Sign(t, now, hmacSigner, Values{"cty": "JWT"}, nil), auth.CodeMalformedToken)
+	add("J17 enc", Sign(t, now, hmacSigner, Values{"enc": "A128GCM"}, nil), auth.CodeMalformedToken)
+	add("J17 a token in a token", SignRaw(t, hmacSigner, header, Sign(t, now, hmacSigner, nil, nil)), auth.CodeMalformedToken)
 	return attacks
 }
 

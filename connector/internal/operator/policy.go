@@ -37,7 +37,7 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 			Text:   fmt.Sprintf("action %q is not one of read, write", q.Action),
 		}
 	}
-	resource, channel, err := resolve.PolicyTarget(o.cfg.Destinations, action, q.Destination)
+	resource, channel, err := resolve.PolicyResourceAndChannel(o.cfg.Destinations, action, q.Destination)
 	if err != nil {
 		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}

@@ -64,7 +64,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 		return errAlreadyFailed
 	}
 	c.connected = true
-	c.sessionID, c.userName = c.authIdentity.Session(), c.authIdentity.Name
+	c.sessionID, c.userName = c.authIdentity.SessionName(), c.authIdentity.Name
 	c.version = version
 	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // Show the authenticated name, because the login header is not verified.

@@ -135,7 +135,7 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 		c.mu.Lock()
 		c.metadata = maps.Clone(user.Metadata)
 		c.mu.Unlock()
-		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.SourceHost})
+		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.SourceHostApp})
 	}
 	if isShutdown(err) || isShutdown(c.rejectLogin(err)) {
 		return ErrStopping

@@ -23,7 +23,7 @@ const refreshDestination = "/$auth/refresh"
 const expiryCheckInterval = 30 * time.Second
 
 var (
-	errAuthentication     = clienterr.New("authentication", auth.RefusedText)
+	errAuthentication     = clienterr.New("authentication", auth.AuthFailedText)
 	errTokenExpired       = clienterr.New("expired", "token expired")
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
@@ -46,7 +46,7 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	}
 	credentials := auth.Credentials{
 		ClientID: header("client-id"), Login: header("login"), Passcode: header("passcode"),
-		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), Remote: c.remoteIP(),
+		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),
 	}
 	defer func() { c.handshake = handshake{} }()
 	if c.transport == traffic.Local {
@@ -209,7 +209,7 @@ func (e *Env) handshakeOf(r *http.Request) (h handshake) {
 	if r == nil {
 		return h
 	}
-	h.token = auth.Bearer(r, e.TokenCookie)
+	h.token = auth.BearerToken(r, e.TokenCookie)
 	if e.Hooks.Login != nil {
 		// Detach the request from its cancellation, but keep the values that HTTP middleware has put into its context.
 		h.request = r.WithContext(context.WithoutCancel(r.Context()))
@@ -227,7 +227,7 @@ func (c *Conn) RecheckUser() {
 		return
 	}
 	if err := c.setIdentityAndRecheckUser(identity); err != nil {
-		c.audit.Info("session.expired", "session", identity.Session(), "reason", "the users file does not have it any more")
+		c.audit.Info("session.expired", "session", identity.SessionName(), "reason", "the users file does not have it any more")
 		c.revokeAccess(errAuthentication)
 		return
 	}

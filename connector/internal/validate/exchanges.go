@@ -40,7 +40,7 @@ func (v *validator) checkExchanges(c Input) {
 	if len(v.errs) > errCountBefore {
 		return
 	}
-	if _, err := resolve.Exchanges(v.router, c.Destinations, c.HostExchanges); err != nil {
+	if _, err := resolve.CompileExchanges(v.router, c.Destinations, c.HostExchanges); err != nil {
 		v.addError("destinations.exchanges", "", err.Error(), "")
 	}
 }

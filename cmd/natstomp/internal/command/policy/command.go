@@ -144,7 +144,7 @@ func parseAccessRequest(words []string, source *settings.Source) (request access
 	if isDestination {
 		config, err := source.Config()
 		if err == nil {
-			request.resource, request.channel, err = resolve.PolicyTarget(config.Destinations, request.action, words[1])
+			request.resource, request.channel, err = resolve.PolicyResourceAndChannel(config.Destinations, request.action, words[1])
 		}
 		return request, err
 	}

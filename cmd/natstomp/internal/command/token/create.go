@@ -105,7 +105,7 @@ func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now tim
 		Name: f.clientID, NameClaim: nameClaim,
 		Roles: f.roles, RolesClaim: jwtConfig.RolesClaim,
 		Issuer: jwtConfig.Issuer, Audience: jwtConfig.Audience,
-		Issued: now, Expires: now.Add(f.expiresIn),
+		IssuedAt: now, Expires: now.Add(f.expiresIn),
 		KeyID: f.keyID,
 	})
 }

@@ -32,7 +32,7 @@ func newInspectCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		header, claims, err := auth.Inspect(rawToken)
+		header, claims, err := auth.DecodeUnverified(rawToken)
 		if err != nil {
 			return fmt.Errorf("the token %w", err)
 		}
@@ -87,7 +87,7 @@ func newVerifyCommand(p cli.Process) *cobra.Command {
 		if mode := config.Config.Auth.Mode; mode != "jwt" {
 			return fmt.Errorf("auth.mode is %s: tokens are checked with jwt only", mode)
 		}
-		service, err := auth.New(resolve.Auth(config.Config.Auth))
+		service, err := auth.New(resolve.AuthConfig(config.Config.Auth))
 		if err != nil {
 			return fmt.Errorf("auth.jwt: %w", err)
 		}
@@ -100,7 +100,7 @@ func newVerifyCommand(p cli.Process) *cobra.Command {
 			return err
 		}
 		_, err = fmt.Fprintf(p.Stdout, "identity: %s\nsession: %s\nroles: %s\nends: %s\n",
-			identity.Name, identity.Session(), strings.Join(identity.Roles, ", "), identity.Expires.UTC().Format(time.RFC3339))
+			identity.Name, identity.SessionName(), strings.Join(identity.Roles, ", "), identity.Expires.UTC().Format(time.RFC3339))
 		return err
 	}
 	return c

@@ -19,27 +19,27 @@ type DeliveryInfo struct {
 // ParseAckSubject parses the reply subject of a JetStream delivery, to which acks are sent (NATS ADR-15). It returns
 // false for any other subject. Callers use that to tell the server's status messages from deliveries. Unlike the parser
 // in nats.go, it does not allocate.
-func ParseAckSubject(reply string) (info DeliveryInfo, ok bool) {
+func ParseAckSubject(ackSubject string) (info DeliveryInfo, ok bool) {
 	// An ack subject has a short and a long form. The long form has two extra tokens at the start: the JetStream domain
 	// and the account hash.
-	const shortFormTokens = 7
-	rest, ok := strings.CutPrefix(reply, "$JS.ACK.")
+	const shortAckSubjectTokenCount = 7
+	rest, ok := strings.CutPrefix(ackSubject, "$JS.ACK.")
 	if !ok {
 		return info, false
 	}
-	if strings.Count(rest, ".") >= shortFormTokens {
+	if strings.Count(rest, ".") >= shortAckSubjectTokenCount {
 		_, rest, _ = strings.Cut(rest, ".")
 		_, rest, _ = strings.Cut(rest, ".")
 	}
 	info.Stream, rest, _ = strings.Cut(rest, ".")
 	info.Consumer, rest, _ = strings.Cut(rest, ".")
-	var nanoseconds uint64
-	for _, field := range [...]*uint64{&info.DeliveryCount, &info.Sequence, &info.ConsumerSequence, &nanoseconds, &info.Pending} {
+	var storedAtNanos uint64
+	for _, field := range [...]*uint64{&info.DeliveryCount, &info.Sequence, &info.ConsumerSequence, &storedAtNanos, &info.Pending} {
 		if *field, rest, ok = cutNumber(rest); !ok {
 			return DeliveryInfo{}, false
 		}
 	}
-	info.StoredAt = time.Unix(0, int64(nanoseconds))
+	info.StoredAt = time.Unix(0, int64(storedAtNanos))
 	return info, true
 }
 

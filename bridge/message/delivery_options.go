@@ -69,8 +69,8 @@ func MatchesSelector(s *selector.Selector, m *nats.Msg, meta *Metadata) bool {
 type selectorMessage struct {
 	msg  *nats.Msg
 	meta *Metadata
-	// packedHeaders caches the decoded value of the NATS header Stomp-Headers.
-	packedHeaders url.Values
+	// formDecodedHeaders caches the decoded value of the NATS header Stomp-Headers.
+	formDecodedHeaders url.Values
 }
 
 // Header implements selector.Message.
@@ -82,17 +82,17 @@ func (sm *selectorMessage) Header(name string) (string, bool) {
 		if name == "timestamp" {
 			return strconv.FormatInt(sm.meta.Timestamp, 10), true
 		}
-		if expires := sm.meta.Expires(sm.msg.Header); name == ExpiresHeader && expires > 0 {
-			return strconv.FormatInt(expires, 10), true
+		if expiresAtMillis := sm.meta.Expires(sm.msg.Header); name == ExpiresHeader && expiresAtMillis > 0 {
+			return strconv.FormatInt(expiresAtMillis, 10), true
 		}
 	}
-	if values := sm.msg.Header[name]; len(values) > 0 && !isReserved(name) {
+	if values := sm.msg.Header[name]; len(values) > 0 && !isReservedHeader(name) {
 		return values[0], true
 	}
-	if packed := sm.msg.Header[packedHeader]; sm.packedHeaders == nil && len(packed) > 0 {
-		sm.packedHeaders, _ = url.ParseQuery(packed[0]) // Malformed pairs are skipped.
+	if formEncodedValues := sm.msg.Header[formEncodedHeadersKey]; sm.formDecodedHeaders == nil && len(formEncodedValues) > 0 {
+		sm.formDecodedHeaders, _ = url.ParseQuery(formEncodedValues[0]) // Malformed pairs are skipped.
 	}
-	values := sm.packedHeaders[name]
+	values := sm.formDecodedHeaders[name]
 	if len(values) == 0 {
 		return "", false
 	}

@@ -24,13 +24,13 @@ type Metadata struct {
 // TTL. It uses the sender's expires header if there is one. That header is more precise than the JetStream TTL, which
 // is rounded up to whole seconds.
 func (meta *Metadata) Expires(h nats.Header) int64 {
-	ttlExpiresAt := meta.TTLEnd(h)
-	if values := h[ExpiresHeader]; ttlExpiresAt > 0 && len(values) > 0 {
-		if expires, err := strconv.ParseInt(values[0], 10, 64); err == nil && expires > 0 {
-			return expires
+	ttlEndMillis := meta.TTLEnd(h)
+	if values := h[ExpiresHeader]; ttlEndMillis > 0 && len(values) > 0 {
+		if expiresAtMillis, err := strconv.ParseInt(values[0], 10, 64); err == nil && expiresAtMillis > 0 {
+			return expiresAtMillis
 		}
 	}
-	return ttlExpiresAt
+	return ttlEndMillis
 }
 
 // TTLEnd returns the time at which the JetStream TTL of a stored message runs out, in milliseconds since the Unix
@@ -40,15 +40,15 @@ func (meta *Metadata) TTLEnd(h nats.Header) int64 {
 	if len(ttl) == 0 {
 		return 0
 	}
-	seconds, err := strconv.ParseInt(ttl[0], 10, 32)
+	ttlSeconds, err := strconv.ParseInt(ttl[0], 10, 32)
 	if err != nil {
 		d, err := time.ParseDuration(ttl[0])
 		if err != nil {
 			return 0 // The TTL is not a duration. For example, it may be "never".
 		}
-		seconds = int64(d / time.Second)
+		ttlSeconds = int64(d / time.Second)
 	}
-	return meta.Timestamp + 1000*seconds
+	return meta.Timestamp + 1000*ttlSeconds
 }
 
 // MinSharedBodySize is the minimum body size, in bytes, at which subscribers share one encoded copy of a message.
@@ -65,9 +65,9 @@ func AppendTail(dst []byte, v frame.Version, destination string, m *nats.Msg, me
 	}
 	if meta != nil {
 		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, m.Header)
-		if expires := meta.Expires(m.Header); expires > 0 {
+		if expiresAtMillis := meta.Expires(m.Header); expiresAtMillis > 0 {
 			dst = append(append(dst, ExpiresHeader...), ':')
-			dst = append(strconv.AppendInt(dst, expires, 10), '\n')
+			dst = append(strconv.AppendInt(dst, expiresAtMillis, 10), '\n')
 		}
 	}
 	return AppendBody(dst, m.Data)
@@ -117,7 +117,7 @@ func appendHeaders(dst []byte, v frame.Version, h nats.Header, overridden overri
 	var nameBuf [16]string
 	names := nameBuf[:0]
 	for name := range h {
-		if !isBrokerHeader(name) && !isReserved(name) {
+		if !isBrokerHeader(name) && !isReservedHeader(name) {
 			names = append(names, name)
 		}
 	}
@@ -127,19 +127,19 @@ func appendHeaders(dst []byte, v frame.Version, h nats.Header, overridden overri
 			dst = appendUserHeader(dst, v, name, values[0], overridden)
 		}
 	}
-	if packedValues := h[packedHeader]; len(packedValues) > 0 {
-		dst = appendPackedHeaders(dst, v, h, packedValues[0], overridden)
+	if formEncodedValues := h[formEncodedHeadersKey]; len(formEncodedValues) > 0 {
+		dst = appendFormEncodedHeaders(dst, v, h, formEncodedValues[0], overridden)
 	}
 	return dst
 }
 
-// appendPackedHeaders appends the STOMP headers that are form-encoded in the NATS header Stomp-Headers. If h contains a
-// header of the same name, the header in h takes precedence.
-func appendPackedHeaders(dst []byte, v frame.Version, h nats.Header, formEncoded string, overridden overriddenHeaders) []byte {
+// appendFormEncodedHeaders appends the STOMP headers that are form-encoded in the NATS header Stomp-Headers. If h
+// contains a header of the same name, the header in h takes precedence.
+func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEncoded string, overridden overriddenHeaders) []byte {
 	values, _ := url.ParseQuery(formEncoded) // Malformed pairs are skipped and the others are used.
 	names := make([]string, 0, len(values))
 	for name := range values {
-		if _, hasPlainHeader := h[name]; isBrokerHeader(name) || hasPlainHeader && !isReserved(name) {
+		if _, hasNATSHeader := h[name]; isBrokerHeader(name) || hasNATSHeader && !isReservedHeader(name) {
 			continue
 		}
 		names = append(names, name)

@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	// packedHeader is the NATS header that carries, form-encoded, the STOMP headers that NATS cannot carry unchanged.
-	packedHeader = "Stomp-Headers"
-	// reservedPrefix is the prefix of the headers that NATS itself acts on. If a STOMP client sends such a header, it
-	// is encoded inside the NATS header Stomp-Headers, so that NATS does not act on it.
-	reservedPrefix = "nats-"
+	// formEncodedHeadersKey is the NATS header that carries, form-encoded, the STOMP headers that NATS cannot carry
+	// unchanged.
+	formEncodedHeadersKey = "Stomp-Headers"
+	// reservedHeaderPrefix is the prefix of the headers that NATS itself acts on. If a STOMP client sends such a
+	// header, it is encoded inside the NATS header Stomp-Headers, so that NATS does not act on it.
+	reservedHeaderPrefix = "nats-"
 )
 
 // ExpiresHeader is the STOMP header that holds a message's expiry time, in milliseconds since the Unix epoch.
@@ -41,8 +42,8 @@ func DueTime(h nats.Header) int64 {
 	if len(due) == 0 {
 		return 0
 	}
-	millis, _ := strconv.ParseInt(due[0], 10, 64) // A native publisher may send an invalid value, which counts as 0.
-	return millis
+	dueAtMillis, _ := strconv.ParseInt(due[0], 10, 64) // An invalid value from a native publisher counts as 0.
+	return dueAtMillis
 }
 
 // isBrokerHeader reports whether only the broker may set the named STOMP header. Such headers are dropped from SEND
@@ -57,46 +58,46 @@ func isBrokerHeader[T ~string | ~[]byte](name T) bool {
 }
 
 // ToNATSHeader converts the headers of a SEND frame to NATS headers. It drops the headers that only the broker may set
-// and those listed in omit, and returns nil if none are left. If a header is repeated, the first value wins (STOMP 1.2,
-// Repeated Header Entries).
-func ToNATSHeader(headers []frame.Header, omit ...string) nats.Header {
+// and those listed in omittedNames, and returns nil if none are left. If a header is repeated, the first value wins
+// (STOMP 1.2, Repeated Header Entries).
+func ToNATSHeader(headers []frame.Header, omittedNames ...string) nats.Header {
 	var h nats.Header
-	var headersToPack url.Values
+	var headersToFormEncode url.Values
 	for _, header := range headers {
-		if isBrokerHeader(header.Name) || slices.Contains(omit, string(header.Name)) {
+		if isBrokerHeader(header.Name) || slices.Contains(omittedNames, string(header.Name)) {
 			continue
 		}
 		if h == nil {
 			h = make(nats.Header, len(headers))
 		}
 		name := string(header.Name)
-		if _, isRepeated := h[name]; isRepeated || headersToPack.Has(name) {
+		if _, isRepeated := h[name]; isRepeated || headersToFormEncode.Has(name) {
 			continue
 		}
-		if canSendUnpacked(name, header.Value) {
+		if canSendAsNATSHeader(name, header.Value) {
 			h[name] = []string{string(header.Value)}
 			continue
 		}
-		if headersToPack == nil {
-			headersToPack = make(url.Values)
+		if headersToFormEncode == nil {
+			headersToFormEncode = make(url.Values)
 		}
-		headersToPack.Set(name, string(header.Value))
+		headersToFormEncode.Set(name, string(header.Value))
 	}
-	if headersToPack != nil {
-		h[packedHeader] = []string{headersToPack.Encode()}
+	if headersToFormEncode != nil {
+		h[formEncodedHeadersKey] = []string{headersToFormEncode.Encode()}
 	}
 	return h
 }
 
-// canSendUnpacked reports whether a STOMP header can be sent as an ordinary NATS header. That is the case if NATS
+// canSendAsNATSHeader reports whether a STOMP header can be sent as an ordinary NATS header. That is the case if NATS
 // preserves it byte for byte and gives it no special meaning.
-func canSendUnpacked(name string, value []byte) bool {
+func canSendAsNATSHeader(name string, value []byte) bool {
 	for i := range len(name) {
-		if !isTokenByte[name[i]] {
+		if !isHTTPTokenByte[name[i]] {
 			return false
 		}
 	}
-	if isReserved(name) || isStatusHeader(name, value) {
+	if isReservedHeader(name) || isStatusHeader(name, value) {
 		return false
 	}
 	if n := len(value); n > 0 && (isSpaceOrTab(value[0]) || isSpaceOrTab(value[n-1])) {
@@ -110,10 +111,10 @@ func canSendUnpacked(name string, value []byte) bool {
 	return name != ""
 }
 
-// isReserved reports whether the header name has a special meaning to NATS or to this package.
-func isReserved(name string) bool {
-	return len(name) >= len(reservedPrefix) && strings.EqualFold(name[:len(reservedPrefix)], reservedPrefix) ||
-		strings.EqualFold(name, packedHeader)
+// isReservedHeader reports whether the header name has a special meaning to NATS or to this package.
+func isReservedHeader(name string) bool {
+	return len(name) >= len(reservedHeaderPrefix) && strings.EqualFold(name[:len(reservedHeaderPrefix)], reservedHeaderPrefix) ||
+		strings.EqualFold(name, formEncodedHeadersKey)
 }
 
 // isStatusHeader reports whether NATS clients would mistake the header for a server status, such as 503 No Responders.
@@ -141,8 +142,8 @@ func LastHeader(h nats.Header, name string) string {
 
 func isSpaceOrTab(c byte) bool { return c == ' ' || c == '\t' }
 
-// isTokenByte is a lookup table of the bytes that are allowed in an HTTP token (RFC 9110, section 5.6.2).
-var isTokenByte = func() (table [256]bool) {
+// isHTTPTokenByte is a lookup table of the bytes that are allowed in an HTTP token (RFC 9110, section 5.6.2).
+var isHTTPTokenByte = func() (table [256]bool) {
 	for c := range 256 {
 		b := byte(c)
 		table[c] = b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9' ||
@@ -182,11 +183,11 @@ func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Hea
 func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
 
 // UserHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The copy keeps
-// packedHeader, which holds the publisher's form-encoded STOMP headers.
+// formEncodedHeadersKey, which holds the publisher's form-encoded STOMP headers.
 func UserHeaders(h nats.Header) nats.Header {
 	headers := make(nats.Header, len(h)+2)
 	for name, values := range h {
-		if !isReserved(name) || strings.EqualFold(name, packedHeader) {
+		if !isReservedHeader(name) || strings.EqualFold(name, formEncodedHeadersKey) {
 			headers[name] = values
 		}
 	}

@@ -16,17 +16,17 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// loopback sends messages through a real NATS server and receives them again.
-type loopback struct {
+// natsLoopback sends messages through a real NATS server and receives them again.
+type natsLoopback struct {
 	t   *testing.T
 	nc  *nats.Conn
 	sub *nats.Subscription
 }
 
-func newLoopback(t *testing.T) *loopback {
+func newNATSLoopback(t *testing.T) *natsLoopback {
 	t.Helper()
 	srv := natstest.Start(t, &server.Options{DontListen: true, MaxPayload: 2 << 20})
-	lb := &loopback{t: t}
+	lb := &natsLoopback{t: t}
 	lb.nc, _ = natstest.Connect(t, "", nats.InProcessServer(srv))
 	var err error
 	if lb.sub, err = lb.nc.SubscribeSync("x"); err != nil {
@@ -37,12 +37,12 @@ func newLoopback(t *testing.T) *loopback {
 
 // roundTrip publishes the headers and body as a SEND would, and returns the MESSAGE frame that a client of version v
 // decodes.
-func (lb *loopback) roundTrip(v frame.Version, body []byte, headers ...frame.Header) frame.Frame {
+func (lb *natsLoopback) roundTrip(v frame.Version, body []byte, headers ...frame.Header) frame.Frame {
 	lb.t.Helper()
 	return lb.roundTripMsg(v, &nats.Msg{Subject: "x", Header: message.ToNATSHeader(headers), Data: body})
 }
 
-func (lb *loopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
+func (lb *natsLoopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
 	lb.t.Helper()
 	err := lb.nc.PublishMsg(m)
 	if err == nil {
@@ -69,7 +69,7 @@ func header(name, value string) frame.Header {
 // them.
 func TestEveryHeaderSurvives(t *testing.T) {
 	t.Parallel()
-	lb := newLoopback(t)
+	lb := newNATSLoopback(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	names := []string{"a", "A", "x-y", "ü ö", "nats-ttl", "Nats-Rollup", "NATS-Msg-Id", "stomp-headers", "Stomp-Headers", "with:colon", "with space", "tab\t", "cr\rlf\n", "%41", "content-type", "expires", "timestamp", "priority", "traceparent"}
 	valueFragments := []string{"", "x", " ", "\t", "\r", "\n", ":", "\\", "ü", "%", "+", "&", "=", "\x01", "\x7f", "\xff"}
@@ -102,7 +102,7 @@ func TestEveryHeaderSurvives(t *testing.T) {
 
 func TestBrokerHeadersCannotBeForged(t *testing.T) {
 	t.Parallel()
-	lb := newLoopback(t)
+	lb := newNATSLoopback(t)
 	brokerHeaders := []string{
 		"message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
 		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-dead-letter-reason",
@@ -113,12 +113,12 @@ func TestBrokerHeadersCannotBeForged(t *testing.T) {
 		headers = append(headers, header(name, "forged"))
 	}
 	nativeMsg := nats.NewMsg("x")
-	packedHeaders := ""
+	formEncodedHeaders := ""
 	for _, name := range brokerHeaders {
 		nativeMsg.Header[name] = []string{"forged"}
-		packedHeaders += "&" + name + "=forged"
+		formEncodedHeaders += "&" + name + "=forged"
 	}
-	nativeMsg.Header["Stomp-Headers"] = []string{packedHeaders + "&ok=1&bad%zz=2&nul=%00&%00=x"}
+	nativeMsg.Header["Stomp-Headers"] = []string{formEncodedHeaders + "&ok=1&bad%zz=2&nul=%00&%00=x"}
 	nativeMsg.Header["Nats-Expected-Stream"] = []string{"S"}
 	for _, f := range []frame.Frame{lb.roundTrip(frame.V12, nil, headers...), lb.roundTripMsg(frame.V12, nativeMsg)} {
 		for _, h := range f.Headers {
@@ -132,7 +132,7 @@ func TestBrokerHeadersCannotBeForged(t *testing.T) {
 
 func TestUnrepresentableHeadersAreLeftOut(t *testing.T) {
 	t.Parallel()
-	lb := newLoopback(t)
+	lb := newNATSLoopback(t)
 	tests := []struct {
 		version frame.Version
 		want    string
@@ -163,7 +163,7 @@ func TestNoHeaderBlockWithoutHeaders(t *testing.T) {
 
 func TestBinaryBodiesSurvive(t *testing.T) {
 	t.Parallel()
-	lb := newLoopback(t)
+	lb := newNATSLoopback(t)
 	allBytes := make([]byte, 256)
 	for i := range allBytes {
 		allBytes[i] = byte(i)

@@ -39,12 +39,12 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 	if err != nil {
 		t.Fatal(err)
 	}
-	bound, err := r.Parse("/queue/orders", router.Send)
+	boundRoute, err := r.Parse("/queue/orders", router.Send)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return monitor.New(monitor.Config{
-		Broker: b, Router: r, Subjects: "stomp.queue.>", Stream: streamName, Bound: []router.Route{bound},
+		Broker: b, Router: r, Subjects: "stomp.queue.>", Stream: streamName, Bound: []router.Route{boundRoute},
 	}), r, b.JS
 }
 
@@ -98,8 +98,8 @@ func TestQueues(t *testing.T) {
 	// an existing consumer updates its pending count with a delay.
 	publish(t, js, "orders.new", 2)
 	publish(t, js, "orders.old", 5)
-	workers := jetstream.ConsumerConfig{Durable: "workers", FilterSubject: "orders.new", AckPolicy: jetstream.AckExplicitPolicy}
-	if _, err := js.CreateConsumer(t.Context(), "ORDERS", workers); err != nil {
+	workersConsumerConfig := jetstream.ConsumerConfig{Durable: "workers", FilterSubject: "orders.new", AckPolicy: jetstream.AckExplicitPolicy}
+	if _, err := js.CreateConsumer(t.Context(), "ORDERS", workersConsumerConfig); err != nil {
 		t.Fatal(err)
 	}
 	list, err := m.Queues(t.Context())
@@ -140,8 +140,8 @@ func TestRates(t *testing.T) {
 	}
 	// The exact measurement interval is unknown, so the test accepts a range of rates. The interval is at least 250 ms
 	// and at most the time since the first call of Queues.
-	minRate, ratio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].OutRate/list[0].InRate
-	if list[0].InRate < minRate || list[0].InRate > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
+	minRate, outToInRatio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].OutRate/list[0].InRate
+	if list[0].InRate < minRate || list[0].InRate > 20/0.25 || outToInRatio < 1.49 || outToInRatio > 1.51 {
 		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])
 	}
 	if err := js.DeleteStream(t.Context(), "Q_busy"); err != nil {

@@ -66,22 +66,22 @@ type Monitor struct {
 	cfg Config
 
 	mu                           sync.Mutex
-	newerSnapshot, olderSnapshot *snapshot // guarded by mu; baselines for computing rates
+	newerSnapshot, olderSnapshot *queuesSnapshot // guarded by mu; baselines for computing rates
 }
 
-// snapshot is the state of all queues at one time, keyed by stream and consumer name.
-type snapshot struct {
+// queuesSnapshot is the state of all queues at one time, keyed by stream and consumer name.
+type queuesSnapshot struct {
 	takenAt time.Time
 	queues  map[string]Queue
 }
 
 const (
-	// Rates are measured over at least minRateWindow. If Queues is called frequently, they are measured over one to two
-	// times snapshotInterval. A snapshot older than maxSnapshotAge is not used.
-	minRateWindow, snapshotInterval, maxSnapshotAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
-	// maxConcurrentCalls limits the concurrent JetStream API requests that are made to list the queues. The server
+	// Rates are measured over at least minRateMeasurementPeriod. If Queues is called frequently, they are measured over
+	// one to two times snapshotInterval. A snapshot older than maxSnapshotAge is not used.
+	minRateMeasurementPeriod, snapshotInterval, maxSnapshotAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
+	// maxConcurrentAPICalls limits the concurrent JetStream API requests that are made to list the queues. The server
 	// keeps the API requests of all clients in one backlog, and discards them all if the backlog grows too long.
-	maxConcurrentCalls = 32
+	maxConcurrentAPICalls = 32
 )
 
 // New returns a Monitor.
@@ -98,7 +98,7 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 		}
 		baseline = m.takeSnapshot(queues)
 	}
-	if delay := minRateWindow - time.Since(baseline.takenAt); delay > 0 {
+	if delay := minRateMeasurementPeriod - time.Since(baseline.takenAt); delay > 0 {
 		select {
 		case <-time.After(delay):
 		case <-ctx.Done():
@@ -109,24 +109,24 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	current := m.takeSnapshot(queues)
-	seconds := current.takenAt.Sub(baseline.takenAt).Seconds()
+	currentSnapshot := m.takeSnapshot(queues)
+	elapsedSeconds := currentSnapshot.takenAt.Sub(baseline.takenAt).Seconds()
 	for i := range queues {
 		q := &queues[i]
-		previous := baseline.queues[q.Stream+" "+q.Consumer]
-		if !previous.Created.Equal(q.Created) || previous.Stored > q.Stored || previous.Removed > q.Removed {
-			previous = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
+		baselineQueue := baseline.queues[q.Stream+" "+q.Consumer]
+		if !baselineQueue.Created.Equal(q.Created) || baselineQueue.Stored > q.Stored || baselineQueue.Removed > q.Removed {
+			baselineQueue = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
 		}
-		q.InRate, q.OutRate = float64(q.Stored-previous.Stored)/seconds, float64(q.Removed-previous.Removed)/seconds
+		q.InRate, q.OutRate = float64(q.Stored-baselineQueue.Stored)/elapsedSeconds, float64(q.Removed-baselineQueue.Removed)/elapsedSeconds
 	}
 	return queues, nil
 }
 
 // baselineSnapshot returns the oldest snapshot that is recent enough for computing rates, or nil.
-func (m *Monitor) baselineSnapshot(now time.Time) *snapshot {
+func (m *Monitor) baselineSnapshot(now time.Time) *queuesSnapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, s := range []*snapshot{m.olderSnapshot, m.newerSnapshot} {
+	for _, s := range []*queuesSnapshot{m.olderSnapshot, m.newerSnapshot} {
 		if s != nil && now.Sub(s.takenAt) < maxSnapshotAge {
 			return s
 		}
@@ -136,8 +136,8 @@ func (m *Monitor) baselineSnapshot(now time.Time) *snapshot {
 
 // takeSnapshot returns a timestamped snapshot of the given queues. It also saves the snapshot as a baseline for rates
 // if the newest saved snapshot is older than snapshotInterval.
-func (m *Monitor) takeSnapshot(queues []Queue) *snapshot {
-	s := &snapshot{time.Now(), make(map[string]Queue, len(queues))}
+func (m *Monitor) takeSnapshot(queues []Queue) *queuesSnapshot {
+	s := &queuesSnapshot{time.Now(), make(map[string]Queue, len(queues))}
 	for _, q := range queues {
 		s.queues[q.Stream+" "+q.Consumer] = q
 	}
@@ -165,7 +165,7 @@ func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
 		return nil, err
 	}
 	for _, route := range m.cfg.Bound {
-		q, err := m.boundQueue(ctx, route)
+		q, err := m.fetchBoundQueue(ctx, route)
 		switch {
 		case err == nil:
 			queues = append(queues, q)
@@ -202,14 +202,14 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 // that natstomp stores in the same streams. The correction takes one API request per queue. Each marker has a subject
 // of its own, so the request is skipped if a stream holds several messages that all have the same subject.
 func (m *Monitor) excludeInternalMessages(ctx context.Context, queues []Queue) error {
-	apiCalls, ctx := errgroup.WithContext(ctx)
-	apiCalls.SetLimit(maxConcurrentCalls)
+	apiCallGroup, ctx := errgroup.WithContext(ctx)
+	apiCallGroup.SetLimit(maxConcurrentAPICalls)
 	for i := range queues {
 		if q := &queues[i]; q.Messages == 1 || q.subjectCount > 1 {
-			apiCalls.Go(func() error { return m.countQueueMessages(ctx, q) })
+			apiCallGroup.Go(func() error { return m.countQueueMessages(ctx, q) })
 		}
 	}
-	return apiCalls.Wait()
+	return apiCallGroup.Wait()
 }
 
 func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
@@ -227,8 +227,8 @@ func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
 	return nil
 }
 
-// boundQueue returns the state of a queue that is bound to an existing consumer.
-func (m *Monitor) boundQueue(ctx context.Context, route router.Route) (Queue, error) {
+// fetchBoundQueue returns the state of a queue that is bound to an existing consumer.
+func (m *Monitor) fetchBoundQueue(ctx context.Context, route router.Route) (Queue, error) {
 	binding := route.Binding
 	c, err := m.cfg.Broker.JS.Consumer(ctx, binding.Stream, binding.Consumer)
 	if err != nil {
@@ -254,13 +254,13 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 // Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
 // bound queue. If it does not exist, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
-	name := m.cfg.Stream(route.Channel)
-	purgedCount, err := m.cfg.Broker.Purge(ctx, name, route.Subject)
+	streamName := m.cfg.Stream(route.Channel)
+	purgedCount, err := m.cfg.Broker.Purge(ctx, streamName, route.Subject)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = ErrNoQueue
 	}
 	if err != nil {
-		return 0, fmt.Errorf("purging stream %s: %w", name, err)
+		return 0, fmt.Errorf("purging stream %s: %w", streamName, err)
 	}
 	return purgedCount, nil
 }

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// replicaTimeout is how long a replica may be inactive before it counts as absent. The leader contacts it every second.
-// NATS itself takes minutes to mark a killed server as offline.
-const replicaTimeout = 5 * time.Second
+// replicaInactivityTimeout is how long a replica may be inactive before it counts as absent. The leader contacts it
+// every second. NATS itself takes minutes to mark a killed server as offline.
+const replicaInactivityTimeout = 5 * time.Second
 
 // AbsentServers returns the sorted names of the cluster's servers that hold queue replicas and have not been in contact
 // with any queue's leader recently.
 func AbsentServers(queues []Queue) []string {
-	activeByServer := make(map[string]bool)
+	isActiveByServerName := make(map[string]bool)
 	for i := range queues {
 		c := queues[i].cluster
 		if c == nil || c.Leader == "" {
 			continue // Without a stream leader, JetStream has no information about the replicas.
 		}
-		activeByServer[c.Leader] = true
+		isActiveByServerName[c.Leader] = true
 		for _, r := range c.Replicas {
-			activeByServer[r.Name] = activeByServer[r.Name] || !r.Offline && r.Active > 0 && r.Active < replicaTimeout
+			isActiveByServerName[r.Name] = isActiveByServerName[r.Name] || !r.Offline && r.Active > 0 && r.Active < replicaInactivityTimeout
 		}
 	}
-	maps.DeleteFunc(activeByServer, func(_ string, isActive bool) bool { return isActive })
-	return slices.Sorted(maps.Keys(activeByServer))
+	maps.DeleteFunc(isActiveByServerName, func(_ string, isActive bool) bool { return isActive })
+	return slices.Sorted(maps.Keys(isActiveByServerName))
 }

@@ -15,16 +15,16 @@ const (
 	// listRetryDelay is the delay before a page of the stream list is requested again. A page is requested again if
 	// some of its streams did not respond, for example during a leader election.
 	listRetryDelay = 100 * time.Millisecond
-	// maxStreamsInError limits how many unresponsive streams an error message names.
-	maxStreamsInError = 5
+	// maxStreamNamesInError limits how many unresponsive streams an error message names.
+	maxStreamNamesInError = 5
 )
 
-// streamPage is a response to STREAM.LIST.
-type streamPage struct {
+// streamListPage is a response to STREAM.LIST.
+type streamListPage struct {
 	broker.APIResponse
-	Total   int                     `json:"total"`
-	Streams []*jetstream.StreamInfo `json:"streams"`
-	Missing []string                `json:"missing"`
+	Total               int                     `json:"total"`
+	Streams             []*jetstream.StreamInfo `json:"streams"`
+	UnresponsiveStreams []string                `json:"missing"`
 }
 
 // listStreams returns the streams that may be queues. If some streams do not respond before ctx is done, the error
@@ -32,15 +32,15 @@ type streamPage struct {
 func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamInfo, err error) {
 	var unresponsiveStreams []string
 	for {
-		var page streamPage
+		var page streamListPage
 		err := m.cfg.Broker.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(streams)}, &page)
 		switch {
 		case err != nil && len(unresponsiveStreams) > 0:
-			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(unresponsiveStreams[:min(len(unresponsiveStreams), maxStreamsInError)], ", "), err)
+			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(unresponsiveStreams[:min(len(unresponsiveStreams), maxStreamNamesInError)], ", "), err)
 		case err != nil:
 			return nil, err
 		}
-		if unresponsiveStreams = page.Missing; len(unresponsiveStreams) > 0 {
+		if unresponsiveStreams = page.UnresponsiveStreams; len(unresponsiveStreams) > 0 {
 			time.Sleep(listRetryDelay)
 			continue
 		}

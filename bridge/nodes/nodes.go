@@ -29,26 +29,26 @@ const (
 	subjectPrefix = "_natstomp.nodes."
 	// Each node publishes a heartbeat on heartbeatSubject periodically, and a message on leaveSubject when it stops.
 	heartbeatSubject, leaveSubject = subjectPrefix + "here", subjectPrefix + "left"
-	// requestPrefix is the prefix of the subjects for requests to all nodes.
-	requestPrefix = subjectPrefix + "ask."
-	// probePrefix is used to probe whether a node is still connected. Each node subscribes to probePrefix plus its own
-	// name. Once the node has disconnected, NATS answers a request to that subject with "no responders".
-	probePrefix = subjectPrefix + "name."
+	// requestSubjectPrefix is the prefix of the subjects for requests to all nodes.
+	requestSubjectPrefix = subjectPrefix + "ask."
+	// probeSubjectPrefix is used to probe whether a node is still connected. Each node subscribes to probeSubjectPrefix
+	// plus its own name. Once the node has disconnected, NATS answers a request to that subject with "no responders".
+	probeSubjectPrefix = subjectPrefix + "name."
 
-	probeReplyInfix = ".ended."       // precedes the node's name in the reply subject of a probe
-	nodeHeader      = "Natstomp-Node" // the name of the sending node
-	morePartsHeader = "Natstomp-More" // set on every message of a split response except the last
+	probeReplySubjectInfix = ".ended."       // precedes the node's name in the reply subject of a probe
+	nodeNameHeader         = "Natstomp-Node" // the name of the sending node
+	moreChunksHeader       = "Natstomp-More" // set on every message of a split response except the last
 
 	heartbeatInterval = 10 * time.Second
 	// maxMissedHeartbeats is the number of intervals without a heartbeat after which a node is forgotten.
 	maxMissedHeartbeats = 3
 	// defaultResponseTimeout is how long a known node may take to respond.
 	defaultResponseTimeout = 2 * time.Second
-	// maxPartSize is the maximum size in bytes of one message of a response. A larger response is split into several
-	// messages. The server's max_payload may lower the limit.
-	maxPartSize = 256 << 10
-	// maxBufferedParts is how many received response messages may wait to be read.
-	maxBufferedParts = 4_096
+	// maxResponseChunkBytes is the maximum size in bytes of one message of a response. A larger response is split into
+	// several messages. The server's max_payload may lower the limit.
+	maxResponseChunkBytes = 256 << 10
+	// maxBufferedResponseChunks is how many received response messages may wait to be read.
+	maxBufferedResponseChunks = 4_096
 )
 
 // Handler returns the response to a request from any node, including this node. If it returns nil, no response is sent.
@@ -59,7 +59,7 @@ type Handler func(request []byte) []byte
 type Group struct {
 	conn     *broker.Conn
 	log      *slog.Logger
-	name     string
+	nodeName string
 	handlers map[string]Handler
 	service  micro.Service // nil before Register
 	stop     chan struct{}
@@ -67,8 +67,8 @@ type Group struct {
 
 	responseTimeout time.Duration // defaultResponseTimeout, except in tests
 
-	mu               sync.Mutex
-	missedHeartbeats map[string]int // guarded by mu; for each known node, the intervals since its last heartbeat
+	mu                     sync.Mutex
+	missedHeartbeatsByNode map[string]int // guarded by mu; for each known node, the intervals since its last heartbeat
 }
 
 // Response is the response of one node.
@@ -80,25 +80,25 @@ type Response struct {
 // New returns a Group. Call Start before using it. handlers maps request names, which must be valid subject tokens, to
 // their handlers.
 func New(conn *broker.Conn, log *slog.Logger, handlers map[string]Handler) *Group {
-	host, err := os.Hostname()
+	hostname, err := os.Hostname()
 	if err != nil {
-		host = "natstomp"
+		hostname = "natstomp"
 	}
-	name := host + "-" + strings.ToLower(rand.Text()[:4]) // The suffix distinguishes nodes on the same host.
+	name := hostname + "-" + strings.ToLower(rand.Text()[:4]) // The suffix distinguishes nodes on the same host.
 	return &Group{
-		conn: conn, log: log, name: name, handlers: handlers, stop: make(chan struct{}),
-		responseTimeout: defaultResponseTimeout, missedHeartbeats: map[string]int{name: 0},
+		conn: conn, log: log, nodeName: name, handlers: handlers, stop: make(chan struct{}),
+		responseTimeout: defaultResponseTimeout, missedHeartbeatsByNode: map[string]int{name: 0},
 	}
 }
 
 // Name returns the name of this node: the host name and four random characters that change at each start.
-func (g *Group) Name() string { return g.name }
+func (g *Group) Name() string { return g.nodeName }
 
 // Start starts handling requests and announces this node to the others. If NATS is unavailable, both take effect after
 // the reconnect.
 func (g *Group) Start() error {
 	for subject, handler := range map[string]nats.MsgHandler{
-		heartbeatSubject: g.handleHeartbeat, leaveSubject: g.handleLeave, requestPrefix + "*": g.handleRequest, probePrefix + g.name: func(*nats.Msg) {},
+		heartbeatSubject: g.handleHeartbeat, leaveSubject: g.handleLeave, requestSubjectPrefix + "*": g.handleRequest, probeSubjectPrefix + g.nodeName: func(*nats.Msg) {},
 	} {
 		if _, err := g.conn.Subscribe(subject, handler); err != nil {
 			return fmt.Errorf("listening to other nodes: %w", err)
@@ -110,7 +110,7 @@ func (g *Group) Start() error {
 }
 
 // Announce sends a heartbeat to the other nodes. Call it after a reconnect. It does not block.
-func (g *Group) Announce() { g.publishName(heartbeatSubject) }
+func (g *Group) Announce() { g.publishNodeName(heartbeatSubject) }
 
 // Stop notifies the other nodes that this node is stopping. The subscriptions remain until the connection is closed.
 // Stop may be called without Start, but only once.
@@ -122,34 +122,34 @@ func (g *Group) Stop() {
 			g.log.Debug("the micro service did not end", "err", err)
 		}
 	}
-	g.publishName(leaveSubject)
+	g.publishNodeName(leaveSubject)
 }
 
 // runHeartbeats sends heartbeats and forgets the nodes that have stopped sending theirs. It counts ticks instead of
 // measuring elapsed time. If this process is suspended for a while, it therefore does not forget all other nodes when
 // it resumes.
 func (g *Group) runHeartbeats() {
-	tick := time.NewTicker(heartbeatInterval)
-	defer tick.Stop()
+	ticker := time.NewTicker(heartbeatInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 		case <-g.stop:
 			return
 		}
 		g.mu.Lock()
-		for name := range g.missedHeartbeats {
-			g.missedHeartbeats[name]++
+		for name := range g.missedHeartbeatsByNode {
+			g.missedHeartbeatsByNode[name]++
 		}
-		g.missedHeartbeats[g.name] = 0
-		maps.DeleteFunc(g.missedHeartbeats, func(_ string, missed int) bool { return missed > maxMissedHeartbeats })
+		g.missedHeartbeatsByNode[g.nodeName] = 0
+		maps.DeleteFunc(g.missedHeartbeatsByNode, func(_ string, missedCount int) bool { return missedCount > maxMissedHeartbeats })
 		g.mu.Unlock()
-		g.publishName(heartbeatSubject)
+		g.publishNodeName(heartbeatSubject)
 	}
 }
 
-func (g *Group) publishName(subject string) {
-	if err := g.conn.PublishMsg(&nats.Msg{Subject: subject, Header: nats.Header{nodeHeader: {g.name}}}); err != nil {
+func (g *Group) publishNodeName(subject string) {
+	if err := g.conn.PublishMsg(&nats.Msg{Subject: subject, Header: nats.Header{nodeNameHeader: {g.nodeName}}}); err != nil {
 		g.log.Debug("other nodes were not told", "subject", subject, "err", err)
 	}
 }
@@ -157,45 +157,45 @@ func (g *Group) publishName(subject string) {
 // handleHeartbeat records that the sending node is alive. If the sender is new, this node sends its own heartbeat at
 // once, so that the sender learns of it.
 func (g *Group) handleHeartbeat(m *nats.Msg) {
-	name := m.Header.Get(nodeHeader)
+	name := m.Header.Get(nodeNameHeader)
 	g.mu.Lock()
-	_, isKnown := g.missedHeartbeats[name]
-	g.missedHeartbeats[name] = 0
+	_, isKnown := g.missedHeartbeatsByNode[name]
+	g.missedHeartbeatsByNode[name] = 0
 	g.mu.Unlock()
 	if !isKnown {
-		g.publishName(heartbeatSubject)
+		g.publishNodeName(heartbeatSubject)
 	}
 }
 
-func (g *Group) handleLeave(m *nats.Msg) { g.removeNode(m.Header.Get(nodeHeader)) }
+func (g *Group) handleLeave(m *nats.Msg) { g.removeNode(m.Header.Get(nodeNameHeader)) }
 
 func (g *Group) removeNode(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.missedHeartbeats, name)
+	delete(g.missedHeartbeatsByNode, name)
 }
 
-// handleRequest runs the handler for a request and publishes the response in parts that fit the server's max_payload.
+// handleRequest runs the handler for a request and publishes the response in chunks that fit the server's max_payload.
 func (g *Group) handleRequest(m *nats.Msg) {
-	handler := g.handlers[strings.TrimPrefix(m.Subject, requestPrefix)]
+	handler := g.handlers[strings.TrimPrefix(m.Subject, requestSubjectPrefix)]
 	if handler == nil {
 		return // Ignore unknown requests, which a node with another natstomp version may send.
 	}
-	data := handler(m.Data)
-	if data == nil {
+	response := handler(m.Data)
+	if response == nil {
 		return
 	}
-	partSize := maxPartSize
+	chunkSize := maxResponseChunkBytes
 	if maxPayload := int(g.conn.MaxPayload()); maxPayload > 0 {
-		partSize = min(partSize, maxPayload/2)
+		chunkSize = min(chunkSize, maxPayload/2)
 	}
-	for hasMoreParts := true; hasMoreParts; {
-		part := &nats.Msg{Subject: m.Reply, Header: nats.Header{nodeHeader: {g.name}}}
-		if hasMoreParts = len(data) > partSize; hasMoreParts {
-			part.Header.Set(morePartsHeader, "1")
+	for hasMoreChunks := true; hasMoreChunks; {
+		chunk := &nats.Msg{Subject: m.Reply, Header: nats.Header{nodeNameHeader: {g.nodeName}}}
+		if hasMoreChunks = len(response) > chunkSize; hasMoreChunks {
+			chunk.Header.Set(moreChunksHeader, "1")
 		}
-		part.Data, data = data[:min(partSize, len(data))], data[min(partSize, len(data)):]
-		if err := g.conn.PublishMsg(part); err != nil {
+		chunk.Data, response = response[:min(chunkSize, len(response))], response[min(chunkSize, len(response)):]
+		if err := g.conn.PublishMsg(chunk); err != nil {
 			g.log.Debug("another node got no answer", "err", err)
 			return
 		}
@@ -207,28 +207,28 @@ func (g *Group) handleRequest(m *nats.Msg) {
 //
 // unresponsiveNodes lists the nodes that did not respond, for example because they are paused or unreachable. Both
 // lists are sorted by node name. An error means that the request could not be sent or that ctx was canceled.
-func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (responses []Response, unresponsiveNodes []string, err error) {
+func (g *Group) RequestAll(ctx context.Context, requestName string, request []byte) (responses []Response, unresponsiveNodes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, g.responseTimeout)
 	defer cancel()
 	inbox := g.conn.NewInbox()
-	inboxMessages := make(chan *nats.Msg, maxBufferedParts)
+	inboxMessages := make(chan *nats.Msg, maxBufferedResponseChunks)
 	sub, err := g.conn.ChanSubscribe(inbox+".>", inboxMessages)
 	if err != nil {
 		return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // Fails only if the connection is closed.
 	g.mu.Lock()
-	awaitedNodes := maps.Clone(g.missedHeartbeats)
+	awaitedNodes := maps.Clone(g.missedHeartbeatsByNode)
 	g.mu.Unlock()
-	if err := g.conn.PublishRequest(requestPrefix+name, inbox+".answer", request); err != nil {
+	if err := g.conn.PublishRequest(requestSubjectPrefix+requestName, inbox+".answer", request); err != nil {
 		return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 	}
 	for name := range awaitedNodes {
-		if err := g.conn.PublishRequest(probePrefix+name, inbox+probeReplyInfix+name, nil); err != nil {
+		if err := g.conn.PublishRequest(probeSubjectPrefix+name, inbox+probeReplySubjectInfix+name, nil); err != nil {
 			return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 		}
 	}
-	dataByNode := make(map[string][]byte)
+	responseBytesByNode := make(map[string][]byte)
 	for len(awaitedNodes) > 0 {
 		var m *nats.Msg
 		select {
@@ -239,18 +239,18 @@ func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (re
 			}
 			return nil, nil, fmt.Errorf("asking all nodes: %w", ctx.Err())
 		}
-		if name, isGone := strings.CutPrefix(m.Subject, inbox+probeReplyInfix); isGone {
+		if name, isNodeDisconnected := strings.CutPrefix(m.Subject, inbox+probeReplySubjectInfix); isNodeDisconnected {
 			// NATS has reported "no responders" for the subject that only the named node subscribes to. That node has
 			// disconnected, so stop waiting for its response.
 			delete(awaitedNodes, name)
 			g.removeNode(name)
 			continue
 		}
-		node := m.Header.Get(nodeHeader)
-		dataByNode[node] = append(dataByNode[node], m.Data...)
-		if m.Header.Get(morePartsHeader) == "" {
-			responses = append(responses, Response{node, dataByNode[node]})
-			delete(awaitedNodes, node)
+		nodeName := m.Header.Get(nodeNameHeader)
+		responseBytesByNode[nodeName] = append(responseBytesByNode[nodeName], m.Data...)
+		if m.Header.Get(moreChunksHeader) == "" {
+			responses = append(responses, Response{nodeName, responseBytesByNode[nodeName]})
+			delete(awaitedNodes, nodeName)
 		}
 	}
 	return sortByNode(responses), nil, nil

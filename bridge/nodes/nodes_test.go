@@ -37,9 +37,9 @@ func startNode(t *testing.T, srv *server.Server, handler nodes.Handler) (*nodes.
 
 // requestEcho sends an "echo" request to all nodes and returns the names of those that responded and those that did
 // not.
-func requestEcho(t *testing.T, g *nodes.Group, request []byte) (responded, unresponsive []string) {
+func requestEcho(t *testing.T, g *nodes.Group, request []byte) (respondingNodes, unresponsiveNodes []string) {
 	t.Helper()
-	responses, unresponsive, err := g.RequestAll(t.Context(), "echo", request)
+	responses, unresponsiveNodes, err := g.RequestAll(t.Context(), "echo", request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,9 +47,9 @@ func requestEcho(t *testing.T, g *nodes.Group, request []byte) (responded, unres
 		if !bytes.Equal(response.Data, request) {
 			t.Errorf("%s: got %d bytes, want the %d of the request", response.Node, len(response.Data), len(request))
 		}
-		responded = append(responded, response.Node)
+		respondingNodes = append(respondingNodes, response.Node)
 	}
-	return responded, unresponsive
+	return respondingNodes, unresponsiveNodes
 }
 
 func echo(request []byte) []byte { return bytes.Clone(request) }
@@ -69,13 +69,13 @@ func waitForResponses(t *testing.T, g *nodes.Group, request []byte, wantResponde
 func TestRequestAll(t *testing.T) {
 	t.Parallel()
 	srv, _ := natstest.InProcess(t)
-	first, _ := startNode(t, srv, echo)
-	defer first.Stop()
-	first.SetResponseTimeout(poll.Timeout)
-	second, _ := startNode(t, srv, echo)
-	defer second.Stop()
+	firstNode, _ := startNode(t, srv, echo)
+	defer firstNode.Stop()
+	firstNode.SetResponseTimeout(poll.Timeout)
+	secondNode, _ := startNode(t, srv, echo)
+	defer secondNode.Stop()
 	for _, size := range []int{1, 900 << 10} {
-		waitForResponses(t, first, bytes.Repeat([]byte("x"), size), []string{first.Name(), second.Name()}, nil)
+		waitForResponses(t, firstNode, bytes.Repeat([]byte("x"), size), []string{firstNode.Name(), secondNode.Name()}, nil)
 	}
 }
 

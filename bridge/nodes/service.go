@@ -16,10 +16,10 @@ const (
 )
 
 // Register registers this node as a NATS micro service (NATS ADR-32), so that `nats micro ls` lists it. The service's
-// metadata is details plus the key "node". Register may be called once, after Start. Stop removes the service.
-func (g *Group) Register(version string, details map[string]string) error {
-	metadata := maps.Clone(details)
-	metadata["node"] = g.name
+// metadata is extraMetadata plus the key "node". Register may be called once, after Start. Stop removes the service.
+func (g *Group) Register(version string, extraMetadata map[string]string) error {
+	metadata := maps.Clone(extraMetadata)
+	metadata["node"] = g.nodeName
 	cfg := micro.Config{Name: serviceName, Version: version, Description: "STOMP for NATS", Metadata: metadata}
 	service, err := micro.AddService(g.conn.Conn, cfg)
 	if errors.Is(err, micro.ErrConfigValidation) {

@@ -14,9 +14,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// markerLocation is the stream and subject of a deduplication marker. A marker is an empty message that is stored
+// dedupMarkerLocation is the stream and subject of a deduplication marker. A marker is an empty message that is stored
 // together with a transaction's messages to one stream. It keeps those messages from being stored twice.
-type markerLocation struct{ stream, subject string }
+type dedupMarkerLocation struct{ stream, subject string }
 
 // prepareDestinations creates the destination queues and checks that the messages fit within JetStream's size limits.
 // It runs before the transaction is committed, because a committed transaction cannot be rolled back if JetStream
@@ -29,15 +29,15 @@ func (l *Log) prepareDestinations(sends []bridge.Send) error {
 		if err == nil {
 			err = l.cfg.Bridge.Streams.CheckMessage(s.NATSHeaders(), len(s.Body), true)
 		}
-		if _, queueSeen := bytesByQueue[s.Route.Channel]; !queueSeen && err == nil && s.Route.Pattern == router.Queues {
+		if _, isQueueCounted := bytesByQueue[s.Route.Channel]; !isQueueCounted && err == nil && s.Route.Pattern == router.Queues {
 			err = l.cfg.Bridge.EnsureQueue(s.Route, true)
-			bytesByQueue[s.Route.Channel] = messageOverhead
+			bytesByQueue[s.Route.Channel] = messageOverheadBytes
 		}
 		if err != nil {
 			return err
 		}
 		if s.Route.Pattern == router.Queues {
-			bytesByQueue[s.Route.Channel] += s.Size() + messageOverhead
+			bytesByQueue[s.Route.Channel] += s.Size() + messageOverheadBytes
 		}
 	}
 	for channel, size := range bytesByQueue {
@@ -55,16 +55,16 @@ func (l *Log) prepareDestinations(sends []bridge.Send) error {
 	return nil
 }
 
-// messageOverhead is the approximate number of bytes that a message uses in a stream in addition to its headers and
-// body.
-const messageOverhead = 300
+// messageOverheadBytes is the approximate number of bytes that a message uses in a stream in addition to its headers
+// and body.
+const messageOverheadBytes = 300
 
 // apply carries out a committed transaction: it sends the record's acks and stores its messages. It returns the
-// deduplication markers that it wrote. recovering is true if the record may have been partly applied before. The acks
+// deduplication markers that it wrote. isRecovery is true if the record may have been partly applied before. The acks
 // are sent even if storing fails, so that the acked messages are not redelivered to another client.
-func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]markerLocation, error) {
+func (l *Log) apply(ctx context.Context, rec *redoRecord, isRecovery bool) ([]dedupMarkerLocation, error) {
 	ackResult := make(chan error, 1)
-	if recovering {
+	if isRecovery {
 		err := l.removeAckedMessages(ctx, rec)
 		if err != nil {
 			l.markRecoveryBehind()
@@ -73,14 +73,14 @@ func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]marker
 	} else {
 		l.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { ackResult <- err })
 	}
-	markers, err := l.storeMessages(ctx, rec, recovering)
-	return markers, errors.Join(err, awaitResults(ctx, ackResult, 1))
+	dedupMarkers, err := l.storeMessages(ctx, rec, isRecovery)
+	return dedupMarkers, errors.Join(err, awaitResults(ctx, ackResult, 1))
 }
 
 // storeMessages stores the messages of a transaction, concurrently and with one atomic batch per stream. Messages to
 // topics are sent last. Their subscribers receive them immediately, and by then the transaction's other messages must
 // be stored.
-func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) ([]markerLocation, error) {
+func (l *Log) storeMessages(ctx context.Context, rec *redoRecord, isRecovery bool) ([]dedupMarkerLocation, error) {
 	var batches [][]bridge.Send
 	var topicSends []bridge.Send
 	for _, s := range rec.Sends {
@@ -90,30 +90,30 @@ func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) (
 		}
 		batches = addToStreamBatch(batches, s)
 	}
-	if recovering {
-		batches = slices.DeleteFunc(batches, func(batch []bridge.Send) bool { return l.hasAgedOut(ctx, rec, batch) })
+	if isRecovery {
+		batches = slices.DeleteFunc(batches, func(batch []bridge.Send) bool { return l.isOlderThanStreamMaxAge(ctx, rec, batch) })
 	}
-	var markers []markerLocation
+	var dedupMarkers []dedupMarkerLocation
 	done := make(chan error, len(rec.Sends))
 	for _, batch := range batches {
-		targetStream := l.cfg.Bridge.SendOnce(rec.id, markerTTL, batch, rec.createdAt, func(err error) { done <- err })
+		targetStream := l.cfg.Bridge.SendOnce(rec.id, dedupMarkerTTL, batch, rec.createdAt, func(err error) { done <- err })
 		if targetStream != nil {
-			markers = append(markers, markerLocation{targetStream.Name, targetStream.MarkerSubject(rec.id)})
+			dedupMarkers = append(dedupMarkers, dedupMarkerLocation{targetStream.Name, targetStream.MarkerSubject(rec.id)})
 		}
 	}
 	if err := awaitResults(ctx, done, len(batches)); err != nil {
 		return nil, err
 	}
 	if len(topicSends) == 0 {
-		return markers, nil
+		return dedupMarkers, nil
 	}
-	return append(markers, markerLocation{streamName, l.recordStream.MarkerSubject(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topicSends, recovering)
+	return append(dedupMarkers, dedupMarkerLocation{redoStreamName, l.recordStream.MarkerSubject(topicsSentMarkerPrefix + rec.id)}), l.sendTopicMessages(ctx, rec.id, topicSends, isRecovery)
 }
 
-// hasAgedOut reports whether a transaction is older than the max_age of the stream that batch goes to. Recovery skips
-// such a batch. If the batch was stored before, its deduplication marker has expired by now, so JetStream would store
-// the messages a second time.
-func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) bool {
+// isOlderThanStreamMaxAge reports whether a transaction is older than the max_age of the stream that batch goes to.
+// Recovery skips such a batch. If the batch was stored before, its deduplication marker has expired by now, so
+// JetStream would store the messages a second time.
+func (l *Log) isOlderThanStreamMaxAge(ctx context.Context, rec *redoRecord, batch []bridge.Send) bool {
 	route := batch[0].Route
 	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
 	if err != nil || maxAge == 0 || time.Since(rec.createdAt) < maxAge {
@@ -126,17 +126,17 @@ func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) 
 	return true
 }
 
-// topicMarkerPrefix is the ID prefix of topic markers. A topic marker is an empty message in the redo stream, which
-// records that a transaction's topic messages were sent. The prefix keeps these IDs from colliding with the
+// topicsSentMarkerPrefix is the ID prefix of topic markers. A topic marker is an empty message in the redo stream,
+// which records that a transaction's topic messages were sent. The prefix keeps these IDs from colliding with the
 // deduplication IDs in Transaction.IDs.
-const topicMarkerPrefix = "topics."
+const topicsSentMarkerPrefix = "topics."
 
-// sendTopics publishes a transaction's messages to stored topics. It then writes a marker message to the redo stream,
-// so that recovery does not publish them again. If the process dies between the two steps, live subscribers receive the
-// messages twice.
-func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
-	if recovering {
-		if alreadySent, err := l.WasCommitted(topicMarkerPrefix + id); alreadySent || err != nil {
+// sendTopicMessages publishes a transaction's messages to stored topics. It then writes a marker message to the redo
+// stream, so that recovery does not publish them again. If the process dies between the two steps, live subscribers
+// receive the messages twice.
+func (l *Log) sendTopicMessages(ctx context.Context, id string, sends []bridge.Send, isRecovery bool) error {
+	if isRecovery {
+		if alreadySent, err := l.WasCommitted(topicsSentMarkerPrefix + id); alreadySent || err != nil {
 			return err
 		}
 	}
@@ -149,7 +149,7 @@ func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, re
 		return err
 	}
 	l.recordStream.Window.Acquire(1, 0)
-	l.recordStream.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
+	l.recordStream.PublishOnce([]string{topicsSentMarkerPrefix + id}, dedupMarkerTTL, 0, func(err error) { done <- err })
 	return awaitResults(ctx, done, 1)
 }
 
@@ -181,10 +181,10 @@ func awaitResults(ctx context.Context, results <-chan error, count int) error {
 }
 
 // purgeSubject deletes all messages on subject from the named stream. A missing stream is not an error.
-func (l *Log) purgeSubject(name, subject string) error {
+func (l *Log) purgeSubject(streamName, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()
-	if _, err := l.cfg.Broker.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if _, err := l.cfg.Broker.Purge(ctx, streamName, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
 	return nil

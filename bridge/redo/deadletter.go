@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxBatchMessages and maxBatchBytes limit the dead letters that one transaction moves.
-	maxBatchMessages, maxBatchBytes = 100, 4 << 20
+	// maxDeadLetterBatchMessages and maxDeadLetterBatchBytes limit the dead letters that one transaction moves.
+	maxDeadLetterBatchMessages, maxDeadLetterBatchBytes = 100, 4 << 20
 	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue.
 	maxQueuedDeadLetters = 10_000
 )
@@ -60,25 +60,25 @@ func IsDLQ(route router.Route) bool {
 	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterPrefix)
 }
 
-// MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to letter.Done.
-func (l *Log) MoveToDLQ(letter DeadLetter) {
+// MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to deadLetter.Done.
+func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	var err error
 	l.mu.Lock()
 	switch {
-	case l.lifetime.Err() != nil:
+	case l.lifetimeCtx.Err() != nil:
 		err = stream.ErrStopped
-	case len(l.deadLetters) >= maxQueuedDeadLetters:
+	case len(l.queuedDeadLetters) >= maxQueuedDeadLetters:
 		err = errTooManyDeadLetters
 	default:
-		l.deadLetters = append(l.deadLetters, letter)
-		if !l.movingDeadLetters {
-			l.movingDeadLetters = true
+		l.queuedDeadLetters = append(l.queuedDeadLetters, deadLetter)
+		if !l.isMovingDeadLetters {
+			l.isMovingDeadLetters = true
 			l.wg.Go(l.moveDeadLetters)
 		}
 	}
 	l.mu.Unlock()
 	if err != nil {
-		letter.Done(err)
+		deadLetter.Done(err)
 	}
 }
 
@@ -86,68 +86,68 @@ func (l *Log) MoveToDLQ(letter DeadLetter) {
 func (l *Log) moveDeadLetters() {
 	for {
 		l.mu.Lock()
-		n, size := 0, 0
-		for n < len(l.deadLetters) && n < maxBatchMessages && (n == 0 || size+l.deadLetters[n].Size <= maxBatchBytes) {
-			size += l.deadLetters[n].Size
+		n, batchBytes := 0, 0
+		for n < len(l.queuedDeadLetters) && n < maxDeadLetterBatchMessages && (n == 0 || batchBytes+l.queuedDeadLetters[n].Size <= maxDeadLetterBatchBytes) {
+			batchBytes += l.queuedDeadLetters[n].Size
 			n++
 		}
-		batch := l.deadLetters[:n:n]
-		l.deadLetters = l.deadLetters[n:]
-		l.movingDeadLetters = n > 0
+		batch := l.queuedDeadLetters[:n:n]
+		l.queuedDeadLetters = l.queuedDeadLetters[n:]
+		l.isMovingDeadLetters = n > 0
 		l.mu.Unlock()
 		if n == 0 {
 			return
 		}
-		l.moveBatch(batch)
+		l.moveDeadLetterBatch(batch)
 	}
 }
 
-// moveBatch moves dead letters in one transaction. If that fails, it tries each of them separately.
-func (l *Log) moveBatch(batch []DeadLetter) {
-	if l.lifetime.Err() != nil {
-		for _, letter := range batch {
-			letter.Done(stream.ErrStopped)
+// moveDeadLetterBatch moves dead letters in one transaction. If that fails, it tries each of them separately.
+func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
+	if l.lifetimeCtx.Err() != nil {
+		for _, deadLetter := range batch {
+			deadLetter.Done(stream.ErrStopped)
 		}
 		return
 	}
 	tx := Transaction{HeldSince: time.Now()}
-	var preparedLetters []DeadLetter
+	var preparedDeadLetters []DeadLetter
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
 	streams := make(streamCache)
-	for _, letter := range batch {
-		send, err := l.prepareDeadLetter(ctx, letter, streams)
+	for _, deadLetter := range batch {
+		send, err := l.prepareDeadLetter(ctx, deadLetter, streams)
 		switch {
 		case err == nil:
 			tx.Sends = append(tx.Sends, send)
 		case errors.Is(err, jetstream.ErrMsgNotFound):
-			l.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", letter.From.Channel, "sequence", letter.Sequence)
+			l.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", deadLetter.From.Channel, "sequence", deadLetter.Sequence)
 		default:
-			letter.Done(fmt.Errorf("reading a dead letter: %w", err))
+			deadLetter.Done(fmt.Errorf("reading a dead letter: %w", err))
 			continue
 		}
-		tx.Acks, preparedLetters = append(tx.Acks, letter.Delivery), append(preparedLetters, letter)
+		tx.Acks, preparedDeadLetters = append(tx.Acks, deadLetter.Delivery), append(preparedDeadLetters, deadLetter)
 	}
 	cancel()
-	if len(preparedLetters) == 0 {
+	if len(preparedDeadLetters) == 0 {
 		return
 	}
 	err := l.Commit(tx)
-	if err != nil && len(preparedLetters) > 1 && !errors.Is(err, ErrInDoubt) {
+	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrInDoubt) {
 		// Move each dead letter in its own transaction, so that a failing message does not hold back the others.
-		for i := range preparedLetters {
-			l.moveBatch(preparedLetters[i : i+1])
+		for i := range preparedDeadLetters {
+			l.moveDeadLetterBatch(preparedDeadLetters[i : i+1])
 		}
 		return
 	}
-	for _, letter := range preparedLetters {
-		letter.Done(err)
+	for _, deadLetter := range preparedDeadLetters {
+		deadLetter.Done(err)
 	}
 }
 
 // prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
 // queue if necessary.
-func (l *Log) prepareDeadLetter(ctx context.Context, letter DeadLetter, streams streamCache) (send bridge.Send, err error) {
-	info, ok := message.ParseAckSubject(letter.Reply)
+func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, streams streamCache) (send bridge.Send, err error) {
+	info, ok := message.ParseAckSubject(deadLetter.Reply)
 	if !ok {
 		return send, jetstream.ErrMsgNotFound
 	}
@@ -155,15 +155,15 @@ func (l *Log) prepareDeadLetter(ctx context.Context, letter DeadLetter, streams 
 	if err != nil {
 		return send, err
 	}
-	channel := letter.From.Channel
-	if letter.From.Wildcard {
-		if channel, ok = l.cfg.Router.Channel(letter.From.Pattern, m.Subject); !ok {
+	channel := deadLetter.From.Channel
+	if deadLetter.From.Wildcard {
+		if channel, ok = l.cfg.Router.Channel(deadLetter.From.Pattern, m.Subject); !ok {
 			return send, fmt.Errorf("no destination has the subject of message %d of %s", info.Sequence, info.Stream)
 		}
 	}
 	if send.Route, err = l.cfg.Router.Parse("/queue/"+bridge.DeadLetterPrefix+channel, router.Send); err != nil {
 		return send, err
 	}
-	send.StoredHeaders, send.Body = message.DeadLetterHeaders(m.Header, letter.Reason.String(), letter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
+	send.StoredHeaders, send.Body = message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), deadLetter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
 	return send, l.cfg.Bridge.EnsureQueue(send.Route, true)
 }

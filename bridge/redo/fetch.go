@@ -11,12 +11,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// fetchExpiry is how long a pull request waits for messages if the consumer has a priority group or a limit on pending
-// acks. Such a consumer may never respond to a no-wait pull when it has no messages, so the request needs an expiry.
-const fetchExpiry = time.Second
+// pullRequestExpiry is how long a pull request waits for messages if the consumer has a priority group or a limit on
+// pending acks. Such a consumer may never respond to a no-wait pull when it has no messages, so the request needs an
+// expiry.
+const pullRequestExpiry = time.Second
 
-// fetcher fetches the messages that a consumer has available now.
-type fetcher struct {
+// consumerFetcher fetches the messages that a consumer has available now.
+type consumerFetcher struct {
 	log      *Log
 	consumer *jetstream.ConsumerInfo
 	pinID    string // ID that JetStream gives to the active reader of an exclusive queue
@@ -25,7 +26,7 @@ type fetcher struct {
 // fetch returns up to maxMessages messages. It returns fewer once JetStream reports that no more are available. The
 // Fetch methods of nats.go are not used, because they mistake a second of silence for the end of the messages. On an
 // error, fetch also returns the messages received so far.
-func (f *fetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
+func (f *consumerFetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 	conn, info := f.log.cfg.Broker.Control, f.consumer
 	responses := make(chan *nats.Msg, maxMessages+1)
 	sub, err := conn.ChanSubscribe(conn.NewInbox(), responses)
@@ -35,9 +36,9 @@ func (f *fetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, maxMessages)
 	if groups := info.Config.PriorityGroups; len(groups) > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, maxMessages, fetchExpiry, groups[0], f.pinID)
+		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, maxMessages, pullRequestExpiry, groups[0], f.pinID)
 	} else if info.Config.MaxAckPending > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, maxMessages, fetchExpiry)
+		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, maxMessages, pullRequestExpiry)
 	}
 	ctx, cancel := f.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// advanceBatchSize is how many messages advanceConsumer fetches at a time.
-const advanceBatchSize = 64
+// consumerFetchBatchSize is how many messages fetchUpToDelivery fetches at a time.
+const consumerFetchBatchSize = 64
 
 // errConsumerStalled means that a consumer stopped delivering before it reached a message that recovery must ack, for
 // example because of the consumer's limit on pending acks.
@@ -42,7 +42,7 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {
 	case time.Since(tx.HeldSince) >= stream.AckWait-recoveryDelay:
-	case l.isCaughtUpSince(tx.HeldSince):
+	case l.isRecoveryCaughtUpSince(tx.HeldSince):
 		return nil
 	default:
 		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })
@@ -53,7 +53,7 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after
 		// its acks have removed the messages. In this order, at least one of the two reads reveals such an ack.
-		ackedByOrphans, err := l.messagesAckedByOrphans(ctx)
+		ackedByOrphanRecords, err := l.messagesAckedByOrphanRecords(ctx)
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 			if !ok {
 				continue
 			}
-			if ackedByOrphans[newAckedMessageKey(info)] {
+			if ackedByOrphanRecords[newAckedMessageKey(info)] {
 				// Another committed transaction has consumed this message, but its ack has not been sent yet. Send the
 				// ack now, or JetStream keeps redelivering the message until that transaction is recovered.
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
@@ -78,22 +78,22 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	})
 }
 
-// messagesAckedByOrphans returns the messages that are acked by orphan records. An orphan record is a committed
+// messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed
 // transaction that this node is not applying, for example one left by a crashed node. If recovery is up to date, such
 // acks are sent before JetStream can redeliver the messages, so the function returns nil without reading any record.
-func (l *Log) messagesAckedByOrphans(ctx context.Context) (map[ackedMessageKey]bool, error) {
-	if l.isCaughtUpSince(time.Now()) {
+func (l *Log) messagesAckedByOrphanRecords(ctx context.Context) (map[ackedMessageKey]bool, error) {
+	if l.isRecoveryCaughtUpSince(time.Now()) {
 		return nil, nil
 	}
-	records, chunkCounts, err := l.listRecords(ctx)
+	recordStream, chunkCountByRecordID, err := l.listRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ackedByOrphans := make(map[ackedMessageKey]bool)
-	for id, orphan := range l.updateOrphans(chunkCounts) {
+	ackedByOrphanRecords := make(map[ackedMessageKey]bool)
+	for id, orphan := range l.updateOrphanRecords(chunkCountByRecordID) {
 		acks := orphan.acks.Load()
 		if acks == nil {
-			rec, err := l.loadRecord(ctx, records, id, chunkCounts[id])
+			rec, err := l.loadRecord(ctx, recordStream, id, chunkCountByRecordID[id])
 			if errors.Is(err, jetstream.ErrMsgNotFound) {
 				continue // Another node has completed the record.
 			}
@@ -105,10 +105,10 @@ func (l *Log) messagesAckedByOrphans(ctx context.Context) (map[ackedMessageKey]b
 		}
 		for _, d := range *acks {
 			info, _ := message.ParseAckSubject(d.Reply)
-			ackedByOrphans[newAckedMessageKey(info)] = true
+			ackedByOrphanRecords[newAckedMessageKey(info)] = true
 		}
 	}
-	return ackedByOrphans, nil
+	return ackedByOrphanRecords, nil
 }
 
 // streamCache holds stream handles by name, to avoid repeated lookups.
@@ -117,16 +117,16 @@ type streamCache map[string]jetstream.Stream
 // readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
 // jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
 func (l *Log) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
-	source := streams[info.Stream]
-	if source == nil {
+	sourceStream := streams[info.Stream]
+	if sourceStream == nil {
 		var err error
-		if source, err = l.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
+		if sourceStream, err = l.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
 			return nil, err
 		}
-		source.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
-		streams[info.Stream] = source
+		sourceStream.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
+		streams[info.Stream] = sourceStream
 	}
-	m, err := source.GetMsg(ctx, info.Sequence)
+	m, err := sourceStream.GetMsg(ctx, info.Sequence)
 	if err == nil && !m.Time.Equal(info.StoredAt) {
 		err = jetstream.ErrMsgNotFound
 	}
@@ -136,7 +136,7 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 // removeAckedMessages repeats the acks of a transaction during recovery. A plain ack is not enough, because after a
 // crash the consumer may have forgotten that it delivered the message. In a work-queue stream, the message is therefore
 // deleted instead. In any other stream, it is first fetched from the consumer again and then acked.
-func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
+func (l *Log) removeAckedMessages(ctx context.Context, rec *redoRecord) error {
 	streams := make(streamCache)
 	// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so each
 	// consumer needs to be read only once.
@@ -153,8 +153,8 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 			return err
 		}
 		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.createdAt)
-			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetched))
+			fetchedDeliveries, fetchErr := l.fetchUpToDelivery(ctx, info, rec.createdAt)
+			err = errors.Join(fetchErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetchedDeliveries))
 		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// JetStream refused to delete the message, and this error does not say why. The stream may forbid deletes,
 			// or another node may have deleted the message first. Try an ack instead, and ignore the error if the
@@ -171,34 +171,34 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *record) error {
 	return nil
 }
 
-// advanceConsumer fetches messages from a consumer until the consumer has delivered target. It returns the fetched
-// deliveries, which the caller must requeue.
+// fetchUpToDelivery fetches messages from a consumer until the consumer has delivered targetDelivery. It returns the
+// fetched deliveries, which the caller must requeue.
 //
 // JetStream saves a consumer's position with a delay, so a crash of the embedded server can move the position back.
-// JetStream ignores acks for messages beyond that position until they have been delivered again. advanceConsumer does
-// nothing if the consumer was created after recordTime.
-func (l *Log) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
+// JetStream ignores acks for messages beyond that position until they have been delivered again. fetchUpToDelivery does
+// nothing if the consumer was created after recordCreatedAt.
+func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.DeliveryInfo, recordCreatedAt time.Time) (fetchedDeliveries []stream.Delivery, err error) {
 	if l.cfg.Broker.External() {
 		// An external server keeps running when this process crashes, so its consumers have not lost their position.
 		return nil, nil
 	}
-	consumer, err := l.cfg.Broker.JS.Consumer(ctx, target.Stream, target.Consumer)
-	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (consumer.CachedInfo().Created.After(recordTime) || consumer.CachedInfo().NumPending == 0) {
+	consumer, err := l.cfg.Broker.JS.Consumer(ctx, targetDelivery.Stream, targetDelivery.Consumer)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (consumer.CachedInfo().Created.After(recordCreatedAt) || consumer.CachedInfo().NumPending == 0) {
 		return nil, nil // The consumer was deleted or replaced, or has no undelivered messages.
 	}
 	if err != nil {
 		return nil, err
 	}
-	f := fetcher{log: l, consumer: consumer.CachedInfo()}
-	for lastSeq := f.consumer.Delivered.Stream; lastSeq < target.Sequence; {
-		page, err := f.fetch(advanceBatchSize)
-		for _, m := range page {
+	f := consumerFetcher{log: l, consumer: consumer.CachedInfo()}
+	for lastSeq := f.consumer.Delivered.Stream; lastSeq < targetDelivery.Sequence; {
+		fetchedMsgs, err := f.fetch(consumerFetchBatchSize)
+		for _, m := range fetchedMsgs {
 			info, _ := message.ParseAckSubject(m.Reply)
-			lastSeq, fetched = max(lastSeq, info.Sequence), append(fetched, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
+			lastSeq, fetchedDeliveries = max(lastSeq, info.Sequence), append(fetchedDeliveries, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
 		}
-		if err != nil || len(page) == 0 {
-			return fetched, cmp.Or(err, errConsumerStalled)
+		if err != nil || len(fetchedMsgs) == 0 {
+			return fetchedDeliveries, cmp.Or(err, errConsumerStalled)
 		}
 	}
-	return fetched, nil
+	return fetchedDeliveries, nil
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// recordPrefix is the subject prefix of redo records. It is followed by the record's ID and a chunk number.
-const recordPrefix = "_natstomp.redo."
+// recordSubjectPrefix is the subject prefix of redo records. It is followed by the record's ID and a chunk number.
+const recordSubjectPrefix = "_natstomp.redo."
 
-// headerReserve is the number of bytes of max_payload reserved for the headers of a record chunk.
-const headerReserve = 1 << 10
+// reservedHeaderBytes is the number of bytes of max_payload reserved for the headers of a record chunk.
+const reservedHeaderBytes = 1 << 10
 
-// record is a transaction together with the ID of its redo record.
-type record struct {
+// redoRecord is a transaction together with the ID of its redo record.
+type redoRecord struct {
 	id        string
 	createdAt time.Time // when Commit was called
 	Transaction
@@ -47,7 +47,7 @@ type storedSend struct {
 }
 
 // writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
-func (l *Log) writeRecord(rec *record) error {
+func (l *Log) writeRecord(rec *redoRecord) error {
 	msgs, size, err := l.encodeRecord(rec)
 	if err != nil {
 		return err
@@ -77,25 +77,25 @@ func (l *Log) writeRecord(rec *record) error {
 // WasCommitted reports whether a transaction with the given deduplication ID has been committed. It returns false once
 // the ID has expired (see Transaction.IDRetention).
 func (l *Log) WasCommitted(id string) (bool, error) {
-	return l.hasSubject(l.recordStream.MarkerSubject(id))
+	return l.hasMessageOnSubject(l.recordStream.MarkerSubject(id))
 }
 
-func (l *Log) isRecordStored(rec *record) bool {
-	found, err := l.hasSubject(recordPrefix + rec.id + ".0")
+func (l *Log) isRecordStored(rec *redoRecord) bool {
+	found, err := l.hasMessageOnSubject(recordSubjectPrefix + rec.id + ".0")
 	return found && err == nil
 }
 
-// hasSubject reports whether the record stream has a message on subject.
-func (l *Log) hasSubject(subject string) (found bool, err error) {
+// hasMessageOnSubject reports whether the record stream has a message on subject.
+func (l *Log) hasMessageOnSubject(subject string) (found bool, err error) {
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		s, err := l.cfg.Broker.JS.Stream(ctx, streamName)
+		s, err := l.cfg.Broker.JS.Stream(ctx, redoStreamName)
 		if err == nil {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
 		if found = err == nil; found {
 			// The message exists, but may not be on disk yet. Wait until it is, because the caller may go on to tell a
 			// client that its transaction is committed.
-			return l.cfg.Broker.AwaitDurable(ctx, streamName)
+			return l.cfg.Broker.AwaitDurable(ctx, redoStreamName)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			err = nil
@@ -106,7 +106,7 @@ func (l *Log) hasSubject(subject string) (found bool, err error) {
 }
 
 // encodeRecord encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
-func (l *Log) encodeRecord(rec *record) (msgs []*nats.Msg, size int, err error) {
+func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err error) {
 	stored := storedRecord{At: rec.createdAt, Acks: rec.Acks}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
@@ -116,18 +116,18 @@ func (l *Log) encodeRecord(rec *record) (msgs []*nats.Msg, size int, err error) 
 	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
 		return nil, 0, fmt.Errorf("writing a transaction: %w", err)
 	}
-	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.Data.MaxPayload())-headerReserve
+	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.Data.MaxPayload())-reservedHeaderBytes
 	for b.Len() > 0 {
-		msgs = append(msgs, &nats.Msg{Subject: recordPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunkBytes)})
+		msgs = append(msgs, &nats.Msg{Subject: recordSubjectPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunkBytes)})
 	}
 	return msgs, size, nil
 }
 
 // loadRecord reads and decodes the record with the given ID, which is stored in numChunks messages.
-func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id string, numChunks int) (*record, error) {
+func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id string, numChunks int) (*redoRecord, error) {
 	var b bytes.Buffer
 	for i := range numChunks {
-		m, err := recordStream.GetLastMsgForSubject(ctx, recordPrefix+id+"."+strconv.Itoa(i))
+		m, err := recordStream.GetLastMsgForSubject(ctx, recordSubjectPrefix+id+"."+strconv.Itoa(i))
 		if err != nil {
 			return nil, err
 		}
@@ -137,15 +137,15 @@ func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id 
 	if err := gob.NewDecoder(&b).Decode(&stored); err != nil {
 		return nil, fmt.Errorf("reading the transaction %s: %w", id, err)
 	}
-	rec := &record{id: id, createdAt: stored.At, Transaction: Transaction{Acks: stored.Acks}}
+	rec := &redoRecord{id: id, createdAt: stored.At, Transaction: Transaction{Acks: stored.Acks}}
 	for _, s := range stored.Sends {
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
 	}
 	return rec, nil
 }
 
-// recordID returns the record ID in the subject of a chunk.
-func recordID(subject string) string {
-	id, _, _ := strings.Cut(strings.TrimPrefix(subject, recordPrefix), ".")
+// recordIDFromSubject returns the record ID in the subject of a chunk.
+func recordIDFromSubject(subject string) string {
+	id, _, _ := strings.Cut(strings.TrimPrefix(subject, recordSubjectPrefix), ".")
 	return id
 }

@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// streamName is the name of the stream that holds the redo records.
-	streamName = "natstomp_redo"
+	// redoStreamName is the name of the stream that holds the redo records.
+	redoStreamName = "natstomp_redo"
 	// maxStreamBytes is the size limit of the redo stream on the embedded server. The stream holds both redo records
 	// and the deduplication IDs of transactions. On any server, transactions with IDs are rejected while the stream is
 	// more than half full, so that room remains for records.
 	maxStreamBytes = 1 << 30
-	// markerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker is
-	// deleted soon after its redo record.
-	markerTTL = 7 * 24 * time.Hour
+	// dedupMarkerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker
+	// is deleted soon after its redo record.
+	dedupMarkerTTL = 7 * 24 * time.Hour
 )
 
 var (
@@ -65,18 +65,18 @@ type Log struct {
 	recordStream       *stream.Stream
 	streamOverHalfFull atomic.Bool // the record stream was more than half full at the last scan
 
-	mu                sync.Mutex
-	recordsInProgress map[string]bool          // guarded by mu; records that this node is applying or has yet to delete
-	orphans           map[string]*orphanRecord // guarded by mu; stored records not in recordsInProgress, by ID
-	cleanups          []pendingCleanup         // guarded by mu; applied transactions that await cleanup
-	deadLetters       []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
-	movingDeadLetters bool                     // guarded by mu; moveDeadLetters is running
-	lastScan          time.Time                // guarded by mu; time of the last successful scan for records
-	// caughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It may be in
-	// the future. It is guarded by mu.
-	caughtUpAt time.Time
+	mu                  sync.Mutex
+	recordsInProgress   map[string]bool          // guarded by mu; records that this node applies or has yet to delete
+	orphanRecords       map[string]*orphanRecord // guarded by mu; stored records not in recordsInProgress, by ID
+	pendingCleanups     []pendingCleanup         // guarded by mu; applied transactions that await cleanup
+	queuedDeadLetters   []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
+	isMovingDeadLetters bool                     // guarded by mu; moveDeadLetters is running
+	lastRecoveryScanAt  time.Time                // guarded by mu; time of the last successful scan for records
+	// recoveryCaughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It
+	// may be in the future. It is guarded by mu.
+	recoveryCaughtUpAt time.Time
 
-	lifetime       context.Context // canceled by Stop while it holds mu; no goroutine starts afterwards
+	lifetimeCtx    context.Context // canceled by Stop while it holds mu; no goroutine starts afterwards
 	cancelLifetime context.CancelFunc
 	wg             sync.WaitGroup
 }
@@ -97,10 +97,10 @@ type Transaction struct {
 
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Log {
-	l := &Log{cfg: cfg, recordsInProgress: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
-	l.recordStream = stream.NewStream(cfg.Bridge.Streams, streamName)
+	l := &Log{cfg: cfg, recordsInProgress: make(map[string]bool), orphanRecords: make(map[string]*orphanRecord)}
+	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.Ensure = l.ensureStream
-	l.lifetime, l.cancelLifetime = context.WithCancel(context.Background())
+	l.lifetimeCtx, l.cancelLifetime = context.WithCancel(context.Background())
 	return l
 }
 
@@ -108,12 +108,12 @@ func New(cfg Config) *Log {
 // process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
 	if !l.cfg.Broker.External() {
-		if err := l.recoverAll(ctx, 0); err != nil {
+		if err := l.recoverOrphanRecords(ctx, 0); err != nil {
 			return err
 		}
-		l.markScanDone(0)
+		l.recordRecoveryScan(0)
 		if !l.cfg.CleanStart {
-			if err := l.purgeStaleMarkers(ctx); err != nil {
+			if err := l.purgeStaleDedupMarkers(ctx); err != nil {
 				return err
 			}
 		}
@@ -129,22 +129,22 @@ func (l *Log) Stop() {
 	l.cancelLifetime()
 	l.mu.Unlock()
 	l.wg.Wait()
-	// cleanUp is called with future times, so that it does not wait for its usual delays. With the embedded server, all
-	// deduplication markers are deleted. With an external server, the markers that another node may still need are
-	// kept.
-	markerDelay := sharedMarkerRetention
+	// runDueCleanups is called with future times, so that it does not wait for its usual delays. With the embedded
+	// server, all deduplication markers are deleted. With an external server, the markers that another node may still
+	// need are kept.
+	markerDeletionDelay := multiNodeDedupMarkerRetention
 	if l.cfg.Broker.External() {
-		markerDelay = cleanupDelay
+		markerDeletionDelay = recordCleanupDelay
 	}
-	recordDeletionTime := time.Now().Add(cleanupDelay)
-	l.cleanUp(recordDeletionTime) // This call deletes the redo records; the next deletes their markers.
-	l.cleanUp(recordDeletionTime.Add(markerDelay))
+	recordDeletionTime := time.Now().Add(recordCleanupDelay)
+	l.runDueCleanups(recordDeletionTime) // This call deletes the redo records; the next deletes their markers.
+	l.runDueCleanups(recordDeletionTime.Add(markerDeletionDelay))
 }
 
 // ensureStream creates the record stream if it does not exist.
 func (l *Log) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
-		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.recordStream.MarkerSubject(">")},
+		Name: redoStreamName, Description: "natstomp transactions over several queues", Subjects: []string{recordSubjectPrefix + ">", l.recordStream.MarkerSubject(">")},
 		Storage: l.cfg.Broker.Storage(), Replicas: l.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
 		// AllowDirect stays off, because a direct read could go to a replica that lacks the latest records.
 		AllowMsgTTL: true, AllowAtomicPublish: true,
@@ -162,7 +162,7 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than ErrInDoubt, the
 // transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
-	rec := &record{id: rand.Text(), createdAt: time.Now(), Transaction: tx}
+	rec := &redoRecord{id: rand.Text(), createdAt: time.Now(), Transaction: tx}
 	if len(tx.IDs) > 0 && l.streamOverHalfFull.Load() {
 		return ErrTooManyIDs
 	}
@@ -182,9 +182,9 @@ func (l *Log) Commit(tx Transaction) error {
 	}
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
 	defer cancel()
-	markers, err := l.apply(ctx, rec, false)
+	dedupMarkers, err := l.apply(ctx, rec, false)
 	if err == nil {
-		l.scheduleCleanup(rec, markers, true)
+		l.scheduleCleanup(rec, dedupMarkers, true)
 		return nil
 	}
 	l.unmarkRecordInProgress(rec.id)

@@ -20,9 +20,9 @@ import (
 // ErrNoDLQ means that the dead-letter queue does not exist.
 var ErrNoDLQ = errors.New("there is no dead-letter queue")
 
-// redriveIDRetention is how long the ID of a redriven message is remembered, to keep the message from being moved
+// redriveDedupIDRetention is how long the ID of a redriven message is remembered, to keep the message from being moved
 // twice. It is much longer than stream.AckWait, after which JetStream could deliver the message again.
-const redriveIDRetention = time.Hour
+const redriveDedupIDRetention = time.Hour
 
 // DLQChannel returns the channel name of the dead-letter queue that belongs to queue. If queue is itself a dead-letter
 // queue, its own channel name is returned.
@@ -48,7 +48,7 @@ type RedriveResult struct {
 // their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes the current batch
 // and returns. It ignores messages that are unacked at a client or waiting for a delay.
 func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
-	rd := &redriver{fetcher: fetcher{log: l}}
+	rd := &redriver{consumerFetcher: consumerFetcher{log: l}}
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
 		if rd.dlq, err = l.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
 			return err
@@ -69,28 +69,28 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 		result.Skipped = len(rd.skippedDeliveries)
 		err = errors.Join(err, rd.close())
 	}()
-	state := rd.dlq.CachedInfo().State
-	averageSize := int(state.Bytes/max(state.Msgs, 1)) + 1
+	dlqState := rd.dlq.CachedInfo().State
+	averageMessageBytes := int(dlqState.Bytes/max(dlqState.Msgs, 1)) + 1
 	// Handle only as many messages as the dead-letter queue held at the start. A moved message may be dead-lettered
 	// again, and the loop would otherwise never end.
-	for remaining := int(state.Msgs); remaining > 0; {
+	for remainingCount := int(dlqState.Msgs); remainingCount > 0; {
 		if ctx.Err() != nil {
 			result.More = result.Moved > 0
 			break
 		}
-		fetched, moved, err := rd.redriveBatch(min(remaining, maxBatchMessages, max(maxBatchBytes/averageSize, 1)))
-		result.Moved += moved
-		if err != nil || fetched == 0 {
+		fetchedCount, movedCount, err := rd.redriveBatch(min(remainingCount, maxDeadLetterBatchMessages, max(maxDeadLetterBatchBytes/averageMessageBytes, 1)))
+		result.Moved += movedCount
+		if err != nil || fetchedCount == 0 {
 			return result, err
 		}
-		remaining -= fetched
+		remainingCount -= fetchedCount
 	}
 	return result, nil
 }
 
 // redriver holds the state of one call to Redrive.
 type redriver struct {
-	fetcher
+	consumerFetcher
 	dlq               jetstream.Stream
 	skippedDeliveries []stream.Delivery
 }
@@ -108,27 +108,27 @@ func (rd *redriver) close() error {
 
 // redriveBatch fetches up to maxMessages dead letters and moves those that came from a queue. It returns how many it
 // fetched and how many it moved.
-func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error) {
-	tx := Transaction{IDRetention: redriveIDRetention, HeldSince: time.Now()}
-	letters, err := rd.fetch(maxMessages)
-	for _, letter := range letters {
-		info, _ := message.ParseAckSubject(letter.Reply)
-		fetched++
-		d := stream.Delivery{Reply: letter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(letter.Data)}
-		origin, ok := rd.log.originQueue(letter)
+func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int, err error) {
+	tx := Transaction{IDRetention: redriveDedupIDRetention, HeldSince: time.Now()}
+	deadLetters, err := rd.fetch(maxMessages)
+	for _, deadLetter := range deadLetters {
+		info, _ := message.ParseAckSubject(deadLetter.Reply)
+		fetchedCount++
+		d := stream.Delivery{Reply: deadLetter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(deadLetter.Data)}
+		originRoute, ok := rd.log.originQueue(deadLetter)
 		if !ok {
 			rd.skippedDeliveries = append(rd.skippedDeliveries, d)
 			continue
 		}
 		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
-		tx.Sends = append(tx.Sends, bridge.Send{Route: origin, StoredHeaders: message.UserHeaders(letter.Header), Body: letter.Data})
+		tx.Sends = append(tx.Sends, bridge.Send{Route: originRoute, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data})
 	}
 	if err != nil {
-		return fetched, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.Requeue(tx.Acks))
+		return fetchedCount, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.Requeue(tx.Acks))
 	}
-	moved, err = rd.log.commitRedrive(tx)
-	return fetched, moved, err
+	movedCount, err = rd.log.commitRedrive(tx)
+	return fetchedCount, movedCount, err
 }
 
 // commitRedrive commits a transaction that moves dead letters back to their queues, and returns the number of messages
@@ -136,7 +136,7 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 //
 // The commit fails if another node had already committed the move of one of the messages before it crashed.
 // commitRedrive then commits each message separately and skips those duplicates. Recovery completes their move.
-func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
+func (l *Log) commitRedrive(tx Transaction) (movedCount int, err error) {
 	if len(tx.Acks) == 0 {
 		return 0, nil
 	}
@@ -157,20 +157,20 @@ func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 	for i := range tx.Acks {
 		singleMessageTx := Transaction{IDs: tx.IDs[i : i+1], IDRetention: tx.IDRetention, Acks: tx.Acks[i : i+1], HeldSince: tx.HeldSince, Sends: tx.Sends[i : i+1]}
 		n, err := l.commitRedrive(singleMessageTx)
-		if moved += n; err != nil {
-			return moved, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks[i+1:]))
+		if movedCount += n; err != nil {
+			return movedCount, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks[i+1:]))
 		}
 	}
-	return moved, nil
+	return movedCount, nil
 }
 
 // originQueue returns the queue to which a dead letter is moved back. It returns false if the dead letter cannot be
 // moved back. A message that a client sent directly to a dead-letter queue has no recorded origin, and goes to the
 // corresponding main queue.
-func (l *Log) originQueue(letter *nats.Msg) (router.Route, bool) {
-	sourceDestination := message.DeadLetterSource(letter.Header)
+func (l *Log) originQueue(deadLetter *nats.Msg) (router.Route, bool) {
+	sourceDestination := message.DeadLetterSource(deadLetter.Header)
 	if sourceDestination == "" {
-		channel, _ := l.cfg.Router.Channel(router.Queues, letter.Subject)
+		channel, _ := l.cfg.Router.Channel(router.Queues, deadLetter.Subject)
 		sourceDestination = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterPrefix)
 	}
 	route, err := l.cfg.Router.Parse(sourceDestination, router.Send)

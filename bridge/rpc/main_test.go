@@ -81,7 +81,7 @@ func (node *testNode) flush() {
 	}
 }
 
-func (node *testNode) route(destination string, use router.Use) router.Route {
+func (node *testNode) parseRoute(destination string, use router.Use) router.Route {
 	node.t.Helper()
 	r, err := node.router.Parse(destination, use)
 	if err != nil {
@@ -133,8 +133,8 @@ func (r *recordingReceiver) DeliverTopic(frameTail []byte, _ bool, _ string) boo
 func (r *recordingReceiver) nextMessage(t *testing.T) string {
 	t.Helper()
 	select {
-	case tail := <-r.messages:
-		return tail
+	case frameText := <-r.messages:
+		return frameText
 	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return ""

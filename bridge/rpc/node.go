@@ -28,8 +28,8 @@ type Node struct {
 	cfg  Config
 	conn *broker.Conn
 
-	requests  *requestTable
-	addresses *addressTable
+	requests       *requestTable
+	replyAddresses *replyAddressTable
 	// pubAckCandidates queues the replies that look like PubAcks until a worker checks whether a stream sent them.
 	pubAckCandidates chan pubAckCandidate
 
@@ -42,7 +42,7 @@ type Node struct {
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, conn: cfg.Broker.Data, pubAckCandidates: make(chan pubAckCandidate, maxQueuedPubAckChecks)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.requests, n.addresses = newRequestTable(n), newAddressTable(n)
+	n.requests, n.replyAddresses = newRequestTable(n), newReplyAddressTable(n)
 	return n
 }
 
@@ -51,10 +51,10 @@ func (n *Node) Start() error {
 	if err := n.requests.start(); err != nil {
 		return err
 	}
-	if err := n.addresses.start(); err != nil {
+	if err := n.replyAddresses.start(); err != nil {
 		return err
 	}
-	for range pubAckCheckWorkers {
+	for range pubAckCheckWorkerCount {
 		n.wg.Go(n.runPubAckChecks)
 	}
 	return nil
@@ -65,7 +65,7 @@ func (n *Node) Stop() {
 	n.cancel()
 	n.wg.Wait()
 	n.requests.stop()
-	n.addresses.stop()
+	n.replyAddresses.stop()
 }
 
 // LateReplies returns the number of replies that arrived when their request was no longer pending.
@@ -73,4 +73,4 @@ func (n *Node) LateReplies() uint64 { return n.requests.lateReplyCount.Load() }
 
 // Undeliverable returns the number of messages that were dropped because their reply address on this node was closed,
 // expired or invalid.
-func (n *Node) Undeliverable() uint64 { return n.addresses.undeliverableCount.Load() }
+func (n *Node) Undeliverable() uint64 { return n.replyAddresses.undeliverableCount.Load() }

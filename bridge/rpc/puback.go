@@ -24,8 +24,8 @@ import (
 // stored the request.
 
 const (
-	// pubAckCheckWorkers is the number of goroutines that check whether a reply is really a PubAck.
-	pubAckCheckWorkers = 16
+	// pubAckCheckWorkerCount is the number of goroutines that check whether a reply is really a PubAck.
+	pubAckCheckWorkerCount = 16
 	// maxQueuedPubAckChecks limits how many replies that look like PubAcks may wait to be checked. When the limit is
 	// reached, further lookalike replies are assumed to be PubAcks and are dropped. That happens only under heavy
 	// traffic to a subject that a stream stores.
@@ -41,8 +41,8 @@ type pubAck struct {
 	Sequence *uint64 `json:"seq"` // points to 0 in an error response
 }
 
-// qualifiedStream returns the name of the stream, prefixed with its JetStream domain.
-func (a *pubAck) qualifiedStream() string { return a.Domain + "." + a.Stream }
+// qualifiedStreamName returns the name of the stream, prefixed with its JetStream domain.
+func (a *pubAck) qualifiedStreamName() string { return a.Domain + "." + a.Stream }
 
 // The prefixes of a successful PubAck and of JetStream's error response to a publish.
 var pubAckPrefix, pubErrorPrefix = []byte(`{"stream":"`), []byte(`{"error":{`)
@@ -62,10 +62,10 @@ func parsePubAck(m *nats.Msg) (ack pubAck, ok bool) {
 
 // pubAckCandidate is a reply that may be the PubAck for a request that was sent to subject.
 type pubAckCandidate struct {
-	ack       pubAck
-	subject   string
-	isPending func() bool // reports whether the request is still waiting for its reply
-	done      func(isAck bool)
+	ack              pubAck
+	subject          string
+	isRequestPending func() bool // reports whether the request is still waiting for its reply
+	done             func(isPubAck bool)
 }
 
 // queuePubAckCheck checks in the background whether a candidate is a PubAck, and passes the result to its done
@@ -83,7 +83,7 @@ func (n *Node) runPubAckChecks() {
 	for {
 		select {
 		case candidate := <-n.pubAckCandidates:
-			if candidate.isPending() {
+			if candidate.isRequestPending() {
 				candidate.done(n.isRealPubAck(&candidate))
 			}
 		case <-n.ctx.Done():
@@ -98,18 +98,18 @@ func (n *Node) isRealPubAck(candidate *pubAckCandidate) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, pubAckCheckTimeout)
 	defer cancel()
 	js, ack := n.cfg.Broker.JS, &candidate.ack
-	isAck, err := isStoredByStream(ctx, js, ack, candidate.subject)
-	if err == nil && !isAck && ack.Domain != "" && ack.Domain != js.Options().Domain {
+	isPubAck, err := isStoredByStream(ctx, js, ack, candidate.subject)
+	if err == nil && !isPubAck && ack.Domain != "" && ack.Domain != js.Options().Domain {
 		// The stream may be in another domain, for example on a leaf node.
 		if js, err = jetstream.NewWithDomain(js.Conn(), ack.Domain); err == nil {
-			isAck, err = isStoredByStream(ctx, js, ack, candidate.subject)
+			isPubAck, err = isStoredByStream(ctx, js, ack, candidate.subject)
 		}
 	}
 	if err != nil {
 		n.cfg.Logger.Warn("an answer looks like a PubAck, and the stream could not be asked: taken for one",
 			"stream", ack.Stream, "subject", candidate.subject, "err", err)
 	}
-	return isAck || err != nil
+	return isPubAck || err != nil
 }
 
 // isStoredByStream reports whether ack is really JetStream's response to a message on subject. The stream named in ack

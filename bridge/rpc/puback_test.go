@@ -24,15 +24,15 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 	requester := newRecordingReceiver()
 	address := node.OpenAddress(message.DeliveryOptions{Version: frame.V12, Destination: "/temp-queue/x"}, requester)
 	defer address.Close()
-	route, headers := node.route("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
+	route, headers := node.parseRoute("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
 	const maxGoroutines = 2_000
 	for i := range tier.Pick(5_000, 20_000, 20_000) {
 		m := rpc.NewMessage(route.Subject, headers, nil)
 		if err := node.broker.Data.PublishMsg(&m); err != nil {
 			t.Fatal(err)
 		}
-		if goroutines := runtime.NumGoroutine(); goroutines > maxGoroutines {
-			t.Fatalf("got %d goroutines after %d messages, want at most %d", goroutines, i, maxGoroutines)
+		if goroutineCount := runtime.NumGoroutine(); goroutineCount > maxGoroutines {
+			t.Fatalf("got %d goroutines after %d messages, want at most %d", goroutineCount, i, maxGoroutines)
 		}
 	}
 	node.flush()

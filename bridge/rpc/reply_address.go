@@ -23,7 +23,7 @@ import (
 // through any node. It maps to the subject _natstomp.reply.<node>.<name>, to which the issuing node subscribes. The
 // name has one of two forms:
 //   - "t" followed by 128 random bits stands for a /temp-queue or /temp-topic of a connection on that node.
-//   - "n" followed by an encrypted ("sealed") NATS subject stands for the reply subject of a native request.
+//   - "n" followed by an encrypted NATS subject stands for the reply subject of a native request.
 //
 // A STOMP client can therefore neither see nor choose a NATS subject.
 //
@@ -31,16 +31,16 @@ import (
 // <subject> is the message's own subject. If a stream stores that subject, its PubAck also arrives at the address. The
 // issuing node needs <subject> to tell that PubAck from a real reply.
 const (
-	addressSubjectPrefix = "_natstomp.reply."
-	addressPrefix        = "/reply/"
+	replySubjectPrefix     = "_natstomp.reply."
+	replyDestinationPrefix = "/reply/"
 
-	tempDestinationKind = 't'
-	sealedSubjectKind   = 'n'
+	tempDestinationAddressTag  = 't'
+	encryptedSubjectAddressTag = 'n'
 
 	// maxAddressLength is the maximum length of an address in bytes. It is the same as for any other destination.
 	maxAddressLength = 512
-	// sealedAddressTTL is how long the encrypted reply address of a native request stays valid.
-	sealedAddressTTL = 24 * time.Hour
+	// encryptedAddressTTL is how long the encrypted reply address of a native request stays valid.
+	encryptedAddressTTL = 24 * time.Hour
 	// timestampSize is the size in bytes of the timestamp that is encrypted together with the subject in a reply
 	// address.
 	timestampSize = 8
@@ -52,28 +52,28 @@ var ErrAddress = errors.New("no reply address")
 // Receiver receives the messages sent to a reply address.
 type Receiver interface {
 	// DeliverTopic delivers frameTail, the part of a MESSAGE frame that starts with the destination header. It must not
-	// block or modify frameTail, and may retain frameTail only if shared is true. origin is always empty. If
+	// block or modify frameTail, and may retain frameTail only if mayRetain is true. originConnID is always empty. If
 	// DeliverTopic returns false, the message is dropped.
-	DeliverTopic(frameTail []byte, shared bool, origin string) (accepted bool)
+	DeliverTopic(frameTail []byte, mayRetain bool, originConnID string) (accepted bool)
 }
 
 // Address is an open reply address. Its messages go to one Receiver.
 type Address struct {
-	table *addressTable
+	table *replyAddressTable
 	name  string
 }
 
 // OpenAddress creates a reply address, which can receive messages immediately.
-func (n *Node) OpenAddress(frameFormat message.DeliveryOptions, r Receiver) *Address {
-	a := &Address{table: n.addresses, name: string(tempDestinationKind) + randomToken()}
-	a.Redirect(frameFormat, r)
+func (n *Node) OpenAddress(deliveryOpts message.DeliveryOptions, r Receiver) *Address {
+	a := &Address{table: n.replyAddresses, name: string(tempDestinationAddressTag) + randomToken()}
+	a.Redirect(deliveryOpts, r)
 	return a
 }
 
 // Redirect sends further messages for the address to another receiver.
-func (a *Address) Redirect(frameFormat message.DeliveryOptions, r Receiver) {
+func (a *Address) Redirect(deliveryOpts message.DeliveryOptions, r Receiver) {
 	a.table.mu.Lock()
-	a.table.targets[a.name] = addressTarget{frameFormat, r}
+	a.table.targetsByAddressName[a.name] = addressTarget{deliveryOpts, r}
 	a.table.mu.Unlock()
 }
 
@@ -81,7 +81,7 @@ func (a *Address) Redirect(frameFormat message.DeliveryOptions, r Receiver) {
 // returns.
 func (a *Address) Close() {
 	a.table.mu.Lock()
-	delete(a.table.targets, a.name)
+	delete(a.table.targetsByAddressName, a.name)
 	a.table.mu.Unlock()
 }
 
@@ -89,19 +89,19 @@ func (a *Address) Close() {
 func (a *Address) Channel() string { return a.table.nodeID + "." + a.name }
 
 // String returns the destination to which replies are sent.
-func (a *Address) String() string { return addressPrefix + a.Channel() }
+func (a *Address) String() string { return replyDestinationPrefix + a.Channel() }
 
 // IsAddress reports whether the channel of a /reply destination has the syntax of a reply address. It does not check
 // that the address is open.
 func IsAddress(channel string) bool {
-	if len(addressPrefix)+len(channel) > maxAddressLength || len(channel) < tokenLength+2 || channel[tokenLength] != '.' {
+	if len(replyDestinationPrefix)+len(channel) > maxAddressLength || len(channel) < randomTokenLength+2 || channel[randomTokenLength] != '.' {
 		return false
 	}
-	node, name := channel[:tokenLength], channel[tokenLength+1:]
+	node, name := channel[:randomTokenLength], channel[randomTokenLength+1:]
 	if !isBase64URL(node) || !isBase64URL(name[1:]) {
 		return false
 	}
-	return name[0] == tempDestinationKind && len(name) == tokenLength+1 || name[0] == sealedSubjectKind && len(name) > tokenLength
+	return name[0] == tempDestinationAddressTag && len(name) == randomTokenLength+1 || name[0] == encryptedSubjectAddressTag && len(name) > randomTokenLength
 }
 
 // isBase64URL reports whether s consists only of characters of the base64url alphabet.
@@ -122,10 +122,10 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 	if !IsAddress(channel) {
 		return nats.Msg{}, ErrAddress
 	}
-	subject := addressSubjectPrefix + channel
-	if name, isLocal := strings.CutPrefix(channel, n.addresses.nodeID+"."); isLocal && name[0] == sealedSubjectKind {
+	subject := replySubjectPrefix + channel
+	if name, isIssuedByThisNode := strings.CutPrefix(channel, n.replyAddresses.nodeID+"."); isIssuedByThisNode && name[0] == encryptedSubjectAddressTag {
 		var err error
-		if subject, err = n.addresses.decryptSubject(name); err != nil || subject == "" {
+		if subject, err = n.replyAddresses.decryptSubject(name); err != nil || subject == "" {
 			return nats.Msg{}, err
 		}
 	}
@@ -137,7 +137,7 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 func NewMessage(subject string, headers []frame.Header, body []byte) nats.Msg {
 	m := nats.Msg{Subject: subject, Header: message.ToNATSHeader(headers), Data: body}
 	if replyTo := m.Header["reply-to"]; len(replyTo) > 0 {
-		if channel, ok := strings.CutPrefix(replyTo[0], addressPrefix); ok && IsAddress(channel) {
+		if channel, ok := strings.CutPrefix(replyTo[0], replyDestinationPrefix); ok && IsAddress(channel) {
 			m.Reply = replySubject(channel, subject)
 		}
 	}
@@ -148,30 +148,30 @@ func NewMessage(subject string, headers []frame.Header, body []byte) nats.Msg {
 // that should receive the replies, without its /reply/ prefix.
 func replySubject(channel, subject string) string {
 	node, name, _ := strings.Cut(channel, ".")
-	return addressSubjectPrefix + node + "." + subject + "." + name
+	return replySubjectPrefix + node + "." + subject + "." + name
 }
 
 // addressFromSubject returns the channel of the reply address that a reply subject belongs to.
-func addressFromSubject(reply string) (channel string, ok bool) {
-	tail, ok := strings.CutPrefix(reply, addressSubjectPrefix)
+func addressFromSubject(replySubject string) (channel string, ok bool) {
+	remainingTokens, ok := strings.CutPrefix(replySubject, replySubjectPrefix)
 	if !ok {
 		return "", false
 	}
-	node, tail, _ := strings.Cut(tail, ".")
-	_, name := splitSubjectAndName(tail)
+	node, remainingTokens, _ := strings.Cut(remainingTokens, ".")
+	_, name := splitSubjectAndAddressName(remainingTokens)
 	channel = node + "." + name
 	return channel, IsAddress(channel)
 }
 
-// splitSubjectAndName takes the tokens that follow the node id in a reply subject. It returns the subject of the
+// splitSubjectAndAddressName takes the tokens that follow the node id in a reply subject. It returns the subject of the
 // request, which may be empty, and the name of the address.
-func splitSubjectAndName(tokensAfterNodeID string) (requestSubject, name string) {
+func splitSubjectAndAddressName(tokensAfterNodeID string) (requestSubject, name string) {
 	i := strings.LastIndexByte(tokensAfterNodeID, '.')
 	return tokensAfterNodeID[:max(i, 0)], tokensAfterNodeID[i+1:]
 }
 
-// addressTable holds the reply addresses that this node has issued.
-type addressTable struct {
+// replyAddressTable holds the reply addresses that this node has issued.
+type replyAddressTable struct {
 	n                  *Node
 	nodeID             string
 	sub                *nats.Subscription
@@ -179,20 +179,20 @@ type addressTable struct {
 	undeliverableCount atomic.Uint64
 	frameBuf           []byte // reused buffer, owned by the subscription's goroutine
 
-	mu      sync.Mutex
-	targets map[string]addressTarget // guarded by mu; the open addresses by name
+	mu                   sync.Mutex
+	targetsByAddressName map[string]addressTarget // guarded by mu; the open addresses by name
 }
 
 type addressTarget struct {
-	frameFormat message.DeliveryOptions
-	receiver    Receiver
+	deliveryOpts message.DeliveryOptions
+	receiver     Receiver
 }
 
-func newAddressTable(n *Node) *addressTable {
-	return &addressTable{n: n, nodeID: randomToken(), targets: make(map[string]addressTarget)}
+func newReplyAddressTable(n *Node) *replyAddressTable {
+	return &replyAddressTable{n: n, nodeID: randomToken(), targetsByAddressName: make(map[string]addressTarget)}
 }
 
-func (a *addressTable) start() error {
+func (a *replyAddressTable) start() error {
 	var key [32]byte
 	_, _ = rand.Read(key[:]) // Never fails.
 	block, err := aes.NewCipher(key[:])
@@ -202,13 +202,13 @@ func (a *addressTable) start() error {
 	if a.aead, err = cipher.NewGCMWithRandomNonce(block); err != nil {
 		return err
 	}
-	if a.sub, err = a.n.conn.Subscribe(addressSubjectPrefix+a.nodeID+".>", a.receive); err != nil {
+	if a.sub, err = a.n.conn.Subscribe(replySubjectPrefix+a.nodeID+".>", a.receive); err != nil {
 		return err
 	}
 	return a.sub.SetPendingLimits(-1, broker.MaxPendingBytes)
 }
 
-func (a *addressTable) stop() {
+func (a *replyAddressTable) stop() {
 	if a.sub != nil {
 		_ = a.sub.Unsubscribe() // Fails only if the connection is closed, which ends the subscription too.
 	}
@@ -216,20 +216,20 @@ func (a *addressTable) stop() {
 
 // receive handles a message for one of this node's addresses. It runs on the subscription's goroutine, one message at a
 // time.
-func (a *addressTable) receive(m *nats.Msg) {
+func (a *replyAddressTable) receive(m *nats.Msg) {
 	if message.IsNoResponders(m) {
 		// The message that expected replies at this address had no subscriber. That is normal for a topic, so the
 		// server's "no responders" status is not passed on to the client.
 		return
 	}
-	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.nodeID)+1:])
-	if name[0] == sealedSubjectKind {
-		a.forward(m, name)
+	requestSubject, name := splitSubjectAndAddressName(m.Subject[len(replySubjectPrefix)+len(a.nodeID)+1:])
+	if name[0] == encryptedSubjectAddressTag {
+		a.forwardToNativeRequester(m, name)
 		return
 	}
 	if ack, ok := parsePubAck(m); ok && requestSubject != "" {
-		a.n.queuePubAckCheck(pubAckCandidate{ack, requestSubject, func() bool { return true }, func(isAck bool) {
-			if !isAck {
+		a.n.queuePubAckCheck(pubAckCandidate{ack, requestSubject, func() bool { return true }, func(isPubAck bool) {
+			if !isPubAck {
 				a.deliver(m, name, nil)
 			}
 		}})
@@ -240,9 +240,9 @@ func (a *addressTable) receive(m *nats.Msg) {
 
 // deliver passes a message to the receiver of the named address. It encodes the frame in buf, and returns the buffer
 // for reuse.
-func (a *addressTable) deliver(m *nats.Msg, name string, buf []byte) []byte {
+func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte) []byte {
 	a.mu.Lock()
-	target, isOpen := a.targets[name]
+	target, isOpen := a.targetsByAddressName[addressName]
 	a.mu.Unlock()
 	if !isOpen {
 		a.undeliverableCount.Add(1)
@@ -250,19 +250,19 @@ func (a *addressTable) deliver(m *nats.Msg, name string, buf []byte) []byte {
 	}
 	a.n.ExposeReply(m)
 	if len(m.Data) >= message.MinSharedBodySize {
-		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.frameFormat.Version, target.frameFormat.Destination, m, nil), true, "")
+		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil), true, "")
 		return buf
 	}
-	buf = message.AppendTail(buf[:0], target.frameFormat.Version, target.frameFormat.Destination, m, nil)
+	buf = message.AppendTail(buf[:0], target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil)
 	target.receiver.DeliverTopic(buf, false, "")
 	return buf
 }
 
-// forward passes a STOMP client's reply on to the native NATS client that made the request. The requester's reply
-// subject is encrypted in name, and only this node can decrypt it. Replies sent through other nodes therefore come here
-// first.
-func (a *addressTable) forward(m *nats.Msg, name string) {
-	subject, err := a.decryptSubject(name)
+// forwardToNativeRequester passes a STOMP client's reply on to the native NATS client that made the request. The
+// requester's reply subject is encrypted in addressName, and only this node can decrypt it. Replies sent through other
+// nodes therefore come here first.
+func (a *replyAddressTable) forwardToNativeRequester(m *nats.Msg, addressName string) {
+	subject, err := a.decryptSubject(addressName)
 	if err == nil && subject != "" {
 		reply := nats.Msg{Subject: subject, Reply: m.Reply, Header: m.Header, Data: m.Data}
 		if channel, ok := addressFromSubject(m.Reply); ok {
@@ -277,15 +277,15 @@ func (a *addressTable) forward(m *nats.Msg, name string) {
 }
 
 // encryptSubject encrypts a NATS subject and the given time. The result serves as the name of a reply address.
-func (a *addressTable) encryptSubject(subject string, now time.Time) string {
+func (a *replyAddressTable) encryptSubject(subject string, now time.Time) string {
 	plaintext := binary.BigEndian.AppendUint64(make([]byte, 0, timestampSize+len(subject)), uint64(now.UnixMilli()))
-	return string(sealedSubjectKind) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
+	return string(encryptedSubjectAddressTag) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
 }
 
 // decryptSubject returns the NATS subject that is encrypted in the name of a reply address. It returns ErrAddress if
 // the name is forged. If the name has expired, it counts the message as undeliverable and returns "".
-func (a *addressTable) decryptSubject(name string) (string, error) {
-	raw, err := base64.RawURLEncoding.DecodeString(name[1:])
+func (a *replyAddressTable) decryptSubject(addressName string) (string, error) {
+	raw, err := base64.RawURLEncoding.DecodeString(addressName[1:])
 	if err != nil {
 		return "", ErrAddress
 	}
@@ -294,7 +294,7 @@ func (a *addressTable) decryptSubject(name string) (string, error) {
 		return "", ErrAddress
 	}
 	createdAt := time.UnixMilli(int64(binary.BigEndian.Uint64(plaintext)))
-	if time.Since(createdAt) > sealedAddressTTL {
+	if time.Since(createdAt) > encryptedAddressTTL {
 		a.undeliverableCount.Add(1)
 		return "", nil
 	}
@@ -322,9 +322,9 @@ func (n *Node) ExposeReply(m *nats.Msg) {
 	}
 	channel, isAddress := addressFromSubject(m.Reply)
 	if !isAddress {
-		channel = n.addresses.nodeID + "." + n.addresses.encryptSubject(m.Reply, time.Now())
+		channel = n.replyAddresses.nodeID + "." + n.replyAddresses.encryptSubject(m.Reply, time.Now())
 	}
-	if address := addressPrefix + channel; len(address) <= maxAddressLength {
+	if address := replyDestinationPrefix + channel; len(address) <= maxAddressLength {
 		message.SetHeader(m, "reply-to", address)
 	}
 }

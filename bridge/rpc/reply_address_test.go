@@ -44,10 +44,10 @@ func TestAddressReachesItsNode(t *testing.T) {
 	}
 }
 
-// nativeAddress returns the reply-to header that STOMP subscribers see on a native request with the given reply
-// subject.
-func (node *testNode) nativeAddress(reply string) string {
-	m := &nats.Msg{Subject: "asked", Reply: reply}
+// addressForNativeRequest returns the reply-to header that STOMP subscribers see on a native request with the given
+// reply subject.
+func (node *testNode) addressForNativeRequest(replySubject string) string {
+	m := &nats.Msg{Subject: "asked", Reply: replySubject}
 	node.ExposeReply(m)
 	return m.Header.Get("reply-to")
 }
@@ -58,9 +58,9 @@ func TestSealedReplySubject(t *testing.T) {
 	otherNode := node.addNode()
 	const inbox = "_INBOX.native.secret"
 	sub := node.subscribe(inbox)
-	address := node.nativeAddress(inbox)
-	if second := node.nativeAddress(inbox); second == address || !strings.HasPrefix(address, "/reply/") || strings.Contains(address, "secret") {
-		t.Errorf("got the addresses %q and %q, want two different addresses that hide the subject", address, second)
+	address := node.addressForNativeRequest(inbox)
+	if secondAddress := node.addressForNativeRequest(inbox); secondAddress == address || !strings.HasPrefix(address, "/reply/") || strings.Contains(address, "secret") {
+		t.Errorf("got the addresses %q and %q, want two different addresses that hide the subject", address, secondAddress)
 	}
 	for i, node := range []*testNode{node, otherNode, node} {
 		node.sendToAddress(address, fmt.Sprint(i))
@@ -78,12 +78,12 @@ func TestForgedSeals(t *testing.T) {
 	otherNode := node.addNode()
 	const inbox = "_INBOX.native.secret"
 	sub := node.subscribe(inbox)
-	channel := strings.TrimPrefix(node.nativeAddress(inbox), "/reply/")
-	nodeLength := strings.IndexByte(channel, '.')
-	forwarded := uint64(0)
+	channel := strings.TrimPrefix(node.addressForNativeRequest(inbox), "/reply/")
+	nodeIDLength := strings.IndexByte(channel, '.')
+	forwardedCount := uint64(0)
 	// Leave the last character unchanged. Some of its bits are only base64 padding, so changing it may not change the
 	// decoded address.
-	for i := nodeLength + 2; i < len(channel)-1; i++ {
+	for i := nodeIDLength + 2; i < len(channel)-1; i++ {
 		forgedAddress := []byte(channel)
 		forgedAddress[i] = 'A'
 		if channel[i] == 'A' {
@@ -94,9 +94,9 @@ func TestForgedSeals(t *testing.T) {
 		}
 		// The other node cannot decrypt the address, so it accepts the message. The issuing node must then drop it.
 		otherNode.sendToAddress(string(forgedAddress), "")
-		forwarded++
+		forwardedCount++
 	}
-	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwarded })
+	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwardedCount })
 	if m, err := sub.NextMsg(50 * time.Millisecond); err == nil {
 		t.Errorf("got %v on the inbox, want nothing", m)
 	}
@@ -106,11 +106,11 @@ func TestExpiredSealedAddressIsDropped(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
 	sub := node.subscribe("_INBOX.native.old")
-	node.sendToAddress(node.SealedAddressAt("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
+	node.sendToAddress(node.EncryptedReplyAddress("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
 	if got := node.Undeliverable(); got != 1 {
 		t.Errorf("undeliverable: got %d, want 1", got)
 	}
-	node.sendToAddress(node.SealedAddressAt("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")
+	node.sendToAddress(node.EncryptedReplyAddress("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")
 	if m, err := sub.NextMsg(poll.Timeout); err != nil || string(m.Data) != "in time" {
 		t.Errorf("got %v, %v, want the second message only", m, err)
 	}
@@ -125,12 +125,12 @@ func TestReservedReplySubjectsGetNoAddress(t *testing.T) {
 		"$KV.bucket.key", "$SYS.x", "stomp.queue.a", "stomp.store.a", "stomp.command.a", "_natstomp.once.a", "_natstomp.reply.a.b",
 		"_INBOX." + strings.Repeat("long", 120),
 	} {
-		if got := node.nativeAddress(reply); got != "" {
+		if got := node.addressForNativeRequest(reply); got != "" {
 			t.Errorf("reply subject %.40s: got reply-to %q, want none", reply, got)
 		}
 	}
 	for _, reply := range []string{"_INBOX.a", "answers.here", "_INBOX_team.a"} {
-		if got := node.nativeAddress(reply); !strings.HasPrefix(got, "/reply/") {
+		if got := node.addressForNativeRequest(reply); !strings.HasPrefix(got, "/reply/") {
 			t.Errorf("reply subject %s: got reply-to %q, want an address", reply, got)
 		}
 	}
@@ -138,31 +138,31 @@ func TestReservedReplySubjectsGetNoAddress(t *testing.T) {
 
 func TestIsAddress(t *testing.T) {
 	t.Parallel()
-	node, secret := strings.Repeat("n", 22), strings.Repeat("s", 22)
+	nodeID, randomToken := strings.Repeat("n", 22), strings.Repeat("s", 22)
 	for channel, want := range map[string]bool{
-		node + ".t" + secret:                          true,
-		node + ".n" + secret:                          true,
-		node + ".n" + strings.Repeat("s", 481):        true,
-		node + ".n" + strings.Repeat("s", 482):        false,
-		node + ".t" + secret[1:]:                      false,
-		node + ".t" + secret + "s":                    false,
-		node + ".x" + secret:                          false,
-		node + "." + secret:                           false,
-		node + ".n":                                   false,
-		node + ".":                                    false,
-		node:                                          false,
-		"":                                            false,
-		node[1:] + ".t" + secret:                      false,
-		node + ".t" + secret[1:] + "*":                false,
-		node + ".t" + secret[1:] + ">":                false,
-		node + ".t" + secret[1:] + " ":                false,
-		node + ".t" + secret[2:] + ".a":               false,
-		strings.Repeat("*", 22) + ".t" + secret:       false,
-		strings.Repeat("n", 20) + ".a.t" + secret[1:]: false,
-		strings.Repeat("\u00fc", 11) + ".t" + secret:  false,
-		node + ".t" + strings.Repeat("\u00fc", 11):    false,
-		node + "-t" + secret:                          false,
-		"q0123456789abcdef-1-1234567890123":           false,
+		nodeID + ".t" + randomToken:                        true,
+		nodeID + ".n" + randomToken:                        true,
+		nodeID + ".n" + strings.Repeat("s", 481):           true,
+		nodeID + ".n" + strings.Repeat("s", 482):           false,
+		nodeID + ".t" + randomToken[1:]:                    false,
+		nodeID + ".t" + randomToken + "s":                  false,
+		nodeID + ".x" + randomToken:                        false,
+		nodeID + "." + randomToken:                         false,
+		nodeID + ".n":                                      false,
+		nodeID + ".":                                       false,
+		nodeID:                                             false,
+		"":                                                 false,
+		nodeID[1:] + ".t" + randomToken:                    false,
+		nodeID + ".t" + randomToken[1:] + "*":              false,
+		nodeID + ".t" + randomToken[1:] + ">":              false,
+		nodeID + ".t" + randomToken[1:] + " ":              false,
+		nodeID + ".t" + randomToken[2:] + ".a":             false,
+		strings.Repeat("*", 22) + ".t" + randomToken:       false,
+		strings.Repeat("n", 20) + ".a.t" + randomToken[1:]: false,
+		strings.Repeat("\u00fc", 11) + ".t" + randomToken:  false,
+		nodeID + ".t" + strings.Repeat("\u00fc", 11):       false,
+		nodeID + "-t" + randomToken:                        false,
+		"q0123456789abcdef-1-1234567890123":                false,
 	} {
 		if got := rpc.IsAddress(channel); got != want {
 			t.Errorf("%q: got %v, want %v", channel, got, want)

@@ -18,12 +18,12 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// tokenLength is the length of the unguessable part of a reply subject: 128 bits in base64url.
-const tokenLength = 22
+// randomTokenLength is the length of the unguessable part of a reply subject: 128 bits in base64url.
+const randomTokenLength = 22
 
-// pauseGracePeriod is the extra time that a request gets if its deadline passed while the process was suspended. The
-// reply may have arrived in time and still be unread in the socket.
-const pauseGracePeriod = 250 * time.Millisecond
+// processPauseGracePeriod is the extra time that a request gets if its deadline passed while the process was suspended.
+// The reply may have arrived in time and still be unread in the socket.
+const processPauseGracePeriod = 250 * time.Millisecond
 
 // timeoutSeparator precedes the requester's timeout in a reply subject, which ends in "<random token>~<milliseconds>".
 // A responder on another node reads the timeout from there, so no header is needed. The reply subjects of other NATS
@@ -63,25 +63,25 @@ type Pending struct {
 	subject        string // the subject that the request was sent to
 	done           func(Response)
 	replySubject   string // the reply subject
-	token          string // the last token of the reply subject
+	replyToken     string // the last token of the reply subject
 	deadline       time.Time
 
-	timer         *time.Timer // guarded by requestTable.mu; calls expire
-	ackedByStream string      // guarded by requestTable.mu; the stream whose PubAck for the request has arrived
+	timer            *time.Timer // guarded by requestTable.mu; calls expire
+	pubAckStreamName string      // guarded by requestTable.mu; the stream whose PubAck for the request has arrived
 }
 
 // Cancel abandons the request. When Cancel returns, Done has already been started or will never be called.
-func (p *Pending) Cancel() { p.table.remove(p.token) }
+func (p *Pending) Cancel() { p.table.remove(p.replyToken) }
 
 // Request sends a request to the responders of its subject. If it returns an error, the request was not sent and Done
 // is not called. If NATS is unavailable, Done gets the outcome NoResponder.
 func (n *Node) Request(req Request) (*Pending, error) {
 	// The reply-to and timeout headers are meant for natstomp and are not forwarded.
 	m := nats.Msg{Subject: req.Route.Subject, Header: message.ToNATSHeader(req.Headers, "reply-to", "timeout"), Data: req.Body}
-	p := n.requests.add(req.format(), req.Route.Subject, req.Timeout, req.Done)
+	p := n.requests.add(req.responseFormat(), req.Route.Subject, req.Timeout, req.Done)
 	m.Reply = p.replySubject
 	err := n.conn.PublishMsg(&m)
-	if err == nil || n.requests.remove(p.token) == nil {
+	if err == nil || n.requests.remove(p.replyToken) == nil {
 		return p, nil
 	}
 	if errors.Is(err, broker.ErrTooLarge) {
@@ -93,12 +93,12 @@ func (n *Node) Request(req Request) (*Pending, error) {
 
 // RejectOverloaded completes the request with the outcome Overloaded, without sending it.
 func (req Request) RejectOverloaded() {
-	f := req.format()
+	f := req.responseFormat()
 	req.Done(f.errorResponse(Overloaded))
 }
 
-func (req *Request) format() responseFormat {
-	return responseFormat{frameFormat: req.DeliveryOptions, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
+func (req *Request) responseFormat() responseFormat {
+	return responseFormat{deliveryOpts: req.DeliveryOptions, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
 }
 
 // requestTable matches the replies in one shared inbox to pending requests. Each request has an unguessable token that
@@ -140,10 +140,10 @@ func (r *requestTable) stop() {
 func (r *requestTable) add(f responseFormat, subject string, timeout time.Duration, done func(Response)) *Pending {
 	var buf [96]byte
 	reply := string(strconv.AppendInt(append(appendRandomToken(append(buf[:0], r.inboxPrefix...)), timeoutSeparator...), timeout.Milliseconds(), 10))
-	p := &Pending{table: r, responseFormat: f, subject: subject, done: done, replySubject: reply, token: reply[len(r.inboxPrefix):], deadline: time.Now().Add(timeout)}
+	p := &Pending{table: r, responseFormat: f, subject: subject, done: done, replySubject: reply, replyToken: reply[len(r.inboxPrefix):], deadline: time.Now().Add(timeout)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pendingByToken[p.token] = p
+	r.pendingByToken[p.replyToken] = p
 	p.timer = time.AfterFunc(timeout, p.expire)
 	return p
 }
@@ -167,13 +167,13 @@ func (p *Pending) expire() {
 	if broker.WasPaused(p.deadline) {
 		p.table.mu.Lock()
 		defer p.table.mu.Unlock()
-		if p.table.pendingByToken[p.token] != nil {
-			p.deadline = time.Now().Add(pauseGracePeriod)
-			p.timer.Reset(pauseGracePeriod)
+		if p.table.pendingByToken[p.replyToken] != nil {
+			p.deadline = time.Now().Add(processPauseGracePeriod)
+			p.timer.Reset(processPauseGracePeriod)
 		}
 		return
 	}
-	if p.table.remove(p.token) != nil {
+	if p.table.remove(p.replyToken) != nil {
 		p.done(p.responseFormat.errorResponse(TimedOut))
 	}
 }
@@ -214,20 +214,20 @@ func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
 	p := r.pendingByToken[token]
 	// A stream sends only one PubAck per request. If this stream's PubAck has already arrived, m must be the
 	// responder's reply, even though it looks like a PubAck.
-	alreadyAcked := p != nil && p.ackedByStream == ack.qualifiedStream()
+	hasReceivedPubAck := p != nil && p.pubAckStreamName == ack.qualifiedStreamName()
 	r.mu.Unlock()
 	switch {
 	case p == nil: // The request is already complete.
-	case alreadyAcked:
+	case hasReceivedPubAck:
 		r.deliverReply(m, nil)
 	default:
-		r.n.queuePubAckCheck(pubAckCandidate{ack, p.subject, func() bool { return r.isPending(token) }, func(isAck bool) {
-			if !isAck {
+		r.n.queuePubAckCheck(pubAckCandidate{ack, p.subject, func() bool { return r.isPending(token) }, func(isPubAck bool) {
+			if !isPubAck {
 				r.deliverReply(m, nil)
 				return
 			}
 			r.mu.Lock()
-			p.ackedByStream = ack.qualifiedStream()
+			p.pubAckStreamName = ack.qualifiedStreamName()
 			r.mu.Unlock()
 		}})
 	}
@@ -239,15 +239,15 @@ func (r *requestTable) isPending(token string) bool {
 	return r.pendingByToken[token] != nil
 }
 
-// parseTimeout returns the requester's timeout from a reply subject that a natstomp node created. For any other
-// subject, ok is false.
-func parseTimeout(reply string) (timeout time.Duration, ok bool) {
-	token := reply[strings.LastIndexByte(reply, '.')+1:]
-	secret, ms, ok := strings.Cut(token, timeoutSeparator)
-	if !ok || len(secret) != tokenLength {
+// timeoutFromReplySubject returns the requester's timeout from a reply subject that a natstomp node created. For any
+// other subject, ok is false.
+func timeoutFromReplySubject(replySubject string) (timeout time.Duration, ok bool) {
+	token := replySubject[strings.LastIndexByte(replySubject, '.')+1:]
+	randomPart, timeoutMillis, ok := strings.Cut(token, timeoutSeparator)
+	if !ok || len(randomPart) != randomTokenLength {
 		return 0, false
 	}
-	n, err := strconv.ParseUint(ms, 10, 32)
+	n, err := strconv.ParseUint(timeoutMillis, 10, 32)
 	return time.Duration(n) * time.Millisecond, err == nil
 }
 
@@ -284,13 +284,13 @@ func (o Outcome) String() string {
 
 // The headers with which a NATS micro service reports an error.
 const (
-	serviceCodeHeader = "Nats-Service-Error-Code"
-	serviceTextHeader = "Nats-Service-Error"
+	serviceErrorCodeHeader = "Nats-Service-Error-Code"
+	serviceErrorTextHeader = "Nats-Service-Error"
 )
 
 // responseFormat holds the properties of a request that are needed to encode its response.
 type responseFormat struct {
-	frameFormat   message.DeliveryOptions
+	deliveryOpts  message.DeliveryOptions
 	correlationID *string
 	isCommand     bool
 }
@@ -306,15 +306,15 @@ func (f *responseFormat) replyResponse(dst []byte, m *nats.Msg) Response {
 	switch {
 	case message.IsNoResponders(m):
 		return f.errorResponse(NoResponder)
-	case len(m.Header[serviceCodeHeader]) > 0 || len(m.Header[serviceTextHeader]) > 0:
+	case len(m.Header[serviceErrorCodeHeader]) > 0 || len(m.Header[serviceErrorTextHeader]) > 0:
 		o = ServiceError
 	}
 	return Response{Tail: f.appendHeadersAndBody(dst, m, o), Outcome: o}
 }
 
 func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome) []byte {
-	v := f.frameFormat.Version
-	dst = frame.AppendHeader(dst, v, "destination", f.frameFormat.Destination)
+	v := f.deliveryOpts.Version
+	dst = frame.AppendHeader(dst, v, "destination", f.deliveryOpts.Destination)
 	if f.correlationID != nil {
 		message.SetHeader(m, "correlation-id", *f.correlationID)
 	}
@@ -323,8 +323,8 @@ func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome
 		dst = frame.AppendHeader(dst, v, "x-error", o.String())
 	}
 	if o == ServiceError {
-		dst = appendFirstValue(dst, v, "x-error-code", m.Header[serviceCodeHeader])
-		dst = appendFirstValue(dst, v, "x-error-text", m.Header[serviceTextHeader])
+		dst = appendFirstValue(dst, v, "x-error-code", m.Header[serviceErrorCodeHeader])
+		dst = appendFirstValue(dst, v, "x-error-text", m.Header[serviceErrorTextHeader])
 	}
 	if f.isCommand && o != TimedOut {
 		dst = frame.AppendHeader(dst, v, "x-executed", strconv.FormatBool(o == Replied))

@@ -23,8 +23,8 @@ import (
 
 // responseRecorder collects the responses to requests, by request number.
 type responseRecorder struct {
-	t       *testing.T
-	pending sync.WaitGroup
+	t               *testing.T
+	pendingRequests sync.WaitGroup
 
 	mu        sync.Mutex
 	responses map[int][]rpc.Response
@@ -34,21 +34,22 @@ func newResponseRecorder(t *testing.T) *responseRecorder {
 	return &responseRecorder{t: t, responses: map[int][]rpc.Response{}}
 }
 
-// request sends a request with the given number as its correlation id. Call checkResponses to wait for the response.
-func (a *responseRecorder) request(node *testNode, number int, destination string, timeout time.Duration) *rpc.Pending {
-	a.pending.Add(1)
-	id := fmt.Sprint(number)
+// sendRequest sends a request with the given number as its correlation id. Call checkResponses to wait for the
+// response.
+func (a *responseRecorder) sendRequest(node *testNode, requestNumber int, destination string, timeout time.Duration) *rpc.Pending {
+	a.pendingRequests.Add(1)
+	id := fmt.Sprint(requestNumber)
 	p, err := node.Request(rpc.Request{
-		Route: node.route(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
+		Route: node.parseRoute(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
 		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/a"},
 		Done: func(response rpc.Response) {
 			response.Tail = append([]byte(nil), response.Tail...)
 			a.mu.Lock()
-			a.responses[number] = append(a.responses[number], response)
-			isFirstResponse := len(a.responses[number]) == 1
+			a.responses[requestNumber] = append(a.responses[requestNumber], response)
+			isFirstResponse := len(a.responses[requestNumber]) == 1
 			a.mu.Unlock()
 			if isFirstResponse {
-				a.pending.Done()
+				a.pendingRequests.Done()
 			}
 		},
 	})
@@ -60,10 +61,10 @@ func (a *responseRecorder) request(node *testNode, number int, destination strin
 
 // checkResponses waits until every request has a response. It asserts that each request has exactly one, and that no
 // request is still open.
-func (a *responseRecorder) checkResponses(node *testNode, want int) {
+func (a *responseRecorder) checkResponses(node *testNode, wantCount int) {
 	a.t.Helper()
 	done := make(chan struct{})
-	go func() { defer close(done); a.pending.Wait() }()
+	go func() { defer close(done); a.pendingRequests.Wait() }()
 	select {
 	case <-done:
 	case <-time.After(poll.Timeout):
@@ -71,22 +72,22 @@ func (a *responseRecorder) checkResponses(node *testNode, want int) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.responses) != want {
-		a.t.Errorf("got responses to %d requests, want %d", len(a.responses), want)
+	if len(a.responses) != wantCount {
+		a.t.Errorf("got responses to %d requests, want %d", len(a.responses), wantCount)
 	}
 	for number, list := range a.responses {
-		text := string(list[0].Tail)
-		if len(list) != 1 || !strings.Contains(text, fmt.Sprintf("correlation-id:%d\n", number)) {
-			a.t.Errorf("request %d: got %d responses, the first %q, want one with its correlation-id", number, len(list), text)
+		frameText := string(list[0].Tail)
+		if len(list) != 1 || !strings.Contains(frameText, fmt.Sprintf("correlation-id:%d\n", number)) {
+			a.t.Errorf("request %d: got %d responses, the first %q, want one with its correlation-id", number, len(list), frameText)
 		}
 	}
-	if n := node.OpenRequests(); n != 0 {
+	if n := node.PendingRequestCount(); n != 0 {
 		a.t.Errorf("requests left open: got %d, want none", n)
 	}
 }
 
-// outcomes counts the responses by outcome.
-func (a *responseRecorder) outcomes() map[rpc.Outcome]int {
+// countOutcomes counts the responses by outcome.
+func (a *responseRecorder) countOutcomes() map[rpc.Outcome]int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	n := map[rpc.Outcome]int{}
@@ -98,8 +99,8 @@ func (a *responseRecorder) outcomes() map[rpc.Outcome]int {
 	return n
 }
 
-// respond subscribes a native handler to subject and waits until the server has registered it.
-func (node *testNode) respond(subject string, handler func(m *nats.Msg)) {
+// startResponder subscribes a native handler to subject and waits until the server has registered it.
+func (node *testNode) startResponder(subject string, handler func(m *nats.Msg)) {
 	node.t.Helper()
 	if _, err := node.nc.Subscribe(subject, handler); err != nil {
 		node.t.Fatal(err)
@@ -115,16 +116,16 @@ func (node *testNode) respond(subject string, handler func(m *nats.Msg)) {
 func TestRepliesRaceTheDeadline(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
-	var replies atomic.Int64
-	var timers sync.WaitGroup
-	node.respond("stomp.query.never", func(*nats.Msg) {})
-	node.respond("stomp.query.race", func(m *nats.Msg) {
+	var totalReplyCount atomic.Int64
+	var replyTimers sync.WaitGroup
+	node.startResponder("stomp.query.never", func(*nats.Msg) {})
+	node.startResponder("stomp.query.race", func(m *nats.Msg) {
 		replyCount := 1 + rand.N(2)
-		replies.Add(int64(replyCount))
-		timers.Add(replyCount) // Add before replying, because the first reply lets the test call timers.Wait.
+		totalReplyCount.Add(int64(replyCount))
+		replyTimers.Add(replyCount) // Add before replying, because the first reply lets the test call timers.Wait.
 		for range replyCount {
 			time.AfterFunc(rand.N(6*time.Millisecond), func() {
-				defer timers.Done()
+				defer replyTimers.Done()
 				if err := m.Respond(m.Data); err != nil {
 					t.Error(err)
 				}
@@ -132,28 +133,28 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 		}
 	})
 	recorder := newResponseRecorder(t)
-	const requests = 3000
-	for i := range requests {
+	const requestCount = 3000
+	for i := range requestCount {
 		switch i % 3 {
 		case 0:
-			recorder.request(node, i, "/query/race", 3*time.Millisecond)
+			recorder.sendRequest(node, i, "/query/race", 3*time.Millisecond)
 		case 1:
-			recorder.request(node, i, "/query/race", time.Minute)
+			recorder.sendRequest(node, i, "/query/race", time.Minute)
 		case 2:
-			recorder.request(node, i, "/query/never", 3*time.Millisecond)
+			recorder.sendRequest(node, i, "/query/never", 3*time.Millisecond)
 		}
 	}
-	recorder.checkResponses(node, requests)
-	outcomes := recorder.outcomes()
-	if outcomes[rpc.Replied]+outcomes[rpc.TimedOut] != requests || outcomes[rpc.Replied] < requests/3 || outcomes[rpc.TimedOut] < requests/3 {
-		t.Errorf("got %v, want replies and timeouts, %d in all", outcomes, requests)
+	recorder.checkResponses(node, requestCount)
+	outcomes := recorder.countOutcomes()
+	if outcomes[rpc.Replied]+outcomes[rpc.TimedOut] != requestCount || outcomes[rpc.Replied] < requestCount/3 || outcomes[rpc.TimedOut] < requestCount/3 {
+		t.Errorf("got %v, want replies and timeouts, %d in all", outcomes, requestCount)
 	}
-	timers.Wait()
+	replyTimers.Wait()
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "late replies", func() (got, want any) {
-		return node.LateReplies(), uint64(replies.Load()) - uint64(outcomes[rpc.Replied])
+		return node.LateReplies(), uint64(totalReplyCount.Load()) - uint64(outcomes[rpc.Replied])
 	})
 }
 
@@ -161,13 +162,13 @@ func TestDeadlinesInAnyOrder(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t)
-	node.respond("stomp.query.silent", func(*nats.Msg) {})
+	node.startResponder("stomp.query.silent", func(*nats.Msg) {})
 	recorder := newResponseRecorder(t)
-	recorder.request(node, 0, "/query/silent", time.Minute).Cancel()
-	recorder.pending.Done()
+	recorder.sendRequest(node, 0, "/query/silent", time.Minute).Cancel()
+	recorder.pendingRequests.Done()
 	start := time.Now()
 	for i, ms := range []int{400, 100, 300, 50, 200} {
-		recorder.request(node, i+1, "/query/silent", time.Duration(ms)*time.Millisecond)
+		recorder.sendRequest(node, i+1, "/query/silent", time.Duration(ms)*time.Millisecond)
 	}
 	recorder.checkResponses(node, 5)
 	if elapsed := time.Since(start); elapsed < 400*time.Millisecond {
@@ -180,15 +181,16 @@ func TestDeadlinesInAnyOrder(t *testing.T) {
 func TestCancelledRequestsAreSilent(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
-	node.respond("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) }) // A lost reply fails the test later.
-	var completed atomic.Int64
+	// The error from Respond is ignored, because a lost reply fails the test later.
+	node.startResponder("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) })
+	var completedCount atomic.Int64
 	const requests = 2000
 	for i := range requests {
 		id := fmt.Sprint(i)
 		p, err := node.Request(rpc.Request{
-			Route: node.route("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
+			Route: node.parseRoute("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
 			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/a"},
-			Done:            func(rpc.Response) { completed.Add(1) },
+			Done:            func(rpc.Response) { completedCount.Add(1) },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -197,9 +199,9 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 			p.Cancel()
 		}
 	}
-	poll.Equal(t, "open requests", func() (got, want any) { return node.OpenRequests(), 0 })
-	poll.Equal(t, "replies", func() (got, want any) { return uint64(completed.Load()) + node.LateReplies(), uint64(requests) })
-	if n := completed.Load(); n < requests/2 {
+	poll.Equal(t, "open requests", func() (got, want any) { return node.PendingRequestCount(), 0 })
+	poll.Equal(t, "replies", func() (got, want any) { return uint64(completedCount.Load()) + node.LateReplies(), uint64(requests) })
+	if n := completedCount.Load(); n < requests/2 {
 		t.Errorf("completed: got %d, want at least the %d that were not cancelled", n, requests/2)
 	}
 }
@@ -207,28 +209,28 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 // TestInboxIsNotGuessed checks that replies to guessed reply subjects do not complete a request.
 func TestInboxIsNotGuessed(t *testing.T) {
 	t.Parallel()
-	guesses := tier.Pick(1_000, 5_000, 50_000)
+	guessCount := tier.Pick(1_000, 5_000, 50_000)
 	node := newTestNode(t)
 	replySubjects := make(chan string, 1)
 	var lastRequest atomic.Pointer[nats.Msg]
-	node.respond("stomp.query.guess", func(m *nats.Msg) {
+	node.startResponder("stomp.query.guess", func(m *nats.Msg) {
 		lastRequest.Store(m)
 		replySubjects <- m.Reply
 	})
 	recorder := newResponseRecorder(t)
-	recorder.request(node, 0, "/query/guess", time.Minute)
+	recorder.sendRequest(node, 0, "/query/guess", time.Minute)
 	reply := <-replySubjects
-	token, ok := strings.CutPrefix(reply, node.Inbox())
+	token, ok := strings.CutPrefix(reply, node.InboxPrefix())
 	if !ok || strings.Contains(token, ".") {
-		t.Fatalf("got the reply subject %q, want one token below %q", reply, node.Inbox())
+		t.Fatalf("got the reply subject %q, want one token below %q", reply, node.InboxPrefix())
 	}
-	for i := range guesses {
+	for i := range guessCount {
 		// Every responder knows the inbox prefix. Only the token is secret.
-		if err := node.nc.Publish(fmt.Sprintf("%s%022d~60000", node.Inbox(), i), []byte("forged")); err != nil {
+		if err := node.nc.Publish(fmt.Sprintf("%s%022d~60000", node.InboxPrefix(), i), []byte("forged")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	poll.Equal(t, "guesses counted", func() (got, want any) { return node.LateReplies(), uint64(guesses) })
+	poll.Equal(t, "guesses counted", func() (got, want any) { return node.LateReplies(), uint64(guessCount) })
 	if err := lastRequest.Load().Respond([]byte("true")); err != nil {
 		t.Fatal(err)
 	}
@@ -242,13 +244,13 @@ func TestRequestTooLarge(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
 	_, err := node.Request(rpc.Request{
-		Route: node.route("/query/x", router.Send), Body: make([]byte, 3<<20), Timeout: time.Minute,
+		Route: node.parseRoute("/query/x", router.Send), Body: make([]byte, 3<<20), Timeout: time.Minute,
 		Done: func(rpc.Response) { t.Error("Done was called") },
 	})
 	if !errors.Is(err, broker.ErrTooLarge) {
 		t.Errorf("got %v, want %v", err, broker.ErrTooLarge)
 	}
-	if n := node.OpenRequests(); n != 0 {
+	if n := node.PendingRequestCount(); n != 0 {
 		t.Errorf("requests left open: got %d, want none", n)
 	}
 }
@@ -260,7 +262,7 @@ func TestRequestWithoutNATS(t *testing.T) {
 	node := newTestNode(t)
 	recorder := newResponseRecorder(t)
 	node.broker.Data.Close()
-	recorder.request(node, 1, "/command/x", time.Minute)
+	recorder.sendRequest(node, 1, "/command/x", time.Minute)
 	recorder.checkResponses(node, 1)
 	if text := string(recorder.responses[1][0].Tail); !strings.Contains(text, "x-error:no responder\nx-executed:false\n") {
 		t.Errorf("got the response %q, want no responder", text)

@@ -11,12 +11,12 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// responderGroup is the NATS queue group of the STOMP responders on all nodes, so that each request goes to only one
-// responder.
-const responderGroup = "stomp"
+// responderQueueGroup is the NATS queue group of the STOMP responders on all nodes, so that each request goes to only
+// one responder.
+const responderQueueGroup = "stomp"
 
-// serviceUnavailable is the error code sent to the requester when a responder cannot handle its request.
-const serviceUnavailable = "503"
+// serviceUnavailableCode is the error code sent to the requester when a responder cannot handle its request.
+const serviceUnavailableCode = "503"
 
 // The reasons for rejecting a request that was routed to a responder.
 const (
@@ -42,13 +42,13 @@ type Incoming struct {
 	// default if the requester's timeout is unknown. Deadline is zero if Reply is empty.
 	Deadline time.Time
 
-	frameFormat message.DeliveryOptions
-	msg         *nats.Msg
+	deliveryOpts message.DeliveryOptions
+	msg          *nats.Msg
 }
 
 // Size returns the approximate number of bytes that Append appends.
 func (req *Incoming) Size() int {
-	size := len(req.msg.Data) + serverHeadersSize + len(req.frameFormat.Destination)
+	size := len(req.msg.Data) + addedHeadersBytes + len(req.deliveryOpts.Destination)
 	for name, values := range req.msg.Header {
 		if len(values) > 0 {
 			size += len(name) + len(values[0]) + len(":\n")
@@ -57,14 +57,14 @@ func (req *Incoming) Size() int {
 	return size
 }
 
-// serverHeadersSize is the approximate size in bytes of the headers that natstomp adds to a request's MESSAGE frame.
-const serverHeadersSize = 192
+// addedHeadersBytes is the approximate size in bytes of the headers that natstomp adds to a request's MESSAGE frame.
+const addedHeadersBytes = 192
 
-// Append appends the part of the MESSAGE frame that starts with the destination header. address becomes the reply-to
-// header, unless Reply is empty.
-func (req *Incoming) Append(dst []byte, address string) []byte {
+// Append appends the part of the MESSAGE frame that starts with the destination header. replyAddress becomes the
+// reply-to header, unless Reply is empty.
+func (req *Incoming) Append(dst []byte, replyAddress string) []byte {
 	if req.Reply != "" {
-		message.SetHeader(req.msg, "reply-to", address)
+		message.SetHeader(req.msg, "reply-to", replyAddress)
 	}
 	dst = req.AppendHeaders(dst)
 	if req.Reply != "" {
@@ -77,24 +77,24 @@ func (req *Incoming) Append(dst []byte, address string) []byte {
 
 // AppendHeaders appends the destination header and the request's own headers.
 func (req *Incoming) AppendHeaders(dst []byte) []byte {
-	dst = frame.AppendHeader(dst, req.frameFormat.Version, "destination", req.frameFormat.Destination)
-	return message.AppendHeaders(dst, req.frameFormat.Version, req.msg.Header)
+	dst = frame.AppendHeader(dst, req.deliveryOpts.Version, "destination", req.deliveryOpts.Destination)
+	return message.AppendHeaders(dst, req.deliveryOpts.Version, req.msg.Header)
 }
 
 // Service is one responder's subscription in the queue group of its subject.
 type Service struct {
-	n           *Node
-	frameFormat message.DeliveryOptions
-	responder   Responder
-	sub         *nats.Subscription
+	n            *Node
+	deliveryOpts message.DeliveryOptions
+	responder    Responder
+	sub          *nats.Subscription
 }
 
 // Serve adds r to the responders of the route's subject. It does not block. onReady is called once, with nil when the
 // server has registered the subscription or with an error if that failed. onReady must not block. Requests may reach r
 // before onReady is called.
-func (n *Node) Serve(route router.Route, frameFormat message.DeliveryOptions, r Responder, onReady func(error)) *Service {
-	s := &Service{n: n, frameFormat: frameFormat, responder: r}
-	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderGroup, s.dispatch, onReady)
+func (n *Node) Serve(route router.Route, deliveryOpts message.DeliveryOptions, r Responder, onReady func(error)) *Service {
+	s := &Service{n: n, deliveryOpts: deliveryOpts, responder: r}
+	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderQueueGroup, s.dispatch, onReady)
 	return s
 }
 
@@ -108,9 +108,9 @@ func (s *Service) Close() {
 
 // dispatch passes a request to the responder. It runs on the subscription's goroutine, one request at a time.
 func (s *Service) dispatch(m *nats.Msg) {
-	req := Incoming{frameFormat: s.frameFormat, msg: m}
+	req := Incoming{deliveryOpts: s.deliveryOpts, msg: m}
 	if s.n.canReplyTo(m.Reply) {
-		timeout, ok := parseTimeout(m.Reply)
+		timeout, ok := timeoutFromReplySubject(m.Reply)
 		if !ok || timeout > s.n.cfg.Timeout {
 			timeout = s.n.cfg.Timeout
 		}
@@ -126,7 +126,7 @@ func (s *Service) dispatch(m *nats.Msg) {
 // Reject replies to a request with the error headers of a NATS micro service, which native requesters understand too.
 func (n *Node) Reject(replySubject, reason string) error {
 	return n.conn.PublishMsg(&nats.Msg{Subject: replySubject, Header: nats.Header{
-		serviceCodeHeader: {serviceUnavailable},
-		serviceTextHeader: {reason},
+		serviceErrorCodeHeader: {serviceUnavailableCode},
+		serviceErrorTextHeader: {reason},
 	}})
 }

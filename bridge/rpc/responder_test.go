@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// responder replies "answer" to every request, or rejects it if rejectReason is set.
-type responder struct {
+// fakeResponder replies "answer" to every request, or rejects it if rejectReason is set.
+type fakeResponder struct {
 	node *testNode
 
 	mu            sync.Mutex
@@ -27,7 +27,7 @@ type responder struct {
 	acceptedCount int
 }
 
-func (r *responder) DeliverRequest(req *rpc.Incoming) string {
+func (r *fakeResponder) DeliverRequest(req *rpc.Incoming) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.rejectReason != "" {
@@ -44,13 +44,13 @@ func (r *responder) DeliverRequest(req *rpc.Incoming) string {
 	return ""
 }
 
-func (r *responder) startRejecting(text string) {
+func (r *fakeResponder) startRejecting(reason string) {
 	r.mu.Lock()
-	r.rejectReason = text
+	r.rejectReason = reason
 	r.mu.Unlock()
 }
 
-func (r *responder) lastRequest(t *testing.T) string {
+func (r *fakeResponder) lastRequest(t *testing.T) string {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,12 +60,12 @@ func (r *responder) lastRequest(t *testing.T) string {
 	return r.requests[len(r.requests)-1]
 }
 
-// serve starts a responder and waits until the server has registered it.
-func (node *testNode) serve(destination string) (*responder, *rpc.Service) {
+// startFakeResponder starts a responder and waits until the server has registered it.
+func (node *testNode) startFakeResponder(destination string) (*fakeResponder, *rpc.Service) {
 	node.t.Helper()
-	r := &responder{node: node}
+	r := &fakeResponder{node: node}
 	ready := make(chan error, 1)
-	s := node.Serve(node.route(destination, router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: destination}, r,
+	s := node.Serve(node.parseRoute(destination, router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: destination}, r,
 		func(err error) { ready <- err })
 	if err := <-ready; err != nil {
 		node.t.Fatal(err)
@@ -78,7 +78,7 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
 	otherNode := node.addNode()
-	r, s := otherNode.serve("/query/far")
+	r, s := otherNode.startFakeResponder("/query/far")
 	defer s.Close()
 	for i, tt := range []struct{ timeout, want time.Duration }{
 		{poll.Timeout, poll.Timeout},
@@ -87,7 +87,7 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 	} {
 		recorder := newResponseRecorder(t)
 		startedAt := time.Now()
-		recorder.request(node, i, "/query/far", tt.timeout)
+		recorder.sendRequest(node, i, "/query/far", tt.timeout)
 		recorder.checkResponses(node, 1)
 		finishedAt := time.Now()
 		_, text, _ := strings.Cut(r.lastRequest(t), "x-deadline:")
@@ -110,13 +110,13 @@ func TestRespondersShareAcrossNodes(t *testing.T) {
 	node := newTestNode(t)
 	otherNode := node.addNode()
 	recorder := newResponseRecorder(t)
-	localResponder, s1 := node.serve("/query/shared")
+	localResponder, s1 := node.startFakeResponder("/query/shared")
 	defer s1.Close()
-	remoteResponder, s2 := otherNode.serve("/query/shared")
+	remoteResponder, s2 := otherNode.startFakeResponder("/query/shared")
 	defer s2.Close()
 	const requests = 200
 	for i := range requests {
-		recorder.request(node, i, "/query/shared", time.Minute)
+		recorder.sendRequest(node, i, "/query/shared", time.Minute)
 	}
 	recorder.checkResponses(node, requests)
 	localResponder.mu.Lock()
@@ -133,7 +133,7 @@ func TestRespondersShareAcrossNodes(t *testing.T) {
 func TestServiceClosesUnderLoad(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
-	r, s := node.serve("/command/leaving")
+	r, s := node.startFakeResponder("/command/leaving")
 	recorder := newResponseRecorder(t)
 	const requests = 3000
 	for i := range requests {
@@ -141,14 +141,14 @@ func TestServiceClosesUnderLoad(t *testing.T) {
 			r.startRejecting(rpc.ResponderLeft)
 			s.Close()
 		}
-		recorder.request(node, i, "/command/leaving", time.Minute)
+		recorder.sendRequest(node, i, "/command/leaving", time.Minute)
 	}
 	recorder.checkResponses(node, requests)
-	outcomes := recorder.outcomes()
+	countByOutcome := recorder.countOutcomes()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if outcomes[rpc.Replied] != r.acceptedCount || outcomes[rpc.Replied]+outcomes[rpc.ServiceError]+outcomes[rpc.NoResponder] != requests || outcomes[rpc.NoResponder] == 0 {
-		t.Errorf("got %v with %d accepted, want a reply to each accepted request and an error to the others", outcomes, r.acceptedCount)
+	if countByOutcome[rpc.Replied] != r.acceptedCount || countByOutcome[rpc.Replied]+countByOutcome[rpc.ServiceError]+countByOutcome[rpc.NoResponder] != requests || countByOutcome[rpc.NoResponder] == 0 {
+		t.Errorf("got %v with %d accepted, want a reply to each accepted request and an error to the others", countByOutcome, r.acceptedCount)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestServiceClosesUnderLoad(t *testing.T) {
 func TestRejectionIsAServiceError(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
-	r, s := node.serve("/query/busy")
+	r, s := node.startFakeResponder("/query/busy")
 	defer s.Close()
 	r.startRejecting(rpc.ResponderBusy)
 	m, err := node.nc.Request("stomp.query.busy", nil, poll.Timeout)

@@ -89,21 +89,21 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 		return nil
 	}
 	sortDeliveries(deliveries)
-	numUnconfirmed := len(deliveries) - 1
+	numSentWithoutConfirmation := len(deliveries) - 1
 	delay, timeout := c.requeueDelay(), c.cfg.PublishTimeout
 	if c.cfg.Broker.External() {
 		timeout = flushTimeout
 	}
 	if !c.cfg.Broker.Control.IsConnected() {
-		numUnconfirmed++
+		numSentWithoutConfirmation++
 	}
 	var errs []error
-	for _, d := range deliveries[:numUnconfirmed] {
+	for _, d := range deliveries[:numSentWithoutConfirmation] {
 		errs = append(errs, c.sendAck(d.Reply, nakPayload(delay)))
 	}
 	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
 	done := make(chan error, 1)
-	c.ConfirmNack(deliveries[numUnconfirmed:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
+	c.ConfirmNack(deliveries[numSentWithoutConfirmation:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -132,33 +132,33 @@ func (c *Client) requeueDelay() time.Duration {
 
 // sendAck publishes an ack or nack, or buffers it while NATS is unavailable. An error means that the ack will never be
 // sent. An ack that is in flight when the connection breaks may be lost, and the message is then redelivered.
-func (c *Client) sendAck(reply string, payload []byte) error {
-	err := c.cfg.Broker.Control.Publish(reply, payload)
-	if !isDisconnected(err) || c.bufferedAcks.Len() >= maxBufferedAcks {
+func (c *Client) sendAck(ackSubject string, payload []byte) error {
+	err := c.cfg.Broker.Control.Publish(ackSubject, payload)
+	if !isDisconnected(err) || c.bufferedAckSender.Len() >= maxBufferedAcks {
 		return err
 	}
-	c.bufferedAcks.Send(&bufferedAck{reply: reply, payload: payload, queuedAt: time.Now()})
+	c.bufferedAckSender.Send(&bufferedAck{ackSubject: ackSubject, payload: payload, queuedAt: time.Now()})
 	return nil
 }
 
 // bufferedAck is an ack or nack that waits for NATS to reconnect.
 type bufferedAck struct {
 	resend.Entry
-	reply    string
-	payload  []byte
-	queuedAt time.Time
+	ackSubject string
+	payload    []byte
+	queuedAt   time.Time
 }
 
 // Transmit implements resend.Item.
-func (a *bufferedAck) Transmit(try int, _ uint64) {
+func (a *bufferedAck) Transmit(attempt int, _ uint64) {
 	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
 		// Drop a nack that was buffered for longer than AckWait. JetStream may have redelivered the message to another
 		// client by now, and the nack would take it away from that client.
-		a.ReportResult(try, nil, false)
+		a.ReportResult(attempt, nil, false)
 		return
 	}
-	err := a.Conn().Publish(a.reply, a.payload)
-	a.ReportResult(try, err, isDisconnected(err))
+	err := a.Conn().Publish(a.ackSubject, a.payload)
+	a.ReportResult(attempt, err, isDisconnected(err))
 }
 
 // Complete implements resend.Item.
@@ -169,21 +169,21 @@ func (a *bufferedAck) Complete(error) {}
 //
 // With an external server, an ack is also resent if its confirmation is overdue. A nack is resent only after an error
 // or a reconnect. If a nack arrived twice, the second copy could take the redelivered message away from another client.
-func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery) []byte, done func(error)) {
+func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delivery) []byte, done func(error)) {
 	if len(deliveries) == 0 {
 		done(nil)
 		return
 	}
 	reportResult := AfterAll(len(deliveries), done)
-	external := c.cfg.Broker.External()
+	isExternalServer := c.cfg.Broker.External()
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
 		Conn:       c.cfg.Broker.Control,
-		Idempotent: external && bytes.Equal(payload(deliveries[0]), ackPayload),
+		Idempotent: isExternalServer && bytes.Equal(payloadFor(deliveries[0]), ackPayload),
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: reportResult, reply: d.Reply, payload: payload(d), serverIsExternal: external})
+		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), serverIsExternal: isExternalServer})
 	}
 }
 
@@ -210,24 +210,24 @@ func AfterAll(n int, done func(error)) func(error) {
 type confirmedAck struct {
 	resend.Entry
 	done             func(error)
-	reply            string
+	ackSubject       string
 	payload          []byte
 	serverIsExternal bool // if true, temporary errors are retried
 }
 
 // Transmit implements resend.Item.
-func (a *confirmedAck) Transmit(try int, _ uint64) {
-	a.Conn().RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
+func (a *confirmedAck) Transmit(attempt int, _ uint64) {
+	a.Conn().RequestAsync(&nats.Msg{Subject: a.ackSubject, Data: a.payload}, func(m *nats.Msg, err error) {
 		mayRetry := a.serverIsExternal
 		if err == nil && message.IsNoResponders(m) {
 			err = ErrNoStream
-			info, _ := message.ParseAckSubject(a.reply)
+			info, _ := message.ParseAckSubject(a.ackSubject)
 			// "No responders" means that the consumer does not exist. For a queue this can be temporary, because
 			// natstomp briefly deletes the consumer while it checks whether the queue is in use. Retry in that case,
 			// even on the embedded server.
 			mayRetry = mayRetry || info.Consumer == DurableName
 		}
-		a.ReportResult(try, err, mayRetry && isRetryablePublishError(err))
+		a.ReportResult(attempt, err, mayRetry && isRetryablePublishError(err))
 	})
 }
 
@@ -247,17 +247,17 @@ type nackBatcher struct {
 
 // delayedNack is a nack that has not been sent yet.
 type delayedNack struct {
-	reply       string
+	ackSubject  string
 	redeliverAt time.Time
 }
 
-// add schedules a delivery for redelivery at the due time. It does not wait for NATS.
-func (b *nackBatcher) add(delivery Delivery, due time.Time) {
+// add schedules a delivery for redelivery at redeliverAt. It does not wait for NATS.
+func (b *nackBatcher) add(delivery Delivery, redeliverAt time.Time) {
 	b.mu.Lock()
-	b.unsentNacks = append(b.unsentNacks, delayedNack{delivery.Reply, due})
-	isFirst := len(b.unsentNacks) == 1
+	b.unsentNacks = append(b.unsentNacks, delayedNack{delivery.Reply, redeliverAt})
+	isFirstInBatch := len(b.unsentNacks) == 1
 	b.mu.Unlock()
-	if isFirst && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
+	if isFirstInBatch && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
 		b.flush()
 	}
 }
@@ -265,13 +265,13 @@ func (b *nackBatcher) add(delivery Delivery, due time.Time) {
 // flush sends the collected nacks.
 func (b *nackBatcher) flush() {
 	b.mu.Lock()
-	pending := b.unsentNacks
+	nacksToSend := b.unsentNacks
 	b.unsentNacks = nil
 	b.mu.Unlock()
 	// Compute all delays from the same clock reading, so that messages with the same due time are redelivered in order.
 	now := time.Now()
-	for _, nack := range pending {
-		if err := b.client.sendAck(nack.reply, nakPayload(nack.redeliverAt.Sub(now))); err != nil {
+	for _, nack := range nacksToSend {
+		if err := b.client.sendAck(nack.ackSubject, nakPayload(nack.redeliverAt.Sub(now))); err != nil {
 			b.client.log.Debug("a message was not given back, it comes again after the ack wait", "err", err)
 		}
 	}

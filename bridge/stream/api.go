@@ -29,32 +29,32 @@ var ErrDeleting = errors.New("the stream is being deleted")
 
 // Error codes of the JetStream API and of PubAcks.
 const (
-	codeNoPeers            = 10005 // no cluster server can host the stream; one may come back later
-	codeNotLeader          = 10009
-	codeWrongStream        = 10060 // the subject belongs to a stream other than the expected one
-	CodeSubjectOverlap     = 10065 // another stream already has the subject
-	CodeWrongLastSequence  = 10071 // the expected last sequence did not match; PublishOnce found a duplicate
-	CodeStreamClosed       = 10096 // the stream was closed during the request, usually because it is being deleted
-	CodeUnfilteredExists   = 10099 // the work queue already has an unfiltered consumer
-	CodeFilterNotUnique    = 10100 // the work queue already has a consumer for these subjects
-	codeRollupFailed       = 10111 // the message has an invalid Nats-Rollup header
-	CodeConsumerDeleted    = 10149 // the consumer is being deleted
-	codeMessageIDInProcess = 10158 // a message with the same ID is being stored
-	CodeLastSequenceBusy   = 10164 // a write that conflicts with the expected sequence is in progress
-	codeTTLDisabled        = 10166 // the stream does not allow per-message TTLs
-	codeBatchesDisabled    = 10174 // the stream does not allow atomic batches
-	codeBatchIncomplete    = 10176 // part of the atomic batch did not reach the stream
-	codeBatchHasDuplicate  = 10201 // a message in the atomic batch was already stored
+	codeNoSuitableServers    = 10005 // no cluster server can host the stream; one may come back later
+	codeNotLeader            = 10009
+	codeWrongStream          = 10060 // the subject belongs to a stream other than the expected one
+	CodeSubjectOverlap       = 10065 // another stream already has the subject
+	CodeWrongLastSequence    = 10071 // the expected last sequence did not match; PublishOnce found a duplicate
+	CodeStreamClosed         = 10096 // the stream was closed during the request, usually because it is being deleted
+	CodeUnfilteredExists     = 10099 // the work queue already has an unfiltered consumer
+	CodeFilterNotUnique      = 10100 // the work queue already has a consumer for these subjects
+	codeRollupFailed         = 10111 // the message has an invalid Nats-Rollup header
+	CodeConsumerDeleted      = 10149 // the consumer is being deleted
+	codeMessageIDBeingStored = 10158 // a message with the same ID is being stored
+	CodeLastSequenceBusy     = 10164 // a write that conflicts with the expected sequence is in progress
+	codeTTLDisabled          = 10166 // the stream does not allow per-message TTLs
+	codeBatchesDisabled      = 10174 // the stream does not allow atomic batches
+	codeBatchIncomplete      = 10176 // part of the atomic batch did not reach the stream
+	codeBatchHasDuplicate    = 10201 // a message in the atomic batch was already stored
 )
 
 const (
 	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// electionAttemptTimeout is the timeout for each attempt of Retry until electionPeriod has passed. JetStream never
-	// responds to a request that arrives during a leader election, so a short timeout lets Retry try again sooner.
-	// Later attempts use checkTimeout.
-	electionAttemptTimeout = 2 * time.Second
-	electionPeriod         = 8 * time.Second
+	// attemptTimeoutDuringElection is the timeout for each attempt of Retry until maxLeaderElectionDuration has passed.
+	// JetStream never responds to a request that arrives during a leader election, so a short timeout lets Retry try
+	// again sooner. Later attempts use existenceCheckTimeout.
+	attemptTimeoutDuringElection = 2 * time.Second
+	maxLeaderElectionDuration    = 8 * time.Second
 )
 
 // Retry runs f, which calls the JetStream API. With the embedded server, f runs once. With an external server, f is
@@ -70,9 +70,9 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	defer cancel()
 	startTime := time.Now()
 	for backoff := resend.MinBackoff / 2; ; backoff = min(2*backoff, resend.MaxBackoff) {
-		timeout := electionAttemptTimeout
-		if time.Since(startTime) > electionPeriod {
-			timeout = checkTimeout
+		timeout := attemptTimeoutDuringElection
+		if time.Since(startTime) > maxLeaderElectionDuration {
+			timeout = existenceCheckTimeout
 		}
 		err := c.callAPIOnce(ctx, timeout, f)
 		if c.isStopping() && (isRetryableAPIError(err) || errors.Is(err, context.Canceled)) {
@@ -98,13 +98,13 @@ func (c *Client) callAPIOnce(ctx context.Context, timeout time.Duration, f func(
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	generation := c.cfg.Broker.Control.Generation()
+	connGeneration := c.cfg.Broker.Control.Generation()
 	c.mu.Lock()
-	untilReconnect := c.untilReconnectCtx
+	untilReconnectCtx := c.untilReconnectCtx
 	c.mu.Unlock()
-	defer context.AfterFunc(untilReconnect, cancel)()
+	defer context.AfterFunc(untilReconnectCtx, cancel)()
 	err := f(ctx)
-	if err != nil && c.cfg.Broker.Control.Generation() != generation {
+	if err != nil && c.cfg.Broker.Control.Generation() != connGeneration {
 		return nats.ErrDisconnected
 	}
 	return err
@@ -113,12 +113,12 @@ func (c *Client) callAPIOnce(ctx context.Context, timeout time.Duration, f func(
 // ErrNoStorage means that NATS cannot reserve storage for another stream.
 var ErrNoStorage = errors.New("no room for another stream")
 
-// noStorageCodes are the error codes with which JetStream rejects a stream that is too large.
-var noStorageCodes = []int{10002, 10028, 10047, 10122}
+// insufficientStorageCodes are the error codes with which JetStream rejects a stream that is too large.
+var insufficientStorageCodes = []int{10002, 10028, 10047, 10122}
 
 // WrapStorageError wraps err in ErrNoStorage if it reports insufficient storage. It returns other errors unchanged.
 func WrapStorageError(err error) error {
-	if HasErrorCode(err, noStorageCodes...) || HasErrorCode(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
+	if HasErrorCode(err, insufficientStorageCodes...) || HasErrorCode(err, codeNoSuitableServers) && strings.Contains(err.Error(), "insufficient storage") {
 		return fmt.Errorf("%w: %w", ErrNoStorage, err)
 	}
 	return err
@@ -137,7 +137,7 @@ func isRetryableAPIError(err error) bool {
 		return true
 	}
 	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429) || HasErrorCode(err, codeNotLeader, codeNoPeers)
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429) || HasErrorCode(err, codeNotLeader, codeNoSuitableServers)
 }
 
 // IsUnavailable reports whether err means that NATS was unavailable or did not respond.
@@ -146,8 +146,8 @@ func IsUnavailable(err error) bool {
 }
 
 // StreamInfo requests the current configuration and state of a stream. It does not retry.
-func (c *Client) StreamInfo(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
-	s, err := c.cfg.Broker.JS.Stream(ctx, stream)
+func (c *Client) StreamInfo(ctx context.Context, streamName string) (*jetstream.StreamInfo, error) {
+	s, err := c.cfg.Broker.JS.Stream(ctx, streamName)
 	if err != nil {
 		return nil, err
 	}

@@ -41,43 +41,43 @@ type Client struct {
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
 
-	// trustedGeneration is the value of the control connection's reconnect counter when TrustCurrentLink was called at
-	// startup. JetStream's delivery counts are trusted until the next reconnect, which may mean that the server has
-	// restarted and lost them.
-	trustedGeneration   atomic.Uint64
-	scheduler           *resend.Scheduler // drives the retries and timeouts of all senders
-	streams             sync.Map          // the streams known to exist, as *Stream by name
-	unhandledReconnects atomic.Int32      // number of reconnects for which AfterOutage has yet to run
+	// connGenerationAtStartup is the value of the control connection's reconnect counter when TrustCurrentLink was
+	// called at startup. JetStream's delivery counts are trusted until the next reconnect, which may mean that the
+	// server has restarted and lost them.
+	connGenerationAtStartup atomic.Uint64
+	scheduler               *resend.Scheduler // drives the retries and timeouts of all senders
+	streams                 sync.Map          // the streams known to exist, as *Stream by name
+	unhandledReconnectCount atomic.Int32      // number of reconnects for which AfterOutage has yet to run
 	// savedMaxDeliveredSeqs maps a stream name to the highest sequence that may have been delivered before this process
 	// started. RestoreWatermark adds an entry, and NewStream removes it.
 	savedMaxDeliveredSeqs sync.Map
 
-	batchIDs   idGenerator
-	messageIDs idGenerator
+	batchIDGenerator   idGenerator
+	messageIDGenerator idGenerator
 
-	bufferedAcks  resend.Sender // acks and nacks that wait for NATS to reconnect
-	delayedNacks  nackBatcher
-	serverClosing atomic.Bool // see SetServerClosing
-	bulkLimiter
-	largePullSlots chan struct{} // semaphore for pulls without a byte limit
+	bufferedAckSender resend.Sender // acks and nacks that wait for NATS to reconnect
+	delayedNacks      nackBatcher
+	serverClosing     atomic.Bool // see SetServerClosing
+	backlogReadLimiter
+	largePullSemaphore chan struct{} // semaphore for pulls without a byte limit
 
-	// wildcardMu keeps this node from subscribing to all subjects while it cancels a pull request. A pull is canceled
-	// by unsubscribing from its inbox. A subscription to all subjects matches that inbox too, so the server would keep
-	// sending queue messages there. ListenOn takes the write lock, and cancelPulls holds the read lock across calls to
-	// NATS.
-	wildcardMu              sync.RWMutex
-	unconfirmedWildcardSubs atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
+	// wildcardSubscribeMu keeps this node from subscribing to all subjects while it cancels a pull request. A pull is
+	// canceled by unsubscribing from its inbox. A subscription to all subjects matches that inbox too, so the server
+	// would keep sending queue messages there. ListenOn takes the write lock, and cancelPulls holds the read lock
+	// across calls to NATS.
+	wildcardSubscribeMu         sync.RWMutex
+	unconfirmedWildcardSubCount atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 
 	// The following counters are reported by Stats.
-	pullRequests    atomic.Uint64
-	expiredMessages atomic.Uint64
-	lostStreams     atomic.Uint64
-	publishRetries  atomic.Uint64
-	droppedMessages atomic.Uint64
+	pullRequestCount    atomic.Uint64
+	expiredMessageCount atomic.Uint64
+	lostStreamCount     atomic.Uint64
+	publishRetryCount   atomic.Uint64
+	droppedMessageCount atomic.Uint64
 
 	// Lifecycle.
 	stop              chan struct{}
-	lifetime          context.Context // canceled by Abandon or Stop
+	lifetimeCtx       context.Context // canceled by Abandon or Stop
 	cancelLifetime    context.CancelFunc
 	wg                sync.WaitGroup
 	mu                sync.Mutex
@@ -89,19 +89,19 @@ type Client struct {
 // New returns a Client. Call Start before using it.
 func New(cfg Config) *Client {
 	c := &Client{
-		cfg:            cfg,
-		log:            cfg.Logger,
-		stop:           make(chan struct{}),
-		bulkLimiter:    newBulkLimiter(cfg.Broker.External()),
-		largePullSlots: make(chan struct{}, maxLargePulls),
+		cfg:                cfg,
+		log:                cfg.Logger,
+		stop:               make(chan struct{}),
+		backlogReadLimiter: newBacklogReadLimiter(cfg.Broker.External()),
+		largePullSemaphore: make(chan struct{}, maxConcurrentLargePulls),
 	}
-	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
+	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())
 	c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
 	cfg.Broker.Data.IsResponse = isPubAck
-	c.batchIDs.prefix, c.messageIDs.prefix = rand.Text()+"-", rand.Text()+"-"
+	c.batchIDGenerator.prefix, c.messageIDGenerator.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
-	c.scheduler = resend.NewScheduler(c.lifetime)
-	c.bufferedAcks = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.Control}
+	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
+	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.Control}
 	c.delayedNacks.client = c
 	return c
 }
@@ -118,7 +118,7 @@ func (c *Client) Stop() {
 	c.mu.Lock()
 	c.stopped = true
 	c.mu.Unlock()
-	c.abandonRequests()
+	c.abortPendingRequests()
 	c.wg.Wait()
 }
 
@@ -126,11 +126,11 @@ func (c *Client) Stop() {
 // unavailable.
 func (c *Client) Abandon() {
 	c.cancelLifetime()
-	c.abandonRequests()
+	c.abortPendingRequests()
 	c.scheduler.Wake()
 }
 
-func (c *Client) abandonRequests() {
+func (c *Client) abortPendingRequests() {
 	for _, conn := range []*broker.Conn{c.cfg.Broker.Data, c.cfg.Broker.Control, c.cfg.Broker.Wildcard} {
 		conn.AbortPending()
 	}
@@ -143,12 +143,14 @@ func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 // TrustCurrentLink is called at startup, after the node has discovered the existing streams. From then until the
 // control connection breaks, the Client trusts JetStream's delivery counts. For a stream that is first used during that
 // time, a message is flagged as redelivered only if its delivery count is above 1.
-func (c *Client) TrustCurrentLink() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
+func (c *Client) TrustCurrentLink() {
+	c.connGenerationAtStartup.Store(c.cfg.Broker.Control.Generation())
+}
 
-// NotifyReconnect tells the Client that a NATS connection has reconnected. isControl is true for the control
+// NotifyReconnect tells the Client that a NATS connection has reconnected. isControlConn is true for the control
 // connection. It does not block.
-func (c *Client) NotifyReconnect(isControl bool) {
-	if isControl {
+func (c *Client) NotifyReconnect(isControlConn bool) {
+	if isControlConn {
 		c.mu.Lock()
 		c.cancelOnReconnect()
 		c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
@@ -170,11 +172,11 @@ func (c *Client) Launch(f func()) bool {
 }
 
 // Lifetime returns a context that is canceled by Abandon or Stop.
-func (c *Client) Lifetime() context.Context { return c.lifetime }
+func (c *Client) Lifetime() context.Context { return c.lifetimeCtx }
 
 // WithTimeout returns a context that is canceled after d, or earlier by Abandon or Stop.
 func (c *Client) WithTimeout(d time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.lifetime, d)
+	return context.WithTimeout(c.lifetimeCtx, d)
 }
 
 // Sleep waits for d. It returns early if Abandon or Stop is called.
@@ -183,18 +185,18 @@ func (c *Client) Sleep(d time.Duration) {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-c.lifetime.Done():
+	case <-c.lifetimeCtx.Done():
 	}
 }
 
 // Ticks yields 1, 2, 3 and so on, one number after each interval, until ctx is done.
 func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
 		for n := 1; ; n++ {
 			select {
-			case <-tick.C:
+			case <-ticker.C:
 			case <-ctx.Done():
 			}
 			if ctx.Err() != nil || !yield(n) {
@@ -205,7 +207,7 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 }
 
 // isStopping reports whether Abandon or Stop has been called.
-func (c *Client) isStopping() bool { return c.lifetime.Err() != nil }
+func (c *Client) isStopping() bool { return c.lifetimeCtx.Err() != nil }
 
 // FlushControl waits until the server has processed everything that was sent on the control connection.
 func (c *Client) FlushControl() error { return c.cfg.Broker.Control.FlushTimeout(flushTimeout) }
@@ -244,11 +246,11 @@ func (c *Client) handleReconnect() {
 	for _, st := range c.KnownStreams() {
 		st.Resubscribe()
 	}
-	if c.unhandledReconnects.Add(1) > 1 {
+	if c.unhandledReconnectCount.Add(1) > 1 {
 		return // The goroutine that is still running AfterOutage will run it again for this reconnect.
 	}
 	c.Launch(func() {
-		for numReconnects := c.unhandledReconnects.Load(); numReconnects > 0; numReconnects = c.unhandledReconnects.Add(-numReconnects) {
+		for numReconnects := c.unhandledReconnectCount.Load(); numReconnects > 0; numReconnects = c.unhandledReconnectCount.Add(-numReconnects) {
 			c.cfg.AfterOutage()
 		}
 	})
@@ -270,5 +272,5 @@ type Stats struct {
 
 // Stats returns the current values of the counters.
 func (c *Client) Stats() Stats {
-	return Stats{Pulls: c.pullRequests.Load(), Expired: c.expiredMessages.Load(), Retries: c.publishRetries.Load(), LostStreams: c.lostStreams.Load(), Drops: c.droppedMessages.Load()}
+	return Stats{Pulls: c.pullRequestCount.Load(), Expired: c.expiredMessageCount.Load(), Retries: c.publishRetryCount.Load(), LostStreams: c.lostStreamCount.Load(), Drops: c.droppedMessageCount.Load()}
 }

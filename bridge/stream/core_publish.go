@@ -42,40 +42,40 @@ func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	}
 	err := p.sender.TryPublish(&m)
 	if isDisconnected(err) {
-		p.client.droppedMessages.Add(1)
+		p.client.droppedMessageCount.Add(1)
 		return nil
 	}
 	return err
 }
 
 func (p *CorePublisher) sendConfirmed(m *nats.Msg, done func(error)) {
-	p.sender.Send(&corePublish{Entry: resend.Entry{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
+	p.sender.Send(&pendingCorePublish{Entry: resend.Entry{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
 }
 
-// corePublish is a message that is published over core NATS, where there is no PubAck. It counts as confirmed once a
-// later flush of the connection succeeds.
-type corePublish struct {
+// pendingCorePublish is a message that is published over core NATS, where there is no PubAck. It counts as confirmed
+// once a later flush of the connection succeeds.
+type pendingCorePublish struct {
 	resend.Entry
 	msg  *nats.Msg // nil for a Flush, which only confirms earlier messages
 	done func(error)
 }
 
 // Transmit implements resend.Item.
-func (m *corePublish) Transmit(try int, generation uint64) {
+func (m *pendingCorePublish) Transmit(attempt int, connGeneration uint64) {
 	sentAt := time.Now()
 	if m.msg != nil {
 		if err := m.Conn().PublishMsg(m.msg); err != nil {
-			m.ReportResult(try, err, isDisconnected(err))
+			m.ReportResult(attempt, err, isDisconnected(err))
 			return
 		}
 	}
-	m.Conn().ConfirmAsync(generation, func(err error) {
+	m.Conn().ConfirmAsync(connGeneration, func(err error) {
 		if err == nil && m.msg != nil {
 			err = m.Conn().CheckDenied(true, m.msg.Subject, sentAt)
 		}
-		m.ReportResult(try, err, isDisconnected(err))
+		m.ReportResult(attempt, err, isDisconnected(err))
 	})
 }
 
 // Complete implements resend.Item.
-func (m *corePublish) Complete(err error) { m.done(err) }
+func (m *pendingCorePublish) Complete(err error) { m.done(err) }

@@ -18,11 +18,11 @@ const duplicateRetryDelay = 20 * time.Millisecond
 // dropDuplicates handles an atomic batch that JetStream rejected because one of its message IDs is a duplicate.
 // JetStream does not say which one. dropDuplicates therefore checks each ID with the server, and submits the batch
 // again without the duplicates. It blocks, and runs in its own goroutine.
-func (b *batch) dropDuplicates() {
-	c, sentBefore := b.stream.client, b.wasRetransmitted || b.Tries() > 1
+func (b *publishBatch) dropDuplicates() {
+	c, wasSentBefore := b.stream.client, b.wasRetransmitted || b.Tries() > 1
 	unstoredMsgs, err := c.withoutDuplicates(b.msgs)
 	switch {
-	case err == nil && len(unstoredMsgs) == 0 && !sentBefore:
+	case err == nil && len(unstoredMsgs) == 0 && !wasSentBefore:
 		err = ErrDuplicate
 	case err == nil && len(unstoredMsgs) == 0: // An earlier attempt stored the batch, but the PubAck was lost.
 		b.finish(nil)
@@ -43,9 +43,9 @@ func (b *batch) dropDuplicates() {
 		return
 	}
 	b.stream.Window.Release(len(b.msgs)-len(unstoredMsgs), 0)
-	retryBatch := batch{
-		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, size: b.size,
-		hasMarker: b.hasMarker, wasRetransmitted: sentBefore, seqBeforeSend: b.seqBeforeSend, done: b.done,
+	retryBatch := publishBatch{
+		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, reservedBytes: b.reservedBytes,
+		hasDedupMarker: b.hasDedupMarker, wasRetransmitted: wasSentBefore, streamSeqBeforeSend: b.streamSeqBeforeSend, done: b.done,
 	}
 	retryBatch.submit()
 }
@@ -55,7 +55,7 @@ func (b *batch) dropDuplicates() {
 // rejects the header. In neither case is the probe stored.
 func (c *Client) withoutDuplicates(msgs []*nats.Msg) (unstoredMsgs []*nats.Msg, probeErr error) {
 	var wg sync.WaitGroup
-	results := make([]error, len(msgs))
+	probeResults := make([]error, len(msgs))
 	for i, m := range msgs {
 		id := m.Header.Get(jetstream.MsgIDHeader)
 		if id == "" {
@@ -67,15 +67,15 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (unstoredMsgs []*nats.Msg, 
 			if err == nil {
 				err = ParsePubAck(response)
 			}
-			results[i] = err
+			probeResults[i] = err
 			wg.Done()
 		})
 	}
 	wg.Wait()
-	for i, err := range results {
+	for i, err := range probeResults {
 		switch {
 		case errors.Is(err, ErrDuplicate):
-		case err == nil || HasErrorCode(err, codeRollupFailed, codeMessageIDInProcess):
+		case err == nil || HasErrorCode(err, codeRollupFailed, codeMessageIDBeingStored):
 			unstoredMsgs = append(unstoredMsgs, msgs[i])
 		default:
 			probeErr = errors.Join(probeErr, err)

@@ -16,23 +16,23 @@ import (
 )
 
 const (
-	// orderedInactiveTimeout is how long an OrderedReader may go without pulling before the server deletes its
+	// orderedReaderInactiveTimeout is how long an OrderedReader may go without pulling before the server deletes its
 	// consumer. If the reader continues later, it creates a new consumer.
-	orderedInactiveTimeout = 5 * time.Minute
-	// orderedMaxOutstanding limits the messages that an OrderedReader has requested and not yet received.
-	orderedMaxOutstanding = 2_048
-	// orderedCheckInterval is the interval of an OrderedReader's periodic work. The reader retries a failed attempt to
-	// create its consumer, and checks whether a replay has reached its end.
-	orderedCheckInterval = time.Second
+	orderedReaderInactiveTimeout = 5 * time.Minute
+	// maxOrderedReaderRequestedMessages limits the messages that an OrderedReader has requested and not yet received.
+	maxOrderedReaderRequestedMessages = 2_048
+	// orderedReaderCheckInterval is the interval of an OrderedReader's periodic work. The reader retries a failed
+	// attempt to create its consumer, and checks whether a replay has reached its end.
+	orderedReaderCheckInterval = time.Second
 )
 
 // OrderedReceiver receives the messages of an OrderedReader.
 type OrderedReceiver interface {
 	CreditSource
-	// DeliverStored delivers a message. tail is the encoded MESSAGE frame from the destination header onward.
-	// DeliverStored must not block, and must not retain or modify tail. It returns false if the receiver accepts no
-	// more messages.
-	DeliverStored(tail []byte) bool
+	// DeliverStored delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverStored must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
+	// no more messages.
+	DeliverStored(frameTail []byte) bool
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
@@ -44,48 +44,49 @@ type OrderedReceiver interface {
 // consumer after a missed delivery, a deleted consumer or a broken connection. The new consumer starts after the last
 // message delivered. The methods are safe for concurrent use.
 type OrderedReader struct {
-	puller
-	deliveryOpts message.DeliveryOptions
-	receiver     OrderedReceiver
-	start        Start
-	end          End
-	filters      []string
-	ctx          context.Context // canceled by Halt, which aborts a pending API call
-	cancel       context.CancelFunc
-	lostOnce     sync.Once
+	pullLoop
+	deliveryOpts      message.DeliveryOptions
+	receiver          OrderedReceiver
+	startPosition     Start
+	stopCondition     End
+	filterSubjects    []string
+	ctx               context.Context // canceled by Halt, which aborts a pending API call
+	cancel            context.CancelFunc
+	reportFailureOnce sync.Once
 
 	// Only the goroutine that executes OrderedReader.run uses the following fields.
-	hasStartPosition bool   // the first consumer has been created
-	needsConsumer    bool   // the consumer must be recreated
-	consumerSeq      uint64 // consumer sequence of the current consumer's latest delivery
-	nextSeq          uint64 // all earlier stream sequences were delivered or skipped
-	streamCreatedAt  int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
-	lastSeqAtStart   uint64 // the stream's last sequence when the reader started
+	hasStartPosition     bool   // the first consumer has been created
+	needsNewConsumer     bool   // the consumer must be recreated
+	consumerSeq          uint64 // consumer sequence of the current consumer's latest delivery
+	nextSeq              uint64 // all earlier stream sequences were delivered or skipped
+	streamCreatedAtNanos int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
+	lastSeqAtStart       uint64 // the stream's last sequence when the reader started
 	// A reader with StartLastPerChannel first delivers a snapshot: the last stored message of each channel.
-	// resumingSnapshot is true if the consumer had to be recreated before that snapshot was complete.
-	resumingSnapshot      bool
-	subscribedAt          time.Time // when the reader started, by the server's clock
-	readingHistory        bool      // a backlog of old messages is being read, one page at a time
-	encodeBuf             []byte
-	numDelivered          int    // number of messages delivered
-	noMessagesLeft        bool   // all messages that were stored when the replay started have been read
-	endFrameDelivered     bool   // the final MESSAGE frame, with browser:end, has been delivered
-	consumerSeqAtLastTick uint64 // consumerSeq at the previous call of tick
+	// isResumingLastPerChannel is true if the consumer had to be recreated before that snapshot was complete.
+	isResumingLastPerChannel bool
+	subscribedAt             time.Time // when the reader started, by the server's clock
+	isReadingBacklog         bool      // a backlog of old messages is being read, one page at a time
+	encodeBuf                []byte
+	numDelivered             int    // number of messages delivered
+	noMessagesLeft           bool   // all messages that were stored when the replay started have been read
+	endFrameDelivered        bool   // the final MESSAGE frame, with browser:end, has been delivered
+	consumerSeqAtLastTick    uint64 // consumerSeq at the previous call of tick
 }
 
-// Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
-// the consumer, so the reader sees every message that is stored after Read returns. The caller must call Stop.
-func (st *Stream) Read(filters []string, start Start, end End, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
+// Read starts an OrderedReader for the subjects in filterSubjects, from startPosition until stopCondition is met. It
+// blocks until JetStream has created the consumer, so the reader sees every message that is stored after Read returns.
+// The caller must call Stop.
+func (st *Stream) Read(filterSubjects []string, startPosition Start, stopCondition End, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
 	o := &OrderedReader{
-		deliveryOpts: deliveryOpts, receiver: r, start: start, end: end, filters: filters,
+		deliveryOpts: deliveryOpts, receiver: r, startPosition: startPosition, stopCondition: stopCondition, filterSubjects: filterSubjects,
 	}
-	o.puller = newPuller(&Consumer{Source: st}, orderedMaxOutstanding, o.pullCredit)
+	o.pullLoop = newPullLoop(&Consumer{Source: st}, maxOrderedReaderRequestedMessages, o.pullCredit)
 	o.ctx, o.cancel = context.WithCancel(context.Background())
 	if err := st.client.Retry(o.createConsumer); err != nil {
 		o.cancel()
 		return nil, fmt.Errorf("reading %s: %w", st.Name, err)
 	}
-	st.subs.Store(o, nil)
+	st.subscribers.Store(o, nil)
 	st.client.Launch(o.run)
 	return o, nil
 }
@@ -93,7 +94,7 @@ func (st *Stream) Read(filters []string, start Start, end End, deliveryOpts mess
 // Halt asks the reader to stop and returns immediately. The caller must also call Stop.
 func (o *OrderedReader) Halt() {
 	o.cancel()
-	o.puller.Halt()
+	o.pullLoop.Halt()
 }
 
 // Stop stops the reader and waits for its goroutine. The receiver must already refuse new messages. Stop ignores its
@@ -105,8 +106,8 @@ func (o *OrderedReader) Stop(_ func() []Delivery) {
 
 func (o *OrderedReader) run() {
 	defer close(o.done)
-	defer o.stream.subs.Delete(o)
-	o.loop(orderedCheckInterval, o)
+	defer o.stream.subscribers.Delete(o)
+	o.runUntilHalted(orderedReaderCheckInterval, o)
 	o.deleteConsumer()
 }
 
@@ -129,14 +130,14 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	o.countDelivery(m)
 	o.consumerSeq++
-	o.readingHistory = o.readingHistory && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
+	o.isReadingBacklog = o.isReadingBacklog && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
 	switch {
-	case o.end.AtSnapshot && info.Sequence > o.lastSeqAtStart:
+	case o.stopCondition.AtSnapshot && info.Sequence > o.lastSeqAtStart:
 		o.deliverEndAndHalt()
 		return
-	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.StoredAt.Before(o.start.Time):
+	case info.Sequence < o.nextSeq || o.startPosition.Kind == StartTime && info.StoredAt.Before(o.startPosition.Time):
 		return
-	case o.resumingSnapshot && info.Sequence > o.lastSeqAtStart:
+	case o.isResumingLastPerChannel && info.Sequence > o.lastSeqAtStart:
 		// The reader has delivered the last stored message of each channel, and has now reached the messages that were
 		// stored after it started. The recreated consumer would deliver only the last of those for each channel.
 		// Replace it with a consumer that delivers all of them.
@@ -146,7 +147,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	if o.deliver(m, info) {
 		o.nextSeq = info.Sequence + 1
-		if o.end.AtSnapshot && info.Pending == 0 || o.end.Limit > 0 && o.numDelivered >= o.end.Limit {
+		if o.stopCondition.AtSnapshot && info.Pending == 0 || o.stopCondition.Limit > 0 && o.numDelivered >= o.stopCondition.Limit {
 			o.deliverEndAndHalt()
 		}
 	}
@@ -182,30 +183,32 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 // While the reader works through a backlog of old messages, it is capped at MaxPageMessages.
 //
 // If a replay has reached its end, pullCredit also delivers the final browser:end frame.
-func (o *OrderedReader) pullCredit() (messages, bytes int) {
+func (o *OrderedReader) pullCredit() (messageCredit, byteCredit int) {
 	if o.noMessagesLeft {
 		// The replay is complete, so deliver the final browser:end frame. If the receiver has no credit and has never
 		// accepted a message, it is not ready for frames yet, and the frame is delivered by a later call.
-		if messages, _ = o.receiver.Credit(0); messages > 0 || o.numDelivered > 0 {
+		if messageCredit, _ = o.receiver.Credit(0); messageCredit > 0 || o.numDelivered > 0 {
 			o.deliverEndAndHalt()
 		}
 		return 0, 0
 	}
-	if o.readingHistory && o.outstanding > 0 {
+	if o.isReadingBacklog && o.outstandingMessages > 0 {
 		return 0, 0
 	}
-	messages, bytes = o.creditWithSkips(o.receiver)
-	if o.end.Limit > 0 && o.deliveryOpts.Selector == nil {
-		messages = min(messages, o.end.Limit-o.numDelivered-o.outstanding)
+	messageCredit, byteCredit = o.creditAllowingForSkips(o.receiver)
+	if o.stopCondition.Limit > 0 && o.deliveryOpts.Selector == nil {
+		messageCredit = min(messageCredit, o.stopCondition.Limit-o.numDelivered-o.outstandingMessages)
 	}
-	if !o.readingHistory {
-		return messages, bytes
+	if !o.isReadingBacklog {
+		return messageCredit, byteCredit
 	}
-	return o.limitToPage(MaxPageMessages, messages, bytes)
+	return o.limitPullToBacklogPage(MaxPageMessages, messageCredit, byteCredit)
 }
 
-// reportLost implements subscriber.
-func (o *OrderedReader) reportLost(err error) { o.lostOnce.Do(func() { o.receiver.Lost(err) }) }
+// reportFailure implements subscriber.
+func (o *OrderedReader) reportFailure(err error) {
+	o.reportFailureOnce.Do(func() { o.receiver.Lost(err) })
+}
 
 // hasMissedDelivery reports whether a message was lost on its way from the server. m is an idle heartbeat, which
 // carries the consumer sequence of the last message that the server sent.
@@ -216,11 +219,11 @@ func (o *OrderedReader) hasMissedDelivery(m *nats.Msg) bool {
 
 // tick implements pullHandler.
 func (o *OrderedReader) tick(time.Time) {
-	if o.needsConsumer {
+	if o.needsNewConsumer {
 		o.recreateConsumer()
 		return
 	}
-	if o.end.AtSnapshot && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq {
+	if o.stopCondition.AtSnapshot && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq {
 		o.noMessagesLeft = o.isConsumerDrained()
 	}
 	o.consumerSeqAtLastTick = o.consumerSeq
@@ -231,8 +234,8 @@ func (o *OrderedReader) handleLostPulls() { o.recreateConsumer() }
 
 // recreateConsumer replaces the consumer with a new one. If that fails, tick tries again.
 func (o *OrderedReader) recreateConsumer() {
-	if !o.needsConsumer {
-		o.needsConsumer, o.consumerMissing = true, true
+	if !o.needsNewConsumer {
+		o.needsNewConsumer, o.consumerMissing = true, true
 		o.deleteConsumer()
 	}
 	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
@@ -240,10 +243,10 @@ func (o *OrderedReader) recreateConsumer() {
 	err := o.createConsumer(ctx)
 	switch {
 	case err == nil:
-		o.needsConsumer, o.consumerMissing = false, false
+		o.needsNewConsumer, o.consumerMissing = false, false
 	case o.ctx.Err() != nil:
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		o.stream.verifyAsync()
+		o.stream.verifyExistsAsync()
 	default:
 		o.client.log.Debug("consumer not made anew yet", "stream", o.stream.Name, "err", err)
 	}
@@ -251,7 +254,7 @@ func (o *OrderedReader) recreateConsumer() {
 
 // deleteConsumer deletes the consumer and discards its messages that are still in flight.
 func (o *OrderedReader) deleteConsumer() {
-	o.forgetPulls()
+	o.resetOutstandingPulls()
 	_ = o.sub.Unsubscribe() // Unsubscribe fails only if the connection is closed.
 	o.messages = make(chan *nats.Msg, cap(o.messages))
 	// Delete the consumer without waiting for the response. If the request is lost, the server deletes the consumer
@@ -269,22 +272,23 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		MaxDeliver:        -1,
 		MemoryStorage:     true,
 		Replicas:          1,
-		InactiveThreshold: orderedInactiveTimeout,
+		InactiveThreshold: orderedReaderInactiveTimeout,
 	}
-	SetFilters(&cfg, o.filters)
+	SetFilters(&cfg, o.filterSubjects)
 	// Read the stream's creation time, to detect whether another node has recreated the stream.
 	info, err := o.client.StreamInfo(ctx, o.stream.Name)
 	if err != nil {
 		return err
 	}
-	if created := info.Created.UnixNano(); created != o.streamCreatedAt {
-		o.streamCreatedAt, o.nextSeq, o.lastSeqAtStart = created, 1, 0 // A recreated stream restarts at sequence 1.
+	if createdAtNanos := info.Created.UnixNano(); createdAtNanos != o.streamCreatedAtNanos {
+		// A recreated stream restarts at sequence 1.
+		o.streamCreatedAtNanos, o.nextSeq, o.lastSeqAtStart = createdAtNanos, 1, 0
 	}
-	o.resumingSnapshot = o.hasStartPosition && o.start.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
-	if o.hasStartPosition && !o.resumingSnapshot {
+	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
+	if o.hasStartPosition && !o.isResumingLastPerChannel {
 		Start{Kind: StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
 	} else {
-		o.start.Apply(&cfg)
+		o.startPosition.Apply(&cfg)
 	}
 	consumer, err := o.client.cfg.Broker.JS.CreateConsumer(ctx, o.stream.Name, cfg)
 	if err != nil {
@@ -302,10 +306,10 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 // initPosition initializes the reader's position from its first consumer.
 func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Consumer) error {
 	info := consumer.CachedInfo()
-	o.nextSeq = max(info.Delivered.Stream+1, o.start.Sequence)
-	o.subscribedAt, o.readingHistory = info.Created, info.NumPending > MaxPageMessages
-	o.noMessagesLeft = o.end.AtSnapshot && info.NumPending == 0
-	if o.start.Kind == StartLastPerChannel || o.end.AtSnapshot {
+	o.nextSeq = max(info.Delivered.Stream+1, o.startPosition.Sequence)
+	o.subscribedAt, o.isReadingBacklog = info.Created, info.NumPending > MaxPageMessages
+	o.noMessagesLeft = o.stopCondition.AtSnapshot && info.NumPending == 0
+	if o.startPosition.Kind == StartLastPerChannel || o.stopCondition.AtSnapshot {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err
@@ -332,7 +336,7 @@ func (o *OrderedReader) deliverEndAndHalt() {
 		return
 	}
 	o.endFrameDelivered = true
-	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.deliveryOpts.Version, o.end.Destination))
+	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.deliveryOpts.Version, o.stopCondition.Destination))
 	o.Halt()
 }
 

@@ -14,13 +14,13 @@ import (
 const (
 	// priorityGroup is the name of the only JetStream priority group of an exclusive or prioritized queue.
 	priorityGroup = "stomp"
-	// pinHeader carries the pin ID that JetStream assigns to the active subscription of an exclusive queue.
-	pinHeader = "Nats-Pin-Id"
+	// pinIDHeader carries the pin ID that JetStream assigns to the active subscription of an exclusive queue.
+	pinIDHeader = "Nats-Pin-Id"
 	// pinTTL is how long the active subscription of an exclusive queue may go without a pull before JetStream picks
 	// another.
 	pinTTL = AckWait
-	// maxHandoverPause limits how long an exclusive queue is paused while messages are requeued.
-	maxHandoverPause = 3 * time.Second
+	// maxConsumerPauseForRequeue limits how long an exclusive queue is paused while messages are requeued.
+	maxConsumerPauseForRequeue = 3 * time.Second
 	// maxPriority is the highest priority that a subscription can have. JetStream treats 0 as the highest, so pull
 	// requests carry maxPriority minus the subscription's priority.
 	maxPriority = 9
@@ -56,38 +56,38 @@ func (s *Subscription) setPinID(pinID string) {
 	s.pinID = pinID
 	switch {
 	case s.consumer.Policy == Prioritized:
-		s.policyFields = []byte(`,"group":"` + priorityGroup + `","priority":` + strconv.Itoa(maxPriority-s.Priority))
+		s.priorityFieldsJSON = []byte(`,"group":"` + priorityGroup + `","priority":` + strconv.Itoa(maxPriority-s.Priority))
 	case s.consumer.Policy == Exclusive && pinID == "":
-		s.policyFields = []byte(`,"group":"` + priorityGroup + `"`)
+		s.priorityFieldsJSON = []byte(`,"group":"` + priorityGroup + `"`)
 	case s.consumer.Policy == Exclusive:
-		s.policyFields = []byte(`,"group":"` + priorityGroup + `","id":"` + pinID + `"`)
+		s.priorityFieldsJSON = []byte(`,"group":"` + priorityGroup + `","id":"` + pinID + `"`)
 	}
 }
 
-// refreshPin keeps this subscription the active one on an exclusive queue while its client cannot take more messages.
-// JetStream activates another subscription if the active one stops pulling. refreshPin therefore sends a dummy pull
-// request, whose limit of one byte is too small for any message.
-func (s *Subscription) refreshPin() {
-	if s.pinID == "" || time.Since(s.lastPinRefresh) < pinTTL/3 {
+// refreshExclusivePin keeps this subscription the active one on an exclusive queue while its client cannot take more
+// messages. JetStream activates another subscription if the active one stops pulling. refreshExclusivePin therefore
+// sends a dummy pull request, whose limit of one byte is too small for any message.
+func (s *Subscription) refreshExclusivePin() {
+	if s.pinID == "" || time.Since(s.lastPinRefreshAt) < pinTTL/3 {
 		return
 	}
-	s.lastPinRefresh = time.Now()
-	request := append(append([]byte(`{"batch":1,"max_bytes":1,"no_wait":true`), s.policyFields...), '}')
+	s.lastPinRefreshAt = time.Now()
+	request := append(append([]byte(`{"batch":1,"max_bytes":1,"no_wait":true`), s.priorityFieldsJSON...), '}')
 	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), s.inbox+".pin", request); err != nil {
 		s.client.log.Debug("exclusive queue may pass on", "stream", s.stream.Name, "err", err)
 	}
 }
 
-// pauseIfPinned pauses the queue's consumer if this is the active subscription of an exclusive queue. The pause lasts
-// until resume is called, but at most maxHandoverPause. Callers requeue messages during the pause. Without it, pull
-// requests from the standby subscriptions would make JetStream redeliver those messages out of order.
-func (s *Subscription) pauseIfPinned() (resume func()) {
+// pauseConsumerIfPinned pauses the queue's consumer if this is the active subscription of an exclusive queue. The pause
+// lasts until resume is called, but at most maxConsumerPauseForRequeue. Callers requeue messages during the pause.
+// Without it, pull requests from the standby subscriptions would make JetStream redeliver those messages out of order.
+func (s *Subscription) pauseConsumerIfPinned() (resume func()) {
 	if s.pinID == "" {
 		return func() {}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	if _, err := s.client.cfg.Broker.JS.PauseConsumer(ctx, s.stream.Name, s.consumer.Name, time.Now().Add(maxHandoverPause)); err != nil {
+	if _, err := s.client.cfg.Broker.JS.PauseConsumer(ctx, s.stream.Name, s.consumer.Name, time.Now().Add(maxConsumerPauseForRequeue)); err != nil {
 		s.client.log.Debug("exclusive queue may pass on out of order", "stream", s.stream.Name, "err", err)
 	}
 	return func() {
@@ -99,9 +99,9 @@ func (s *Subscription) pauseIfPinned() (resume func()) {
 	}
 }
 
-// unpin lets the next subscription take over an exclusive queue immediately. It does nothing if this subscription is no
-// longer the active one.
-func (s *Subscription) unpin() {
+// releaseExclusivePin lets the next subscription take over an exclusive queue immediately. It does nothing if this
+// subscription is no longer the active one.
+func (s *Subscription) releaseExclusivePin() {
 	if s.pinID == "" {
 		return
 	}

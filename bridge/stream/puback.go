@@ -14,7 +14,7 @@ import (
 )
 
 // Byte patterns that let ParsePubAck recognize a successful PubAck without decoding JSON.
-var pubAckPrefix, errorField, duplicateField = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
+var pubAckPrefix, errorJSONKey, duplicateJSONKey = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
 
 // errNotPubAck means that the response to a publish did not come from JetStream.
 var errNotPubAck = errors.New("not a PubAck")
@@ -31,7 +31,7 @@ func ParsePubAck(m *nats.Msg) error {
 	if message.IsNoResponders(m) {
 		return ErrNoStream
 	}
-	if bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.Contains(m.Data, errorField) && !bytes.Contains(m.Data, duplicateField) {
+	if bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.Contains(m.Data, errorJSONKey) && !bytes.Contains(m.Data, duplicateJSONKey) {
 		return nil
 	}
 	var ack struct {
@@ -78,5 +78,5 @@ func isRetryablePublishError(err error) bool {
 		return err != nil
 	}
 	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeMessageIDInProcess, codeBatchIncomplete, CodeLastSequenceBusy))
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeMessageIDBeingStored, codeBatchIncomplete, CodeLastSequenceBusy))
 }

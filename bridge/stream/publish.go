@@ -38,24 +38,24 @@ var (
 )
 
 const (
-	// markerPrefix is the subject prefix of markers. A marker is an empty message that records that a batch has been
-	// stored; see PublishOnce.
-	markerPrefix = "_natstomp.once."
+	// dedupMarkerSubjectPrefix is the subject prefix of markers. A marker is an empty message that records that a batch
+	// has been stored; see PublishOnce.
+	dedupMarkerSubjectPrefix = "_natstomp.once."
 	// MarkerWildcard matches the subjects of the deduplication markers that PublishOnce writes, in all streams. Only
 	// natstomp's own streams have such subjects, so MarkerWildcard can also be used to list those streams.
-	MarkerWildcard = markerPrefix + ">"
+	MarkerWildcard = dedupMarkerSubjectPrefix + ">"
 	// maxBatchesInFlight limits the atomic batches in flight to one stream. JetStream's own limit is 50.
 	maxBatchesInFlight = 16
-	// clientIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
-	clientIDPrefix = "stomp-"
+	// clientMessageIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
+	clientMessageIDPrefix = "stomp-"
 	// maxTTL is the longest TTL that natstomp passes to JetStream. A longer TTL could overflow JetStream's nanosecond
 	// timestamps, so a message that expires later is stored without a TTL.
 	maxTTL = 100 * 365 * 24 * time.Hour
 	// maxStoredHeaderBytes limits the size of a stored message's headers. It is JetStream's limit of 64 KiB, minus room
 	// for the headers that natstomp and the server add later.
 	maxStoredHeaderBytes = 64<<10 - 1 - 512
-	// headerReserve is the number of bytes of max_payload reserved for headers that natstomp adds to a message.
-	headerReserve = 2 << 10
+	// reservedHeaderBytes is the number of bytes of max_payload reserved for headers that natstomp adds to a message.
+	reservedHeaderBytes = 2 << 10
 )
 
 // NewMessage returns the NATS message to publish for a SEND. If the destination is bound to an existing stream, the
@@ -70,30 +70,34 @@ func (st *Stream) NewMessage(subject string, headers nats.Header, body []byte) *
 
 // MarkerSubject returns the subject of the deduplication marker that PublishOnce writes for the given ID. The ID ">"
 // gives a wildcard that matches all markers of the stream.
-func (st *Stream) MarkerSubject(id string) string { return markerPrefix + st.Name + "." + id }
+func (st *Stream) MarkerSubject(id string) string {
+	return dedupMarkerSubjectPrefix + st.Name + "." + id
+}
 
-// SetTTL makes JetStream remove m at expiresAt, in milliseconds since the Unix epoch. The TTL is rounded up to whole
-// seconds.
-func SetTTL(m *nats.Msg, expiresAt int64, now time.Time) {
-	const maxMillis = int64(maxTTL / time.Millisecond)
-	remainingMillis := expiresAt - now.UnixMilli()
-	if expiresAt > math.MaxInt64/2 || remainingMillis > maxMillis {
+// SetTTL makes JetStream remove m at expiresAtMillis, in milliseconds since the Unix epoch. The TTL is rounded up to
+// whole seconds.
+func SetTTL(m *nats.Msg, expiresAtMillis int64, now time.Time) {
+	const maxTTLMillis = int64(maxTTL / time.Millisecond)
+	remainingMillis := expiresAtMillis - now.UnixMilli()
+	if expiresAtMillis > math.MaxInt64/2 || remainingMillis > maxTTLMillis {
 		return
 	}
 	message.SetHeader(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remainingMillis+999)/1000, 1), 10))
 }
 
 // SetID sets a deduplication ID chosen by a client. JetStream stores only the first message with that ID.
-func SetID(m *nats.Msg, id string) { message.SetHeader(m, jetstream.MsgIDHeader, clientIDPrefix+id) }
+func SetID(m *nats.Msg, id string) {
+	message.SetHeader(m, jetstream.MsgIDHeader, clientMessageIDPrefix+id)
+}
 
-// CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size. toStream
-// is true if the message goes to a JetStream stream.
-func (c *Client) CheckMessage(h nats.Header, bodyBytes int, toStream bool) error {
+// CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size.
+// isForStream is true if the message goes to a JetStream stream.
+func (c *Client) CheckMessage(h nats.Header, bodyBytes int, isForStream bool) error {
 	headerBytes := headerSize(h)
-	if toStream && headerBytes > maxStoredHeaderBytes {
+	if isForStream && headerBytes > maxStoredHeaderBytes {
 		return fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, headerBytes)
 	}
-	if int64(bodyBytes+headerBytes+headerReserve) > c.cfg.Broker.Data.MaxPayload() {
+	if int64(bodyBytes+headerBytes+reservedHeaderBytes) > c.cfg.Broker.Data.MaxPayload() {
 		return ErrTooLarge
 	}
 	return nil
@@ -113,47 +117,47 @@ func headerSize(h nats.Header) int {
 	return size
 }
 
-// batch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It counts
-// against the stream's limit on publishes in flight (see Window) until finish is called.
-type batch struct {
+// publishBatch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It
+// counts against the stream's limit on publishes in flight (see Window) until finish is called.
+type publishBatch struct {
 	resend.Entry
-	stream         *Stream
-	msgs           []*nats.Msg
-	singleMsgArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
-	size           int          // bytes reserved with Window.Acquire
-	hasMarker      bool         // PublishOnce deduplicates the batch, so it needs no message IDs
+	stream                *Stream
+	msgs                  []*nats.Msg
+	singleMsgBackingArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
+	reservedBytes         int          // bytes reserved with Window.Acquire
+	hasDedupMarker        bool         // PublishOnce deduplicates the batch, so it needs no message IDs
 	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
 	// dropDuplicates has replaced with this one.
 	wasRetransmitted bool
-	// seqBeforeSend is the stream's last known sequence when the batch was first sent. If JetStream later reports a
-	// duplicate with a higher sequence, that duplicate is this batch itself, stored by an earlier attempt. Otherwise it
-	// is an older message with the same ID.
-	seqBeforeSend uint64
-	done          func(error)
+	// streamSeqBeforeSend is the stream's last known sequence when the batch was first sent. If JetStream later reports
+	// a duplicate with a higher sequence, that duplicate is this batch itself, stored by an earlier attempt. Otherwise
+	// it is an older message with the same ID.
+	streamSeqBeforeSend uint64
+	done                func(error)
 
-	// sentGeneration is used to tell whether NATS has reconnected since the batch was last sent. It is 0 if the batch
-	// has not been sent. Otherwise it is 1 plus the value that the connection's reconnect counter had then.
-	sentGeneration atomic.Uint64
+	// connGenerationAtSend is used to tell whether NATS has reconnected since the batch was last sent. It is 0 if the
+	// batch has not been sent. Otherwise it is 1 plus the value that the connection's reconnect counter had then.
+	connGenerationAtSend atomic.Uint64
 }
 
-// Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
-// Publish releases them.
+// Publish stores msgs atomically. The caller must have acquired len(msgs) messages and reservedBytes bytes from
+// st.Window; Publish releases them.
 //
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.
-func (st *Stream) Publish(timeoutStart time.Time, size int, done func(error), msgs ...*nats.Msg) {
-	b := &batch{Entry: resend.Entry{Deadline: timeoutStart.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
-	b.msgs = append(b.singleMsgArray[:0], msgs...)
+func (st *Stream) Publish(timeoutStart time.Time, reservedBytes int, done func(error), msgs ...*nats.Msg) {
+	b := &publishBatch{Entry: resend.Entry{Deadline: timeoutStart.Add(st.client.cfg.PublishTimeout)}, stream: st, reservedBytes: reservedBytes, done: done}
+	b.msgs = append(b.singleMsgBackingArray[:0], msgs...)
 	b.submit()
 }
 
 // PublishOnce is like Publish, but stores the batch at most once for each of the given IDs. For each ID it adds a
 // marker, which is an empty message, to the atomic batch. While a marker exists, JetStream rejects any other batch with
-// the same ID, and done receives ErrDuplicate. Markers expire after markerTTL, rounded down to whole seconds.
+// the same ID, and done receives ErrDuplicate. Markers expire after dedupMarkerTTL, rounded down to whole seconds.
 //
-// ids must be distinct and not empty, and the caller must have acquired space in st.Window for the markers too. The
-// publish timeout starts now.
-func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, done func(error), msgs ...*nats.Msg) {
+// dedupIDs must be distinct and not empty, and the caller must have acquired space in st.Window for the markers too.
+// The publish timeout starts now.
+func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, reservedBytes int, done func(error), msgs ...*nats.Msg) {
 	onResult := func(err error) {
 		if HasErrorCode(err, CodeWrongLastSequence) {
 			err = ErrDuplicate
@@ -161,89 +165,89 @@ func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, d
 		done(err)
 	}
 	msgs = slices.Clip(msgs)
-	for _, id := range ids {
+	for _, id := range dedupIDs {
 		msgs = append(msgs, &nats.Msg{
 			Subject: st.MarkerSubject(id),
-			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(markerTTL / time.Second))}},
+			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(dedupMarkerTTL / time.Second))}},
 		})
 	}
 	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
-	(&batch{Entry: resend.Entry{Deadline: deadline}, stream: st, msgs: msgs, size: size, hasMarker: true, done: onResult}).submit()
+	(&publishBatch{Entry: resend.Entry{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()
 }
 
 // submit checks the headers, assigns message IDs if needed and passes the batch to the stream's sender. It blocks while
 // too many atomic batches are in flight.
-func (b *batch) submit() {
+func (b *publishBatch) submit() {
 	for _, m := range b.msgs {
 		if size := headerSize(m.Header); size > maxStoredHeaderBytes {
 			b.finish(fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, size))
 			return
 		}
-		if b.stream.sender.Idempotent && !b.hasMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
+		if b.stream.sender.Idempotent && !b.hasDedupMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
 			// Give the message a unique ID, so that JetStream stores it only once even if it is sent again.
-			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDs.next())
+			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDGenerator.next())
 		}
 	}
 	if !b.wasRetransmitted {
-		b.seqBeforeSend = b.stream.lastAckedSeq.Load()
+		b.streamSeqBeforeSend = b.stream.lastAckedSeq.Load()
 	}
 	if len(b.msgs) > 1 {
-		b.stream.batchSlots <- struct{}{}
+		b.stream.batchSemaphore <- struct{}{}
 	}
 	b.stream.sender.Send(b)
 }
 
 // Transmit implements resend.Item. It publishes the batch and decides from the PubAck whether to retry.
-func (b *batch) Transmit(try int, generation uint64) {
+func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 	st, msgs := b.stream, b.msgs
-	if try > 1 {
-		st.client.publishRetries.Add(1)
-		if st.copyForResend != nil && b.sentGeneration.Load() == generation+1 {
+	if attempt > 1 {
+		st.client.publishRetryCount.Add(1)
+		if st.copyForResend != nil && b.connGenerationAtSend.Load() == connGeneration+1 {
 			msgs = []*nats.Msg{st.copyForResend(msgs[0])}
 		}
 	}
-	b.sentGeneration.Store(generation + 1)
+	b.connGenerationAtSend.Store(connGeneration + 1)
 	st.publish(msgs, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
-			b.sentGeneration.Store(0) // The connection was down, so record the batch as not sent.
+			b.connGenerationAtSend.Store(0) // The connection was down, so record the batch as not sent.
 		}
 		if err == nil {
 			err = ParsePubAck(m)
 		}
-		retry := isRetryablePublishError(err)
+		shouldRetry := isRetryablePublishError(err)
 		switch {
 		case !st.sender.Idempotent:
-			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
+			shouldRetry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
 		// JetStream reports a duplicate for a batch that was sent more than once. If the duplicate's sequence is higher
 		// than the stream's sequence before the first attempt, an earlier attempt stored this batch. The min covers a
 		// stream that was recreated meanwhile and has restarted at sequence 1.
-		case errors.Is(err, ErrDuplicate) && (b.wasRetransmitted || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
+		case errors.Is(err, ErrDuplicate) && (b.wasRetransmitted || attempt > 1) && pubAckSequence(m) > min(b.streamSeqBeforeSend, st.lastAckedSeq.Load()):
 			err = nil // An earlier try was stored, but its PubAck was lost.
 		}
-		b.ReportResult(try, err, retry)
+		b.ReportResult(attempt, err, shouldRetry)
 	})
 }
 
 // Complete implements resend.Item.
-func (b *batch) Complete(err error) {
+func (b *publishBatch) Complete(err error) {
 	if len(b.msgs) > 1 {
-		<-b.stream.batchSlots
+		<-b.stream.batchSemaphore
 	}
-	if HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDInProcess) && b.stream.client.Launch(b.dropDuplicates) {
+	if HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.Launch(b.dropDuplicates) {
 		return
 	}
 	if errors.Is(err, ErrNoStream) && b.stream.Ensure == nil {
-		b.stream.verifyAsync()
+		b.stream.verifyExistsAsync()
 		err = b.stream.notFoundError()
 	}
 	b.finish(err)
 }
 
 // finish releases the batch's share of the limit on publishes in flight, and reports the result to the publisher.
-func (b *batch) finish(err error) {
-	b.stream.Window.Release(len(b.msgs), b.size)
+func (b *publishBatch) finish(err error) {
+	b.stream.Window.Release(len(b.msgs), b.reservedBytes)
 	if err != nil && !errors.Is(err, ErrDuplicate) {
 		err = fmt.Errorf("storing in %s: %w", b.stream.Name, err)
 	}
@@ -261,7 +265,7 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		c.cfg.Broker.Data.StoreAsync(expectedStream, msgs[0], done)
 		return
 	}
-	id := c.batchIDs.next()
+	id := c.batchIDGenerator.next()
 	for i, original := range msgs {
 		m := *original
 		m.Header = make(nats.Header, len(original.Header)+3)

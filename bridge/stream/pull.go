@@ -28,38 +28,39 @@ const (
 	// pending messages can lag. A request that did not wait could come back empty and be repeated in a tight loop.
 	//
 	// A busy server may need longer to load the message. The expiry therefore doubles each time a large pull comes back
-	// empty, up to maxExpiryDoublings times.
-	largePullExpiry, maxExpiryDoublings = 20 * time.Millisecond, 6
-	// maxLargePulls limits the large pulls that are open on this node. A large pull requests a single message without a
-	// byte limit.
-	maxLargePulls = 4
-	// largePullRetryDelay is the delay before retrying a pull for an oversized message when maxLargePulls such pulls
-	// are already open.
+	// empty, up to maxLargePullExpiryDoublings times.
+	largePullExpiry, maxLargePullExpiryDoublings = 20 * time.Millisecond, 6
+	// maxConcurrentLargePulls limits the large pulls that are open on this node. A large pull requests a single message
+	// without a byte limit.
+	maxConcurrentLargePulls = 4
+	// largePullRetryDelay is the delay before retrying a pull for an oversized message when maxConcurrentLargePulls
+	// such pulls are already open.
 	largePullRetryDelay = 10 * time.Millisecond
-	// inboxStatusSlots is extra capacity in a puller's message channel. It leaves room for the server's status
-	// messages, such as heartbeats, which arrive in addition to the requested messages.
-	inboxStatusSlots = 64
-	// minPullCapacity is the lower bound for a Subscription's limit on requested messages. A subscription skips
-	// messages that are not due yet or do not match its selector. The bound lets it skip them quickly even if its
+	// statusMessageBufferSize is extra capacity in a pull loop's message channel. It leaves room for the server's
+	// status messages, such as heartbeats, which arrive in addition to the requested messages.
+	statusMessageBufferSize = 64
+	// minOutstandingMessageLimit is the lower bound for a Subscription's limit on requested messages. A subscription
+	// skips messages that are not due yet or do not match its selector. The bound lets it skip them quickly even if its
 	// prefetch is small.
-	minPullCapacity = 256
-	// maxReceiveBurst is the number of messages that puller.loop handles in a row before it checks for other events.
-	maxReceiveBurst = 64
+	minOutstandingMessageLimit = 256
+	// maxMessagesPerBurst is the number of messages that pullLoop.runUntilHalted handles in a row before it checks for
+	// other events.
+	maxMessagesPerBurst = 64
 )
 
 // CreditSource provides flow control: it decides how much may be requested for a receiver.
 type CreditSource interface {
-	// Credit returns how many more messages and bytes may be requested. outstanding is the number of messages that have
-	// been requested and have not arrived yet. After Credit has returned zero, the receiver must call Wake when it has
-	// credit again.
-	Credit(outstanding int) (messages, bytes int)
+	// Credit returns how many more messages and bytes may be requested. outstandingMessages is the number of messages
+	// that have been requested and have not arrived yet. After Credit has returned zero, the receiver must call Wake
+	// when it has credit again.
+	Credit(outstandingMessages int) (messageCredit, byteCredit int)
 }
 
-// puller is the pull loop that Subscription and OrderedReader share. It sends JetStream pull requests for as many
+// pullLoop is the pull loop that Subscription and OrderedReader share. It sends JetStream pull requests for as many
 // messages and bytes as the receiver has credit for, and passes the responses to a pullHandler.
 //
-// The fields outstanding and outstandingBytes count what the open pulls may still deliver. They decrease when a message
-// arrives, and when the server reports that a pull has ended. There are three ways to pull:
+// The fields outstandingMessages and outstandingBytes count what the open pulls may still deliver. They decrease when a
+// message arrives, and when the server reports that a pull has ended. There are three ways to pull:
 //   - An OrderedReader may have several pulls open, which wait on the server for messages.
 //   - A Subscription has only one pull open, so that it knows which messages to requeue when it stops. While there is a
 //     backlog, it sends no-wait pulls, which end as soon as no message is available. Otherwise it waits for one
@@ -68,147 +69,147 @@ type CreditSource interface {
 //     even briefly, JetStream would deliver to a subscription with a lower priority.
 //
 // A message that is larger than the receiver's byte credit is fetched alone, by a "large pull" that has no byte limit.
-type puller struct {
-	client   *Client
-	stream   *Stream
-	consumer *Consumer
-	credit   func() (messages, bytes int) // how much may be requested now
-	// messageSizes estimates the size of the largest recent message, so that each pull leaves room for its redelivery.
-	// It is nil for an OrderedReader, which never requeues messages.
-	messageSizes    *sizeTracker
-	maxOutstanding  int           // limit on the messages requested and not yet received
-	heartbeatPeriod time.Duration // idle heartbeat interval of the pulls
-	wake            chan struct{}
-	reconnected     chan struct{} // signaled when the server may have lost the open pulls
-	// grantedTurns receives a value when the puller may read one page of a backlog. The value is the function to call
-	// after the page has been read.
-	grantedTurns chan func()
-	stop         chan struct{}
-	stopOnce     sync.Once
-	done         chan struct{} // closed when the loop has exited
+type pullLoop struct {
+	client          *Client
+	stream          *Stream
+	consumer        *Consumer
+	availableCredit func() (messageCredit, byteCredit int) // how much may be requested now
+	// messageSizeTracker estimates the size of the largest recent message, so that each pull leaves room for its
+	// redelivery. It is nil for an OrderedReader, which never requeues messages.
+	messageSizeTracker     *sizeTracker
+	maxOutstandingMessages int           // limit on the messages requested and not yet received
+	heartbeatPeriod        time.Duration // idle heartbeat interval of the pulls
+	wake                   chan struct{}
+	pullsLostSignal        chan struct{} // signaled when the server may have lost the open pulls
+	// grantedBacklogTurns receives a value when the pull loop may read one page of a backlog. The value is the function
+	// to call after the page has been read.
+	grantedBacklogTurns chan func()
+	stop                chan struct{}
+	stopOnce            sync.Once
+	done                chan struct{} // closed when the loop has exited
 
-	// Only the goroutine that executes puller.loop uses the following fields.
-	policyFields       []byte // JSON fields that the consumer's Policy adds to each pull request
-	inbox              string
-	sub                *nats.Subscription
-	messages           chan *nats.Msg
-	oldInboxes         []*nats.Subscription // earlier inboxes, kept open because a pull presumed lost may still deliver
-	oldInboxesExpiry   time.Time
-	outstanding        int  // messages requested and not yet received
-	outstandingBytes   int  // bytes requested and not yet received
-	nextSizeLowerBound int  // lower bound on the next message's size in bytes; 0 if unknown
-	largePullOpen      bool // a pull for one oversized message is open; no other pull may be sent
-	hasWaitingPull     bool // the latest pull waits for new messages instead of ending when none is available
-	keepPullOpen       bool // send the next pull before the previous one ends, so that one is always open
-	hasBacklog         bool // the server may have more messages ready for this Subscription
-	emptyLargePulls    int  // number of consecutive pulls for an oversized message that returned nothing
-	lastLargePullEmpty bool // the last pull had no byte limit and returned no message
-	consumerMissing    bool // true while the consumer is being recreated; no pull is sent meanwhile
-	consecutiveSkips   int  // number of consecutive messages skipped by a selector or a delivery delay
-	pullsExceedCredit  bool // more messages are requested than the receiver has credit for
-	// Subscriptions that read a large backlog take turns. turnRequested is true while this puller waits for its turn or
-	// has it.
-	turnRequested bool
-	endTurn       func() // ends this puller's turn to read a large backlog; nil if it has no turn
-	pageRequested bool   // this puller has used its turn to request a part of a large backlog
-	lastActivity  time.Time
-	retryTimer    <-chan time.Time // if not nil, no pull is sent until it fires
+	// Only the goroutine that executes pullLoop.runUntilHalted uses the following fields.
+	priorityFieldsJSON         []byte // JSON fields that the consumer's Policy adds to each pull request
+	inbox                      string
+	sub                        *nats.Subscription
+	messages                   chan *nats.Msg
+	oldInboxes                 []*nats.Subscription // kept open because a pull presumed lost may still deliver
+	oldInboxesExpireAt         time.Time
+	outstandingMessages        int  // messages requested and not yet received
+	outstandingBytes           int  // bytes requested and not yet received
+	minNextMessageBytes        int  // lower bound on the next message's size in bytes; 0 if unknown
+	isLargePullOpen            bool // a pull for one oversized message is open; no other pull may be sent
+	lastPullWaitsForMessages   bool // the latest pull waits for new messages instead of ending when none is available
+	keepPullOpen               bool // send the next pull before the previous one ends, so that one is always open
+	hasBacklog                 bool // the server may have more messages ready for this Subscription
+	emptyLargePullCount        int  // number of consecutive pulls for an oversized message that returned nothing
+	wasLastLargePullEmpty      bool // the last pull had no byte limit and returned no message
+	consumerMissing            bool // true while the consumer is being recreated; no pull is sent meanwhile
+	consecutiveSkippedMessages int  // number of consecutive messages skipped by a selector or a delivery delay
+	pullsExceedCredit          bool // more messages are requested than the receiver has credit for
+	// Subscriptions that read a large backlog take turns. backlogTurnRequested is true while this pull loop waits for
+	// its turn or has it.
+	backlogTurnRequested bool
+	endBacklogTurn       func() // ends this pull loop's turn to read a large backlog; nil if it has no turn
+	backlogPageRequested bool   // this pull loop has used its turn to request a part of a large backlog
+	lastActivityAt       time.Time
+	retryTimer           <-chan time.Time // if not nil, no pull is sent until it fires
 }
 
-// pullHandler handles the events of a puller. Its methods are called from the loop's goroutine.
+// pullHandler handles the events of a pull loop. Its methods are called from the loop's goroutine.
 type pullHandler interface {
 	// receive handles a message from the inbox. It must pass server statuses to handleStatus.
 	receive(m *nats.Msg)
-	// tick is called periodically, at the interval given to loop.
+	// tick is called periodically, at the interval given to runUntilHalted.
 	tick(now time.Time)
 	// handleLostPulls is called when the server may no longer have the open pulls, after missed heartbeats or a
 	// reconnect.
 	handleLostPulls()
 }
 
-func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, bytes int)) puller {
+func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit func() (messageCredit, byteCredit int)) pullLoop {
 	if consumer.maxPullMessages > 0 {
-		maxOutstanding = min(maxOutstanding, consumer.maxPullMessages)
+		maxOutstandingMessages = min(maxOutstandingMessages, consumer.maxPullMessages)
 	}
-	st, heartbeat, capacity := consumer.Source, heartbeatInterval, maxOutstanding
+	st, heartbeatPeriod, channelCapacity := consumer.Source, heartbeatInterval, maxOutstandingMessages
 	if st.client.cfg.Broker.External() {
 		// An external server can lose a pull request, which is then repeated with a new inbox. If the first request was
 		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
-		heartbeat, capacity = externalHeartbeatInterval, 2*maxOutstanding
+		heartbeatPeriod, channelCapacity = externalHeartbeatInterval, 2*maxOutstandingMessages
 	}
-	return puller{
-		client: st.client, stream: st, consumer: consumer, credit: credit, maxOutstanding: maxOutstanding, heartbeatPeriod: heartbeat,
-		wake:         make(chan struct{}, 1),
-		reconnected:  make(chan struct{}, 1),
-		grantedTurns: make(chan func()),
-		stop:         make(chan struct{}),
-		done:         make(chan struct{}),
-		messages:     make(chan *nats.Msg, capacity+inboxStatusSlots),
+	return pullLoop{
+		client: st.client, stream: st, consumer: consumer, availableCredit: availableCredit, maxOutstandingMessages: maxOutstandingMessages, heartbeatPeriod: heartbeatPeriod,
+		wake:                make(chan struct{}, 1),
+		pullsLostSignal:     make(chan struct{}, 1),
+		grantedBacklogTurns: make(chan func()),
+		stop:                make(chan struct{}),
+		done:                make(chan struct{}),
+		messages:            make(chan *nats.Msg, channelCapacity+statusMessageBufferSize),
 	}
 }
 
 // openInbox subscribes to a new inbox for future pull requests. The pulls that are still open no longer count as
 // outstanding.
-func (p *puller) openInbox() (err error) {
-	p.forgetPulls()
-	p.nextSizeLowerBound, p.retryTimer = 0, nil
+func (p *pullLoop) openInbox() (err error) {
+	p.resetOutstandingPulls()
+	p.minNextMessageBytes, p.retryTimer = 0, nil
 	p.inbox = p.client.cfg.Broker.Control.NewInbox()
 	p.sub, err = p.client.cfg.Broker.Control.ChanSubscribe(p.inbox, p.messages)
 	return err
 }
 
-// forgetPulls stops counting the open pulls as outstanding. It does not cancel them on the server.
-func (p *puller) forgetPulls() {
-	p.outstanding, p.outstandingBytes = 0, 0
+// resetOutstandingPulls stops counting the open pulls as outstanding. It does not cancel them on the server.
+func (p *pullLoop) resetOutstandingPulls() {
+	p.outstandingMessages, p.outstandingBytes = 0, 0
 	p.releaseLargePull()
 }
 
-// loop sends pull requests and dispatches events to handler until p.stop is closed. The caller must call forgetPulls
-// afterwards.
+// runUntilHalted sends pull requests and dispatches events to handler until p.stop is closed. The caller must call
+// resetOutstandingPulls afterwards.
 //
-// After the process was suspended, loop skips the next check for timeouts. Responses that arrived in time may still be
-// unread in the socket.
-func (p *puller) loop(interval time.Duration, handler pullHandler) {
-	handlerTicker := time.NewTicker(interval)
+// After the process was suspended, the loop skips the next check for timeouts. Responses that arrived in time may still
+// be unread in the socket.
+func (p *pullLoop) runUntilHalted(tickInterval time.Duration, handler pullHandler) {
+	handlerTicker := time.NewTicker(tickInterval)
 	defer handlerTicker.Stop()
 	heartbeatTicker := time.NewTicker(p.heartbeatPeriod)
 	defer heartbeatTicker.Stop()
-	p.lastActivity = time.Now()
+	p.lastActivityAt = time.Now()
 	var tickPauseDetector, heartbeatPauseDetector broker.PauseDetector
-	defer p.releaseTurn()
+	defer p.releaseBacklogTurn()
 	for {
 		if p.retryTimer == nil && !p.consumerMissing {
-			p.pull()
+			p.sendNextPull()
 		}
 		select {
 		case m := <-p.messages:
-			p.lastActivity = time.Now()
+			p.lastActivityAt = time.Now()
 			handler.receive(m)
 			p.receiveBurst(handler)
 		case <-p.wake:
-		case p.endTurn = <-p.grantedTurns:
+		case p.endBacklogTurn = <-p.grantedBacklogTurns:
 		case <-p.retryTimer:
 			p.retryTimer = nil
 		case now := <-handlerTicker.C:
-			if tickPauseDetector.DetectPause(now, interval) {
+			if tickPauseDetector.DetectPause(now, tickInterval) {
 				continue
 			}
 			handler.tick(now)
 		case now := <-heartbeatTicker.C:
 			if heartbeatPauseDetector.DetectPause(now, p.heartbeatPeriod) {
-				p.lastActivity = now
+				p.lastActivityAt = now
 			}
-			if p.outstanding+p.outstandingBytes > 0 && now.Sub(p.lastActivity) > maxMissedHeartbeats*p.heartbeatPeriod {
+			if p.outstandingMessages+p.outstandingBytes > 0 && now.Sub(p.lastActivityAt) > maxMissedHeartbeats*p.heartbeatPeriod {
 				p.stream.invalidateWatermark()
 				handler.handleLostPulls()
 			}
-			if len(p.oldInboxes) > 0 && now.After(p.oldInboxesExpiry) {
+			if len(p.oldInboxes) > 0 && now.After(p.oldInboxesExpireAt) {
 				for _, sub := range p.oldInboxes {
 					_ = sub.Unsubscribe() // Unsubscribe fails only if the connection is closed.
 				}
 				p.oldInboxes = nil
 			}
-		case <-p.reconnected:
+		case <-p.pullsLostSignal:
 			handler.handleLostPulls()
 		case <-p.stop:
 			return
@@ -216,10 +217,10 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 	}
 }
 
-// receiveBurst handles up to maxReceiveBurst messages that have already arrived. Handling them together saves the pull
-// loop from reading the clock and the receiver's credit for each message.
-func (p *puller) receiveBurst(handler pullHandler) {
-	for range maxReceiveBurst - 1 {
+// receiveBurst handles up to maxMessagesPerBurst messages that have already arrived. Handling them together saves the
+// pull loop from reading the clock and the receiver's credit for each message.
+func (p *pullLoop) receiveBurst(handler pullHandler) {
+	for range maxMessagesPerBurst - 1 {
 		select {
 		case m := <-p.messages: // Read p.messages each time, because the handler may replace the channel.
 			handler.receive(m)
@@ -231,13 +232,13 @@ func (p *puller) receiveBurst(handler pullHandler) {
 
 // Halt asks the loop to stop pulling and returns immediately. Messages in flight are still delivered. The caller must
 // also call Stop.
-func (p *puller) Halt() { p.stopOnce.Do(func() { close(p.stop) }) }
+func (p *pullLoop) Halt() { p.stopOnce.Do(func() { close(p.stop) }) }
 
 // Halted returns a channel that is closed when the loop has exited after Halt.
-func (p *puller) Halted() <-chan struct{} { return p.done }
+func (p *pullLoop) Halted() <-chan struct{} { return p.done }
 
 // Wake signals that the receiver may have credit again. It does not block.
-func (p *puller) Wake() {
+func (p *pullLoop) Wake() {
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -245,9 +246,9 @@ func (p *puller) Wake() {
 }
 
 // resubscribe implements subscriber.
-func (p *puller) resubscribe() {
+func (p *pullLoop) resubscribe() {
 	select {
-	case p.reconnected <- struct{}{}:
+	case p.pullsLostSignal <- struct{}{}:
 	default:
 	}
 }

@@ -11,131 +11,131 @@ import (
 )
 
 // pullSubject returns the subject to which pull requests are sent.
-func (p *puller) pullSubject() string {
+func (p *pullLoop) pullSubject() string {
 	return p.client.APIPrefix + "CONSUMER.MSG.NEXT." + p.stream.Name + "." + p.consumer.Name
 }
 
-// pullBudget returns how many messages and bytes the next pull request may ask for. Zero messages means that no request
-// should be sent now. The result is always zero while a pull without a byte limit is open. If another pull overlapped
-// it, the puller could not tell which pull the arriving bytes belong to.
-func (p *puller) pullBudget() (messages, bytes int) {
+// nextPullLimits returns how many messages and bytes the next pull request may ask for. Zero messages means that no
+// request should be sent now. The result is always zero while a pull without a byte limit is open. If another pull
+// overlapped it, the pull loop could not tell which pull the arriving bytes belong to.
+func (p *pullLoop) nextPullLimits() (messageLimit, byteLimit int) {
 	switch {
-	case p.largePullOpen, p.messageSizes != nil && p.outstanding > 0 && !p.keepPullOpen:
+	case p.isLargePullOpen, p.messageSizeTracker != nil && p.outstandingMessages > 0 && !p.keepPullOpen:
 		return 0, 0
-	case p.outstanding == 0 && p.outstandingBytes > 0:
+	case p.outstandingMessages == 0 && p.outstandingBytes > 0:
 		// All messages of the previous pull have arrived, but the server's status message that ends that pull has not.
 		// Wait for the status before pulling again.
 		return 0, 0
 	}
-	if p.pageRequested && p.outstanding == 0 {
-		p.releaseTurn()
+	if p.backlogPageRequested && p.outstandingMessages == 0 {
+		p.releaseBacklogTurn()
 	}
-	messages, bytes = p.credit()
-	messages = min(messages, p.maxOutstanding-p.outstanding)
+	messageLimit, byteLimit = p.availableCredit()
+	messageLimit = min(messageLimit, p.maxOutstandingMessages-p.outstandingMessages)
 	maxBytes := maxPullBytes
-	if p.consumer.maxBytes > 0 {
-		maxBytes = min(maxBytes, p.consumer.maxBytes)
+	if p.consumer.maxPullBytes > 0 {
+		maxBytes = min(maxBytes, p.consumer.maxPullBytes)
 	}
-	bytes = min(bytes-p.outstandingBytes, maxBytes)
+	byteLimit = min(byteLimit-p.outstandingBytes, maxBytes)
 	// To avoid many small pull requests, do not top up the open pulls too early. Wait until the new request can ask for
 	// at least as much as the open pulls have yet to deliver.
-	if p.outstanding > 0 && (messages < p.outstanding || p.messageSizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
+	if p.outstandingMessages > 0 && (messageLimit < p.outstandingMessages || p.messageSizeTracker == nil && byteLimit < min(p.outstandingBytes, maxBytes)) {
 		return 0, 0
 	}
-	return max(messages, 0), bytes
+	return max(messageLimit, 0), byteLimit
 }
 
 // matchesSelector reports whether m passes the subscription's selector. It also counts the consecutive messages that do
 // not.
-func (p *puller) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) bool {
+func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) bool {
 	if opts.Matches(m, meta) {
-		p.consecutiveSkips = 0
+		p.consecutiveSkippedMessages = 0
 		return true
 	}
-	p.consecutiveSkips++
+	p.consecutiveSkippedMessages++
 	return false
 }
 
-// creditWithSkips returns how many messages and bytes may be requested for the receiver. After a long run of skipped
-// messages, it allows more messages than the receiver has credit for. The next messages will probably be skipped too,
-// and skipped messages use no credit.
-func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
-	messages, bytes = receiver.Credit(p.outstanding)
-	p.pullsExceedCredit = p.pullsExceedCredit && p.outstanding > 0
-	if extendedCredit := p.consecutiveSkips / 2; messages > 0 && extendedCredit > messages {
-		messages, p.pullsExceedCredit = extendedCredit, true
+// creditAllowingForSkips returns how many messages and bytes may be requested for the receiver. After a long run of
+// skipped messages, it allows more messages than the receiver has credit for. The next messages will probably be
+// skipped too, and skipped messages use no credit.
+func (p *pullLoop) creditAllowingForSkips(receiver CreditSource) (messageCredit, byteCredit int) {
+	messageCredit, byteCredit = receiver.Credit(p.outstandingMessages)
+	p.pullsExceedCredit = p.pullsExceedCredit && p.outstandingMessages > 0
+	if extendedCredit := p.consecutiveSkippedMessages / 2; messageCredit > 0 && extendedCredit > messageCredit {
+		messageCredit, p.pullsExceedCredit = extendedCredit, true
 	}
-	return messages, bytes
+	return messageCredit, byteCredit
 }
 
 // isReceiverFull reports whether the receiver has no room for a message that has arrived. That can happen only if
-// creditWithSkips has requested more messages than the receiver had credit for.
-func (p *puller) isReceiverFull(receiver CreditSource) bool {
+// creditAllowingForSkips has requested more messages than the receiver had credit for.
+func (p *pullLoop) isReceiverFull(receiver CreditSource) bool {
 	if !p.pullsExceedCredit {
 		return false
 	}
-	messages, _ := receiver.Credit(0)
-	return messages <= 0
+	messageCredit, _ := receiver.Credit(0)
+	return messageCredit <= 0
 }
 
-// pull sends the next pull request, if the budget allows one. See puller for the kinds of pulls.
-func (p *puller) pull() {
-	messages, bytes := p.pullBudget()
-	if messages == 0 {
+// sendNextPull sends the next pull request, if the budget allows one. See pullLoop for the kinds of pulls.
+func (p *pullLoop) sendNextPull() {
+	messageLimit, byteLimit := p.nextPullLimits()
+	if messageLimit == 0 {
 		return
 	}
 	// If a requeued message does not fit into a pull's remaining byte limit, JetStream moves it behind the other
 	// messages, which breaks the order. To prevent that, assume that every message is as large as the largest recent
 	// one, and request only as many as then fit.
-	largestSize := p.messageSizes.largestSize()
-	needsLargePull := p.nextSizeLowerBound > 0 && (p.messageSizes != nil || p.nextSizeLowerBound >= bytes) || largestSize > bytes && !p.lastLargePullEmpty
+	largestMessageBytes := p.messageSizeTracker.largestSize()
+	needsLargePull := p.minNextMessageBytes > 0 && (p.messageSizeTracker != nil || p.minNextMessageBytes >= byteLimit) || largestMessageBytes > byteLimit && !p.wasLastLargePullEmpty
 	waitForMessages := false
 	switch {
-	case needsLargePull && p.outstanding == 0:
+	case needsLargePull && p.outstandingMessages == 0:
 		// The next message may exceed the byte limit of a normal pull, so fetch it alone with a pull that has no byte
-		// limit. To bound memory use, the semaphore largePullSlots limits how many such pulls this node has open.
+		// limit. To bound memory use, the semaphore largePullSemaphore limits how many such pulls this node has open.
 		select {
-		case p.client.largePullSlots <- struct{}{}:
+		case p.client.largePullSemaphore <- struct{}{}:
 		default:
 			p.retryTimer = time.After(largePullRetryDelay)
 			return
 		}
 		// Request one message with no byte limit. JetStream accepts that request even if the consumer limits the bytes
 		// per pull.
-		p.largePullOpen, messages, bytes = true, 1, 0
-	case bytes <= 0 || needsLargePull:
+		p.isLargePullOpen, messageLimit, byteLimit = true, 1, 0
+	case byteLimit <= 0 || needsLargePull:
 		return
 	case p.keepPullOpen:
-		waitForMessages, messages = true, min(messages, max(bytes/max(largestSize, 1), 1))
-	case p.messageSizes != nil && (!p.hasBacklog || largestSize == 0):
-		waitForMessages, messages = true, 1
-	case largestSize > 0:
-		messages = min(messages, max(bytes/largestSize, 1))
+		waitForMessages, messageLimit = true, min(messageLimit, max(byteLimit/max(largestMessageBytes, 1), 1))
+	case p.messageSizeTracker != nil && (!p.hasBacklog || largestMessageBytes == 0):
+		waitForMessages, messageLimit = true, 1
+	case largestMessageBytes > 0:
+		messageLimit = min(messageLimit, max(byteLimit/largestMessageBytes, 1))
 	}
-	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodeRequest(messages, bytes, waitForMessages)); err != nil {
+	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodePullRequest(messageLimit, byteLimit, waitForMessages)); err != nil {
 		p.releaseLargePull()
 		p.retryTimer = time.After(pullRetryDelay)
 		return
 	}
-	p.client.pullRequests.Add(1)
-	p.outstanding += messages
-	p.outstandingBytes += bytes
-	p.nextSizeLowerBound, p.hasWaitingPull = 0, waitForMessages
-	p.lastActivity = time.Now()
+	p.client.pullRequestCount.Add(1)
+	p.outstandingMessages += messageLimit
+	p.outstandingBytes += byteLimit
+	p.minNextMessageBytes, p.lastPullWaitsForMessages = 0, waitForMessages
+	p.lastActivityAt = time.Now()
 }
 
-// encodeRequest returns the JSON body of a pull request. If bytes is 0, the pull has no byte limit.
-func (p *puller) encodeRequest(messages, bytes int, waitForMessages bool) []byte {
+// encodePullRequest returns the JSON body of a pull request. If byteLimit is 0, the pull has no byte limit.
+func (p *pullLoop) encodePullRequest(messageLimit, byteLimit int, waitForMessages bool) []byte {
 	request := append(make([]byte, 0, 96), `{"batch":`...)
-	request = strconv.AppendInt(request, int64(messages), 10)
-	if bytes > 0 {
-		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(bytes), 10)
+	request = strconv.AppendInt(request, int64(messageLimit), 10)
+	if byteLimit > 0 {
+		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(byteLimit), 10)
 	}
-	request = append(request, p.policyFields...)
+	request = append(request, p.priorityFieldsJSON...)
 	switch {
-	case p.largePullOpen && p.nextSizeLowerBound > 0:
-		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePulls, maxExpiryDoublings))
-	case p.largePullOpen, p.messageSizes != nil && !waitForMessages:
+	case p.isLargePullOpen && p.minNextMessageBytes > 0:
+		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePullCount, maxLargePullExpiryDoublings))
+	case p.isLargePullOpen, p.messageSizeTracker != nil && !waitForMessages:
 		request = append(request, `,"no_wait":true`...)
 	default:
 		request = p.appendExpiryAndHeartbeat(request)
@@ -145,139 +145,139 @@ func (p *puller) encodeRequest(messages, bytes int, waitForMessages bool) []byte
 
 // appendExpiryAndHeartbeat appends the "expires" and "idle_heartbeat" fields to the JSON of a pull request that waits
 // for messages. JetStream requires the heartbeat interval to be at most half of the expiry.
-func (p *puller) appendExpiryAndHeartbeat(request []byte) []byte {
-	heartbeat := p.heartbeatPeriod
+func (p *pullLoop) appendExpiryAndHeartbeat(request []byte) []byte {
+	heartbeatPeriod := p.heartbeatPeriod
 	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 && maxExpiry < pullExpiry {
-		heartbeat = min(heartbeat, maxExpiry/2)
+		heartbeatPeriod = min(heartbeatPeriod, maxExpiry/2)
 	}
 	request = p.appendExpiry(request, pullExpiry)
-	return strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(heartbeat), 10)
+	return strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(heartbeatPeriod), 10)
 }
 
 // appendExpiry appends the expires field, capped at the consumer's limit.
-func (p *puller) appendExpiry(request []byte, expires time.Duration) []byte {
+func (p *pullLoop) appendExpiry(request []byte, expiry time.Duration) []byte {
 	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 {
-		expires = min(expires, maxExpiry)
+		expiry = min(expiry, maxExpiry)
 	}
-	return strconv.AppendInt(append(request, `,"expires":`...), int64(expires), 10)
+	return strconv.AppendInt(append(request, `,"expires":`...), int64(expiry), 10)
 }
 
 // countDelivery records the size of a delivered message, and subtracts the message from what the open pulls have yet to
 // deliver. A message that arrives on an old inbox is not subtracted, because its pull is no longer counted.
-func (p *puller) countDelivery(m *nats.Msg) {
-	p.messageSizes.record(m.Size())
+func (p *pullLoop) countDelivery(m *nats.Msg) {
+	p.messageSizeTracker.recordSize(m.Size())
 	if m.Sub != p.sub {
 		return
 	}
-	p.outstanding = max(p.outstanding-1, 0)
-	p.subtractBytes(m.Size())
-	p.lastLargePullEmpty, p.emptyLargePulls, p.nextSizeLowerBound = false, 0, 0
+	p.outstandingMessages = max(p.outstandingMessages-1, 0)
+	p.subtractOutstandingBytes(m.Size())
+	p.wasLastLargePullEmpty, p.emptyLargePullCount, p.minNextMessageBytes = false, 0, 0
 }
 
-// pullRemainder returns how many of the requested messages and bytes a finished pull did not deliver. m is the status
-// message that ended the pull, and normally has these numbers in its headers.
+// undeliveredPullCounts returns how many of the requested messages and bytes a finished pull did not deliver. m is the
+// status message that ended the pull, and normally has these numbers in its headers.
 //
 // The status of a no-wait pull lacks the headers. No other pull is open at the same time, so everything outstanding is
-// returned. As a side effect, pullRemainder counts the pulls for an oversized message that came back empty.
-func (p *puller) pullRemainder(m *nats.Msg, code string) (messages, bytes int) {
-	messages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
-	if p.largePullOpen || err != nil {
-		p.lastLargePullEmpty = p.largePullOpen && (code == "404" || code == "408")
-		if p.lastLargePullEmpty {
-			p.emptyLargePulls++
+// returned. As a side effect, undeliveredPullCounts counts the pulls for an oversized message that came back empty.
+func (p *pullLoop) undeliveredPullCounts(m *nats.Msg, statusCode string) (undeliveredMessages, undeliveredBytes int) {
+	undeliveredMessages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
+	if p.isLargePullOpen || err != nil {
+		p.wasLastLargePullEmpty = p.isLargePullOpen && (statusCode == "404" || statusCode == "408")
+		if p.wasLastLargePullEmpty {
+			p.emptyLargePullCount++
 		}
 	}
 	if err != nil {
-		return p.outstanding, p.outstandingBytes
+		return p.outstandingMessages, p.outstandingBytes
 	}
-	bytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
-	return messages, bytes
+	undeliveredBytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
+	return undeliveredMessages, undeliveredBytes
 }
 
-// sizeMargin is added to a message's size, in bytes, to allow for its redelivery. The size includes the reply subject,
-// whose delivery count and sequence numbers can have more digits the next time.
-const sizeMargin = 64
+// redeliverySizeMarginBytes is added to a message's size, in bytes, to allow for its redelivery. The size includes the
+// reply subject, whose delivery count and sequence numbers can have more digits the next time.
+const redeliverySizeMarginBytes = 64
 
 // sizeTracker estimates the size of the largest message that a consumer has recently delivered to this node. That
 // message may be requeued, so each pull request must have a byte limit large enough to receive it again.
 //
 // The estimate decays by 1/1024 with each message, so that one large message does not slow the consumer down forever. A
 // nil sizeTracker reports 0.
-type sizeTracker struct{ largestEstimate atomic.Int64 }
+type sizeTracker struct{ estimatedLargestBytes atomic.Int64 }
 
 func (s *sizeTracker) largestSize() int {
 	if s == nil {
 		return 0
 	}
-	return int(s.largestEstimate.Load())
+	return int(s.estimatedLargestBytes.Load())
 }
 
-func (s *sizeTracker) record(size int) {
+func (s *sizeTracker) recordSize(size int) {
 	if s == nil {
 		return
 	}
 	for {
-		old := s.largestEstimate.Load()
-		estimate := max(int64(size+sizeMargin), old-old/1024)
-		if estimate == old || s.largestEstimate.CompareAndSwap(old, estimate) {
+		old := s.estimatedLargestBytes.Load()
+		estimate := max(int64(size+redeliverySizeMarginBytes), old-old/1024)
+		if estimate == old || s.estimatedLargestBytes.CompareAndSwap(old, estimate) {
 			return
 		}
 	}
 }
 
-// subtractBytes reduces the number of bytes that the open pulls may still deliver. When a pull's byte limit is used up
-// exactly, the server ends the pull without sending a status message. subtractBytes therefore also resets the count of
-// outstanding messages when no bytes are left.
-func (p *puller) subtractBytes(bytes int) {
+// subtractOutstandingBytes reduces the number of bytes that the open pulls may still deliver. When a pull's byte limit
+// is used up exactly, the server ends the pull without sending a status message. subtractOutstandingBytes therefore
+// also resets the count of outstanding messages when no bytes are left.
+func (p *pullLoop) subtractOutstandingBytes(bytes int) {
 	p.outstandingBytes = max(p.outstandingBytes-bytes, 0)
-	if p.outstandingBytes == 0 && !p.largePullOpen {
-		p.outstanding = 0
+	if p.outstandingBytes == 0 && !p.isLargePullOpen {
+		p.outstandingMessages = 0
 	}
-	if p.outstanding == 0 {
+	if p.outstandingMessages == 0 {
 		p.releaseLargePull()
 	}
 }
 
-func (p *puller) releaseLargePull() {
-	if p.largePullOpen {
-		p.largePullOpen = false
-		<-p.client.largePullSlots
+func (p *pullLoop) releaseLargePull() {
+	if p.isLargePullOpen {
+		p.isLargePullOpen = false
+		<-p.client.largePullSemaphore
 	}
 }
 
 // handleStatus processes a server status about a pull. It returns false if the consumer was deleted or is unreachable.
-func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
+func (p *pullLoop) handleStatus(m *nats.Msg) (isConsumerAvailable bool) {
 	if m.Sub != p.sub {
 		return true // Ignore the status: it belongs to a pull on an inbox that has been replaced.
 	}
-	code := m.Header.Get("Status")
-	switch code {
+	statusCode := m.Header.Get("Status")
+	switch statusCode {
 	case "":
 		p.client.log.Warn("not a delivery", "stream", p.stream.Name, "subject", m.Subject)
 		return true
 	case "100":
 		return true // Idle heartbeat.
 	}
-	messages, bytes := p.pullRemainder(m, code)
-	p.outstanding = max(p.outstanding-messages, 0)
-	p.subtractBytes(bytes)
+	undeliveredMessages, undeliveredBytes := p.undeliveredPullCounts(m, statusCode)
+	p.outstandingMessages = max(p.outstandingMessages-undeliveredMessages, 0)
+	p.subtractOutstandingBytes(undeliveredBytes)
 	switch description := m.Header.Get("Description"); {
 	case description == "Batch Completed":
-	case code == "404", code == "408":
+	case statusCode == "404", statusCode == "408":
 		p.hasBacklog = false
 	case description == "Message Size Exceeds MaxBytes":
-		p.nextSizeLowerBound = max(p.nextSizeLowerBound, bytes, 1)
-	case description == "Consumer Deleted", code == "503":
+		p.minNextMessageBytes = max(p.minNextMessageBytes, undeliveredBytes, 1)
+	case description == "Consumer Deleted", statusCode == "503":
 		// The consumer was deleted or the server is unavailable. Return false, so that the caller checks whether the
 		// consumer still exists, or recreates it.
-		p.forgetPulls()
+		p.resetOutstandingPulls()
 		p.retryTimer = time.After(pullRetryDelay)
 		return false
 	case description == "Server Shutdown", description == "Leadership Change":
 		p.stream.invalidateWatermark()
 		p.retryTimer = time.After(pullRetryDelay)
 	default:
-		p.client.log.Debug("pull refused", "stream", p.stream.Name, "code", code, "description", description)
+		p.client.log.Debug("pull refused", "stream", p.stream.Name, "code", statusCode, "description", description)
 		p.retryTimer = time.After(pullRetryDelay)
 	}
 	return true

@@ -14,14 +14,14 @@ import (
 const (
 	// fetchTimeout is the timeout for a no-wait pull, and for the API calls made while requeuing.
 	fetchTimeout = 2 * time.Second
-	// cancelRetryInterval is how often a stopped subscription tries again to cancel a pull that is still open.
-	cancelRetryInterval = time.Second
+	// cancelPullRetryInterval is how often a stopped subscription tries again to cancel a pull that is still open.
+	cancelPullRetryInterval = time.Second
 	// flushTimeout limits the wait for a flush of the control connection. It also limits how long Requeue waits for an
 	// external server to confirm the nacks.
 	flushTimeout = 3 * time.Second
-	// inFlightPeriod is used when a pull is canceled. If the pull was sent or received a message within this period,
-	// the server may have been in the middle of delivering more messages to it.
-	inFlightPeriod = time.Second
+	// maxDeliveryInFlightTime is used when a pull is canceled. If the pull was sent or received a message within this
+	// period, the server may have been in the middle of delivering more messages to it.
+	maxDeliveryInFlightTime = time.Second
 	// maxPauseAfterAckTimeout limits how long a subscription stops pulling after its client has missed an ack timeout.
 	// The pause lets other subscriptions get the requeued messages.
 	maxPauseAfterAckTimeout = 3 * time.Second
@@ -35,9 +35,9 @@ const (
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
-	s.stream.subs.Delete(s)
-	s.toRequeue = append(takeUnacked(), s.toRequeue...)
-	s.requeueRefused(true)
+	s.stream.subscribers.Delete(s)
+	s.deliveriesToRequeue = append(takeUnacked(), s.deliveriesToRequeue...)
+	s.requeueRefusedMessages(true)
 	if s.OnStopped != nil {
 		s.OnStopped()
 	}
@@ -46,63 +46,63 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	}
 }
 
-// requeueRefused requeues the messages that the receiver did not accept. If stopping is true, it also hands an
-// exclusive queue over to the next subscription.
-func (s *Subscription) requeueRefused(stopping bool) {
-	refused := s.toRequeue
-	s.toRequeue, s.receiverFull = nil, false
-	resume := func() {}
-	if len(refused) > 0 {
-		resume = s.pauseIfPinned()
+// requeueRefusedMessages requeues the messages that the receiver did not accept. If isStopping is true, it also hands
+// an exclusive queue over to the next subscription.
+func (s *Subscription) requeueRefusedMessages(isStopping bool) {
+	refusedDeliveries := s.deliveriesToRequeue
+	s.deliveriesToRequeue, s.receiverFull = nil, false
+	resumeConsumer := func() {}
+	if len(refusedDeliveries) > 0 {
+		resumeConsumer = s.pauseConsumerIfPinned()
 	}
-	if err := s.client.Requeue(refused); err != nil {
+	if err := s.client.Requeue(refusedDeliveries); err != nil {
 		s.client.log.Warn("returning messages failed; they come back after the ack wait", "stream", s.stream.Name, "err", err)
 	}
-	if stopping {
-		s.unpin()
+	if isStopping {
+		s.releaseExclusivePin()
 	}
-	resume()
+	resumeConsumer()
 }
 
-// requeueIfIdle requeues the messages that the receiver refused, but only when no more messages are in flight. Messages
-// in flight would otherwise overtake the requeued ones.
-func (s *Subscription) requeueIfIdle() {
+// requeueIfNoneInFlight requeues the messages that the receiver refused, but only when no more messages are in flight.
+// Messages in flight would otherwise overtake the requeued ones.
+func (s *Subscription) requeueIfNoneInFlight() {
 	select {
 	case <-s.stop: // The subscription is stopping, and Stop will requeue the refused messages.
 	default:
-		if len(s.messages) == 0 && (s.outstanding == 0 || s.hasWaitingPull) && !s.receiver.IsClosed() {
-			s.requeueRefused(false)
+		if len(s.messages) == 0 && (s.outstandingMessages == 0 || s.lastPullWaitsForMessages) && !s.receiver.IsClosed() {
+			s.requeueRefusedMessages(false)
 		}
 	}
 }
 
-// requeueExpired nacks the messages whose ack timeout has expired, so that they can go to another subscription.
+// requeueAfterAckTimeout nacks the messages whose ack timeout has expired, so that they can go to another subscription.
 // JetStream serves the oldest pull request first, and could return the messages to this subscription. To prevent that,
 // this subscription cancels its pulls and pauses until the messages are due for redelivery. The pause lasts at most
 // maxPauseAfterAckTimeout.
-func (s *Subscription) requeueExpired(expired []Delivery) {
-	isShared := s.consumer.Policy != Exclusive
-	if isShared && s.outstanding > 0 {
+func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
+	isNonExclusive := s.consumer.Policy != Exclusive
+	if isNonExclusive && s.outstandingMessages > 0 {
 		if s.closePulls(); !s.hasOpenPull() {
 			_ = s.openInbox() // openInbox fails only if the connection is closed.
 		}
-		s.requeueIfIdle()
+		s.requeueIfNoneInFlight()
 	}
 	var maxDelay time.Duration
-	for _, d := range expired {
+	for _, d := range timedOutDeliveries {
 		delay := s.AckTimeout.RedeliveryDelay(d)
 		if err := s.client.Nack(d, delay); err != nil {
 			return // NATS is unavailable. JetStream redelivers the expired messages when its ack wait runs out.
 		}
 		maxDelay = max(maxDelay, delay)
 	}
-	if isShared {
+	if isNonExclusive {
 		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxPauseAfterAckTimeout))
 	}
 }
 
 // hasOpenPull reports whether the server may still have a pull of this subscription.
-func (s *Subscription) hasOpenPull() bool { return s.outstanding > 0 || len(s.oldInboxes) > 0 }
+func (s *Subscription) hasOpenPull() bool { return s.outstandingMessages > 0 || len(s.oldInboxes) > 0 }
 
 // closePulls cancels the subscription's open pull requests and closes their inboxes. A pull cannot be canceled while
 // any NATS client is subscribed to all subjects. In that case the inboxes stay open, and hasOpenPull keeps returning
@@ -110,8 +110,8 @@ func (s *Subscription) hasOpenPull() bool { return s.outstanding > 0 || len(s.ol
 func (s *Subscription) closePulls() {
 	if !s.client.cfg.Broker.Control.IsConnected() { // No messages are in flight while the connection is down.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
-		s.receiveAll()
-		s.forgetPulls()
+		s.receiveBufferedMessages()
+		s.resetOutstandingPulls()
 	} else if err := s.cancelPulls(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
 		s.client.log.Warn("ending a pull failed", "stream", s.stream.Name, "err", err)
 	}
@@ -123,14 +123,14 @@ func (s *Subscription) cancelPulls() error {
 	if err := s.awaitNoWaitPull(); err != nil {
 		return err
 	}
-	wasOpen := s.hasOpenPull()
-	if wasOpen {
+	hadOpenPull := s.hasOpenPull()
+	if hadOpenPull {
 		// The pull is canceled by unsubscribing from its inbox. Until that is done, keep this node from subscribing to
 		// all subjects. Such a subscription would match the inbox too, so the server would keep sending queue messages
 		// there.
-		s.client.wildcardMu.RLock()
-		defer s.client.wildcardMu.RUnlock()
-		if hasCatchAll, err := s.client.hasCatchAllSubscriber(); err != nil || hasCatchAll {
+		s.client.wildcardSubscribeMu.RLock()
+		defer s.client.wildcardSubscribeMu.RUnlock()
+		if hasCatchAllSub, err := s.client.hasCatchAllSubscriber(); err != nil || hasCatchAllSub {
 			return err
 		}
 	}
@@ -140,27 +140,27 @@ func (s *Subscription) cancelPulls() error {
 	if err := s.client.FlushControl(); err != nil {
 		return err
 	}
-	s.receiveAll()
-	if !wasOpen {
+	s.receiveBufferedMessages()
+	if !hadOpenPull {
 		return nil
 	}
 	// Request the consumer info only for its side effect: the server drops the pulls whose inbox is closed. Without the
 	// request, the server could try to deliver a requeued message to the closed inbox, and would then move that message
 	// behind the others.
 	_, err := s.client.cfg.Broker.Control.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
-	if err == nil && s.outstanding > 0 && time.Since(s.lastActivity) < inFlightPeriod {
+	if err == nil && s.outstandingMessages > 0 && time.Since(s.lastActivityAt) < maxDeliveryInFlightTime {
 		err = s.fetchUndelivered()
 	}
-	if err == nil && s.outstanding > 0 {
+	if err == nil && s.outstandingMessages > 0 {
 		// Check again for a subscription to all subjects, which a client may have created in the meantime. Such a
 		// subscription matches the closed inbox, so the server keeps the pull open. In that case, subscribe to the
 		// inbox again so that the pull's messages are not missed.
-		if hasCatchAll, _ := s.client.hasCatchAllSubscriber(); hasCatchAll {
+		if hasCatchAllSub, _ := s.client.hasCatchAllSubscriber(); hasCatchAllSub {
 			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
 		}
 	}
-	s.forgetPulls()
+	s.resetOutstandingPulls()
 	return err
 }
 
@@ -176,10 +176,10 @@ func (s *Subscription) closeInboxes(unsubscribe func(*nats.Subscription) error) 
 // by itself. Canceling it could break the order, because JetStream would redeliver its messages in flight ahead of
 // older messages that are requeued later.
 func (s *Subscription) awaitNoWaitPull() error {
-	s.receiveAll()
+	s.receiveBufferedMessages()
 	timeout := time.NewTimer(fetchTimeout)
 	defer timeout.Stop()
-	for s.outstanding > 0 && !s.hasWaitingPull {
+	for s.outstandingMessages > 0 && !s.lastPullWaitsForMessages {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
@@ -195,15 +195,15 @@ func (s *Subscription) awaitNoWaitPull() error {
 // Such a subject can match the inbox of a pull request that is being canceled, and the server would then keep sending
 // queue messages to that inbox. If nc is the connection for wildcard subscriptions, ListenOn therefore first waits for
 // running cancellations to finish.
-func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, onReady func(error)) *nats.Subscription {
+func (c *Client) ListenOn(nc *broker.Conn, subject, queueGroup string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	if nc != c.cfg.Broker.Wildcard {
-		return nc.SubscribeConfirmed(subject, group, receive, onReady)
+		return nc.SubscribeConfirmed(subject, queueGroup, handler, onReady)
 	}
-	c.wildcardMu.Lock()
-	c.unconfirmedWildcardSubs.Add(1)
-	c.wildcardMu.Unlock()
-	return nc.SubscribeConfirmed(subject, group, receive, func(err error) {
-		c.unconfirmedWildcardSubs.Add(-1)
+	c.wildcardSubscribeMu.Lock()
+	c.unconfirmedWildcardSubCount.Add(1)
+	c.wildcardSubscribeMu.Unlock()
+	return nc.SubscribeConfirmed(subject, queueGroup, handler, func(err error) {
+		c.unconfirmedWildcardSubCount.Add(-1)
 		onReady(err)
 	})
 }
@@ -211,9 +211,9 @@ func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.M
 // hasCatchAllSubscriber reports whether any client is subscribed to all subjects, for example to /topic/> or, natively,
 // to ">". While such a subscription exists, closing an inbox does not cancel its pull request. The server still sees a
 // subscriber for the inbox, so it keeps sending messages there and counts them as delivered. The caller must hold
-// wildcardMu.
+// wildcardSubscribeMu.
 func (c *Client) hasCatchAllSubscriber() (bool, error) {
-	if c.unconfirmedWildcardSubs.Load() > 0 {
+	if c.unconfirmedWildcardSubCount.Load() > 0 {
 		return true, nil
 	}
 	// Only a subscription to all subjects can match a newly generated random subject.
@@ -223,31 +223,31 @@ func (c *Client) hasCatchAllSubscriber() (bool, error) {
 // requeueDeliveriesAfterStop runs if Stop could not cancel a pull. It keeps the inboxes open and requeues every message
 // that arrives. It returns when the pulls have expired or have been canceled.
 func (s *Subscription) requeueDeliveriesAfterStop() {
-	defer s.forgetPulls()
+	defer s.resetOutstandingPulls()
 	defer s.closeInboxes((*nats.Subscription).Unsubscribe)
 	deadline := time.NewTimer(pullExpiry + time.Second)
 	defer deadline.Stop()
-	tick := time.NewTicker(cancelRetryInterval)
-	defer tick.Stop()
-	for s.hasOpenPull() || len(s.toRequeue) > 0 {
+	ticker := time.NewTicker(cancelPullRetryInterval)
+	defer ticker.Stop()
+	for s.hasOpenPull() || len(s.deliveriesToRequeue) > 0 {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
-		case <-tick.C:
+		case <-ticker.C:
 			s.closePulls()
 		case <-deadline.C:
 			return
 		case <-s.client.stop:
 			return
 		}
-		if len(s.toRequeue) > 0 && len(s.messages) == 0 {
-			s.requeueRefused(true)
+		if len(s.deliveriesToRequeue) > 0 && len(s.messages) == 0 {
+			s.requeueRefusedMessages(true)
 		}
 	}
 }
 
-// receiveAll handles all messages that have already arrived.
-func (s *Subscription) receiveAll() {
+// receiveBufferedMessages handles all messages that have already arrived.
+func (s *Subscription) receiveBufferedMessages() {
 	for {
 		select {
 		case m := <-s.messages:
@@ -268,7 +268,7 @@ func (s *Subscription) fetchUndelivered() error {
 	if err := s.fetchForRequeue(1); err != nil {
 		return err
 	}
-	return s.fetchForRequeue(s.outstanding)
+	return s.fetchForRequeue(s.outstandingMessages)
 }
 
 // fetchForRequeue fetches up to maxMessages messages without waiting, and adds them to the list of messages to requeue.
@@ -281,7 +281,7 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(maxMessages), 10)
-	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), inbox, append(append(request, s.policyFields...), '}')); err != nil {
+	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), inbox, append(append(request, s.priorityFieldsJSON...), '}')); err != nil {
 		return err
 	}
 	timeout := time.NewTimer(fetchTimeout)
@@ -293,8 +293,8 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 			if !ok {
 				return nil // A status means that no more messages are available.
 			}
-			s.messageSizes.record(m.Size())
-			s.toRequeue = append(s.toRequeue, newDelivery(m, info))
+			s.messageSizeTracker.recordSize(m.Size())
+			s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
 		case <-timeout.C:
 			return ErrTimeout
 		}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// checkTimeout is the timeout for one request that checks a stream or consumer.
-	checkTimeout = 5 * time.Second
+	// existenceCheckTimeout is the timeout for one request that checks a stream or consumer.
+	existenceCheckTimeout = 5 * time.Second
 	// A consumer counts as deleted only after two checks have failed to find it, because a server that has just started
 	// may not have loaded all consumers. consumerRecheckDelay is the time between the two checks.
 	consumerRecheckDelay = 2 * time.Second
@@ -43,11 +43,11 @@ type Stream struct {
 	Name   string // name of the JetStream stream; empty if only the subject is known
 	// Bound is true if the stream is managed outside natstomp and a destination is bound to it in the configuration.
 	// Messages published through this handle must not be stored in any other stream.
-	Bound      bool
-	Watermark  Watermark
-	Window     *Window
-	batchSlots chan struct{} // semaphore for atomic batches in flight
-	sender     resend.Sender
+	Bound          bool
+	Watermark      Watermark
+	Window         *Window
+	batchSemaphore chan struct{} // semaphore for atomic batches in flight
+	sender         resend.Sender
 	// SingleSubject is true if all messages of the stream have the same subject, as in a queue. A publish then ignores
 	// PubAcks that name another stream. Such a PubAck comes from a subscriber to the subject that has stored the
 	// message elsewhere.
@@ -63,17 +63,17 @@ type Stream struct {
 	copyForResend func(*nats.Msg) *nats.Msg
 
 	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck; tracked only if publishes may be resent
-	verifyRunning           atomic.Bool   // verifyAsync is running
+	existenceCheckRunning   atomic.Bool   // verifyExistsAsync is running
 	watermarkRefreshRunning atomic.Bool   // refreshWatermarkAsync is running
-	createdAt               atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
-	// lastSeenGeneration is the value of the control connection's reconnect counter when the stream was last seen to
-	// exist. If the counter has changed since, this node was disconnected and may have missed the announcement of the
-	// stream's deletion.
-	lastSeenGeneration atomic.Uint64
-	deletedAt          atomic.Int64 // when a node announced that it deletes the stream, in Unix nanoseconds
-	replacedAt         atomic.Int64 // when this node noticed that the stream was recreated, in Unix nanoseconds
+	createdAtNanos          atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
+	// connGenerationWhenLastSeen is the value of the control connection's reconnect counter when the stream was last
+	// seen to exist. If the counter has changed since, this node was disconnected and may have missed the announcement
+	// of the stream's deletion.
+	connGenerationWhenLastSeen atomic.Uint64
+	deletedAtNanos             atomic.Int64 // when a node announced that it deletes the stream, in Unix nanoseconds
+	recreatedAtNanos           atomic.Int64 // when this node noticed that the stream was recreated, in Unix nanoseconds
 
-	subs sync.Map // set of subscriber values that read from the stream
+	subscribers sync.Map // set of subscriber values that read from the stream
 
 	mu       sync.Mutex
 	subjects []string // guarded by mu; the stream's subjects, as last passed to SetSubjects
@@ -86,17 +86,17 @@ type subscriber interface {
 	resubscribe()
 	// Wake makes the subscription check whether it can pull. It does not block.
 	Wake()
-	// reportLost reports that the stream no longer exists.
-	reportLost(err error)
+	// reportFailure reports that the stream no longer exists.
+	reportFailure(err error)
 }
 
 // NewStream returns a handle for the named stream. It does not contact NATS; call Ensure or MarkExists next.
 func NewStream(c *Client, name string) *Stream {
 	st := &Stream{
-		client:     c,
-		Name:       name,
-		Window:     newWindow(maxWindowMessages, maxWindowBytes),
-		batchSlots: make(chan struct{}, maxBatchesInFlight),
+		client:         c,
+		Name:           name,
+		Window:         newWindow(maxMessagesInFlightPerStream, maxBytesInFlightPerStream),
+		batchSemaphore: make(chan struct{}, maxBatchesInFlight),
 	}
 	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
@@ -105,7 +105,7 @@ func NewStream(c *Client, name string) *Stream {
 		Scheduler:  c.scheduler,
 		Conn:       c.cfg.Broker.Data,
 		Idempotent: c.cfg.Broker.External(),
-		OnStall:    st.verifyAsync,
+		OnStall:    st.verifyExistsAsync,
 	}
 	return st
 }
@@ -120,29 +120,31 @@ func (st *Stream) EnableResend(copyForResend func(*nats.Msg) *nats.Msg) {
 }
 
 // IsKnown reports whether the stream existed when this node last checked.
-func (st *Stream) IsKnown() bool { return st.createdAt.Load() != 0 }
+func (st *Stream) IsKnown() bool { return st.createdAtNanos.Load() != 0 }
 
 // SetCreated records the stream's creation time from info. Unlike MarkExists, it does not register the stream with the
 // Client.
-func (st *Stream) SetCreated(info *jetstream.StreamInfo) { st.createdAt.Store(info.Created.UnixNano()) }
+func (st *Stream) SetCreated(info *jetstream.StreamInfo) {
+	st.createdAtNanos.Store(info.Created.UnixNano())
+}
 
 // ExpectDeletion records that a natstomp node is deleting the stream, so that its disappearance is not reported as data
 // loss.
 func (st *Stream) ExpectDeletion() {
-	st.deletedAt.Store(time.Now().UnixNano())
-	st.resetState(st.createdAt.Load())
+	st.deletedAtNanos.Store(time.Now().UnixNano())
+	st.resetSequenceTracking(st.createdAtNanos.Load())
 }
 
 // SetDeleted records that natstomp has deleted the stream. From then on, this handle accepts no new publishes or
 // subscriptions. Callers must look the stream up again.
 func (st *Stream) SetDeleted() {
 	st.client.streams.CompareAndDelete(st.Name, st) // Keep the entry if a newer Stream has taken over the name.
-	st.Window.markDeleted()
+	st.Window.markStreamDeleted()
 }
 
 // forEachSubscriber calls f for every subscription that reads from the stream.
 func (st *Stream) forEachSubscriber(f func(subscriber)) {
-	st.subs.Range(func(sub, _ any) bool {
+	st.subscribers.Range(func(sub, _ any) bool {
 		f(sub.(subscriber))
 		return true
 	})
@@ -155,8 +157,8 @@ func (st *Stream) Resubscribe() { st.forEachSubscriber(subscriber.resubscribe) }
 // stream was never found or no longer exists. If one of natstomp's own streams was deleted from outside, Recheck also
 // reports the data loss.
 func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
-	created := st.createdAt.Load()
-	if created == 0 {
+	createdAtNanos := st.createdAtNanos.Load()
+	if createdAtNanos == 0 {
 		return nil, nil
 	}
 	info, err := st.client.StreamInfo(ctx, st.Name)
@@ -172,27 +174,27 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 	}
 	if st.Ensure != nil {
 		// Report the missing stream as data loss, unless natstomp itself deleted it. Nodes announce their deletions,
-		// and deletedAt is the time of the last announcement. This node may have missed an announcement while it was
-		// disconnected. After a reconnect, a stream with an idle expiry is therefore assumed to have expired.
-		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.lastSeenGeneration.Load() != st.client.cfg.Broker.Control.Generation()
-		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
-			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
+		// and deletedAtNanos is the time of the last announcement. This node may have missed an announcement while it
+		// was disconnected. After a reconnect, a stream with an idle expiry is therefore assumed to have expired.
+		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.connGenerationWhenLastSeen.Load() != st.client.cfg.Broker.Control.Generation()
+		if st.resetSequenceTracking(createdAtNanos) && !mayHaveExpired && createdAtNanos > st.deletedAtNanos.Load() {
+			st.client.reportDataLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
 		}
 	}
 	return nil, nil
 }
 
-func (c *Client) reportLoss(stream, message string) {
-	c.lostStreams.Add(1)
-	c.log.Warn(message, "stream", stream)
-	c.cfg.Audit.Warn("stream.lost", "stream", stream)
+func (c *Client) reportDataLoss(streamName, logMessage string) {
+	c.lostStreamCount.Add(1)
+	c.log.Warn(logMessage, "stream", streamName)
+	c.cfg.Audit.Warn("stream.lost", "stream", streamName)
 }
 
-// resetState forgets the sequence numbers recorded for a deleted stream, because a recreated stream starts again at
-// sequence 1. created is the creation time of the deleted stream. resetState returns false if the state of that stream
-// was already reset.
-func (st *Stream) resetState(created int64) bool {
-	if created == 0 || !st.createdAt.CompareAndSwap(created, 0) {
+// resetSequenceTracking forgets the sequence numbers recorded for a deleted stream, because a recreated stream starts
+// again at sequence 1. createdAtNanos is the creation time of the deleted stream. resetSequenceTracking returns false
+// if the state of that stream was already reset.
+func (st *Stream) resetSequenceTracking(createdAtNanos int64) bool {
+	if createdAtNanos == 0 || !st.createdAtNanos.CompareAndSwap(createdAtNanos, 0) {
 		return false
 	}
 	st.Watermark.sequence.Store(0)
@@ -203,24 +205,24 @@ func (st *Stream) resetState(created int64) bool {
 // MarkExists records that the stream exists, and registers it with the Client. If the stream's creation time has
 // changed, the subscriptions start pulling again.
 func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
-	created := info.Created.UnixNano()
-	if previousCreated := st.createdAt.Load(); previousCreated != created {
-		if previousCreated != 0 {
-			st.resetState(previousCreated) // Another node or an operator has recreated the stream.
+	createdAtNanos := info.Created.UnixNano()
+	if previousCreatedAtNanos := st.createdAtNanos.Load(); previousCreatedAtNanos != createdAtNanos {
+		if previousCreatedAtNanos != 0 {
+			st.resetSequenceTracking(previousCreatedAtNanos) // Another node or an operator has recreated the stream.
 		}
-		st.createdAt.Store(created)
-		st.replacedAt.Store(time.Now().UnixNano())
+		st.createdAtNanos.Store(createdAtNanos)
+		st.recreatedAtNanos.Store(time.Now().UnixNano())
 		defer st.Resubscribe()
 	}
-	generation := st.client.cfg.Broker.Control.Generation()
-	st.lastSeenGeneration.Store(generation)
+	connGeneration := st.client.cfg.Broker.Control.Generation()
+	st.connGenerationWhenLastSeen.Store(connGeneration)
 	if st.client.cfg.Broker.External() {
-		st.Watermark.replicas.Store(int32(info.Config.Replicas))
-		if generation == st.client.trustedGeneration.Load() {
+		st.Watermark.replicaCount.Store(int32(info.Config.Replicas))
+		if connGeneration == st.client.connGenerationAtStartup.Load() {
 			// This node has not reconnected since startup, so JetStream's delivery counts are trusted. Mark the
 			// redelivery watermark as up to date, which lets subscriptions pull. The swap has no effect if
 			// invalidateWatermark has already recorded a possible server restart.
-			st.Watermark.validGeneration.CompareAndSwap(0, generation+validGenerationBase)
+			st.Watermark.connGenerationAtUpdate.CompareAndSwap(0, connGeneration+connGenerationOffset)
 		}
 	}
 	st.client.streams.Store(st.Name, st)
@@ -230,33 +232,33 @@ func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 // increases with each PubAck. If it goes backward in a single-replica stream that was not recreated, the server has
 // restarted with older data. recordAckedSeq reports that as data loss.
 func (st *Stream) recordAckedSeq(sequence uint64) {
-	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicas.Load() != 1 {
+	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicaCount.Load() != 1 {
 		return
 	}
-	created := st.createdAt.Load()
+	createdAtNanos := st.createdAtNanos.Load()
 	st.client.Launch(func() {
-		ctx, cancel := st.client.WithTimeout(checkTimeout)
+		ctx, cancel := st.client.WithTimeout(existenceCheckTimeout)
 		defer cancel()
-		if info, err := st.client.StreamInfo(ctx, st.Name); err == nil && info.Created.UnixNano() == created {
-			st.client.reportLoss(st.Name, "a stream ends before what it had confirmed; what is missing is lost")
+		if info, err := st.client.StreamInfo(ctx, st.Name); err == nil && info.Created.UnixNano() == createdAtNanos {
+			st.client.reportDataLoss(st.Name, "a stream ends before what it had confirmed; what is missing is lost")
 		}
 	})
 }
 
-// verifyAsync checks in the background that the stream exists, and recreates it if necessary (see verify). It then
-// resumes the waiting publishes, or fails them if the stream cannot be recreated. It does nothing if a check is already
-// running.
-func (st *Stream) verifyAsync() {
-	if st.Name == "" || !st.verifyRunning.CompareAndSwap(false, true) {
+// verifyExistsAsync checks in the background that the stream exists, and recreates it if necessary (see verifyExists).
+// It then resumes the waiting publishes, or fails them if the stream cannot be recreated. It does nothing if a check is
+// already running.
+func (st *Stream) verifyExistsAsync() {
+	if st.Name == "" || !st.existenceCheckRunning.CompareAndSwap(false, true) {
 		return
 	}
 	st.client.Launch(func() {
 		defer st.forEachSubscriber(subscriber.Wake)
-		defer st.verifyRunning.Store(false)
-		err := st.verify()
+		defer st.existenceCheckRunning.Store(false)
+		err := st.verifyExists()
 		switch {
 		case err == nil:
-			st.sender.Resume(time.Unix(0, st.replacedAt.Load()))
+			st.sender.Resume(time.Unix(0, st.recreatedAtNanos.Load()))
 		case isRetryableAPIError(err) || st.client.isStopping():
 			st.client.log.Debug("a stream could not be looked at", "stream", st.Name, "err", err)
 			st.client.Sleep(pullRetryDelay)
@@ -266,11 +268,11 @@ func (st *Stream) verifyAsync() {
 	})
 }
 
-// verify checks that the stream exists, and recreates a missing stream if natstomp owns it. If any other stream is
-// missing, verify fails its publishes and subscriptions, and returns ErrBindingNotFound or ErrNoStream. Any other error
-// means that the check itself failed.
-func (st *Stream) verify() error {
-	ctx, cancel := st.client.WithTimeout(max(2*checkTimeout, st.client.cfg.PublishTimeout))
+// verifyExists checks that the stream exists, and recreates a missing stream if natstomp owns it. If any other stream
+// is missing, verifyExists fails its publishes and subscriptions, and returns ErrBindingNotFound or ErrNoStream. Any
+// other error means that the check itself failed.
+func (st *Stream) verifyExists() error {
+	ctx, cancel := st.client.WithTimeout(max(2*existenceCheckTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
 	if st.Ensure != nil {
 		return st.Ensure(ctx)
@@ -281,7 +283,7 @@ func (st *Stream) verify() error {
 		return err
 	case info == nil:
 		st.sender.FailAll(st.notFoundError())
-		st.forEachSubscriber(func(sub subscriber) { sub.reportLost(st.notFoundError()) })
+		st.forEachSubscriber(func(sub subscriber) { sub.reportFailure(st.notFoundError()) })
 		return st.notFoundError()
 	}
 	st.MarkExists(info)
@@ -311,25 +313,25 @@ func (st *Stream) SetSubjects(subjects []string) {
 		st.sender.SuspectLoss()
 	}
 	conn, corePublisher := st.client.cfg.Broker.Data, st.client.NewCorePublisher()
-	unstorablePublishes := st.sender.Remove(func(item resend.Item) bool {
-		subject := item.(*batch).msgs[0].Subject
+	publishesToRemovedSubjects := st.sender.Remove(func(item resend.Item) bool {
+		subject := item.(*publishBatch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
 	})
-	for _, item := range unstorablePublishes {
-		b := item.(*batch)
-		send := func() {
-			corePublisher.sender.Send(&corePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
+	for _, item := range publishesToRemovedSubjects {
+		b := item.(*publishBatch)
+		sendOverCoreNATS := func() {
+			corePublisher.sender.Send(&pendingCorePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
 		}
-		if generation := conn.Generation(); b.WasInFlight() && b.sentGeneration.Load() == generation+1 {
-			conn.ConfirmAsync(generation, func(err error) {
+		if connGeneration := conn.Generation(); b.WasInFlight() && b.connGenerationAtSend.Load() == connGeneration+1 {
+			conn.ConfirmAsync(connGeneration, func(err error) {
 				if isDisconnected(err) {
-					send()
+					sendOverCoreNATS()
 					return
 				}
 				b.Complete(err)
 			})
 			continue
 		}
-		send()
+		sendOverCoreNATS()
 	}
 }

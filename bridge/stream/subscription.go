@@ -34,13 +34,13 @@ type Consumer struct {
 	Source *Stream
 	Name   string
 	// The consumer's limits for one pull request. Zero means no limit.
-	maxPullMessages, maxBytes int
-	maxPullExpiry             time.Duration
+	maxPullMessages, maxPullBytes int
+	maxPullExpiry                 time.Duration
 
-	ackWait         time.Duration // JetStream redelivers a message after this time without an ack or progress report
-	errConsumerGone error         // reported to subscriptions if the consumer no longer exists
-	Policy          Policy        // how messages are distributed among the subscriptions
-	messageSizes    sizeTracker
+	ackWait            time.Duration // JetStream redelivers a message after this time without an ack or progress report
+	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
+	Policy             Policy        // how messages are distributed among the subscriptions
+	messageSizeTracker sizeTracker
 	// EnsuredWithStream is true if Source.Ensure recreates the consumer along with the stream. Checking the stream is
 	// then enough to know that the consumer exists.
 	EnsuredWithStream bool
@@ -56,7 +56,7 @@ type Consumer struct {
 // fail with errConsumerGone.
 func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errConsumerGone error) *Consumer {
 	c := &Consumer{
-		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
+		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxPullBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
 		ackWait: cfg.AckWait, errConsumerGone: errConsumerGone,
 	}
 	for _, wait := range cfg.BackOff {
@@ -65,14 +65,14 @@ func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errCons
 	return c
 }
 
-// verify checks that the stream and the consumer exist. It returns c.errConsumerGone if the consumer was deleted or
-// replaced.
-func (c *Consumer) verify() error {
+// verifyExists checks that the stream and the consumer exist. It returns c.errConsumerGone if the consumer was deleted
+// or replaced.
+func (c *Consumer) verifyExists() error {
 	client := c.Source.client
-	if err := c.Source.verify(); err != nil || c.EnsuredWithStream {
+	if err := c.Source.verifyExists(); err != nil || c.EnsuredWithStream {
 		return err
 	}
-	ctx, cancel := client.WithTimeout(checkTimeout)
+	ctx, cancel := client.WithTimeout(existenceCheckTimeout)
 	defer cancel()
 	serverConsumer, err := client.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
 	if err == nil && !c.Created.IsZero() && !serverConsumer.CachedInfo().Created.Equal(c.Created) {
@@ -85,9 +85,9 @@ func (c *Consumer) verify() error {
 	return err
 }
 
-// isBeforeStart reports whether a message precedes the requested start position of a durable subscription. If that
-// position was beyond the end of the stream, the server starts at the end instead and delivers such messages.
-func (c *Consumer) isBeforeStart(sequence uint64, storedAt time.Time) bool {
+// isBeforeStartPosition reports whether a message precedes the requested start position of a durable subscription. If
+// that position was beyond the end of the stream, the server starts at the end instead and delivers such messages.
+func (c *Consumer) isBeforeStartPosition(sequence uint64, storedAt time.Time) bool {
 	return sequence < c.MinSequence || storedAt.Before(c.MinTime)
 }
 
@@ -111,47 +111,47 @@ func (c *Consumer) isParentSubject(subject string) bool {
 // Receiver is the client side of a Subscription. It receives the messages and tracks those that are unacked.
 type Receiver interface {
 	CreditSource
-	// DeliverQueue delivers a message. tail is the encoded MESSAGE frame from the destination header onward.
-	// DeliverQueue must not block, and must not retain or modify tail.
+	// DeliverQueue delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverQueue must not block, and must not retain or modify frameTail.
 	//
 	// DeliverQueue returns false to refuse the message, and must then refuse later messages too, until Credit is
 	// positive again. Refused messages are requeued when the open pull has completed, or by Stop if the receiver is
 	// closed.
-	DeliverQueue(tail []byte, d Delivery) bool
+	DeliverQueue(frameTail []byte, d Delivery) bool
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	IsClosed() bool
 	// CheckAckTimeouts is called periodically. It returns the unacked messages in two lists. The client may go on
-	// holding the messages in stillHeld. The messages in expired have exceeded their ack timeout, and the receiver
+	// holding the messages in stillHeld. The messages in timedOut have exceeded their ack timeout, and the receiver
 	// stops tracking them.
-	CheckAckTimeouts(now time.Time) (stillHeld, expired []Delivery)
+	CheckAckTimeouts(now time.Time) (stillHeld, timedOut []Delivery)
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
 
 // Subscription pulls the messages of a queue or a durable subscription for one Receiver.
 //
-// One goroutine runs the pull loop (see puller) and passes each message to handleMessage, which delivers, skips or
+// One goroutine runs the pull loop (see pullLoop) and passes each message to handleMessage, which delivers, skips or
 // postpones it. The receiver acks and nacks through the Client. While the client holds a message, the loop sends
 // progress reports so that JetStream does not redeliver it. Stop requeues all unacked messages in stream order.
 //
 // Its methods are safe for concurrent use.
 type Subscription struct {
-	puller
+	pullLoop
 	SubscribeOptions
 	receiver Receiver
 
 	// consumerCheckRunning is true while a goroutine checks whether the consumer still exists. No pull requests are
 	// sent in the meantime.
 	consumerCheckRunning atomic.Bool
-	lostOnce             sync.Once
+	reportFailureOnce    sync.Once
 
 	// The following fields need no lock, because one goroutine uses them at a time: first run, then Stop, and finally
 	// requeueDeliveriesAfterStop.
-	lastProgressReport time.Time
-	lastPinRefresh     time.Time
-	pinID              string // set while this is the active subscription of an exclusive queue
-	encodeBuf          []byte
-	toRequeue          []Delivery // messages that the receiver did not accept
+	lastProgressReportAt time.Time
+	lastPinRefreshAt     time.Time
+	pinID                string // set while this is the active subscription of an exclusive queue
+	encodeBuf            []byte
+	deliveriesToRequeue  []Delivery // messages that the receiver did not accept
 	// receiverFull is true after the receiver has refused a message. While it is true, later messages are not offered
 	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
 	// requeued.
@@ -184,16 +184,16 @@ type AckTimeoutPolicy struct {
 // Subscribe starts pulling messages from the consumer for r. The caller must call Stop on the result.
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
-	s.puller = newPuller(c, max(opts.MaxOutstanding, minPullCapacity), s.pullCredit)
-	s.messageSizes, s.keepPullOpen = &c.messageSizes, c.Policy == Prioritized
+	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
+	s.messageSizeTracker, s.keepPullOpen = &c.messageSizeTracker, c.Policy == Prioritized
 	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3)
 	s.setPinID("")
 	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
-	c.Source.subs.Store(s, nil)
+	c.Source.subscribers.Store(s, nil)
 	if !s.client.Launch(s.run) {
-		c.Source.subs.Delete(s)
+		c.Source.subscribers.Delete(s)
 		return nil, ErrStopped
 	}
 	return s, nil
@@ -201,14 +201,14 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 
 func (s *Subscription) run() {
 	defer close(s.done)
-	s.loop(s.AckTimeout.CheckInterval, s)
+	s.runUntilHalted(s.AckTimeout.CheckInterval, s)
 	s.closePulls()
 }
 
 // pullCredit returns how many messages and bytes the subscription may request now. It returns zero while a check of the
 // consumer's existence is running. After a NATS outage, it also returns zero until the stream's Watermark has been
 // updated, because that decides which messages are flagged as redelivered.
-func (s *Subscription) pullCredit() (messages, bytes int) {
+func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
 	if s.consumerCheckRunning.Load() {
 		return 0, 0
 	}
@@ -216,14 +216,14 @@ func (s *Subscription) pullCredit() (messages, bytes int) {
 		s.stream.refreshWatermarkAsync()
 		return 0, 0
 	}
-	messages, bytes = s.creditWithSkips(s.receiver)
+	messageCredit, byteCredit = s.creditAllowingForSkips(s.receiver)
 	// The subscription is skipping many messages, for example because of its selector. Skipped messages use no credit,
 	// so flow control does not slow the subscription down. Request them in limited pages instead, to leave processor
 	// time for other clients.
-	if s.hasBacklog && s.consecutiveSkips > MaxPageMessages {
-		return s.limitToPage(maxSkipPageMessages, messages, bytes)
+	if s.hasBacklog && s.consecutiveSkippedMessages > MaxPageMessages {
+		return s.limitPullToBacklogPage(maxPageMessagesWhileSkipping, messageCredit, byteCredit)
 	}
-	return messages, bytes
+	return messageCredit, byteCredit
 }
 
 // handleLostPulls implements pullHandler. It switches to a new inbox for future pull requests. A pull that seems lost
@@ -235,16 +235,18 @@ func (s *Subscription) handleLostPulls() {
 		s.client.log.Debug("no new inbox", "stream", s.stream.Name, "err", err)
 		return
 	}
-	s.oldInboxes, s.oldInboxesExpiry = append(s.oldInboxes, old), time.Now().Add(pullExpiry)
+	s.oldInboxes, s.oldInboxesExpireAt = append(s.oldInboxes, old), time.Now().Add(pullExpiry)
 }
 
-// reportLost implements subscriber.
-func (s *Subscription) reportLost(err error) { s.lostOnce.Do(func() { s.receiver.Lost(err) }) }
+// reportFailure implements subscriber.
+func (s *Subscription) reportFailure(err error) {
+	s.reportFailureOnce.Do(func() { s.receiver.Lost(err) })
+}
 
-// verifyAsync checks in the background whether the consumer still exists after a pull has failed. Pulling is suspended
-// in the meantime. If the consumer exists, the server may have restarted and lost its delivery counts. The stream's
-// Watermark is then invalidated, so that repeated deliveries are still flagged as redelivered.
-func (s *Subscription) verifyAsync() {
+// verifyConsumerAsync checks in the background whether the consumer still exists after a pull has failed. Pulling is
+// suspended in the meantime. If the consumer exists, the server may have restarted and lost its delivery counts. The
+// stream's Watermark is then invalidated, so that repeated deliveries are still flagged as redelivered.
+func (s *Subscription) verifyConsumerAsync() {
 	if !s.consumerCheckRunning.CompareAndSwap(false, true) {
 		return
 	}
@@ -253,25 +255,25 @@ func (s *Subscription) verifyAsync() {
 		defer s.consumerCheckRunning.Store(false)
 		// The consumer counts as deleted only after two checks have failed to find it, because a server that has just
 		// started may not have loaded all consumers.
-		if s.checkConsumer(2) {
+		if s.checkConsumerExists(2) {
 			s.stream.invalidateWatermark()
 		}
 	})
 }
 
-// checkConsumer blocks until it knows whether the subscription's consumer still exists. If maxMisses checks find the
-// consumer missing, checkConsumer reports the loss to the receiver and returns false. It also returns false if the
-// subscription stops.
-func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
+// checkConsumerExists blocks until it knows whether the subscription's consumer still exists. If maxNotFoundResults
+// checks find the consumer missing, checkConsumerExists reports the loss to the receiver and returns false. It also
+// returns false if the subscription stops.
+func (s *Subscription) checkConsumerExists(maxNotFoundResults int) (exists bool) {
 	for !s.client.isStopping() {
-		err := s.consumer.verify()
+		err := s.consumer.verifyExists()
 		delay := pullRetryDelay
 		switch {
 		case err == nil:
 			return true
 		case errors.Is(err, s.consumer.errConsumerGone):
-			if maxMisses--; maxMisses == 0 {
-				s.reportLost(err)
+			if maxNotFoundResults--; maxNotFoundResults == 0 {
+				s.reportFailure(err)
 				return false
 			}
 			delay = consumerRecheckDelay
@@ -290,7 +292,7 @@ func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
 func (s *Subscription) receive(m *nats.Msg) {
 	s.handleMessage(m)
 	if s.receiverFull {
-		s.requeueIfIdle()
+		s.requeueIfNoneInFlight()
 	}
 }
 
@@ -304,14 +306,14 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 			s.setPinID("") // Status 423 means that another subscription now holds the exclusive queue.
 		}
 		if !s.handleStatus(m) {
-			s.verifyAsync()
+			s.verifyConsumerAsync()
 		}
 		return
 	}
 	s.countDelivery(m)
-	s.hasBacklog = info.Pending > 0 || info.DeliveryCount > 1 || s.outstanding > 0
+	s.hasBacklog = info.Pending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
 	if s.consumer.Policy == Exclusive {
-		if pinID := message.LastHeader(m.Header, pinHeader); pinID != s.pinID {
+		if pinID := message.LastHeader(m.Header, pinIDHeader); pinID != s.pinID {
 			s.setPinID(pinID)
 		}
 	}
@@ -320,19 +322,19 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return
 		}
-		s.toRequeue = append(s.toRequeue, d)
-		s.verifyAsync()
+		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
+		s.verifyConsumerAsync()
 		return
 	}
-	if due := message.DueTime(m.Header); due > 0 && due > time.Now().UnixMilli() {
-		s.consecutiveSkips++
-		s.client.delayedNacks.add(d, time.UnixMilli(due))
+	if dueAtMillis := message.DueTime(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
+		s.consecutiveSkippedMessages++
+		s.client.delayedNacks.add(d, time.UnixMilli(dueAtMillis))
 		return
 	}
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence()
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
-	if !ok || s.consumer.isBeforeStart(info.Sequence, info.StoredAt) || s.checkExpired(m, &meta) || !s.matchesSelector(&s.DeliveryOptions, m, &meta) {
+	if !ok || s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) || s.detectAndCountExpiry(m, &meta) || !s.matchesSelector(&s.DeliveryOptions, m, &meta) {
 		// The message is skipped and never reaches the client. Ack it here, or JetStream would redeliver it.
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("ack not sent, the message comes again", "err", err)
@@ -341,7 +343,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.DeliveryOptions.Version, destination, m, &meta)
 	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
-		s.toRequeue = append(s.toRequeue, d)
+		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
 		// is requeued.
 		s.receiverFull = true
@@ -351,43 +353,43 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 }
 
-// checkExpired reports whether the message's TTL has run out, and if so counts the message in Stats.Expired. The check
-// is needed because JetStream can deliver expired messages shortly after the server has started. With an external
-// server the result is always false, because that server's clock may differ from this node's.
-func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
+// detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in Stats.Expired.
+// The check is needed because JetStream can deliver expired messages shortly after the server has started. With an
+// external server the result is always false, because that server's clock may differ from this node's.
+func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata) bool {
 	if s.client.cfg.Broker.External() {
 		return false
 	}
-	ttlEnd := meta.TTLEnd(m.Header)
-	if ttlEnd == 0 || ttlEnd > time.Now().UnixMilli() {
+	ttlEndMillis := meta.TTLEnd(m.Header)
+	if ttlEndMillis == 0 || ttlEndMillis > time.Now().UnixMilli() {
 		return false
 	}
-	s.client.expiredMessages.Add(1)
+	s.client.expiredMessageCount.Add(1)
 	return true
 }
 
 // tick implements pullHandler. It sends progress reports for unacked messages, so that JetStream does not redeliver
 // them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
-	stillHeld, expired := s.receiver.CheckAckTimeouts(now)
-	if now.Sub(s.lastProgressReport) < s.consumer.ackWait/3 {
+	stillHeld, timedOut := s.receiver.CheckAckTimeouts(now)
+	if now.Sub(s.lastProgressReportAt) < s.consumer.ackWait/3 {
 		stillHeld = nil
 	} else {
-		s.lastProgressReport = now
+		s.lastProgressReportAt = now
 		// When a consumer is deleted, JetStream notifies only the clients that have a pull request open. This durable
 		// subscription may have none, so it checks periodically that its consumer still exists.
-		if s.outstanding == 0 && !s.consumer.Created.IsZero() {
-			s.client.Launch(func() { s.checkConsumer(2) })
+		if s.outstandingMessages == 0 && !s.consumer.Created.IsZero() {
+			s.client.Launch(func() { s.checkConsumerExists(2) })
 		}
 	}
-	s.refreshPin()
+	s.refreshExclusivePin()
 	for _, d := range stillHeld {
 		if err := s.client.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
 			return // NATS is unavailable. Without progress reports, JetStream may redeliver the messages.
 		}
 	}
-	if len(expired) > 0 {
-		s.requeueExpired(expired)
+	if len(timedOut) > 0 {
+		s.requeueAfterAckTimeout(timedOut)
 	}
 }
 

@@ -12,17 +12,17 @@ import (
 // is needed only for streams with a single replica. After every outage it is raised to the stream's last sequence, and
 // subscriptions do not pull until that is done.
 type Watermark struct {
-	sequence atomic.Uint64
-	replicas atomic.Int32 // the stream's replica count; set only for an external server
-	// validGeneration is used to tell whether NATS has reconnected since the watermark was last updated. It holds the
-	// control connection's reconnect counter at that time, plus validGenerationBase. The value 0 means that the
-	// watermark was never updated, and 1 that it was invalidated.
-	validGeneration atomic.Uint64
+	sequence     atomic.Uint64
+	replicaCount atomic.Int32 // the stream's replica count; set only for an external server
+	// connGenerationAtUpdate is used to tell whether NATS has reconnected since the watermark was last updated. It
+	// holds the control connection's reconnect counter at that time, plus connGenerationOffset. The value 0 means that
+	// the watermark was never updated, and 1 that it was invalidated.
+	connGenerationAtUpdate atomic.Uint64
 }
 
-// validGenerationBase is added to the reconnect counter that is stored in Watermark.validGeneration. The offset keeps
-// the values 0 and 1 free to mean "never updated" and "invalidated".
-const validGenerationBase = 2
+// connGenerationOffset is added to the reconnect counter that is stored in Watermark.connGenerationAtUpdate. The offset
+// keeps the values 0 and 1 free to mean "never updated" and "invalidated".
+const connGenerationOffset = 2
 
 // Sequence returns the highest stream sequence that may have been delivered before.
 func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
@@ -35,8 +35,8 @@ func (w *Watermark) Raise(sequence uint64) {
 
 // RestoreWatermark records that the messages of a stream up to sequence may have been delivered before this process
 // started. It must be called before NewStream for that stream.
-func (c *Client) RestoreWatermark(stream string, sequence uint64) {
-	c.savedMaxDeliveredSeqs.Store(stream, sequence)
+func (c *Client) RestoreWatermark(streamName string, sequence uint64) {
+	c.savedMaxDeliveredSeqs.Store(streamName, sequence)
 }
 
 // Watermarks returns, by stream name, the highest sequence that may have been delivered before. The result includes
@@ -59,12 +59,12 @@ func (c *Client) Watermarks() map[string]uint64 {
 // pull only while it is true. It is always true for the embedded server. It is also always true for replicated streams,
 // whose delivery counts survive the loss of a server.
 func (st *Stream) isWatermarkValid() bool {
-	return !st.client.cfg.Broker.External() || st.Watermark.replicas.Load() > 1 || st.Watermark.validGeneration.Load() == st.client.cfg.Broker.Control.Generation()+validGenerationBase
+	return !st.client.cfg.Broker.External() || st.Watermark.replicaCount.Load() > 1 || st.Watermark.connGenerationAtUpdate.Load() == st.client.cfg.Broker.Control.Generation()+connGenerationOffset
 }
 
 // invalidateWatermark records that the stream's server may have restarted and lost its delivery counts. Subscriptions
 // to a single-replica stream on an external server then stop pulling until the watermark has been updated.
-func (st *Stream) invalidateWatermark() { st.Watermark.validGeneration.Store(1) }
+func (st *Stream) invalidateWatermark() { st.Watermark.connGenerationAtUpdate.Store(1) }
 
 // refreshWatermarkAsync raises the watermark to the stream's last sequence, so that every message now in the stream
 // will be flagged as redelivered. It works in the background, and wakes the subscriptions when it is done.
@@ -75,12 +75,12 @@ func (st *Stream) refreshWatermarkAsync() {
 	st.client.Launch(func() {
 		defer st.forEachSubscriber(subscriber.Wake)
 		defer st.watermarkRefreshRunning.Store(false)
-		generation := st.client.cfg.Broker.Control.Generation()
-		ctx, cancel := st.client.WithTimeout(checkTimeout)
+		connGeneration := st.client.cfg.Broker.Control.Generation()
+		ctx, cancel := st.client.WithTimeout(existenceCheckTimeout)
 		defer cancel()
 		info, err := st.Recheck(ctx)
 		if info == nil && err == nil {
-			err = st.verify()
+			err = st.verifyExists()
 		}
 		switch {
 		case err != nil:
@@ -89,7 +89,7 @@ func (st *Stream) refreshWatermarkAsync() {
 		case info != nil:
 			st.MarkExists(info)
 			st.Watermark.Raise(info.State.LastSeq)
-			st.Watermark.validGeneration.Store(generation + validGenerationBase)
+			st.Watermark.connGenerationAtUpdate.Store(connGeneration + connGenerationOffset)
 		}
 	})
 }

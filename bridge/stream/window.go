@@ -6,11 +6,11 @@ import (
 )
 
 const (
-	// maxWindowMessages and maxWindowBytes limit how much this node may publish to one stream without having received
-	// the PubAcks. They stay well below JetStream's own limits of 100,000 queued messages and 128 MiB, above which it
-	// rejects publishes.
-	maxWindowMessages = 4_000
-	maxWindowBytes    = 32 << 20
+	// maxMessagesInFlightPerStream and maxBytesInFlightPerStream limit how much this node may publish to one stream
+	// without having received the PubAcks. They stay well below JetStream's own limits of 100,000 queued messages and
+	// 128 MiB, above which it rejects publishes.
+	maxMessagesInFlightPerStream = 4_000
+	maxBytesInFlightPerStream    = 32 << 20
 )
 
 // Window limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It also
@@ -27,11 +27,11 @@ type Window struct {
 	messagesInFlight, bytesInFlight int  // guarded by mu
 	numSubscriptions                int  // guarded by mu
 	closed                          bool // guarded by mu
-	deleted                         bool // guarded by mu; natstomp has deleted the stream
+	streamDeleted                   bool // guarded by mu; natstomp has deleted the stream
 }
 
-func newWindow(messages, bytes int) *Window {
-	w := &Window{maxMessages: messages, maxBytes: bytes}
+func newWindow(maxMessages, maxBytes int) *Window {
+	w := &Window{maxMessages: maxMessages, maxBytes: maxBytes}
 	w.stateChanged.L = &w.mu
 	return w
 }
@@ -39,25 +39,25 @@ func newWindow(messages, bytes int) *Window {
 // Acquire reserves room for a publish of the given size, and returns false if the stream was deleted. It blocks while
 // too much is in flight, or while natstomp is deciding whether to delete the stream. If no publish is in flight, any
 // size is accepted. Each publish releases its room within the publish timeout.
-func (w *Window) Acquire(messages, bytes int) bool {
+func (w *Window) Acquire(messageCount, byteCount int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.deleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messages > w.maxMessages || w.bytesInFlight+bytes > w.maxBytes)) {
+	for !w.streamDeleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messageCount > w.maxMessages || w.bytesInFlight+byteCount > w.maxBytes)) {
 		w.stateChanged.Wait()
 	}
-	if w.deleted {
+	if w.streamDeleted {
 		return false
 	}
-	w.messagesInFlight += messages
-	w.bytesInFlight += bytes
+	w.messagesInFlight += messageCount
+	w.bytesInFlight += byteCount
 	return true
 }
 
 // Release frees space that was reserved with Acquire.
-func (w *Window) Release(messages, bytes int) {
+func (w *Window) Release(messageCount, byteCount int) {
 	w.mu.Lock()
-	w.messagesInFlight -= messages
-	w.bytesInFlight -= bytes
+	w.messagesInFlight -= messageCount
+	w.bytesInFlight -= byteCount
 	w.mu.Unlock()
 	w.stateChanged.Broadcast()
 }
@@ -67,10 +67,10 @@ func (w *Window) Release(messages, bytes int) {
 func (w *Window) AddSubscription() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.closed && !w.deleted {
+	for w.closed && !w.streamDeleted {
 		w.stateChanged.Wait()
 	}
-	if w.deleted {
+	if w.streamDeleted {
 		return false
 	}
 	w.numSubscriptions++
@@ -96,7 +96,7 @@ func (w *Window) IsUnused() bool {
 func (w *Window) CloseIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || w.deleted || w.numSubscriptions > 0 {
+	if w.closed || w.streamDeleted || w.numSubscriptions > 0 {
 		return false
 	}
 	w.closed = true
@@ -129,10 +129,10 @@ func (w *Window) Open() {
 	w.stateChanged.Broadcast()
 }
 
-// markDeleted makes all current and future calls of Acquire and AddSubscription return false.
-func (w *Window) markDeleted() {
+// markStreamDeleted makes all current and future calls of Acquire and AddSubscription return false.
+func (w *Window) markStreamDeleted() {
 	w.mu.Lock()
-	w.deleted = true
+	w.streamDeleted = true
 	w.mu.Unlock()
 	w.stateChanged.Broadcast()
 }
@@ -145,6 +145,6 @@ func (w *Window) MarkDeletedIfUnused() bool {
 	if w.closed || w.numSubscriptions > 0 || w.messagesInFlight > 0 {
 		return false
 	}
-	w.deleted = true
+	w.streamDeleted = true
 	return true
 }

@@ -8,49 +8,49 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// aio syncs many files with one call of io_submit(2), which supports fdatasync since Linux 4.18. The files then share
-// one file system journal commit and one disk flush.
+// asyncSyncer syncs many files with one call of io_submit(2), which supports fdatasync since Linux 4.18. The files then
+// share one file system journal commit and one disk flush.
 //
 // One goroutine per file would not achieve that. Go starts another thread only after a system call has blocked for a
 // while. On a machine with few cores, the syncs would therefore run one after another, each with its own flush.
 //
 // The zero value is ready to use. It is not safe for concurrent use.
-type aio struct {
-	context          uintptr  // the kernel's AIO context; 0 until the first submit
-	paths            []string // the files of the last submit
+type asyncSyncer struct {
+	aioContextID     uintptr  // the kernel's AIO context; 0 until the first call of submitSyncs
+	submittedPaths   []string // the files of the last call of submitSyncs
 	pendingSyncCount uintptr  // number of submitted syncs that have not finished
 }
 
 // iocb describes one asynchronous I/O request. It mirrors struct iocb in linux/aio_abi.h.
 type iocb struct {
-	data   uint64
-	_      [2]uint32
-	opcode uint16
-	_      int16
-	fd     uint32
-	_      [5]uint64
+	pathIndex uint64
+	_         [2]uint32
+	opcode    uint16
+	_         int16
+	fd        uint32
+	_         [5]uint64
 }
 
 // ioEvent holds the result of one asynchronous I/O request. It mirrors struct io_event in linux/aio_abi.h.
 type ioEvent struct {
-	data   uint64
-	_      uint64
-	result int64
-	_      int64
+	pathIndex     uint64
+	_             uint64
+	syscallResult int64
+	_             int64
 }
 
 // cmdFdatasync is the AIO opcode for fdatasync, which the kernel calls IOCB_CMD_FDSYNC.
 const cmdFdatasync = 3
 
-// submit starts syncing up to maxParallelSyncs files. The caller must then call await. submit skips files that it
-// cannot open, and syncs that the kernel rejects because it is too old or forbids the call.
+// submitSyncs starts syncing up to maxParallelSyncs files. The caller must then call awaitSyncs. submitSyncs skips
+// files that it cannot open, and syncs that the kernel rejects because it is too old or forbids the call.
 //
 //nolint:gosec // Package unix has no functions for these calls.
-func (a *aio) submit(paths []string) {
-	if a.context == 0 {
+func (a *asyncSyncer) submitSyncs(paths []string) {
+	if a.aioContextID == 0 {
 		// An error from io_setup is ignored. io_submit then fails too, and the Syncer falls back to syncing each file
 		// separately.
-		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, maxParallelSyncs, uintptr(unsafe.Pointer(&a.context)), 0)
+		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, maxParallelSyncs, uintptr(unsafe.Pointer(&a.aioContextID)), 0)
 	}
 	var requests []*iocb
 	for i, path := range paths {
@@ -61,11 +61,11 @@ func (a *aio) submit(paths []string) {
 		// Start writing every file to disk before any sync is submitted. The file system then allocates space for all
 		// files before its first journal commit, so one commit covers them all. A write error is reported by the sync.
 		_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
-		requests = append(requests, &iocb{data: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
+		requests = append(requests, &iocb{pathIndex: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
 	}
-	submittedCount, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
+	submittedCount, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.aioContextID, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
 	if errno == 0 {
-		a.paths, a.pendingSyncCount = paths, submittedCount
+		a.submittedPaths, a.pendingSyncCount = paths, submittedCount
 	}
 	for _, request := range requests {
 		// The kernel keeps its own reference to the file until the sync is done, so the descriptor can be closed now.
@@ -73,14 +73,14 @@ func (a *aio) submit(paths []string) {
 	}
 }
 
-// await waits for the submitted syncs and returns the indexes of the paths that are now on disk. An error means that
-// written data may be lost.
+// awaitSyncs waits for the submitted syncs and returns the indexes of the paths that are now on disk. An error means
+// that written data may be lost.
 //
 //nolint:gosec // Package unix has no functions for these calls.
-func (a *aio) await() (syncedIndexes []int, err error) {
+func (a *asyncSyncer) awaitSyncs() (syncedIndexes []int, err error) {
 	var events [maxParallelSyncs]ioEvent
 	for a.pendingSyncCount > 0 {
-		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.pendingSyncCount, a.pendingSyncCount, uintptr(unsafe.Pointer(&events)), 0, 0)
+		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.aioContextID, a.pendingSyncCount, a.pendingSyncCount, uintptr(unsafe.Pointer(&events)), 0, 0)
 		if errno == unix.EINTR {
 			continue
 		}
@@ -91,10 +91,10 @@ func (a *aio) await() (syncedIndexes []int, err error) {
 			return nil, os.NewSyscallError("io_getevents", errno)
 		}
 		for _, e := range events[:n] {
-			if e.result < 0 {
-				err = &fs.PathError{Op: "fdatasync", Path: a.paths[e.data], Err: unix.Errno(-e.result)}
+			if e.syscallResult < 0 {
+				err = &fs.PathError{Op: "fdatasync", Path: a.submittedPaths[e.pathIndex], Err: unix.Errno(-e.syscallResult)}
 			} else {
-				syncedIndexes = append(syncedIndexes, int(e.data))
+				syncedIndexes = append(syncedIndexes, int(e.pathIndex))
 			}
 		}
 		a.pendingSyncCount -= n
@@ -103,10 +103,10 @@ func (a *aio) await() (syncedIndexes []int, err error) {
 }
 
 // close releases the kernel's AIO context.
-func (a *aio) close() {
-	if a.context != 0 {
+func (a *asyncSyncer) close() {
+	if a.aioContextID != 0 {
 		// io_destroy fails only if the context does not exist, in which case there is nothing to release.
-		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0)
-		*a = aio{}
+		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.aioContextID, 0, 0)
+		*a = asyncSyncer{}
 	}
 }

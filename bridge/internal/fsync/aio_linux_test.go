@@ -16,10 +16,10 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var a aio
+	var a asyncSyncer
 	defer a.close()
-	a.submit([]string{file})
-	if synced, err := a.await(); len(synced) == 0 && err == nil {
+	a.submitSyncs([]string{file})
+	if syncedIndexes, err := a.awaitSyncs(); len(syncedIndexes) == 0 && err == nil {
 		t.Skip("the kernel does not support fdatasync through io_submit")
 	}
 	for _, tt := range []struct {
@@ -31,8 +31,8 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 		{[]string{os.DevNull, file}, nil},
 		{[]string{file, os.DevNull, file}, []int{0}},
 	} {
-		a.submit(tt.paths)
-		got, err := a.await()
+		a.submitSyncs(tt.paths)
+		got, err := a.awaitSyncs()
 		if slices.Sort(got); err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("%v: got %v, %v, want %v", tt.paths, got, err, tt.want)
 		}
@@ -45,17 +45,17 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 func TestRoundOverManyStreams(t *testing.T) {
 	t.Parallel()
 	js, store := startServer(t)
-	s := &Syncer{dir: store, expectsMorePubAcks: expectNoMorePubAcks, lookupStream: newStreamLookup(js), streams: map[string]*stream{}, waiters: map[string][]func(error){}}
-	defer s.aio.close()
-	names := make([]string, 5)
-	for i := range names {
-		names[i] = fmt.Sprint("Q", i)
-		createQueue(t, js, names[i])
-		publish(t, js, names[i], 1, 100)
+	s := &Syncer{dir: store, expectsMorePubAcks: expectNoMorePubAcks, lookupStream: newStreamLookup(js), streams: map[string]*trackedStream{}, waitersByStream: map[string][]func(error){}}
+	defer s.asyncSyncer.close()
+	streamNames := make([]string, 5)
+	for i := range streamNames {
+		streamNames[i] = fmt.Sprint("Q", i)
+		createQueue(t, js, streamNames[i])
+		publish(t, js, streamNames[i], 1, 100)
 		// Give the directories an old modification time. The Syncer does not trust its cached listing of a recently
 		// modified directory, and would read the directory again at every sync.
 		for _, sub := range []string{"", "msgs", "obs"} {
-			if err := os.Chtimes(filepath.Join(store, globalStreamsDir, names[i], sub), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+			if err := os.Chtimes(filepath.Join(store, globalAccountStreamsDir, streamNames[i], sub), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -63,21 +63,21 @@ func TestRoundOverManyStreams(t *testing.T) {
 	if err := s.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range names[2:] {
+	for _, name := range streamNames[2:] {
 		publish(t, js, name, 3, 100)
 	}
-	publish(t, js, names[1], 1000, 10_000)
-	var notified []string
-	for _, name := range names {
+	publish(t, js, streamNames[1], 1000, 10_000)
+	var notifiedStreams []string
+	for _, name := range streamNames {
 		s.Wait(name, func(err error) {
-			notified = append(notified, name)
+			notifiedStreams = append(notifiedStreams, name)
 			if files := s.unsyncedFiles(t, name); err != nil || len(files) > 0 {
 				t.Errorf("%s: got error %v and unsynced files %v", name, err, files)
 			}
 		})
 	}
-	s.runRound()
-	if slices.Sort(notified); !slices.Equal(notified, names) {
-		t.Errorf("%v were notified, want %v", notified, names)
+	s.syncStreamsWithWaiters()
+	if slices.Sort(notifiedStreams); !slices.Equal(notifiedStreams, streamNames) {
+		t.Errorf("%v were notified, want %v", notifiedStreams, streamNames)
 	}
 }

@@ -59,7 +59,7 @@ func (d *trackedDir) filePath(name string) string { return d.path + string(filep
 
 // refreshListing updates the cached list of the directory's files, unless the directory is certainly unchanged. It
 // reports whether it read the directory again.
-func (d *trackedDir) refreshListing() (relisted bool, err error) {
+func (d *trackedDir) refreshListing() (wasListedAgain bool, err error) {
 	now := time.Now()
 	info, err := os.Stat(d.path)
 	if err != nil || d.listingValid && isUnchanged(d.infoAtLastListing, info) {
@@ -75,13 +75,13 @@ func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	}
 	d.fileNames = slices.DeleteFunc(names, func(name string) bool { return !d.shouldSync(name) })
 	slices.SortFunc(d.fileNames, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
-	retainedInfo := make(map[string]os.FileInfo, len(names))
+	infoOfRemainingFiles := make(map[string]os.FileInfo, len(names))
 	for _, name := range d.fileNames {
 		if info := d.infoAtLastSync[name]; info != nil {
-			retainedInfo[name] = info
+			infoOfRemainingFiles[name] = info
 		}
 	}
-	d.infoAtLastListing, d.listingValid, d.infoAtLastSync = info, isModTimeReliable(info, now), retainedInfo
+	d.infoAtLastListing, d.listingValid, d.infoAtLastSync = info, isModTimeReliable(info, now), infoOfRemainingFiles
 	return true, nil
 }
 
@@ -93,20 +93,20 @@ func blockNumber(name string) int {
 
 // sync syncs the files that have changed. It reports whether it had to list the directory again, which means that files
 // may have been added, renamed or removed.
-func (d *trackedDir) sync() (relisted bool, err error) {
-	if relisted, err = d.refreshListing(); err != nil {
+func (d *trackedDir) sync() (wasListedAgain bool, err error) {
+	if wasListedAgain, err = d.refreshListing(); err != nil {
 		return false, err
 	}
 	names := d.fileNames
-	if !relisted && len(names) > 0 {
+	if !wasListedAgain && len(names) > 0 {
 		names = names[len(names)-1:] // No file was added or replaced, so only the newest block can have changed.
 	}
 	for _, name := range names {
 		if err := d.syncFile(name); err != nil {
-			return relisted, err
+			return wasListedAgain, err
 		}
 	}
-	return relisted, nil
+	return wasListedAgain, nil
 }
 
 // syncFile syncs a file if it has changed since its last sync.

@@ -26,8 +26,8 @@ func syncData(path string) error {
 
 // InMemory reports whether dir is on a RAM file system, where syncing cannot make files durable.
 func InMemory(dir string) (bool, error) {
-	kind, err := fileSystemType(dir)
-	return kind == unix.TMPFS_MAGIC || kind == unix.RAMFS_MAGIC, err
+	fsType, err := fileSystemType(dir)
+	return fsType == unix.TMPFS_MAGIC || fsType == unix.RAMFS_MAGIC, err
 }
 
 func fileSystemType(dir string) (int64, error) {

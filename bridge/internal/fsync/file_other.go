@@ -14,14 +14,14 @@ func syncData(path string) error {
 	})
 }
 
-// aio is a no-op on this platform. See aio_linux.go.
-type aio struct{}
+// asyncSyncer is a no-op on this platform. See aio_linux.go.
+type asyncSyncer struct{}
 
-func (*aio) submit([]string) {}
+func (*asyncSyncer) submitSyncs([]string) {}
 
-func (*aio) await() ([]int, error) { return nil, nil }
+func (*asyncSyncer) awaitSyncs() ([]int, error) { return nil, nil }
 
-func (*aio) close() {}
+func (*asyncSyncer) close() {}
 
 // InMemory reports whether a directory is on a RAM file system. On this platform it always returns false.
 func InMemory(string) (bool, error) { return false, nil }
@@ -35,7 +35,7 @@ type compactionGuard struct{}
 
 func newCompactionGuard() *compactionGuard { return nil }
 
-func (*compactionGuard) protect(*trackedDir) error { return nil }
+func (*compactionGuard) protectBlockDir(*trackedDir) error { return nil }
 
 func (*compactionGuard) close() {}
 

@@ -35,25 +35,25 @@ const (
 // LookupFunc asks the server whether a stream exists and how it is stored. The Syncer calls it, possibly concurrently,
 // when it cannot find a stream's files. The files may be missing because a purge is running. The function must
 // therefore request the stream's state, which the server returns only after the purge has finished.
-type LookupFunc func(stream string) (StreamKind, error)
+type LookupFunc func(streamName string) (StreamKind, error)
 
 // syncAwaitedStream syncs a stream for which callers of Wait are waiting. If the stream's files are missing, it asks
 // the server about the stream. A memory stream or a deleted stream needs no sync. For a file stream the sync is tried
 // again, because purging or recreating a stream removes its files only briefly.
-func (s *Syncer) syncAwaitedStream(st *stream) error {
+func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 	for range maxSyncAttempts {
 		if err := s.sync(st, false); !errors.Is(err, ErrFilesNotFound) {
-			st.inMemoryUntil = time.Time{}
+			st.assumeInMemoryUntil = time.Time{}
 			return err
 		}
-		if time.Now().Before(st.inMemoryUntil) {
+		if time.Now().Before(st.assumeInMemoryUntil) {
 			return nil
 		}
 		switch kind, err := s.lookupStream(st.name()); {
 		case err != nil:
 			return fmt.Errorf("%s: %w; looking up the stream: %s", st.dir, ErrFilesNotFound, err.Error())
 		case kind == MemoryStream:
-			st.inMemoryUntil = time.Now().Add(memoryStreamRecheckInterval)
+			st.assumeInMemoryUntil = time.Now().Add(memoryStreamRecheckInterval)
 			return nil
 		case kind == NoStream:
 			return nil
@@ -64,8 +64,8 @@ func (s *Syncer) syncAwaitedStream(st *stream) error {
 
 // syncIfPresent syncs a stream that was found by listing the store directory. It ignores missing files, because the
 // server may be creating, purging or deleting the stream. That is safe because no publisher is waiting for this sync.
-func (s *Syncer) syncIfPresent(st *stream, withConsumers bool) error {
-	if err := s.sync(st, withConsumers); !errors.Is(err, ErrFilesNotFound) {
+func (s *Syncer) syncIfPresent(st *trackedStream, includeConsumerState bool) error {
+	if err := s.sync(st, includeConsumerState); !errors.Is(err, ErrFilesNotFound) {
 		return err
 	}
 	return nil

@@ -24,8 +24,8 @@ import (
 
 const (
 	// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
-	syncAttribute = 0x8
-	zfsMagic      = 0x2fc12fc1
+	syncAttribute  = 0x8
+	zfsMagicNumber = 0x2fc12fc1
 )
 
 // compactionGuard keeps a power cut from destroying a message block file that JetStream has just compacted. It does so
@@ -51,24 +51,24 @@ func newCompactionGuard() *compactionGuard {
 	return r
 }
 
-// protect makes JetStream's compactions in a stream's block directory synchronous, by setting the sync attribute
-// (chattr +S) on the directory. Ordinary appends must stay fast, so protect clears the attribute on the newest block
-// file and watches the directory for new ones. Call it whenever the directory is new or its list of blocks may have
-// changed.
-func (r *compactionGuard) protect(blocks *trackedDir) error {
+// protectBlockDir makes JetStream's compactions in a stream's block directory synchronous, by setting the sync
+// attribute (chattr +S) on the directory. Ordinary appends must stay fast, so protectBlockDir clears the attribute on
+// the newest block file and watches the directory for new ones. Call it whenever the directory is new or its list of
+// blocks may have changed.
+func (r *compactionGuard) protectBlockDir(blockDir *trackedDir) error {
 	r.mu.Lock()
 	if r.watchedDirs != nil {
 		// The inotify watch is only an optimization, so an error is ignored. Without the watch, writes to a new block
 		// file stay synchronous, and therefore slow, until the next sync clears the file's sync attribute.
-		if watchDescriptor, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil {
-			r.watchedDirs[watchDescriptor] = blocks.path
+		if watchDescriptor, err := unix.InotifyAddWatch(r.fd, blockDir.path, unix.IN_CREATE); err == nil {
+			r.watchedDirs[watchDescriptor] = blockDir.path
 		}
 	}
 	r.mu.Unlock()
-	if err := enableSyncWrites(blocks.path); err != nil || len(blocks.fileNames) == 0 {
+	if err := enableSyncWrites(blockDir.path); err != nil || len(blockDir.fileNames) == 0 {
 		return err
 	}
-	return setSyncAttribute(blocks.filePath(blocks.fileNames[len(blocks.fileNames)-1]), false)
+	return setSyncAttribute(blockDir.filePath(blockDir.fileNames[len(blockDir.fileNames)-1]), false)
 }
 
 // run waits for inotify to report new block files, and turns off synchronous writes for each of them. It returns when
@@ -83,25 +83,25 @@ func (r *compactionGuard) run() {
 		// An inotify event consists of the watch descriptor, a mask, a cookie, the length of the file name, and the
 		// file name.
 		for event := buffer[:n]; len(event) > 0; {
-			watch, mask := int(binary.NativeEndian.Uint32(event)), binary.NativeEndian.Uint32(event[4:])
+			watchDescriptor, eventMask := int(binary.NativeEndian.Uint32(event)), binary.NativeEndian.Uint32(event[4:])
 			end := unix.SizeofInotifyEvent + binary.NativeEndian.Uint32(event[12:])
-			name := unix.ByteSliceToString(event[unix.SizeofInotifyEvent:end])
+			fileName := unix.ByteSliceToString(event[unix.SizeofInotifyEvent:end])
 			event = event[end:]
 			r.mu.Lock()
-			path, isWatched := r.watchedDirs[watch]
-			if mask&unix.IN_IGNORED != 0 { // The directory was removed.
-				delete(r.watchedDirs, watch)
+			path, isWatched := r.watchedDirs[watchDescriptor]
+			if eventMask&unix.IN_IGNORED != 0 { // The directory was removed.
+				delete(r.watchedDirs, watchDescriptor)
 			}
 			r.mu.Unlock()
-			if isWatched && strings.HasSuffix(name, ".blk") {
+			if isWatched && strings.HasSuffix(fileName, ".blk") {
 				// If clearing the attribute fails, the next sync tries again and reports the error.
-				_ = setSyncAttribute(filepath.Join(path, name), false)
+				_ = setSyncAttribute(filepath.Join(path, fileName), false)
 			}
 		}
 	}
 }
 
-// close stops watching for new blocks. protect can still be called afterwards.
+// close stops watching for new blocks. protectBlockDir can still be called afterwards.
 func (r *compactionGuard) close() {
 	r.mu.Lock()
 	r.watchedDirs = nil
@@ -141,6 +141,6 @@ func enableSyncWrites(dir string) error { return setSyncAttribute(dir, true) }
 // hasOrderedRenames reports whether the file system of dir persists a file's contents before a later rename of the
 // file.
 func hasOrderedRenames(dir string) (bool, error) {
-	kind, err := fileSystemType(dir)
-	return kind == unix.EXT4_SUPER_MAGIC || kind == unix.BTRFS_SUPER_MAGIC || kind == zfsMagic, err
+	fsType, err := fileSystemType(dir)
+	return fsType == unix.EXT4_SUPER_MAGIC || fsType == unix.BTRFS_SUPER_MAGIC || fsType == zfsMagicNumber, err
 }

@@ -35,21 +35,21 @@ func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
 	if err := s.waitForSync("Q"); err != nil {
 		t.Fatal(err)
 	}
-	msgs := filepath.Join(dir, globalStreamsDir+"Q", "msgs")
-	if hasSyncAttribute(t, filepath.Join(msgs, "1.blk")) {
+	blockDir := filepath.Join(dir, globalAccountStreamsDir+"Q", "msgs")
+	if hasSyncAttribute(t, filepath.Join(blockDir, "1.blk")) {
 		t.Error("an ordinary block has the sync attribute")
 	}
 	consume(t, c, 1000)
-	if !hasSyncAttribute(t, filepath.Join(msgs, "1.blk")) {
+	if !hasSyncAttribute(t, filepath.Join(blockDir, "1.blk")) {
 		t.Error("a compacted block lacks the sync attribute")
 	}
 	// Create the file that JetStream would write when it compacts the block again. The file must inherit the sync
 	// attribute even though no sync has run since the first compaction.
-	nextFile := filepath.Join(msgs, "1.new")
-	if err := os.WriteFile(nextFile, nil, 0o600); err != nil {
+	compactedFile := filepath.Join(blockDir, "1.new")
+	if err := os.WriteFile(compactedFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if !hasSyncAttribute(t, nextFile) {
+	if !hasSyncAttribute(t, compactedFile) {
 		t.Error("a block that is compacted twice lacks the sync attribute")
 	}
 }
@@ -61,14 +61,14 @@ func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
 	if r.inotify == nil {
 		t.Skip("no inotify instance is available")
 	}
-	blocks := &trackedDir{path: t.TempDir()}
-	if err := r.protect(blocks); err != nil {
+	blockDir := &trackedDir{path: t.TempDir()}
+	if err := r.protectBlockDir(blockDir); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(blocks.filePath("2.blk"), nil, 0o600); err != nil {
+	if err := os.WriteFile(blockDir.filePath("2.blk"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	poll.True(t, "the new block loses the sync attribute", func() bool { return !hasSyncAttribute(t, blocks.filePath("2.blk")) })
+	poll.True(t, "the new block loses the sync attribute", func() bool { return !hasSyncAttribute(t, blockDir.filePath("2.blk")) })
 }
 
 func TestConsumerStateHasSyncAttribute(t *testing.T) {
@@ -82,7 +82,7 @@ func TestConsumerStateHasSyncAttribute(t *testing.T) {
 	}
 	publish(t, js, "Q", 10, 100)
 	consume(t, c, 10)
-	stateFile := filepath.Join(dir, globalStreamsDir+"Q", "obs", "d", "o.dat")
+	stateFile := filepath.Join(dir, globalAccountStreamsDir+"Q", "obs", "d", "o.dat")
 	poll.True(t, "the consumer's state file has the sync attribute", func() bool {
 		// Each poll publishes and acks another message, because JetStream writes the consumer's state file only after
 		// acks.

@@ -10,39 +10,39 @@ import (
 	"time"
 )
 
-// stream tracks which files of one JetStream stream are on disk.
-type stream struct {
+// trackedStream tracks which files of one JetStream stream are on disk.
+type trackedStream struct {
 	dir string
 	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
 	// file systems such as ext4, which do not have this problem.
-	compactionGuard *compactionGuard
-	lastRoundAt     time.Time // guarded by Syncer.mu; when the stream was last synced for a caller of Wait
+	compactionGuard     *compactionGuard
+	lastRequestedSyncAt time.Time // guarded by Syncer.mu; when the stream was last synced for a caller of Wait
 
-	// inMemoryUntil caches the server's response that this is a memory stream, which has no files to sync. Until this
-	// time, the server is not asked again. Only syncAwaitedStream uses the field, so it needs no lock.
-	inMemoryUntil time.Time
+	// assumeInMemoryUntil caches the server's response that this is a memory stream, which has no files to sync. Until
+	// this time, the server is not asked again. Only syncAwaitedStream uses the field, so it needs no lock.
+	assumeInMemoryUntil time.Time
 
-	mu           sync.Mutex
-	configFiles  trackedDir             // guarded by mu; the stream's configuration files
-	blocks       trackedDir             // guarded by mu; the message blocks
-	consumersDir trackedDir             // guarded by mu; has a subdirectory for each consumer
-	consumers    map[string]*trackedDir // guarded by mu; each consumer's configuration and state, by name
+	mu                 sync.Mutex
+	configDir          trackedDir             // guarded by mu; the stream's configuration files
+	blockDir           trackedDir             // guarded by mu; the message blocks
+	consumersDir       trackedDir             // guarded by mu; has a subdirectory for each consumer
+	consumerDirsByName map[string]*trackedDir // guarded by mu; each consumer's configuration and state, by name
 }
 
-// newStream returns the tracker for the stream in the directory path.
-func newStream(path string, guard *compactionGuard) *stream {
-	return &stream{
-		dir:             path,
-		configFiles:     trackedDir{path: path, shouldSync: isMetaFile},
-		blocks:          trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
-		consumersDir:    trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
-		consumers:       make(map[string]*trackedDir),
-		compactionGuard: guard,
+// newTrackedStream returns the tracker for the stream in the directory path.
+func newTrackedStream(path string, guard *compactionGuard) *trackedStream {
+	return &trackedStream{
+		dir:                path,
+		configDir:          trackedDir{path: path, shouldSync: isMetaFile},
+		blockDir:           trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
+		consumersDir:       trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
+		consumerDirsByName: make(map[string]*trackedDir),
+		compactionGuard:    guard,
 	}
 }
 
 // name returns the name of the stream in JetStream.
-func (st *stream) name() string { return filepath.Base(st.dir) }
+func (st *trackedStream) name() string { return filepath.Base(st.dir) }
 
 // isPermanentFile reports whether name lacks the suffix ".tmp", which marks a file that is about to be renamed.
 func isPermanentFile(name string) bool { return !strings.HasSuffix(name, ".tmp") }
@@ -57,40 +57,40 @@ func isBlockFile(name string) bool {
 	return strings.HasSuffix(name, ".blk") || strings.HasSuffix(name, ".key")
 }
 
-// hasSameFiles reports whether no file was created, replaced or removed since the last complete sync. The caller must
-// hold st.mu.
-func (st *stream) hasSameFiles() bool {
-	return st.configFiles.isListingCurrent() && st.blocks.isListingCurrent() && st.consumersDir.isListingCurrent()
+// isFileListUnchanged reports whether no file was created, replaced or removed since the last complete sync. The caller
+// must hold st.mu.
+func (st *trackedStream) isFileListUnchanged() bool {
+	return st.configDir.isListingCurrent() && st.blockDir.isListingCurrent() && st.consumersDir.isListingCurrent()
 }
 
-// statGrownBlock returns the file info of the stream's newest known block file if that file has changed since its last
-// sync. Otherwise it returns nil. The caller must hold st.mu.
-func (st *stream) statGrownBlock() os.FileInfo {
-	names := st.blocks.fileNames
+// statNewestBlockIfChanged returns the file info of the stream's newest known block file if that file has changed since
+// its last sync. Otherwise it returns nil. The caller must hold st.mu.
+func (st *trackedStream) statNewestBlockIfChanged() os.FileInfo {
+	names := st.blockDir.fileNames
 	if len(names) == 0 {
 		return nil
 	}
 	newestBlock := names[len(names)-1]
-	info, err := os.Stat(st.blocks.filePath(newestBlock))
-	if err != nil || isUnchanged(st.blocks.infoAtLastSync[newestBlock], info) {
+	info, err := os.Stat(st.blockDir.filePath(newestBlock))
+	if err != nil || isUnchanged(st.blockDir.infoAtLastSync[newestBlock], info) {
 		return nil
 	}
 	return info
 }
 
-// sync syncs the stream's changed files. If withConsumers is set, it also syncs the consumers' state. It returns
+// sync syncs the stream's changed files. If includeConsumerState is set, it also syncs the consumers' state. It returns
 // fs.ErrNotExist if the stream has no directory or no block. The caller must hold st.mu.
-func (st *stream) sync(withConsumers bool) error {
-	err := st.syncChanges(withConsumers)
+func (st *trackedStream) sync(includeConsumerState bool) error {
+	err := st.syncChanges(includeConsumerState)
 	// A failed sync may have skipped files. Invalidating the directory listings makes the next sync check every file.
 	if err != nil {
-		st.configFiles.listingValid, st.blocks.listingValid, st.consumersDir.listingValid = false, false, false
+		st.configDir.listingValid, st.blockDir.listingValid, st.consumersDir.listingValid = false, false, false
 	}
 	return err
 }
 
-func (st *stream) syncChanges(withConsumers bool) error {
-	relisted, err := st.configFiles.sync()
+func (st *trackedStream) syncChanges(includeConsumerState bool) error {
+	wasListedAgain, err := st.configDir.sync()
 	if err != nil {
 		return err
 	}
@@ -98,10 +98,10 @@ func (st *stream) syncChanges(withConsumers bool) error {
 	if blocksErr != nil && !errors.Is(blocksErr, fs.ErrNotExist) {
 		return blocksErr
 	}
-	if err := st.syncConsumers(withConsumers); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := st.syncConsumers(includeConsumerState); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if relisted {
+	if wasListedAgain {
 		for _, path := range []string{st.dir, filepath.Dir(st.dir)} {
 			if err := SyncDir(path); err != nil {
 				return err
@@ -113,36 +113,36 @@ func (st *stream) syncChanges(withConsumers bool) error {
 
 // syncBlocks syncs the changed message blocks. It returns fs.ErrNotExist if there is no block. Even an empty stream has
 // a block, because JetStream creates the next block before it removes the last.
-func (st *stream) syncBlocks() error {
-	relisted, err := st.blocks.sync()
-	if names := st.blocks.fileNames; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
+func (st *trackedStream) syncBlocks() error {
+	wasListedAgain, err := st.blockDir.sync()
+	if names := st.blockDir.fileNames; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
 		return fs.ErrNotExist
 	}
-	if err != nil || !relisted || st.compactionGuard == nil {
+	if err != nil || !wasListedAgain || st.compactionGuard == nil {
 		return err
 	}
-	return st.compactionGuard.protect(&st.blocks)
+	return st.compactionGuard.protectBlockDir(&st.blockDir)
 }
 
-// syncConsumers syncs the files of new consumers. If withState is set, it also syncs the ack state of existing
-// consumers. That is done only at shutdown, because JetStream rewrites the state constantly, and losing an update
-// merely causes redeliveries.
-func (st *stream) syncConsumers(withState bool) error {
-	relisted, err := st.consumersDir.refreshListing()
-	if err != nil || !relisted && !withState {
+// syncConsumers syncs the files of new consumers. If includeConsumerState is set, it also syncs the ack state of
+// existing consumers. That is done only at shutdown, because JetStream rewrites the state constantly, and losing an
+// update merely causes redeliveries.
+func (st *trackedStream) syncConsumers(includeConsumerState bool) error {
+	wasListedAgain, err := st.consumersDir.refreshListing()
+	if err != nil || !wasListedAgain && !includeConsumerState {
 		return err
 	}
-	previousConsumers := st.consumers
-	st.consumers = make(map[string]*trackedDir, len(st.consumersDir.fileNames))
+	previousConsumers := st.consumerDirsByName
+	st.consumerDirsByName = make(map[string]*trackedDir, len(st.consumersDir.fileNames))
 	for _, name := range st.consumersDir.fileNames {
 		d, err := previousConsumers[name], error(nil)
 		if d == nil || d.isRecreatedConsumer() {
 			d, err = st.syncNewConsumer(name)
-		} else if withState {
+		} else if includeConsumerState {
 			_, err = d.sync()
 		}
 		if err == nil {
-			st.consumers[name] = d
+			st.consumerDirsByName[name] = d
 		} else if !errors.Is(err, fs.ErrNotExist) { // A consumer that was deleted meanwhile is not an error.
 			return err
 		}
@@ -157,7 +157,7 @@ func (d *trackedDir) isRecreatedConsumer() bool {
 }
 
 // syncNewConsumer syncs all files of a consumer that is not tracked yet, and returns its tracker.
-func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
+func (st *trackedStream) syncNewConsumer(name string) (*trackedDir, error) {
 	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanentFile}
 	// JetStream updates a consumer's state file by renaming a new file over it. Synchronous writes keep a power cut
 	// from leaving the renamed file empty.
@@ -181,13 +181,13 @@ func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
 func StreamsWithData(storeDir string) (names []string) {
 	// A read error is ignored. The directory does not exist before the first start, and the server reports any other
 	// problem when it opens the store.
-	streams, _ := os.ReadDir(filepath.Join(storeDir, globalStreamsDir))
-	for _, st := range streams {
-		blocks := trackedDir{path: filepath.Join(storeDir, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}
-		if _, err := blocks.refreshListing(); err != nil || len(blocks.fileNames) == 0 || strings.HasPrefix(st.Name(), ".") {
+	streamDirs, _ := os.ReadDir(filepath.Join(storeDir, globalAccountStreamsDir))
+	for _, st := range streamDirs {
+		blockDir := trackedDir{path: filepath.Join(storeDir, globalAccountStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}
+		if _, err := blockDir.refreshListing(); err != nil || len(blockDir.fileNames) == 0 || strings.HasPrefix(st.Name(), ".") {
 			continue
 		}
-		if info, err := os.Stat(filepath.Join(blocks.path, blocks.fileNames[len(blocks.fileNames)-1])); err == nil && info.Size() > 0 {
+		if info, err := os.Stat(filepath.Join(blockDir.path, blockDir.fileNames[len(blockDir.fileNames)-1])); err == nil && info.Size() > 0 {
 			names = append(names, st.Name())
 		}
 	}

@@ -27,17 +27,18 @@ const (
 	maxBackgroundSyncs = 4
 	// The Syncer waits briefly before each round of syncs, so that more publishes can share the round. A publish that
 	// just misses a round has to wait for both that round and the next. The delay is the duration of the previous round
-	// divided by commitDelayDivisor, but at least minCommitDelay.
-	minCommitDelay     = 100 * time.Microsecond
-	commitDelayDivisor = 4
+	// divided by groupCommitDelayDivisor, but at least minGroupCommitDelay.
+	minGroupCommitDelay     = 100 * time.Microsecond
+	groupCommitDelayDivisor = 4
 	// The delay before a round of syncs is multiplied by the number of streams in the previous round.
-	// maxCommitDelayFactor is the upper limit of that multiplier.
-	maxCommitDelayFactor = 8
-	// maxCommitDelay limits the delay before a round of syncs. The delay is derived from the duration of the previous
-	// round, so without a limit one very slow sync would cause a long delay.
-	maxCommitDelay = 50 * time.Millisecond
-	// globalStreamsDir is the directory of natstomp's streams, relative to the store. "$G" is NATS's global account.
-	globalStreamsDir = "$G/streams/"
+	// maxGroupCommitDelayFactor is the upper limit of that multiplier.
+	maxGroupCommitDelayFactor = 8
+	// maxGroupCommitDelay limits the delay before a round of syncs. The delay is derived from the duration of the
+	// previous round, so without a limit one very slow sync would cause a long delay.
+	maxGroupCommitDelay = 50 * time.Millisecond
+	// globalAccountStreamsDir is the directory of natstomp's streams, relative to the store. "$G" is NATS's global
+	// account.
+	globalAccountStreamsDir = "$G/streams/"
 )
 
 // Supported reports whether a Syncer can be used on this platform. On Windows, JetStream could not replace a file while
@@ -63,45 +64,45 @@ type Syncer struct {
 	expectsMorePubAcks func() bool
 	lookupStream       LookupFunc
 	firstErr           atomic.Pointer[error]
-	aio                aio // only used by the runRounds goroutine, so it needs no lock
+	asyncSyncer        asyncSyncer // only used by the runGroupCommits goroutine, so it needs no lock
 
 	wake chan struct{}
 	stop chan struct{}
 	wg   sync.WaitGroup
 
-	mu      sync.Mutex
-	streams map[string]*stream       // guarded by mu; by path relative to dir
-	waiters map[string][]func(error) // guarded by mu; the callbacks for the next round, by stream name
-	stopped bool                     // guarded by mu; no new waiters are accepted
+	mu              sync.Mutex
+	streams         map[string]*trackedStream // guarded by mu; by path relative to dir
+	waitersByStream map[string][]func(error)  // guarded by mu; the callbacks for the next round, by stream name
+	stopped         bool                      // guarded by mu; no new waiters are accepted
 }
 
 // New starts a Syncer for dir, the existing "jetstream" directory of a server. expectsMorePubAcks reports whether more
 // PubAcks are about to arrive, in which case the next sync is delayed briefly. lookup is called for a stream whose
 // files are missing. The caller must call Stop after the server has stopped.
 func New(dir string, expectsMorePubAcks func() bool, lookup LookupFunc) (*Syncer, error) {
-	orderedRenames, err := hasOrderedRenames(dir)
+	syncsDataBeforeRename, err := hasOrderedRenames(dir)
 	if err != nil {
 		return nil, err
 	}
-	accounts, err := os.ReadDir(dir)
-	for _, account := range accounts {
+	accountDirs, err := os.ReadDir(dir)
+	for _, account := range accountDirs {
 		err = errors.Join(err, SyncDir(filepath.Join(dir, account.Name())))
 	}
 	if err = errors.Join(err, SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	return startSyncer(dir, expectsMorePubAcks, lookup, orderedRenames), nil
+	return startSyncer(dir, expectsMorePubAcks, lookup, syncsDataBeforeRename), nil
 }
 
-func startSyncer(dir string, expectsMorePubAcks func() bool, lookup LookupFunc, orderedRenames bool) *Syncer {
+func startSyncer(dir string, expectsMorePubAcks func() bool, lookup LookupFunc, syncsDataBeforeRename bool) *Syncer {
 	s := &Syncer{
 		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
-		streams: make(map[string]*stream), waiters: make(map[string][]func(error)),
+		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
 	}
-	if !orderedRenames {
+	if !syncsDataBeforeRename {
 		s.compactionGuard = newCompactionGuard()
 	}
-	s.wg.Go(s.runRounds)
+	s.wg.Go(s.runGroupCommits)
 	s.wg.Go(s.runBackgroundSync)
 	return s
 }
@@ -135,8 +136,8 @@ func (s *Syncer) Wait(name string, done func(error)) {
 		done(ErrStopped)
 		return
 	}
-	isFirstWaiter := len(s.waiters) == 0
-	s.waiters[name] = append(s.waiters[name], done)
+	isFirstWaiter := len(s.waitersByStream) == 0
+	s.waitersByStream[name] = append(s.waitersByStream[name], done)
 	s.mu.Unlock()
 	if isFirstWaiter || !s.expectsMorePubAcks() {
 		select {
@@ -147,33 +148,33 @@ func (s *Syncer) Wait(name string, done func(error)) {
 }
 
 // trackStream returns the tracker of a stream, and creates it if necessary. The caller must hold s.mu.
-func (s *Syncer) trackStream(relativePath string) *stream {
+func (s *Syncer) trackStream(relativePath string) *trackedStream {
 	st := s.streams[relativePath]
 	if st == nil {
-		st = newStream(filepath.Join(s.dir, relativePath), s.compactionGuard)
+		st = newTrackedStream(filepath.Join(s.dir, relativePath), s.compactionGuard)
 		s.streams[relativePath] = st
 	}
 	return st
 }
 
-// runRounds runs a round of syncs whenever callers of Wait are waiting, and a final round when the Syncer stops.
-func (s *Syncer) runRounds() {
-	defer s.aio.close()
+// runGroupCommits runs a round of syncs whenever callers of Wait are waiting, and a final round when the Syncer stops.
+func (s *Syncer) runGroupCommits() {
+	defer s.asyncSyncer.close()
 	var delay time.Duration
 	for {
 		select {
 		case <-s.wake:
 		case <-s.stop:
-			s.runRound()
+			s.syncStreamsWithWaiters()
 			return
 		}
-		s.waitForMorePubAcks(max(minCommitDelay, delay))
+		s.waitForMorePubAcks(max(minGroupCommitDelay, delay))
 		start := time.Now()
 		// Compute the delay before the next round of syncs from the duration of this round. The delay falls by at most
 		// half per round, so that one unusually fast round has little effect.
-		if streams := s.runRound(); streams > 0 {
-			delay = max(delay/2, time.Since(start)/commitDelayDivisor*time.Duration(min(streams, maxCommitDelayFactor)))
-			delay = min(delay, maxCommitDelay)
+		if streamCount := s.syncStreamsWithWaiters(); streamCount > 0 {
+			delay = max(delay/2, time.Since(start)/groupCommitDelayDivisor*time.Duration(min(streamCount, maxGroupCommitDelayFactor)))
+			delay = min(delay, maxGroupCommitDelay)
 		}
 	}
 }
@@ -182,29 +183,29 @@ func (s *Syncer) runRounds() {
 func (s *Syncer) waitForMorePubAcks(maxDelay time.Duration) {
 	for start := time.Now(); ; {
 		runtime.Gosched() // Let publishers run first, so that their messages can join the coming round of syncs.
-		remaining := maxDelay - time.Since(start)
-		if remaining <= 0 || !s.expectsMorePubAcks() {
+		remainingDelay := maxDelay - time.Since(start)
+		if remainingDelay <= 0 || !s.expectsMorePubAcks() {
 			return
 		}
 		select {
 		case <-s.wake:
-		case <-time.After(remaining):
+		case <-time.After(remainingDelay):
 		}
 	}
 }
 
-// runRound syncs the streams that have waiters, calls the waiters, and returns the number of streams.
-func (s *Syncer) runRound() int {
+// syncStreamsWithWaiters syncs the streams that have waiters, calls the waiters, and returns the number of streams.
+func (s *Syncer) syncStreamsWithWaiters() int {
 	s.mu.Lock()
-	waiters := make(map[*stream][]func(error), len(s.waiters))
-	for name, done := range s.waiters {
-		st := s.trackStream(globalStreamsDir + name)
-		waiters[st], st.lastRoundAt = done, time.Now()
+	waiters := make(map[*trackedStream][]func(error), len(s.waitersByStream))
+	for name, done := range s.waitersByStream {
+		st := s.trackStream(globalAccountStreamsDir + name)
+		waiters[st], st.lastRequestedSyncAt = done, time.Now()
 	}
-	clear(s.waiters)
+	clear(s.waitersByStream)
 	s.mu.Unlock()
 	streams := slices.Collect(maps.Keys(waiters))
-	notifyWaiters := func(st *stream, err error) {
+	notifyWaiters := func(st *trackedStream, err error) {
 		for _, done := range waiters[st] {
 			done(err)
 		}
@@ -217,41 +218,41 @@ func (s *Syncer) runRound() int {
 			}
 		}
 	}
-	remaining := slices.Collect(maps.Keys(waiters))
-	for i, err := range syncAll(remaining, maxParallelSyncs, s.syncAwaitedStream) {
-		notifyWaiters(remaining[i], err)
+	unsyncedStreams := slices.Collect(maps.Keys(waiters))
+	for i, err := range syncAll(unsyncedStreams, maxParallelSyncs, s.syncAwaitedStream) {
+		notifyWaiters(unsyncedStreams[i], err)
 	}
 	return len(streams)
 }
 
 // syncNewestBlocks syncs the newest block file of each stream, all in one batch. It returns the streams that need no
 // further sync, because that file was the only one that had changed.
-func (s *Syncer) syncNewestBlocks(streams []*stream) (syncedStreams []*stream) {
+func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*trackedStream) {
 	var (
-		grownStreams []*stream
-		blocks       []os.FileInfo
-		paths        []string
+		changedStreams []*trackedStream
+		blockInfos     []os.FileInfo
+		paths          []string
 	)
 	for _, st := range streams {
 		st.mu.Lock() // No other goroutine locks more than one stream, so this cannot deadlock.
 		defer st.mu.Unlock()
-		if block := st.statGrownBlock(); block != nil {
-			grownStreams, blocks, paths = append(grownStreams, st), append(blocks, block), append(paths, st.blocks.filePath(block.Name()))
+		if blockInfo := st.statNewestBlockIfChanged(); blockInfo != nil {
+			changedStreams, blockInfos, paths = append(changedStreams, st), append(blockInfos, blockInfo), append(paths, st.blockDir.filePath(blockInfo.Name()))
 		}
 	}
-	s.aio.submit(paths)
-	onlyBlockChanged := make([]bool, len(grownStreams))
+	s.asyncSyncer.submitSyncs(paths)
+	onlyBlockChanged := make([]bool, len(changedStreams))
 	// While the kernel syncs the blocks, check whether files were added, replaced or removed in each stream.
-	for i, st := range grownStreams {
-		onlyBlockChanged[i] = st.hasSameFiles()
+	for i, st := range changedStreams {
+		onlyBlockChanged[i] = st.isFileListUnchanged()
 	}
-	syncedIndexes, err := s.aio.await()
+	syncedIndexes, err := s.asyncSyncer.awaitSyncs()
 	if err != nil {
 		s.Fail(err)
 	}
 	for _, i := range syncedIndexes {
-		st := grownStreams[i]
-		st.blocks.infoAtLastSync[blocks[i].Name()] = blocks[i]
+		st := changedStreams[i]
+		st.blockDir.infoAtLastSync[blockInfos[i].Name()] = blockInfos[i]
 		if onlyBlockChanged[i] {
 			syncedStreams = append(syncedStreams, st)
 		}
@@ -261,7 +262,7 @@ func (s *Syncer) syncNewestBlocks(streams []*stream) (syncedStreams []*stream) {
 
 // syncAll calls syncStream for each stream, with at most maxParallel calls at a time, and returns the result of each
 // call.
-func syncAll(streams []*stream, maxParallel int, syncStream func(*stream) error) []error {
+func syncAll(streams []*trackedStream, maxParallel int, syncStream func(*trackedStream) error) []error {
 	var (
 		wg        sync.WaitGroup
 		errs      = make([]error, len(streams))
@@ -280,15 +281,15 @@ func syncAll(streams []*stream, maxParallel int, syncStream func(*stream) error)
 	return errs
 }
 
-// sync flushes the stream's changed files to disk. If withConsumers is set, it also flushes consumer state. It returns
-// ErrFilesNotFound if the stream has no directory or no block.
-func (s *Syncer) sync(st *stream, withConsumers bool) error {
+// sync flushes the stream's changed files to disk. If includeConsumerState is set, it also flushes consumer state. It
+// returns ErrFilesNotFound if the stream has no directory or no block.
+func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if err := s.Err(); err != nil {
 		return err
 	}
-	err := st.sync(withConsumers)
+	err := st.sync(includeConsumerState)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err = os.Stat(s.dir); err == nil {
 			return ErrFilesNotFound
@@ -304,18 +305,18 @@ func (s *Syncer) sync(st *stream, withConsumers bool) error {
 
 // runBackgroundSync periodically syncs the streams that have no waiters.
 func (s *Syncer) runBackgroundSync() {
-	tick := time.NewTicker(backgroundSyncInterval)
-	defer tick.Stop()
+	ticker := time.NewTicker(backgroundSyncInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 			// An error is ignored, because the next tick lists the streams again. Syncer.Err reports permanent
 			// failures.
 			streams, _ := s.listStreams()
 			s.mu.Lock()
-			streams = slices.DeleteFunc(streams, func(st *stream) bool { return time.Since(st.lastRoundAt) < minIdleForBackgroundSync })
+			streams = slices.DeleteFunc(streams, func(st *trackedStream) bool { return time.Since(st.lastRequestedSyncAt) < minIdleForBackgroundSync })
 			s.mu.Unlock()
-			syncAll(streams, maxBackgroundSyncs, func(st *stream) error { return s.syncIfPresent(st, false) })
+			syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, false) })
 		case <-s.stop:
 			return
 		}
@@ -326,27 +327,27 @@ func (s *Syncer) runBackgroundSync() {
 func (s *Syncer) Sync() error { return s.syncStore(false) }
 
 // syncStore syncs all streams of all accounts.
-func (s *Syncer) syncStore(withConsumers bool) error {
+func (s *Syncer) syncStore(includeConsumerState bool) error {
 	streams, err := s.listStreams()
 	if err != nil {
 		return err
 	}
-	return errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *stream) error { return s.syncIfPresent(st, withConsumers) })...)
+	return errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, includeConsumerState) })...)
 }
 
 // listStreams returns the trackers of all streams in the store, and drops the trackers of deleted streams.
-func (s *Syncer) listStreams() (result []*stream, err error) {
-	accounts, err := os.ReadDir(s.dir)
+func (s *Syncer) listStreams() (trackedStreams []*trackedStream, err error) {
+	accountDirs, err := os.ReadDir(s.dir)
 	if err != nil {
 		return nil, err
 	}
 	existingPaths := make(map[string]bool)
-	for _, account := range accounts {
-		streams, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
+	for _, account := range accountDirs {
+		streamDirs, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		for _, st := range streams {
+		for _, st := range streamDirs {
 			if !strings.HasPrefix(st.Name(), ".") { // A leading dot marks a stream that is being deleted.
 				existingPaths[account.Name()+"/streams/"+st.Name()] = true
 			}
@@ -354,11 +355,11 @@ func (s *Syncer) listStreams() (result []*stream, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.streams, func(path string, _ *stream) bool { return !existingPaths[path] })
+	maps.DeleteFunc(s.streams, func(path string, _ *trackedStream) bool { return !existingPaths[path] })
 	for path := range existingPaths {
-		result = append(result, s.trackStream(path))
+		trackedStreams = append(trackedStreams, s.trackStream(path))
 	}
-	return result, nil
+	return trackedStreams, nil
 }
 
 // Stop syncs the whole store, including consumer state, and stops the Syncer. Call it after the server has stopped. An

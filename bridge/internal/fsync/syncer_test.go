@@ -73,11 +73,11 @@ func (s *Syncer) waitForSync(name string) error {
 func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 	t.Helper()
 	s.mu.Lock()
-	st := s.trackStream(globalStreamsDir + name)
+	st := s.trackStream(globalAccountStreamsDir + name)
 	s.mu.Unlock()
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for _, d := range []*trackedDir{&st.configFiles, &st.blocks} {
+	for _, d := range []*trackedDir{&st.configDir, &st.blockDir} {
 		entries, err := os.ReadDir(d.path)
 		if err != nil {
 			t.Fatal(err)
@@ -98,10 +98,10 @@ func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 	return files
 }
 
-func publish(t *testing.T, js jetstream.JetStream, name string, count, size int) {
+func publish(t *testing.T, js jetstream.JetStream, name string, count, bodySize int) {
 	t.Helper()
 	for range count {
-		if _, err := js.PublishAsync(name, make([]byte, size)); err != nil {
+		if _, err := js.PublishAsync(name, make([]byte, bodySize)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -120,25 +120,25 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 			s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), orderedRenames)
 			defer s.Stop()
 			c := createQueue(t, js, "Q")
-			check := func(step string) {
+			checkAllSynced := func(stepName string) {
 				t.Helper()
 				if err := s.waitForSync("Q"); err != nil {
-					t.Fatalf("%s: %v", step, err)
+					t.Fatalf("%s: %v", stepName, err)
 				}
 				if files := s.unsyncedFiles(t, "Q"); len(files) > 0 {
-					t.Errorf("%s: %v have changed since", step, files)
+					t.Errorf("%s: %v have changed since", stepName, files)
 				}
 			}
-			check("a new stream")
+			checkAllSynced("a new stream")
 			for range 20 {
 				publish(t, js, "Q", 3, 100)
-				check("a few messages")
+				checkAllSynced("a few messages")
 			}
 			publish(t, js, "Q", 1000, 10_000)
-			check("several blocks")
+			checkAllSynced("several blocks")
 			consume(t, c, 900) // Every tenth message remains, which makes JetStream compact the blocks.
 			publish(t, js, "Q", 1, 100)
-			check("after acks")
+			checkAllSynced("after acks")
 			st, err := js.Stream(t.Context(), "Q")
 			if err != nil {
 				t.Fatal(err)
@@ -147,7 +147,7 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 				t.Fatal(err)
 			}
 			publish(t, js, "Q", 5, 100)
-			check("after a purge")
+			checkAllSynced("after a purge")
 			if err := js.DeleteStream(t.Context(), "Q"); err != nil {
 				t.Fatal(err)
 			}
@@ -156,7 +156,7 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 			}
 			createQueue(t, js, "Q")
 			publish(t, js, "Q", 5, 100)
-			check("after recreating the stream")
+			checkAllSynced("after recreating the stream")
 		})
 	}
 }
@@ -228,7 +228,7 @@ func TestFailedSyncIsPermanent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	unsyncableBlock := filepath.Join(dir, globalStreamsDir+"Q", "msgs", "0.blk")
+	unsyncableBlock := filepath.Join(dir, globalAccountStreamsDir+"Q", "msgs", "0.blk")
 	if err := os.Symlink(os.DevNull, unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
@@ -288,14 +288,14 @@ func TestMissingFiles(t *testing.T) {
 		{name: "deleted stream", kind: NoStream},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			store := t.TempDir()
-			msgs := filepath.Join(store, globalStreamsDir, "Q", "msgs")
-			if err := errors.Join(os.MkdirAll(msgs, 0o700), os.WriteFile(filepath.Join(msgs, "1.key"), nil, 0o600)); err != nil {
+			storeDir := t.TempDir()
+			blockDir := filepath.Join(storeDir, globalAccountStreamsDir, "Q", "msgs")
+			if err := errors.Join(os.MkdirAll(blockDir, 0o700), os.WriteFile(filepath.Join(blockDir, "1.key"), nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			s := startSyncer(store, expectNoMorePubAcks, func(string) (StreamKind, error) {
+			s := startSyncer(storeDir, expectNoMorePubAcks, func(string) (StreamKind, error) {
 				if tt.isPurging {
-					return tt.kind, os.WriteFile(filepath.Join(msgs, "2.blk"), nil, 0o600)
+					return tt.kind, os.WriteFile(filepath.Join(blockDir, "2.blk"), nil, 0o600)
 				}
 				return tt.kind, tt.lookupErr
 			}, true)

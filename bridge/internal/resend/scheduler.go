@@ -9,22 +9,22 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// checkInterval is how often the Scheduler looks for due retries and expired deadlines.
-const checkInterval = 100 * time.Millisecond
+// retryCheckInterval is how often the Scheduler looks for due retries and expired deadlines.
+const retryCheckInterval = 100 * time.Millisecond
 
 // Scheduler performs the retries and enforces the deadlines of many Senders from a single goroutine. Its methods are
 // safe for concurrent use.
 type Scheduler struct {
-	lifetime context.Context
-	wake     chan struct{}
-	senders  sync.Map // set of *Sender values that have queued items
+	lifetimeCtx context.Context
+	wake        chan struct{}
+	senders     sync.Map // set of *Sender values that have queued items
 	// reconnected is true if NotifyReconnect was called since the Scheduler last checked its Senders.
 	reconnected atomic.Bool
 }
 
 // NewScheduler returns a Scheduler. Once lifetime is canceled, it fails all queued items with broker.ErrStopped.
-func NewScheduler(lifetime context.Context) *Scheduler {
-	return &Scheduler{lifetime: lifetime, wake: make(chan struct{}, 1)}
+func NewScheduler(lifetimeCtx context.Context) *Scheduler {
+	return &Scheduler{lifetimeCtx: lifetimeCtx, wake: make(chan struct{}, 1)}
 }
 
 // Wake makes the Scheduler check all Senders now. It does not block.
@@ -44,28 +44,29 @@ func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
 // After NotifyReconnect, Run first transmits the waiting items and then calls afterReconnect. Acks that were buffered
 // during the outage therefore reach the server before afterReconnect requests new messages.
 func (s *Scheduler) Run(stop <-chan struct{}, afterReconnect func()) {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
+	ticker := time.NewTicker(retryCheckInterval)
+	defer ticker.Stop()
 	var pauseDetector broker.PauseDetector
 	for {
 		select {
-		case now := <-tick.C:
-			if pauseDetector.DetectPause(now, checkInterval) {
+		case now := <-ticker.C:
+			if pauseDetector.DetectPause(now, retryCheckInterval) {
 				continue
 			}
 		case <-s.wake:
 		case <-stop:
-			s.checkAll()
+			s.checkAllSenders()
 			return
 		}
-		if s.checkAll() {
+		if s.checkAllSenders() {
 			afterReconnect()
 		}
 	}
 }
 
-// checkAll checks every Sender that has queued items. It reports whether NotifyReconnect was called before this round.
-func (s *Scheduler) checkAll() (reconnected bool) {
+// checkAllSenders checks every Sender that has queued items. It reports whether NotifyReconnect was called before this
+// round.
+func (s *Scheduler) checkAllSenders() (reconnected bool) {
 	reconnected = s.reconnected.Swap(false)
 	now := time.Now()
 	s.senders.Range(func(sender, _ any) bool {

@@ -31,11 +31,11 @@ const (
 // Item is something that can be transmitted to NATS more than once. An implementation embeds [Entry], and each value
 // is passed to [Sender.Send] only once.
 type Item interface {
-	entry() *Entry
-	// Transmit sends the item to NATS. try counts from 1. generation is the connection's current generation, a number
-	// that changes with every reconnect. Transmit must arrange for [Entry.ReportResult] to be called once with the
-	// outcome of this try.
-	Transmit(try int, generation uint64)
+	retryState() *Entry
+	// Transmit sends the item to NATS. attempt counts from 1. connGeneration is the connection's current generation, a
+	// number that changes with every reconnect. Transmit must arrange for [Entry.ReportResult] to be called once with
+	// the outcome of this attempt.
+	Transmit(attempt int, connGeneration uint64)
 	// Complete is called once, with nil if NATS has confirmed the item and with the final error otherwise. It must not
 	// block.
 	Complete(err error)
@@ -52,38 +52,38 @@ type Entry struct {
 	inFlight bool // transmitted and waiting for a response; false if waiting to be transmitted
 	// finished is true once the item is completed or removed. The entry stays in the queue until all earlier entries
 	// are finished too.
-	finished bool
-	numTries int
-	sentAt   time.Time // time of the latest try
-	lastErr  error     // the latest temporary error
+	finished     bool
+	attemptCount int
+	sentAt       time.Time // time of the latest try
+	lastErr      error     // the latest temporary error
 }
 
-func (e *Entry) entry() *Entry { return e }
+func (e *Entry) retryState() *Entry { return e }
 
 // Conn returns the connection on which Transmit must send the item.
 func (e *Entry) Conn() *broker.Conn { return e.sender.Conn }
 
 // Tries returns how often the item was transmitted. Call it only after the item was completed or removed.
-func (e *Entry) Tries() int { return e.numTries }
+func (e *Entry) Tries() int { return e.attemptCount }
 
 // WasInFlight reports whether the item was waiting for a response when it was removed.
 func (e *Entry) WasInFlight() bool { return e.inFlight }
 
-// ReportResult reports the outcome of one attempt to transmit the item. If retry is true, err is temporary and the item
-// is sent again later. Otherwise the item completes with err. A result of broker.ErrTimeout is ignored, because only
-// the item's Deadline decides when to give up.
-func (e *Entry) ReportResult(try int, err error, retry bool) {
+// ReportResult reports the outcome of one attempt to transmit the item. If shouldRetry is true, err is temporary and
+// the item is sent again later. Otherwise the item completes with err. A result of broker.ErrTimeout is ignored,
+// because only the item's Deadline decides when to give up.
+func (e *Entry) ReportResult(attempt int, err error, shouldRetry bool) {
 	s := e.sender
 	s.mu.Lock()
-	isLatestTry := try == e.numTries
+	isLatestAttempt := attempt == e.attemptCount
 	switch {
-	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatestTry:
+	case e.finished, errors.Is(err, broker.ErrTimeout), shouldRetry && !isLatestAttempt:
 		// Ignore a result that cannot decide the item's outcome. The item may already be finished. A timeout of one
 		// attempt does not count, because only the item's deadline can make it time out. A temporary error does not
 		// count if a newer attempt has already been made.
 		s.mu.Unlock()
 		return
-	case retry:
+	case shouldRetry:
 		e.lastErr, s.nextUnsentIndex = err, 0
 		s.setInFlight(e, false)
 		s.startRetrying(time.Now())
@@ -96,14 +96,14 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 		s.mu.Unlock()
 		return
 	}
-	s.madeProgress = true
+	s.gotResponseSinceLastCheck = true
 	if s.state == stateRetrying {
-		if s.Idempotent && isLatestTry && try > 1 {
+		if s.Idempotent && isLatestAttempt && attempt > 1 {
 			// An earlier transmission of this item was lost. The items that were sent after it were probably lost too,
 			// so send them again.
 			s.markAllUnsent()
 		}
-		s.state = stateCatchingUp
+		s.state = stateSendingBacklog
 		s.Scheduler.Wake()
 	}
 	s.finishEntry(e)
@@ -115,9 +115,9 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 type senderState int
 
 const (
-	stateSending    senderState = iota // New items are transmitted immediately.
-	stateRetrying                      // New items wait, and only the oldest item is retried.
-	stateCatchingUp                    // New items wait while the Scheduler transmits the queue in order.
+	stateSending        senderState = iota // New items are transmitted immediately.
+	stateRetrying                          // New items wait, and only the oldest item is retried.
+	stateSendingBacklog                    // New items wait while the Scheduler transmits the queue in order.
 )
 
 // Sender transmits items to NATS in order and keeps them until they are confirmed. Set the exported fields before the
@@ -143,14 +143,15 @@ type Sender struct {
 	nextUnsentIndex int
 	numInFlight     int         // guarded by mu
 	state           senderState // guarded by mu
-	// generation is the connection's reconnect counter at the time when the queued items were sent. If the counter has
-	// changed since, the items are sent again. It is guarded by mu.
-	generation uint64
-	// madeProgress is true if an item has received its final response since processQueue last ran. It is guarded by mu.
-	madeProgress bool
-	// lastProgress is roughly when an item last received its final response, or when sending started if that is later.
-	// It is guarded by mu.
-	lastProgress    time.Time
+	// connGeneration is the connection's reconnect counter at the time when the queued items were sent. If the counter
+	// has changed since, the items are sent again. It is guarded by mu.
+	connGeneration uint64
+	// gotResponseSinceLastCheck is true if an item has received its final response since processQueue last ran. It is
+	// guarded by mu.
+	gotResponseSinceLastCheck bool
+	// lastProgressAt is roughly when an item last received its final response, or when sending started if that is
+	// later. It is guarded by mu.
+	lastProgressAt  time.Time
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item
 	lossSuspectedAt time.Time     // guarded by mu; time of the latest call to SuspectLoss
@@ -162,11 +163,11 @@ type Sender struct {
 // Send queues item, and transmits it immediately unless earlier items are being retried. It does not wait for the
 // response, but can block briefly while the connection's write buffer is full.
 func (s *Sender) Send(item Item) {
-	e, now := item.entry(), time.Now()
+	e, now := item.retryState(), time.Now()
 	e.sender, e.item = s, item
 	s.mu.Lock()
 	if len(s.queue) == 0 {
-		s.state, s.generation, s.lastProgress = stateSending, s.Conn.Generation(), now
+		s.state, s.connGeneration, s.lastProgressAt = stateSending, s.Conn.Generation(), now
 	}
 	s.queue = append(s.queue, e)
 	wasScheduled := s.isScheduled.Swap(true)
@@ -187,28 +188,28 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 		return s.Conn.PublishMsg(m)
 	}
 	s.mu.Lock()
-	isSending, hasQueued, generation := s.state == stateSending, len(s.queue) > 0, s.generation
+	isSending, hasQueuedItems, connGeneration := s.state == stateSending, len(s.queue) > 0, s.connGeneration
 	s.mu.Unlock()
-	if !hasQueued {
+	if !hasQueuedItems {
 		return s.Conn.PublishMsg(m)
 	}
-	if !isSending || !s.Conn.TryBeginPublish(generation) {
+	if !isSending || !s.Conn.TryBeginPublish(connGeneration) {
 		return broker.ErrUnavailable
 	}
-	defer s.Conn.EndPublish(generation)
+	defer s.Conn.EndPublish(connGeneration)
 	return s.Conn.PublishMsg(m)
 }
 
 // Resume tells the Sender that the problem reported through OnStall is fixed, so that it can retry without waiting for
 // the initial backoff.
 //
-// replacedAt is when the destination stream was last recreated. An item that was sent before that time and still has no
-// response is treated as lost, and is sent again.
-func (s *Sender) Resume(replacedAt time.Time) {
+// streamRecreatedAt is when the destination stream was last recreated. An item that was sent before that time and still
+// has no response is treated as lost, and is sent again.
+func (s *Sender) Resume(streamRecreatedAt time.Time) {
 	now := time.Now()
 	s.mu.Lock()
 	for _, e := range s.queue {
-		if e.inFlight && e.sentAt.Before(replacedAt) && now.Sub(e.sentAt) > checkInterval {
+		if e.inFlight && e.sentAt.Before(streamRecreatedAt) && now.Sub(e.sentAt) > retryCheckInterval {
 			s.setInFlight(e, false)
 			s.nextUnsentIndex = 0
 			s.startRetrying(now)
@@ -266,17 +267,17 @@ func (s *Sender) Len() int {
 // items were sent, those items may be lost and e must not overtake them. In that case e is not transmitted here, and
 // the Scheduler sends the whole queue again in order.
 func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
-	e.numTries++
+	e.attemptCount++
 	e.sentAt = now
 	s.setInFlight(e, true)
-	try, generation := e.numTries, s.generation
+	attempt, connGeneration := e.attemptCount, s.connGeneration
 	s.mu.Unlock()
-	if !s.Conn.TryBeginPublish(generation) {
+	if !s.Conn.TryBeginPublish(connGeneration) {
 		s.Scheduler.Wake()
 		return
 	}
-	defer s.Conn.EndPublish(generation)
-	e.item.Transmit(try, generation)
+	defer s.Conn.EndPublish(connGeneration)
+	e.item.Transmit(attempt, connGeneration)
 }
 
 // setInFlight updates e.inFlight and the count of items in flight. The caller must hold s.mu.
@@ -340,7 +341,7 @@ func (s *Sender) nextUnsent() *Entry {
 func (s *Sender) isOverdue(now time.Time, timeout time.Duration) bool {
 	age := now.Sub(s.queue[0].sentAt)
 	return age > MinBackoff &&
-		(min(age, now.Sub(s.lastProgress)) > timeout || slices.ContainsFunc(s.queue, func(e *Entry) bool { return e.finished }))
+		(min(age, now.Sub(s.lastProgressAt)) > timeout || slices.ContainsFunc(s.queue, func(e *Entry) bool { return e.finished }))
 }
 
 // shouldResendOldest reports whether the oldest item must be sent again although it is in flight. The caller must hold
@@ -355,39 +356,39 @@ func (s *Sender) shouldResendOldest(now time.Time) bool {
 
 // processQueue fails the items whose deadline has passed and performs the transmissions that are due. It reports
 // whether any items are still queued. Only the Scheduler calls it.
-func (s *Sender) processQueue(now time.Time) (hasQueued bool) {
-	if s.Scheduler.lifetime.Err() != nil {
+func (s *Sender) processQueue(now time.Time) (hasQueuedItems bool) {
+	if s.Scheduler.lifetimeCtx.Err() != nil {
 		s.FailAll(broker.ErrStopped)
 	}
 	s.failExpired(now)
-	generation, connected := s.Conn.Generation(), s.Conn.IsConnected()
+	connGeneration, connected := s.Conn.Generation(), s.Conn.IsConnected()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.madeProgress {
-		s.lastProgress, s.madeProgress = now, false
+	if s.gotResponseSinceLastCheck {
+		s.lastProgressAt, s.gotResponseSinceLastCheck = now, false
 	}
-	stalled := connected && len(s.queue) > 0 && s.isOverdue(now, MinBackoff)
+	isResponseOverdue := connected && len(s.queue) > 0 && s.isOverdue(now, MinBackoff)
 	switch {
 	case len(s.queue) == 0 || !connected:
-	case s.generation != generation:
-		s.generation = generation
+	case s.connGeneration != connGeneration:
+		s.connGeneration = connGeneration
 		s.markAllUnsent()
-		s.state = stateCatchingUp
-	case s.state == stateRetrying && !now.Before(s.retryAt), s.state == stateSending && stalled && s.shouldResendOldest(now):
+		s.state = stateSendingBacklog
+	case s.state == stateRetrying && !now.Before(s.retryAt), s.state == stateSending && isResponseOverdue && s.shouldResendOldest(now):
 		s.startRetrying(now)
 		s.retryAt, s.backoff = now.Add(s.backoff), min(2*s.backoff, MaxBackoff)
 		s.retryOldest(now)
 	}
-	for s.state == stateCatchingUp && connected && s.generation == s.Conn.Generation() {
+	for s.state == stateSendingBacklog && connected && s.connGeneration == s.Conn.Generation() {
 		e := s.nextUnsent()
 		if e == nil {
-			s.state, s.lastProgress = stateSending, time.Now()
+			s.state, s.lastProgressAt = stateSending, time.Now()
 			break
 		}
 		s.transmitAndUnlock(e, time.Now())
 		s.mu.Lock()
 	}
-	if stalled && s.OnStall != nil {
+	if isResponseOverdue && s.OnStall != nil {
 		s.OnStall()
 	}
 	s.isScheduled.Store(len(s.queue) > 0)
@@ -397,12 +398,12 @@ func (s *Sender) processQueue(now time.Time) (hasQueued bool) {
 // retryOldest transmits the oldest item again, unless its response may still arrive. The caller must hold s.mu, which
 // is released during the transmission.
 func (s *Sender) retryOldest(now time.Time) {
-	oldest := s.queue[0]
+	oldestEntry := s.queue[0]
 	if s.shouldResendOldest(now) {
-		s.setInFlight(oldest, false)
+		s.setInFlight(oldestEntry, false)
 	}
-	if !oldest.inFlight {
-		s.transmitAndUnlock(oldest, now)
+	if !oldestEntry.inFlight {
+		s.transmitAndUnlock(oldestEntry, now)
 		s.mu.Lock()
 	}
 }
@@ -412,8 +413,8 @@ func (s *Sender) retryOldest(now time.Time) {
 func (s *Sender) failExpired(now time.Time) {
 	for _, item := range s.removeEntries(func(e *Entry) bool { return !e.Deadline.IsZero() && now.After(e.Deadline) }) {
 		err := broker.ErrTimeout
-		if e := item.entry(); e.lastErr != nil {
-			err = fmt.Errorf("%w after %d tries: %w", err, e.numTries, e.lastErr)
+		if e := item.retryState(); e.lastErr != nil {
+			err = fmt.Errorf("%w after %d tries: %w", err, e.attemptCount, e.lastErr)
 		}
 		item.Complete(err)
 	}

@@ -18,28 +18,28 @@ import (
 // fakeItem is an Item that records its transmissions and its completion.
 type fakeItem struct {
 	Entry
-	name            string
-	numFailingTries int   // number of tries that fail before a try succeeds
-	err             error // temporary error of the failing tries; if nil, they get no response
-	events          *[]string
-	completionErr   error
+	name               string
+	numFailingAttempts int   // number of tries that fail before a try succeeds
+	err                error // temporary error of the failing tries; if nil, they get no response
+	eventLog           *[]string
+	completionErr      error
 }
 
 // Transmit implements Item.
-func (item *fakeItem) Transmit(try int, _ uint64) {
-	*item.events = append(*item.events, item.name)
+func (item *fakeItem) Transmit(attempt int, _ uint64) {
+	*item.eventLog = append(*item.eventLog, item.name)
 	switch {
-	case try > item.numFailingTries:
-		item.ReportResult(try, nil, false)
+	case attempt > item.numFailingAttempts:
+		item.ReportResult(attempt, nil, false)
 	case item.err != nil:
-		item.ReportResult(try, item.err, true)
+		item.ReportResult(attempt, item.err, true)
 	}
 }
 
 // Complete implements Item.
 func (item *fakeItem) Complete(err error) {
 	item.completionErr = err
-	*item.events = append(*item.events, item.name+" done")
+	*item.eventLog = append(*item.eventLog, item.name+" done")
 }
 
 // newTestSender returns a Sender whose Scheduler is not running, so the test must call processQueue itself.
@@ -59,47 +59,47 @@ func newTestSender(t *testing.T, idempotent bool) *Sender {
 func TestResendOrder(t *testing.T) {
 	t.Parallel()
 	errRejected := errors.New("not now")
-	const advanceClock = ""
+	const advanceClockStep = ""
 	for _, tt := range []struct {
-		name       string
-		idempotent bool
-		items      map[string]fakeItem
-		steps      []string
-		want       string
+		name        string
+		idempotent  bool
+		itemsByName map[string]fakeItem
+		steps       []string
+		want        string
 	}{
 		{
 			"no failures", true, nil,
-			[]string{"a", "b", advanceClock, "c"},
+			[]string{"a", "b", advanceClockStep, "c"},
 			"a, a done, b, b done, c, c done",
 		},
 		{
 			"only the first item is lost", true,
-			map[string]fakeItem{"a": {numFailingTries: 1}},
-			[]string{"a", "b", "c", advanceClock, "d"},
+			map[string]fakeItem{"a": {numFailingAttempts: 1}},
+			[]string{"a", "b", "c", advanceClockStep, "d"},
 			"a, b, b done, c, c done, a, a done, d, d done",
 		},
 		{
 			"all items are lost", true,
-			map[string]fakeItem{"a": {numFailingTries: 1}, "b": {numFailingTries: 1}, "c": {numFailingTries: 1}},
-			[]string{"a", "b", "c", advanceClock, "d"},
+			map[string]fakeItem{"a": {numFailingAttempts: 1}, "b": {numFailingAttempts: 1}, "c": {numFailingAttempts: 1}},
+			[]string{"a", "b", "c", advanceClockStep, "d"},
 			"a, b, c, a, a done, b, b done, c, c done, d, d done",
 		},
 		{
 			"new items wait behind the retried item", true,
-			map[string]fakeItem{"a": {numFailingTries: 2}, "b": {numFailingTries: 1}},
-			[]string{"a", "b", advanceClock, "c", advanceClock},
+			map[string]fakeItem{"a": {numFailingAttempts: 2}, "b": {numFailingAttempts: 1}},
+			[]string{"a", "b", advanceClockStep, "c", advanceClockStep},
 			"a, b, a, a, a done, b, b done, c, c done",
 		},
 		{
 			"temporarily rejected", true,
-			map[string]fakeItem{"a": {numFailingTries: 2, err: errRejected}},
-			[]string{"a", "b", advanceClock, "c", advanceClock},
+			map[string]fakeItem{"a": {numFailingAttempts: 2, err: errRejected}},
+			[]string{"a", "b", advanceClockStep, "c", advanceClockStep},
 			"a, a, a, a done, b, b done, c, c done",
 		},
 		{
 			"an item that is not idempotent is neither resent nor overtaken", false,
-			map[string]fakeItem{"a": {numFailingTries: 9}, "b": {numFailingTries: 1, err: errRejected}},
-			[]string{"a", "b", "c", advanceClock},
+			map[string]fakeItem{"a": {numFailingAttempts: 9}, "b": {numFailingAttempts: 1, err: errRejected}},
+			[]string{"a", "b", "c", advanceClockStep},
 			"a, b",
 		},
 	} {
@@ -108,13 +108,13 @@ func TestResendOrder(t *testing.T) {
 			var events []string
 			var elapsed time.Duration // simulated time that the test adds to the real clock
 			for _, step := range tt.steps {
-				if step == advanceClock {
+				if step == advanceClockStep {
 					elapsed += MaxBackoff + time.Millisecond
 					sender.processQueue(time.Now().Add(elapsed))
 					continue
 				}
-				item := tt.items[step]
-				sender.Send(&fakeItem{name: step, numFailingTries: item.numFailingTries, err: item.err, events: &events})
+				item := tt.itemsByName[step]
+				sender.Send(&fakeItem{name: step, numFailingAttempts: item.numFailingAttempts, err: item.err, eventLog: &events})
 			}
 			if got := strings.Join(events, ", "); got != tt.want {
 				t.Errorf("got  %s\nwant %s", got, tt.want)
@@ -130,9 +130,9 @@ func TestUnconfirmedSendTimesOutAtDeadline(t *testing.T) {
 	sender := newTestSender(t, true)
 	var events []string
 	errRejected := errors.New("not now")
-	expiringItem := &fakeItem{Entry: Entry{Deadline: time.Now().Add(time.Second)}, name: "expiring", numFailingTries: 9, err: errRejected, events: &events}
+	expiringItem := &fakeItem{Entry: Entry{Deadline: time.Now().Add(time.Second)}, name: "expiring", numFailingAttempts: 9, err: errRejected, eventLog: &events}
 	sender.Send(expiringItem)
-	sender.Send(&fakeItem{name: "next", events: &events})
+	sender.Send(&fakeItem{name: "next", eventLog: &events})
 	sender.processQueue(time.Now().Add(2 * time.Second))
 	if !errors.Is(expiringItem.completionErr, broker.ErrTimeout) || !errors.Is(expiringItem.completionErr, errRejected) {
 		t.Errorf("got %v, want %v and %v", expiringItem.completionErr, broker.ErrTimeout, errRejected)

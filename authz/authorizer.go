@@ -17,9 +17,9 @@ type Config struct {
 	//
 	//	chanMatch(r.chan, p.chan, r.sub)
 	Model string
-	// Changed, if not nil, is called after each attempt to load a policy, successful or not, with the resulting status.
-	// It runs on the goroutine that made the attempt, with no lock held. Calls may be concurrent.
-	Changed func(Status)
+	// OnLoadAttempt, if not nil, is called after each attempt to load a policy, successful or not, with the resulting
+	// status. It runs on the goroutine that made the attempt, with no lock held. Calls may be concurrent.
+	OnLoadAttempt func(Status)
 	// Logger records errors that occur while a request is evaluated. Only an incorrect Model can cause them. If Logger
 	// is nil, the errors are discarded.
 	Logger *slog.Logger
@@ -27,16 +27,16 @@ type Config struct {
 
 // Status describes the active policy and the result of the last load attempt.
 type Status struct {
-	Epoch        uint64    // Epoch counts the policies loaded successfully. While it is 0, all requests are denied.
-	Origin       string    // Origin names the source of the active policy.
-	LoadedAt     time.Time // LoadedAt is the time at which the active policy was loaded.
-	Rules        int       // Rules is the number of rules ("p" lines) in the active policy.
-	RoleBindings int       // RoleBindings is the number of role assignments ("g" lines) in the policy.
+	PolicyEpoch      uint64    // The number of policies loaded successfully. At 0, all requests are denied.
+	PolicyOrigin     string    // PolicyOrigin names the source of the active policy.
+	LoadedAt         time.Time // LoadedAt is the time at which the active policy was loaded.
+	RuleCount        int       // RuleCount is the number of rules ("p" lines) in the active policy.
+	RoleBindingCount int       // The number of role assignments ("g" lines) in the active policy.
 
 	// Err is the error of the last load attempt, or nil. After a failed attempt the previous policy stays active.
-	Err         error
-	FailedAt    time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
-	FailedLoads uint64    // FailedLoads counts all failed load attempts.
+	Err             error
+	FailedAt        time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
+	FailedLoadCount uint64    // FailedLoadCount counts all failed load attempts.
 }
 
 // Authorizer holds the active policy. It is safe for concurrent use. It starts no goroutines and does not need to be
@@ -94,7 +94,7 @@ func New(c Config) (*Authorizer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the model: %w", err)
 	}
-	a := &Authorizer{engine: eng, model: def, onChange: c.Changed, log: c.Logger}
+	a := &Authorizer{engine: eng, model: def, onChange: c.OnLoadAttempt, log: c.Logger}
 	a.activeSnapshot.Store(&snapshot{log: c.Logger})
 	return a, nil
 }
@@ -120,7 +120,7 @@ func (a *Authorizer) ReportLoadError(origin string, err error) {
 	a.notifyChanged(status)
 }
 
-// loadWithoutNotify is like Load, but returns the resulting status instead of calling Config.Changed.
+// loadWithoutNotify is like Load, but returns the resulting status instead of calling Config.OnLoadAttempt.
 func (a *Authorizer) loadWithoutNotify(origin string, policy []byte) (Status, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -138,18 +138,18 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 	if err != nil {
 		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
 	}
-	a.status.Epoch++
-	a.status.Origin, a.status.LoadedAt = origin, time.Now()
-	a.status.Rules, a.status.RoleBindings = len(p.rules), p.roleBindingCount
+	a.status.PolicyEpoch++
+	a.status.PolicyOrigin, a.status.LoadedAt = origin, time.Now()
+	a.status.RuleCount, a.status.RoleBindingCount = len(p.rules), p.roleBindingCount
 	a.status.Err, a.status.FailedAt = nil, time.Time{}
-	a.activeSnapshot.Store(&snapshot{epoch: a.status.Epoch, policy: p, log: a.log})
+	a.activeSnapshot.Store(&snapshot{epoch: a.status.PolicyEpoch, policy: p, log: a.log})
 	return nil
 }
 
 // recordFailure records a failed load attempt in the status and returns err. The caller must hold a.mu.
 func (a *Authorizer) recordFailure(err error) error {
 	a.status.Err, a.status.FailedAt = err, time.Now()
-	a.status.FailedLoads++
+	a.status.FailedLoadCount++
 	return err
 }
 
@@ -166,14 +166,14 @@ func (a *Authorizer) Status() Status {
 	return a.status
 }
 
-// Session returns a session for an identity and the roles from its login. Role names do not include the "role:" prefix.
-// An empty identity stands for an anonymous client.
+// NewSession returns a session for an identity and the roles from its login. Role names do not include the "role:"
+// prefix. An empty identity stands for an anonymous client.
 //
-// Session returns an error that wraps [ErrIdentity] in these cases:
+// NewSession returns an error that wraps [ErrIdentityRefused] in these cases:
 //   - The identity is malformed, or could be confused with a role or a wildcard.
 //   - A deny rule with the placeholder {sub} applies to the identity, but the identity cannot replace the placeholder.
 //     Only a single channel token can replace it, so "a.b", for example, cannot.
-func (a *Authorizer) Session(identity string, roles []string) (*Session, error) {
+func (a *Authorizer) NewSession(identity string, roles []string) (*Session, error) {
 	if err := checkIdentity(identity); err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func (a *Authorizer) Session(identity string, roles []string) (*Session, error) 
 	}
 	s.permissions = s.newPermissions(a.activeSnapshot.Load())
 	if s.permissions.subjects.denyAll {
-		return nil, fmt.Errorf("%w: it is no single token of a channel, and a rule with %s could deny it something", ErrIdentity, identityPlaceholder)
+		return nil, fmt.Errorf("%w: it is no single token of a channel, and a rule with %s could deny it something", ErrIdentityRefused, identityPlaceholder)
 	}
 	return s, nil
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// TestChangedReportsEachAttempt checks that Config.Changed receives the result of each load attempt when valid and
-// invalid policies are loaded concurrently. A successful load must never be reported with the error of another attempt.
-// Otherwise the callback would miss the policy change and would not recheck the open sessions.
+// TestChangedReportsEachAttempt checks that Config.OnLoadAttempt receives the result of each load attempt when valid
+// and invalid policies are loaded concurrently. A successful load must never be reported with the error of another
+// attempt. Otherwise the callback would miss the policy change and would not recheck the open sessions.
 func TestChangedReportsEachAttempt(t *testing.T) {
 	t.Parallel()
 	const loadsPerPolicy = 2_000
 	var acceptedLoads, rejectedLoads atomic.Int64
-	a, err := authz.New(authz.Config{Changed: func(st authz.Status) {
+	a, err := authz.New(authz.Config{OnLoadAttempt: func(st authz.Status) {
 		if st.Err != nil {
 			rejectedLoads.Add(1)
 		} else {
@@ -30,7 +30,7 @@ func TestChangedReportsEachAttempt(t *testing.T) {
 	for _, text := range []string{"p, *, events, a, *, allow", "p, *, events, a, *, alow"} {
 		wg.Go(func() {
 			for range loadsPerPolicy {
-				_ = a.Load("test", []byte(text)) // The Config.Changed callback counts the errors.
+				_ = a.Load("test", []byte(text)) // The Config.OnLoadAttempt callback counts the errors.
 			}
 		})
 	}

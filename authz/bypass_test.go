@@ -71,7 +71,7 @@ func TestDenyByDefault(t *testing.T) {
 	if err := a.Load("empty", nil); err == nil {
 		t.Error("empty policy: got no error, want one")
 	}
-	if err := authz.NewFile(a, filepath.Join(t.TempDir(), "missing.csv")).Reload(); err == nil {
+	if err := authz.NewPolicyFile(a, filepath.Join(t.TempDir(), "missing.csv")).Reload(); err == nil {
 		t.Error("missing file: got no error, want one")
 	}
 	checkAccess(t, newSession(t, a, "alice"), authz.Read, "denied", "/topic/a")
@@ -109,8 +109,8 @@ func TestEncodedDestinations(t *testing.T) {
 func TestConfusableIdentities(t *testing.T) {
 	a := newAuthorizer(t, "p, role:admin, *, >, *, allow\np, alice, events, a, *, allow\np, *, events, public, read, allow")
 	for _, identity := range []string{"role:admin", "role:", "role:x", "*", "a\x00b", "a\r\nb", "\xff", strings.Repeat("a", 257)} {
-		if s, err := a.Session(identity, nil); s != nil || !errors.Is(err, authz.ErrIdentity) {
-			t.Errorf("%q: got %v, %v, want ErrIdentity", identity, s, err)
+		if s, err := a.NewSession(identity, nil); s != nil || !errors.Is(err, authz.ErrIdentityRefused) {
+			t.Errorf("%q: got %v, %v, want ErrIdentityRefused", identity, s, err)
 		}
 	}
 	// These identities are valid, but must not gain the permissions of another user or role.
@@ -161,8 +161,8 @@ func TestIdentityPlaceholder(t *testing.T) {
 	checkAccess(t, staffSession, authz.Read, "denied", "/topic/x", "/queue/x")
 	checkAccess(t, otherSession, authz.Read, "allowed", "/topic/x", "/topic/log.c.d")
 	for identity, roles := range map[string][]string{"a.b": nil, "x*": {"staff"}, "": {"staff"}} {
-		if s, err := authorizer.Session(identity, roles); s != nil || !errors.Is(err, authz.ErrIdentity) {
-			t.Errorf("%q: got %v, %v, want ErrIdentity", identity, s, err)
+		if s, err := authorizer.NewSession(identity, roles); s != nil || !errors.Is(err, authz.ErrIdentityRefused) {
+			t.Errorf("%q: got %v, %v, want ErrIdentityRefused", identity, s, err)
 		}
 	}
 	checkAccess(t, newSession(t, authorizer, "alice", "staff"), authz.Read, "denied", "/topic/log/alice", "/topic/log/*", "/topic/>")

@@ -21,7 +21,7 @@ g, anna, role:sales
 		fmt.Println(err)
 		return
 	}
-	annaSession, err := a.Session("anna", nil)
+	annaSession, err := a.NewSession("anna", nil)
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -8,17 +8,18 @@ import (
 
 // Explanation describes how a decision was reached.
 type Explanation struct {
-	Allowed bool   `json:"allowed"`
-	Epoch   uint64 `json:"epoch"` // Epoch identifies the policy used, or is 0 if none is loaded.
+	Allowed     bool   `json:"allowed"`
+	PolicyEpoch uint64 `json:"epoch"` // PolicyEpoch identifies the policy used, or is 0 if none is loaded.
 	// Subjects lists the session's identity and roles. It omits "*", which applies to every session.
-	Subjects []string    `json:"subjects"`
-	Rule     *Rule       `json:"rule"`   // Rule is the deciding rule, or nil if no rule decided.
-	Reason   string      `json:"reason"` // Reason is a short description of the decision.
-	Others   []OtherRule `json:"others"` // Others lists every rule except the deciding rule, in the order of the policy.
+	Subjects []string `json:"subjects"`
+	Rule     *Rule    `json:"rule"`   // Rule is the deciding rule, or nil if no rule decided.
+	Reason   string   `json:"reason"` // Reason is a short description of the decision.
+	// OtherRules lists every rule except the deciding rule, in the order of the policy.
+	OtherRules []NonDecidingRule `json:"others"`
 }
 
-// OtherRule is a rule that did not decide the request.
-type OtherRule struct {
+// NonDecidingRule is a rule that did not decide the request.
+type NonDecidingRule struct {
 	Rule
 	Matched bool   `json:"matched"` // Matched reports whether the rule matched the request.
 	Reason  string `json:"reason"`  // Reason briefly describes why the rule did not decide.
@@ -28,7 +29,7 @@ type OtherRule struct {
 // nor fills the decision cache.
 func (s *Session) Explain(a Action, resource, channel string) Explanation {
 	v := s.currentPermissions()
-	result := Explanation{Epoch: v.snapshot.epoch, Subjects: slices.Clone(v.subjects.names)}
+	result := Explanation{PolicyEpoch: v.snapshot.epoch, Subjects: slices.Clone(v.subjects.names)}
 	p := v.snapshot.policy
 	if p == nil {
 		result.Reason = "no policy is loaded"
@@ -47,9 +48,9 @@ func (s *Session) Explain(a Action, resource, channel string) Explanation {
 	result.Reason = p.decisionReason(r, result, err)
 	for i := range p.rules {
 		if i != ruleIndex {
-			otherRule := OtherRule{Rule: p.rules[i]}
+			otherRule := NonDecidingRule{Rule: p.rules[i]}
 			otherRule.Matched, otherRule.Reason = p.explainRule(r, i, result)
-			result.Others = append(result.Others, otherRule)
+			result.OtherRules = append(result.OtherRules, otherRule)
 		}
 	}
 	return result
@@ -73,7 +74,7 @@ func (p *compiledPolicy) decisionReason(r accessRequest, result Explanation, err
 }
 
 // explainRule explains why the rule at ruleIndex did not decide the request r. It reports whether the rule matches the
-// request, and returns a short reason for Explanation.Others.
+// request, and returns a short reason for Explanation.OtherRules.
 func (p *compiledPolicy) explainRule(r accessRequest, ruleIndex int, result Explanation) (matched bool, reason string) {
 	rule := &p.rules[ruleIndex]
 	if !p.hasDefaultMatcher {

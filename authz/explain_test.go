@@ -70,7 +70,7 @@ func TestExplain(t *testing.T) {
 	} {
 		result := newSession(t, a, tt.identity).Explain(tt.action, tt.resource, tt.channel)
 		got := fmt.Sprintf("%t: %s", result.Allowed, result.Reason)
-		for _, other := range result.Others {
+		for _, other := range result.OtherRules {
 			if strings.Contains(tt.want, "\n") {
 				got += fmt.Sprintf("\n%d: %s", other.Line, other.Reason)
 			}
@@ -83,7 +83,7 @@ func TestExplain(t *testing.T) {
 		}
 	}
 	result := newSession(t, a, "alice", "staff").Explain(authz.Read, "events", "orders.eu")
-	if got := strings.Join(result.Subjects, " "); got != "alice role:staff role:sales" || result.Rule.Line != 2 || result.Rule.String() != "p, role:sales, events, orders.>, *, allow" || result.Epoch != 1 {
+	if got := strings.Join(result.Subjects, " "); got != "alice role:staff role:sales" || result.Rule.Line != 2 || result.Rule.String() != "p, role:sales, events, orders.>, *, allow" || result.PolicyEpoch != 1 {
 		t.Errorf("got %+v, want three subjects and the rule of line 2", result)
 	}
 }
@@ -130,7 +130,7 @@ func TestExplainCustomModel(t *testing.T) {
 	}
 	mustLoad(t, a, "p, *, queues, a, read, allow\np, bob, events, a, read, allow\np, *, *, a, *, allow")
 	result := newSession(t, a, "al").Explain(authz.Read, "events", "a")
-	if !result.Allowed || result.Rule.Line != 1 || result.Others[0].Reason != "is refused by the matcher of the model" || result.Others[0].Matched || !result.Others[1].Matched {
+	if !result.Allowed || result.Rule.Line != 1 || result.OtherRules[0].Reason != "is refused by the matcher of the model" || result.OtherRules[0].Matched || !result.OtherRules[1].Matched {
 		t.Errorf("got %+v, want line 1, which the model applies to al, and line 3", result)
 	}
 }

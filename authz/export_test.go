@@ -11,10 +11,10 @@ import (
 const DebounceDelay = debounceDelay
 
 // SetPollInterval sets how often f polls its file. It must be called before Run.
-func SetPollInterval(f *File, d time.Duration) { f.pollInterval = d }
+func SetPollInterval(f *PolicyFile, d time.Duration) { f.pollInterval = d }
 
-// RunWithEvents is like File.Run, but takes its file system events from the test.
-func RunWithEvents(ctx context.Context, f *File, events <-chan fsnotify.Event) {
+// RunWithEvents is like PolicyFile.Run, but takes its file system events from the test.
+func RunWithEvents(ctx context.Context, f *PolicyFile, events <-chan fsnotify.Event) {
 	f.run(ctx, events, nil, func() {})
 }
 

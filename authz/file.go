@@ -26,8 +26,9 @@ const (
 	defaultPollInterval = 2 * time.Second
 )
 
-// File loads the policy of an [Authorizer] from a file and watches the file for changes. It is safe for concurrent use.
-type File struct {
+// PolicyFile loads the policy of an [Authorizer] from a file and watches the file for changes. It is safe for
+// concurrent use.
+type PolicyFile struct {
 	// Immutable.
 	authorizer   *Authorizer
 	path         string
@@ -46,17 +47,17 @@ type readResult struct {
 	errText  string // The read error, or "" if the read succeeded.
 }
 
-// NewFile returns a File for the policy at path. It does not read the file.
-func NewFile(a *Authorizer, path string) *File {
-	return &File{authorizer: a, path: path, pollInterval: defaultPollInterval}
+// NewPolicyFile returns a PolicyFile for the policy at path. It does not read the file.
+func NewPolicyFile(a *Authorizer, path string) *PolicyFile {
+	return &PolicyFile{authorizer: a, path: path, pollInterval: defaultPollInterval}
 }
 
 // Reload reads and loads the file even if it has not changed. It is called at startup and on SIGHUP. It returns a read
 // error or a *[PolicyError]. In both cases the previous policy stays active and [Status] reports the error.
-func (f *File) Reload() error { return f.load(true) }
+func (f *PolicyFile) Reload() error { return f.load(true) }
 
 // poll reloads the file if it has been replaced, or if its size or modification time has changed since the last read.
-func (f *File) poll() {
+func (f *PolicyFile) poll() {
 	f.mu.Lock()
 	previousInfo := f.lastFileInfo
 	f.mu.Unlock()
@@ -67,7 +68,7 @@ func (f *File) poll() {
 }
 
 // load reads the file and loads it if its contents have changed or force is true.
-func (f *File) load(force bool) error {
+func (f *PolicyFile) load(force bool) error {
 	f.mu.Lock()
 	text, result, err := f.read()
 	if result == f.lastReadResult && !force {
@@ -88,7 +89,7 @@ func (f *File) load(force bool) error {
 	return err
 }
 
-func (f *File) read() (text []byte, result readResult, err error) {
+func (f *PolicyFile) read() (text []byte, result readResult, err error) {
 	// Stat runs before the file is read. If the file changes during the read, the next poll then sees different
 	// metadata and reads the file again.
 	f.lastFileInfo, _ = os.Stat(f.path)
@@ -120,7 +121,7 @@ func readFile(path string) ([]byte, error) {
 // place should pause for less than 100 ms between writes. Contents that Reload has already loaded are not loaded again.
 //
 // Run returns an error only if it cannot create a watcher. Reload still works in that case.
-func (f *File) Run(ctx context.Context) error {
+func (f *PolicyFile) Run(ctx context.Context) error {
 	w, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("watching %s: %w", f.path, err)
@@ -133,7 +134,7 @@ func (f *File) Run(ctx context.Context) error {
 
 // run is the event loop of Run. Before each check of the file it calls updateWatches, because a changed symbolic link
 // may have moved the file to a directory that is not watched yet.
-func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchErrors <-chan error, updateWatches func()) {
+func (f *PolicyFile) run(ctx context.Context, events <-chan fsnotify.Event, watchErrors <-chan error, updateWatches func()) {
 	pollTicker := time.NewTicker(f.pollInterval)
 	defer pollTicker.Stop()
 	// Start the timer now, without waiting for an event. The file may have changed before the watch was set up.

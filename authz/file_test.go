@@ -30,7 +30,7 @@ type watchFixture struct {
 	session    *authz.Session
 	statuses   chan authz.Status
 	path       string
-	file       *authz.File
+	file       *authz.PolicyFile
 	runResult  chan error
 	cancel     context.CancelFunc
 }
@@ -41,10 +41,10 @@ func startWatching(t *testing.T, path string, pollInterval time.Duration) *watch
 	t.Helper()
 	w := &watchFixture{t: t, statuses: make(chan authz.Status, 100), path: path, runResult: make(chan error, 1)}
 	var err error
-	if w.authorizer, err = authz.New(authz.Config{Changed: func(st authz.Status) { w.statuses <- st }}); err != nil {
+	if w.authorizer, err = authz.New(authz.Config{OnLoadAttempt: func(st authz.Status) { w.statuses <- st }}); err != nil {
 		t.Fatal(err)
 	}
-	w.file = authz.NewFile(w.authorizer, path)
+	w.file = authz.NewPolicyFile(w.authorizer, path)
 	authz.SetPollInterval(w.file, pollInterval)
 	if err := w.file.Reload(); err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func (w *watchFixture) stop() {
 // waitForLoad waits for a successful load if wantSuccess is true, and for a failed load otherwise.
 func (w *watchFixture) waitForLoad(wantSuccess bool) authz.Status {
 	w.t.Helper()
-	return w.waitForStatus(fmt.Sprintf("load success = %t", wantSuccess), func(st authz.Status) bool { return (st.Err == nil && st.Epoch > 0) == wantSuccess })
+	return w.waitForStatus(fmt.Sprintf("load success = %t", wantSuccess), func(st authz.Status) bool { return (st.Err == nil && st.PolicyEpoch > 0) == wantSuccess })
 }
 
 // waitForError waits for a load error that starts with the file's path followed by reason.
@@ -175,7 +175,7 @@ func TestFileDebounce(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "policy.csv")
 		writeFile(t, path, policyAllowingA)
 		a := newAuthorizer(t, policyAllowingA)
-		f := authz.NewFile(a, path)
+		f := authz.NewPolicyFile(a, path)
 		authz.SetPollInterval(f, time.Hour)
 		must(t, f.Reload())
 		ctx, cancel := context.WithCancel(t.Context())
@@ -189,18 +189,18 @@ func TestFileDebounce(t *testing.T) {
 			synctest.Wait()
 			return a.Status()
 		}
-		initialEpoch := a.Status().Epoch
+		initialEpoch := a.Status().PolicyEpoch
 		writeAndSleep("", authz.DebounceDelay-time.Millisecond)
-		if st := writeAndSleep(policyAllowingB, authz.DebounceDelay-time.Millisecond); st.Epoch != initialEpoch || st.FailedLoads != 0 {
+		if st := writeAndSleep(policyAllowingB, authz.DebounceDelay-time.Millisecond); st.PolicyEpoch != initialEpoch || st.FailedLoadCount != 0 {
 			t.Errorf("got %+v between the steps, want the previous policy", st)
 		}
-		if st := writeAndSleep(policyAllowingB+policyAllowingA, authz.DebounceDelay); st.Epoch != initialEpoch+1 || st.Rules != 2 || st.FailedLoads != 0 {
+		if st := writeAndSleep(policyAllowingB+policyAllowingA, authz.DebounceDelay); st.PolicyEpoch != initialEpoch+1 || st.RuleCount != 2 || st.FailedLoadCount != 0 {
 			t.Errorf("got %+v, want the whole policy at once", st)
 		}
 		for range 10 {
 			writeAndSleep(policyAllowingA, authz.DebounceDelay-10*time.Millisecond)
 		}
-		if st := a.Status(); st.Epoch != initialEpoch+2 || st.Rules != 1 {
+		if st := a.Status(); st.PolicyEpoch != initialEpoch+2 || st.RuleCount != 1 {
 			t.Errorf("got %+v for a file that changes continuously, want its contents loaded", st)
 		}
 		cancel()
@@ -281,8 +281,8 @@ func TestFileUnchanged(t *testing.T) {
 	case <-time.After(500 * time.Millisecond):
 	}
 	replaceFile(policyAllowingB)
-	if st := w.waitForLoad(true); st.Epoch != 2 {
-		t.Errorf("got epoch %d, want 2: the contents changed only once", st.Epoch)
+	if st := w.waitForLoad(true); st.PolicyEpoch != 2 {
+		t.Errorf("got epoch %d, want 2: the contents changed only once", st.PolicyEpoch)
 	}
 }
 
@@ -293,7 +293,7 @@ func TestFileErrors(t *testing.T) {
 	for path, want := range map[string]string{
 		filepath.Join(dir, "none"): ": cannot be read: no such file or directory", dir: ": cannot be read: is a directory",
 	} {
-		err := authz.NewFile(a, path).Reload()
+		err := authz.NewPolicyFile(a, path).Reload()
 		if err == nil || err.Error() != path+want || a.Status().Err == nil {
 			t.Errorf("%s: got %v, want %s", path, err, path+want)
 		}

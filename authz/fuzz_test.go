@@ -23,7 +23,7 @@ func FuzzPolicy(f *testing.F) {
 		var policyErr *authz.PolicyError
 		switch {
 		case err == nil:
-			if st := a.Status(); st.Rules == 0 || st.Err != nil {
+			if st := a.Status(); st.RuleCount == 0 || st.Err != nil {
 				t.Errorf("got %+v, want rules", st)
 			}
 		case !errors.As(err, &policyErr) || len(policyErr.Errors) == 0:
@@ -36,7 +36,7 @@ func FuzzPolicy(f *testing.F) {
 			}
 		}
 		for _, identity := range []string{"alice", "a.b", ""} {
-			s, err := a.Session(identity, []string{"b"})
+			s, err := a.NewSession(identity, []string{"b"})
 			if err != nil {
 				continue
 			}
@@ -66,7 +66,7 @@ func FuzzChannels(f *testing.F) {
 		if a.Load("p", []byte("p, *, events, "+pattern+", read, allow\n")) != nil {
 			return
 		}
-		s, err := a.Session(identity, nil)
+		s, err := a.NewSession(identity, nil)
 		if err != nil {
 			return
 		}

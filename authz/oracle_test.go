@@ -241,7 +241,7 @@ func TestOracle(t *testing.T) {
 		mustLoad(t, a, sc.policy())
 		resource := []string{"events", "user"}[r.IntN(2)]
 		rules, denyAll := sc.applicableRules(resource, "read")
-		s, err := a.Session(sc.identity, sc.loginRoles)
+		s, err := a.NewSession(sc.identity, sc.loginRoles)
 		if (err != nil) != denyAll {
 			t.Fatalf("%+v: got session error %v, want refused %t", sc, err, denyAll)
 		}
@@ -322,9 +322,9 @@ func TestMatchesPlainCasbin(t *testing.T) {
 					sc.roleBindings = nil
 				}
 				mustLoad(t, a, sc.policy())
-				s, err := a.Session(sc.identity, nil)
+				s, err := a.NewSession(sc.identity, nil)
 				if err != nil {
-					continue // Authorizer.Session rejected the identity, so there are no decisions to compare.
+					continue // Authorizer.NewSession rejected the identity, so there are no decisions to compare.
 				}
 				enforcer := newPlainEnforcer(t, text, sc)
 				for range 10 {

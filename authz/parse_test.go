@@ -70,7 +70,7 @@ func TestPolicyErrors(t *testing.T) {
 				t.Errorf("got %v, want %s", err, tt.want)
 			}
 			st := a.Status()
-			if st.Epoch != statusBefore.Epoch || st.Rules != 1 || !errors.Is(st.Err, err) || st.FailedAt.IsZero() || st.FailedLoads != statusBefore.FailedLoads+1 {
+			if st.PolicyEpoch != statusBefore.PolicyEpoch || st.RuleCount != 1 || !errors.Is(st.Err, err) || st.FailedAt.IsZero() || st.FailedLoadCount != statusBefore.FailedLoadCount+1 {
 				t.Errorf("got status %+v, want the previous policy and the load error", st)
 			}
 			if !s.Allowed(authz.Read, "events", "a") || s.Allowed(authz.Write, "events", "a") {
@@ -79,7 +79,7 @@ func TestPolicyErrors(t *testing.T) {
 		})
 	}
 	mustLoad(t, a, validPolicy)
-	if st := a.Status(); st.Epoch != 2 || st.Err != nil || !st.FailedAt.IsZero() {
+	if st := a.Status(); st.PolicyEpoch != 2 || st.Err != nil || !st.FailedAt.IsZero() {
 		t.Errorf("got status %+v after a valid policy, want epoch 2 and no error", st)
 	}
 }

@@ -60,8 +60,8 @@ func encodeResourceAction(a Action, resource string) (uint8, bool) {
 // The decision is based on the policy that is active when Allowed returns. A cached decision does not allocate.
 //
 // A caller that registers a long-lived object, such as a subscription, must call Allowed again after registering it.
-// The policy may change between the first call and the registration. A [Config.Changed] callback that rechecks the
-// registered objects would then miss the new one.
+// The policy may change between the first call and the registration. A [Config.OnLoadAttempt] callback that rechecks
+// the registered objects would then miss the new one.
 func (s *Session) Allowed(a Action, resource, channel string) bool {
 	packedResourceAndAction, ok := encodeResourceAction(a, resource)
 	if !ok {

@@ -160,26 +160,26 @@ func TestDecisionsDoNotWaitForLoad(t *testing.T) {
 	}
 }
 
-// TestChangedCallback checks the statuses passed to Config.Changed, and that the new policy is already active during
-// the call.
+// TestChangedCallback checks the statuses passed to Config.OnLoadAttempt, and that the new policy is already active
+// during the call.
 func TestChangedCallback(t *testing.T) {
 	var statuses []authz.Status
 	var a *authz.Authorizer
 	var s *authz.Session
-	c := authz.Config{Changed: func(st authz.Status) {
+	c := authz.Config{OnLoadAttempt: func(st authz.Status) {
 		statuses = append(statuses, st)
-		if s != nil && s.Allowed(authz.Read, "events", "a") != (st.Epoch == 1) {
-			t.Errorf("epoch %d: the session used a stale decision", st.Epoch)
+		if s != nil && s.Allowed(authz.Read, "events", "a") != (st.PolicyEpoch == 1) {
+			t.Errorf("epoch %d: the session used a stale decision", st.PolicyEpoch)
 		}
-		if a.Status().Epoch != st.Epoch {
-			t.Errorf("got epoch %d, want that of the status, %d", st.Epoch, a.Status().Epoch)
+		if a.Status().PolicyEpoch != st.PolicyEpoch {
+			t.Errorf("got epoch %d, want that of the status, %d", st.PolicyEpoch, a.Status().PolicyEpoch)
 		}
 	}}
 	a, err := authz.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if st := a.Status(); st.Epoch != 0 || newSession(t, a, "alice").Allowed(authz.Read, "events", "a") {
+	if st := a.Status(); st.PolicyEpoch != 0 || newSession(t, a, "alice").Allowed(authz.Read, "events", "a") {
 		t.Errorf("got %+v before the first policy, want epoch 0 and a denial", st)
 	}
 	mustLoad(t, a, "# first\np, alice, events, a, read, allow\n\np, bob, events, a, read, allow\ng, bob, role:x\n")
@@ -193,16 +193,16 @@ func TestChangedCallback(t *testing.T) {
 	if len(statuses) != 4 {
 		t.Fatalf("got %d calls, want 4", len(statuses))
 	}
-	if st := statuses[0]; st.Epoch != 1 || st.Origin != "policy.csv" || st.Rules != 2 || st.RoleBindings != 1 || st.LoadedAt.IsZero() || st.Err != nil {
+	if st := statuses[0]; st.PolicyEpoch != 1 || st.PolicyOrigin != "policy.csv" || st.RuleCount != 2 || st.RoleBindingCount != 1 || st.LoadedAt.IsZero() || st.Err != nil {
 		t.Errorf("got %+v, want the first policy", st)
 	}
-	if st := statuses[1]; st.Epoch != 1 || st.Origin != "policy.csv" || !errors.Is(st.Err, loadErr) || st.FailedLoads != 1 {
+	if st := statuses[1]; st.PolicyEpoch != 1 || st.PolicyOrigin != "policy.csv" || !errors.Is(st.Err, loadErr) || st.FailedLoadCount != 1 {
 		t.Errorf("got %+v, want the first policy and %v", st, loadErr)
 	}
-	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "bucket: lost" || st.FailedLoads != 2 {
+	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "bucket: lost" || st.FailedLoadCount != 2 {
 		t.Errorf("got %+v, want %v", st, readErr)
 	}
-	if st := statuses[3]; st.Epoch != 2 || st.Err != nil || st.FailedLoads != 2 {
+	if st := statuses[3]; st.PolicyEpoch != 2 || st.Err != nil || st.FailedLoadCount != 2 {
 		t.Errorf("got %+v, want the second policy", st)
 	}
 }

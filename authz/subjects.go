@@ -15,24 +15,24 @@ const rolePrefix = "role:"
 // maxIdentityLength is the maximum length of an identity or role name in bytes.
 const maxIdentityLength = 256
 
-// ErrIdentity means that a client's identity is not acceptable, so the client must not be admitted. Every error of
-// [Authorizer.Session] wraps it.
-var ErrIdentity = errors.New("identity refused")
+// ErrIdentityRefused means that a client's identity is not acceptable, so the client must not be admitted. Every error
+// of [Authorizer.NewSession] wraps it.
+var ErrIdentityRefused = errors.New("identity refused")
 
 // checkIdentity rejects an identity that is malformed or could be confused with a role or with "*". The empty identity
 // of an anonymous client is valid. Such a client is subject only to the rules for "*" and for its roles.
 func checkIdentity(identity string) error {
 	switch {
 	case len(identity) > maxIdentityLength:
-		return fmt.Errorf("%w: it has %d octets, the limit is %d", ErrIdentity, len(identity), maxIdentityLength)
+		return fmt.Errorf("%w: it has %d octets, the limit is %d", ErrIdentityRefused, len(identity), maxIdentityLength)
 	case !utf8.ValidString(identity):
-		return fmt.Errorf("%w: it is not valid UTF-8", ErrIdentity)
+		return fmt.Errorf("%w: it is not valid UTF-8", ErrIdentityRefused)
 	case strings.ContainsFunc(identity, unicode.IsControl):
-		return fmt.Errorf("%w: it has a control character", ErrIdentity)
+		return fmt.Errorf("%w: it has a control character", ErrIdentityRefused)
 	case strings.HasPrefix(identity, rolePrefix):
-		return fmt.Errorf("%w: it begins with %q, as roles do", ErrIdentity, rolePrefix)
+		return fmt.Errorf("%w: it begins with %q, as roles do", ErrIdentityRefused, rolePrefix)
 	case identity == anyValueWildcard:
-		return fmt.Errorf("%w: it is %q, which stands for anybody", ErrIdentity, anyValueWildcard)
+		return fmt.Errorf("%w: it is %q, which stands for anybody", ErrIdentityRefused, anyValueWildcard)
 	}
 	return nil
 }

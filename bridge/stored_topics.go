@@ -231,7 +231,7 @@ func subjectsCoverFilter(subjects []string, filter string) bool {
 func extendSubjectsToCoverFilters(subjects, filters []string) []string {
 	for _, filter := range filters {
 		if !subjectsCoverFilter(subjects, filter) {
-			subjects = router.Merge(append(slices.Clone(subjects), filter))
+			subjects = router.MergeOverlappingPatterns(append(slices.Clone(subjects), filter))
 		}
 	}
 	return subjects

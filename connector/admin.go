@@ -21,7 +21,7 @@ func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.
 	listenHost, _, _ := net.SplitHostPort(cfg.Address)
-	accessGuard := admin.Guard{Host: listenHost, ProtectMetrics: cfg.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
+	accessGuard := admin.AccessGuard{ListenerHost: listenHost, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure}
 	if len(cfg.Tokens) > 0 {
 		operators, err := auth.NewOperators(cfg.Tokens)
 		if err != nil {
@@ -56,7 +56,7 @@ func (s *Server) logSuppressedAuthFailures(summary loglimit.Summary) {
 // Admin returns a handler for the read-only endpoints of the admin listener: /livez, /readyz, /metrics and the
 // read-only part of the admin API. The handler does not authenticate requests, so mount it where only operators can
 // reach it.
-func (s *Server) Admin() http.Handler { return admin.ReadOnly(s.adminService.Handler()) }
+func (s *Server) Admin() http.Handler { return admin.ReadOnlyHandler(s.adminService.Handler()) }
 
 // newAdminService returns the implementation of the admin API for this server.
 func (s *Server) newAdminService() *operator.Operator {
@@ -75,7 +75,7 @@ type adminNode struct{ server *Server }
 
 func (n adminNode) IsStarted() bool                        { return n.server.natsStarted.Load() }
 func (n adminNode) Ready() error                           { return n.server.Ready() }
-func (n adminNode) Checks() []admin.Check                  { return n.server.readinessChecks() }
+func (n adminNode) Checks() []admin.ReadinessCheck         { return n.server.readinessChecks() }
 func (n adminNode) Sample() metrics.Sample                 { return n.server.sampleMetrics() }
 func (n adminNode) Drain(ctx context.Context) (int, error) { return n.server.drain(ctx) }
 
@@ -84,17 +84,17 @@ func (n adminNode) Describe() admin.Overview {
 	cfg := &n.server.cfg
 	overview := admin.Overview{
 		Version: cfg.Version, Listeners: []admin.Listener{},
-		MaxConnections: cfg.Limits.Connections, MemoryLimit: uint64(cfg.MemoryLimit), AuthMode: cfg.Auth.Mode,
+		MaxConnections: cfg.Limits.Connections, MemoryLimitBytes: uint64(cfg.MemoryLimit), AuthMode: cfg.Auth.Mode,
 	}
 	if !n.IsStarted() {
-		overview.NotReady = operator.ErrNotStarted.Error()
+		overview.NotReadyReason = operator.ErrNotStarted.Error()
 		return overview
 	}
 	status := n.server.Status()
-	overview.NotReady = status.NotReady
-	overview.NATS = admin.NATS{
-		Mode: status.NATS.Mode, Version: status.NATS.ServerVersion, Server: status.NATS.ServerName,
-		Cluster: status.NATS.Cluster, Address: status.NATS.Address, Store: status.NATS.StoreDir,
+	overview.NotReadyReason = status.NotReady
+	overview.NATS = admin.NATSInfo{
+		Mode: status.NATS.Mode, Version: status.NATS.ServerVersion, ServerName: status.NATS.ServerName,
+		ClusterName: status.NATS.Cluster, Address: status.NATS.Address, StoreDir: status.NATS.StoreDir,
 		Replicas: status.NATS.Replicas, Durability: status.Durability,
 	}
 	for _, l := range status.Listeners {
@@ -107,7 +107,7 @@ func (n adminNode) Describe() admin.Overview {
 // operator.
 func (n adminNode) Subscribe(
 	ctx context.Context, destination string, headers map[string]string, onMessage func(session.Message),
-) (admin.Tail, error) {
+) (admin.TailSubscription, error) {
 	sub, err := n.server.Subscribe(ctx, destination, headers, func(_ context.Context, m Message) error {
 		onMessage(session.Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
 		return nil

@@ -68,7 +68,7 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 			spec.name, err, spec.name)
 	}
 	if len(spec.ProxyProtocol) > 0 {
-		l = listen.Proxied(l, mustParseNetworks(spec.ProxyProtocol), loggerForConn)
+		l = listen.WithProxyProtocol(l, mustParseNetworks(spec.ProxyProtocol), loggerForConn)
 	}
 	if spec.needsWriteStallTimeout {
 		l = listen.WithStallTimeout(l, s.cfg.Limits.WriteStall)

@@ -80,8 +80,8 @@ func (s *Server) Connections() []Connection {
 
 func newConnectionSubscription(s admin.Subscription) ConnectionSubscription {
 	return ConnectionSubscription{
-		ID: s.ID, Destination: s.Filter, Pattern: s.Pattern, Channel: s.Channel,
-		Ack: s.Ack, Browser: s.Browser, Unacked: s.Unacked, Dropped: s.Dropped,
+		ID: s.ID, Destination: s.Destination, Pattern: s.Pattern, Channel: s.Channel,
+		Ack: s.Ack, Browser: s.IsQueueBrowser, Unacked: s.Unacked, Dropped: s.DroppedMessages,
 	}
 }
 

@@ -31,7 +31,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 	m.DroppedLines, m.Links = s.countDroppedLogRecords(), make(map[string]metrics.Link)
 	if s.env.Authorizer != nil {
 		policyStatus := s.env.Authorizer.Status()
-		m.Policy = metrics.Policy{Epoch: policyStatus.Epoch, Refused: policyStatus.FailedLoads, Rules: policyStatus.Rules}
+		m.Policy = metrics.Policy{Epoch: policyStatus.PolicyEpoch, Refused: policyStatus.FailedLoadCount, Rules: policyStatus.RuleCount}
 	}
 	m.SettingsRefused = s.authSettingsLoadError() != nil
 	m.StoreAlarm = s.storeError() != nil

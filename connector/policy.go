@@ -29,14 +29,14 @@ func (s *Server) initAuthorization() error {
 	if err != nil {
 		return err
 	}
-	s.env.Authorizer, err = authz.New(authz.Config{Model: model, Changed: s.onPolicyChange, Logger: s.log})
+	s.env.Authorizer, err = authz.New(authz.Config{Model: model, OnLoadAttempt: s.onPolicyChange, Logger: s.log})
 	if err != nil {
 		return fmt.Errorf("authz.model: %w", err)
 	}
 	if cfg.Policy == "" {
 		return nil
 	}
-	s.policyFile = authz.NewFile(s.env.Authorizer, cfg.Policy)
+	s.policyFile = authz.NewPolicyFile(s.env.Authorizer, cfg.Policy)
 	if err := s.policyFile.Reload(); err != nil {
 		return fmt.Errorf("authz.policy: %w", err)
 	}
@@ -81,7 +81,7 @@ func (s *Server) authSettingsLoadError() error {
 	}
 	if status := s.env.Authorizer.Status(); status.Err != nil {
 		return fmt.Errorf("policy refused, the one before stays: %w", summarizeError(status.Err))
-	} else if s.cfg.Authz.KV && status.Epoch == 0 {
+	} else if s.cfg.Authz.KV && status.PolicyEpoch == 0 {
 		return errors.New("no policy yet in the NATS bucket " + broker.PolicyBucket)
 	}
 	if err := s.env.Logins.LoadError(); err != nil {
@@ -103,11 +103,11 @@ func summarizeError(err error) error {
 // accepted, rechecks the permissions of all sessions.
 func (s *Server) onPolicyChange(status authz.Status) {
 	if status.Err != nil {
-		s.auditLog.Error("policy.refused", "epoch", status.Epoch, "err", status.Err)
+		s.auditLog.Error("policy.refused", "epoch", status.PolicyEpoch, "err", status.Err)
 		return
 	}
 	s.auditLog.Info("policy.reloaded",
-		"epoch", status.Epoch, "origin", status.Origin, "rules", status.Rules, "links", status.RoleBindings)
+		"epoch", status.PolicyEpoch, "origin", status.PolicyOrigin, "rules", status.RuleCount, "links", status.RoleBindingCount)
 	s.sessions.RecheckPermissions()
 }
 

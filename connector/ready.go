@@ -50,15 +50,15 @@ func (s *Server) checkCanOpenSessions() error {
 		return s.env.Backend.Ready()
 	case !s.natsInitialized.Load():
 		return fmt.Errorf("%w: its queues were not found yet", broker.ErrNotReady)
-	case s.cfg.Authz.KV && s.env.Authorizer.Status().Epoch == 0:
+	case s.cfg.Authz.KV && s.env.Authorizer.Status().PolicyEpoch == 0:
 		return errNoPolicy
 	}
 	return nil
 }
 
 // readinessChecks returns the individual checks that /readyz lists.
-func (s *Server) readinessChecks() []admin.Check {
-	return []admin.Check{
+func (s *Server) readinessChecks() []admin.ReadinessCheck {
+	return []admin.ReadinessCheck{
 		{Name: "clients", Err: s.checkAcceptingClients()},
 		{Name: "settings", Err: s.authSettingsLoadError()},
 		{Name: "store", Err: s.storeError()},

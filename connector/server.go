@@ -40,9 +40,9 @@ type Server struct {
 	env              *session.Env        // settings and services that all sessions share
 	sessions         *registry.Registry
 	adminService     *operator.Operator
-	policyFile       *authz.File     // nil if authz.policy is not configured
-	memoryLimitGuard *pressure.Guard // nil if memory_limit is not configured
-	sockJS           *listen.SockJS  // the SockJS sessions served by the Server.SockJS handler
+	policyFile       *authz.PolicyFile // nil if authz.policy is not configured
+	memoryLimitGuard *pressure.Guard   // nil if memory_limit is not configured
+	sockJS           *listen.SockJS    // the SockJS sessions served by the Server.SockJS handler
 
 	// The fields in this group are initialized by Start.
 	broker              *broker.Broker

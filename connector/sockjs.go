@@ -26,9 +26,9 @@ func (s *Server) SockJS(prefix string) http.Handler { return s.newSockJSHandler(
 // newSockJS creates the SockJS session table for one listener or for the host application's handler.
 func (s *Server) newSockJS(cfg config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
-		Origins: cfg.Origins, MaxFrame: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
-		IsAccepting: s.isAcceptingClients,
-		Admit:       func(nc net.Conn, httpRequest *http.Request) { s.sessions.Admit(nc, httpRequest) },
+		AllowedOrigins: cfg.Origins, MaxWebSocketFrameBytes: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
+		IsAccepting:  s.isAcceptingClients,
+		OnNewSession: func(nc net.Conn, httpRequest *http.Request) { s.sessions.Admit(nc, httpRequest) },
 	})
 }
 

@@ -6,18 +6,19 @@ package policies
 
 import _ "embed" // Required by the go:embed directives.
 
-// Model is the content of model.conf, the Casbin model that is used unless authz.model is set. It equals
+// DefaultModel is the content of model.conf, the Casbin model that is used unless authz.model is set. It equals
 // authz.DefaultModel.
 //
 //go:embed model.conf
-var Model string
+var DefaultModel string
 
-// Open is the content of open.csv, a policy that allows all access.
+// AllowAllPolicy is the content of open.csv, a policy that allows all access.
 //
 //go:embed open.csv
-var Open string
+var AllowAllPolicy string
 
-// Example is the content of example.csv, a policy for an online shop that uses roles, deny rules, wildcards and {sub}.
+// ExamplePolicy is the content of example.csv, a policy for an online shop that uses roles, deny rules, wildcards and
+// {sub}.
 //
 //go:embed example.csv
-var Example string
+var ExamplePolicy string

@@ -86,8 +86,8 @@ func (c Config) validate() error {
 			errs = append(errs, err)
 			continue
 		}
-		if prefixesOverlap(UserRoot, s.prefix) {
-			errs = append(errs, fmt.Errorf("%s: %q overlaps %q, where messages for users are", s.key, s.prefix, UserRoot))
+		if prefixesOverlap(UserSubjectPrefix, s.prefix) {
+			errs = append(errs, fmt.Errorf("%s: %q overlaps %q, where messages for users are", s.key, s.prefix, UserSubjectPrefix))
 		}
 		for _, earlier := range settings[:i] {
 			if prefixesOverlap(earlier.prefix, s.prefix) {

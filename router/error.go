@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// ErrDestination is wrapped by every error of [Router.Parse]. It indicates a client error, not a server error.
-var ErrDestination = errors.New("bad destination")
+// ErrBadDestination is wrapped by every error of [Router.Parse]. It indicates a client error, not a server error.
+var ErrBadDestination = errors.New("bad destination")
 
 // Error is the error type returned by [Router.Parse].
 type Error struct {
@@ -22,8 +22,8 @@ var _ error = (*Error)(nil)
 // Error returns Text.
 func (e *Error) Error() string { return e.Text }
 
-// Unwrap returns ErrDestination.
-func (e *Error) Unwrap() error { return ErrDestination }
+// Unwrap returns ErrBadDestination.
+func (e *Error) Unwrap() error { return ErrBadDestination }
 
 // maxQuotedLength is the length in bytes to which an overlong destination is truncated in an error message.
 const maxQuotedLength = 64

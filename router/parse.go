@@ -15,7 +15,7 @@ const (
 	maxSubjectLength = 1_024 // In bytes. A subject can reach this length because each space is escaped as "%20".
 )
 
-// Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrDestination].
+// Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrBadDestination].
 func (r *Router) Parse(destination string, use Use) (route Route, err error) {
 	if err := r.parse(&route, destination, use); err != nil {
 		return Route{}, newError(destination, err)

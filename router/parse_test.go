@@ -39,8 +39,8 @@ func withDefaultPattern(name string) func(*router.Config) {
 func checkParseError(t *testing.T, err error, quotedDestination, reason string) {
 	t.Helper()
 	var e *router.Error
-	if !errors.As(err, &e) || !errors.Is(err, router.ErrDestination) {
-		t.Fatalf("got error %#v, want a *router.Error that wraps ErrDestination", err)
+	if !errors.As(err, &e) || !errors.Is(err, router.ErrBadDestination) {
+		t.Fatalf("got error %#v, want a *router.Error that wraps ErrBadDestination", err)
 	}
 	if want := "destination " + quotedDestination + " is refused because " + reason; e.Text != want {
 		t.Errorf("got text %s\n        want %s", e.Text, want)
@@ -445,7 +445,7 @@ func TestEchoDestination(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := route.EchoDestination(original); got != want {
+		if got := route.MessageDestination(original); got != want {
 			t.Errorf("%q: got %q, want %q", original, got, want)
 		}
 	}

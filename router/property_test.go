@@ -108,7 +108,7 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 func checkRejection(t *testing.T, destination string, route router.Route, err error) {
 	t.Helper()
 	var e *router.Error
-	if !errors.As(err, &e) || !errors.Is(err, router.ErrDestination) || route != (router.Route{}) {
+	if !errors.As(err, &e) || !errors.Is(err, router.ErrBadDestination) || route != (router.Route{}) {
 		t.Fatalf("Parse(%q): got %+v, %#v, want no route and a *router.Error", destination, route, err)
 	}
 	if strings.ContainsFunc(e.Text, func(c rune) bool {

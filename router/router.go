@@ -84,10 +84,10 @@ type Route struct {
 // destination used the alias "/events/".
 func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
 
-// EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards.
+// MessageDestination returns the destination header for the MESSAGE frames of a subscription without wildcards.
 // originalDestination is the destination that r was parsed from. The result keeps the subscriber's spelling of the
 // channel, but replaces a prefix alias such as /events/ with the standard prefix.
-func (r Route) EchoDestination(originalDestination string) string {
+func (r Route) MessageDestination(originalDestination string) string {
 	originalDestination = strings.TrimPrefix(strings.Trim(originalDestination, " "), "/")
 	if key, ok := strings.CutPrefix(originalDestination, topicExchangePathPrefix); ok {
 		return r.Prefix() + key
@@ -101,10 +101,10 @@ func (r Route) EchoDestination(originalDestination string) string {
 	return r.Prefix() + originalDestination
 }
 
-// UsesDots reports whether a destination separates its tokens with dots (/topic/a.b) rather than slashes (/topic/a/b).
-// originalDestination is the destination that r was parsed from.
-func (r Route) UsesDots(originalDestination string) bool {
-	channel := r.EchoDestination(originalDestination)[len(r.Prefix()):]
+// UsesDotSeparators reports whether a destination separates its tokens with dots (/topic/a.b) rather than slashes
+// (/topic/a/b). originalDestination is the destination that r was parsed from.
+func (r Route) UsesDotSeparators(originalDestination string) bool {
+	channel := r.MessageDestination(originalDestination)[len(r.Prefix()):]
 	return strings.IndexByte(channel, '.') >= 0 && strings.IndexByte(channel, '/') < 0
 }
 
@@ -126,7 +126,7 @@ func New(c Config) (*Router, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	r := &Router{bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern], reservedFirstTokens: []string{firstToken(UserRoot)}}
+	r := &Router{bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern], reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}}
 	for _, s := range c.Subjects.prefixSettings() {
 		r.subjectPrefixes[s.pattern] = s.prefix
 		if token := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.reservedFirstTokens, token) {

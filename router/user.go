@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// UserRoot is the NATS subject prefix of /user/ destinations. A complete subject has the form stomp.user.<escaped user
-// name>.<channel>.
-const UserRoot = "stomp.user."
+// UserSubjectPrefix is the NATS subject prefix of /user/ destinations. A complete subject has the form
+// stomp.user.<escaped user name>.<channel>.
+const UserSubjectPrefix = "stomp.user."
 
 // ForUser returns a copy of a /user/ route with Subject set for the named user. If the subject is too long, it returns
 // an *[Error], as Parse does.
 func (route Route) ForUser(name string) (Route, error) {
-	route.Subject = UserRoot + EscapeToken(name) + "." + escapeSpaces(route.Channel)
+	route.Subject = UserSubjectPrefix + EscapeToken(name) + "." + escapeSpaces(route.Channel)
 	if len(route.Subject) > maxSubjectLength {
 		return route, newError(route.Prefix()+route.Channel, errSubjectTooLong)
 	}
@@ -23,7 +23,7 @@ func (route Route) ForUser(name string) (Route, error) {
 // any other subject. The user name may be percent-encoded in any valid way, because a NATS client may not encode
 // exactly the same bytes as [EscapeToken].
 func ParseUserSubject(subject string) (name, channel string, ok bool) {
-	rest, ok := strings.CutPrefix(subject, UserRoot)
+	rest, ok := strings.CutPrefix(subject, UserSubjectPrefix)
 	token, channel, hasChannel := strings.Cut(rest, ".")
 	name, isValidName := unescapeToken(token)
 	return name, unescapeSpaces(channel), ok && hasChannel && isValidName

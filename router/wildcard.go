@@ -52,10 +52,10 @@ func Overlap(a, b string) bool {
 	}
 }
 
-// Merge combines overlapping patterns, so that no subject matches more than one pattern of the result. The result
-// matches every subject that the given patterns match. It may match more: for example, "a.*" and "*.b" are combined
-// into "*.*".
-func Merge(patterns []string) []string {
+// MergeOverlappingPatterns combines overlapping patterns, so that no subject matches more than one pattern of the
+// result. The result matches every subject that the given patterns match. It may match more: for example, "a.*" and
+// "*.b" are combined into "*.*".
+func MergeOverlappingPatterns(patterns []string) []string {
 	mergedPatterns := make([]string, 0, len(patterns))
 	for _, next := range patterns {
 		for i := 0; i < len(mergedPatterns); {

@@ -80,15 +80,15 @@ func TestSmallPatterns(t *testing.T) {
 	}
 }
 
-// TestMerge checks Merge for every combination of three small patterns. The results must not overlap and must cover
-// each input. Inputs that do not overlap must be returned unchanged.
+// TestMerge checks MergeOverlappingPatterns for every combination of three small patterns. The results must not overlap
+// and must cover each input. Inputs that do not overlap must be returned unchanged.
 func TestMerge(t *testing.T) {
 	patterns := allShortPatterns()
 	for i, p := range patterns {
 		for j, q := range patterns[i:] {
 			for _, r := range patterns[i+j:] {
 				inputPatterns := []string{p, q, r}
-				merged := router.Merge(inputPatterns)
+				merged := router.MergeOverlappingPatterns(inputPatterns)
 				for k, m := range merged {
 					if slices.ContainsFunc(merged[:k], func(earlier string) bool { return router.Overlap(earlier, m) }) {
 						t.Fatalf("%q: got %q, which overlap", inputPatterns, merged)
@@ -105,7 +105,7 @@ func TestMerge(t *testing.T) {
 			}
 		}
 	}
-	if got, want := router.Merge([]string{"a.*.c", "x", "a.b.*"}), []string{"x", "a.*.*"}; !slices.Equal(got, want) {
+	if got, want := router.MergeOverlappingPatterns([]string{"a.*.c", "x", "a.b.*"}), []string{"x", "a.*.*"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q: not wider than needed", got, want)
 	}
 }

@@ -24,7 +24,7 @@ import (
 
 const (
 	// sessionSubjectPrefix is the subject prefix of messages for one session. These subjects have the same form as
-	// those that start with router.UserRoot, but contain the session ID in place of the user name.
+	// those that start with router.UserSubjectPrefix, but contain the session ID in place of the user name.
 	sessionSubjectPrefix = "_natstomp.session."
 
 	// topicHeader is the name of the optional header that carries Message.Topic. If the header is set, the addressed
@@ -61,7 +61,7 @@ func New(cfg Config) *Relay { return &Relay{cfg, nats.NewInbox()} }
 
 // Start subscribes to the subjects of all users and sessions. The subscriptions last until the NATS connection closes.
 func (r *Relay) Start() error {
-	for _, root := range []string{router.UserRoot, sessionSubjectPrefix} {
+	for _, root := range []string{router.UserSubjectPrefix, sessionSubjectPrefix} {
 		sub, err := r.cfg.Conn.Subscribe(root+">", r.receive)
 		if err == nil {
 			err = sub.SetPendingLimits(-1, broker.MaxPendingBytes)
@@ -88,7 +88,7 @@ type Message struct {
 	Origin string
 
 	msg     nats.Msg
-	subject string // the message's subject under router.UserRoot; for a session, the ID replaces the user name
+	subject string // the message's subject under router.UserSubjectPrefix; for a session, the ID replaces the user name
 	router  *router.Router
 
 	cachedOpts      message.DeliveryOptions // the encoding options with which cachedFrameTail was built
@@ -106,7 +106,7 @@ func (r *Relay) NewMessage(recipient string, toSession bool, route router.Route,
 	m := &Message{Name: recipient, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
 	m.msg = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}
 	if toSession {
-		m.msg.Subject = sessionSubjectPrefix + strings.TrimPrefix(route.Subject, router.UserRoot)
+		m.msg.Subject = sessionSubjectPrefix + strings.TrimPrefix(route.Subject, router.UserSubjectPrefix)
 	}
 	return m, nil
 }
@@ -146,7 +146,7 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	m := &Message{router: r.cfg.Router, Topic: natsMsg.Header.Get(topicHeader), Origin: natsMsg.Header.Get(message.OriginHeader)}
 	m.subject = natsMsg.Subject
 	if suffix, ok := strings.CutPrefix(natsMsg.Subject, sessionSubjectPrefix); ok {
-		m.ToSession, m.subject = true, router.UserRoot+suffix
+		m.ToSession, m.subject = true, router.UserSubjectPrefix+suffix
 	}
 	ok := false
 	if m.Name, m.Channel, ok = router.ParseUserSubject(m.subject); !ok {

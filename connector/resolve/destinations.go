@@ -37,10 +37,10 @@ func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 func CompileExchanges(r *router.Router, d config.Destinations, hostAppExchanges map[string]bool) (exchange.Set, error) {
 	var specs []exchange.Spec
 	for name := range hostAppExchanges {
-		specs = append(specs, exchange.Spec{Name: name, Dynamic: true})
+		specs = append(specs, exchange.Spec{Name: name, IsDynamic: true})
 	}
 	for _, e := range d.Exchanges {
-		spec := exchange.Spec{Name: e.Name, Type: e.Type, Choose: e.Choose}
+		spec := exchange.Spec{Name: e.Name, Type: e.Type, DistributionStrategy: e.Choose}
 		for _, b := range e.Bindings {
 			spec.Bindings = append(spec.Bindings, exchange.Binding(b))
 		}

@@ -20,9 +20,9 @@ const MaxTargets = 16
 // one at run time.
 const maxForwardDepth = 16
 
-// ErrUnbound is returned when an exchange of type "distribution" has no binding that matches a message's routing key.
-// Such an exchange must forward each message to exactly one destination.
-var ErrUnbound = errors.New("no destination is bound to the routing key")
+// ErrNoMatchingBinding is returned when an exchange of type "distribution" has no binding that matches a message's
+// routing key. Such an exchange must forward each message to exactly one destination.
+var ErrNoMatchingBinding = errors.New("no destination is bound to the routing key")
 
 // Target is one of the destinations of a message, together with its parsed route.
 type Target struct {
@@ -32,13 +32,14 @@ type Target struct {
 
 // Spec describes an exchange. See docs/destinations.md.
 type Spec struct {
-	Name     string
-	Type     string // direct (the default), topic, fanout or distribution
-	Choose   string // how a distribution exchange picks one destination: random (the default) or round-robin
-	Bindings []Binding
-	// Dynamic means that Expansion.RouteDynamic chooses the destinations of each message. All other fields except Name
-	// are then ignored.
-	Dynamic bool
+	Name string
+	Type string // direct (the default), topic, fanout or distribution
+	// DistributionStrategy is how a distribution exchange picks one destination: random (the default) or round-robin.
+	DistributionStrategy string
+	Bindings             []Binding
+	// IsDynamic means that TargetResolver.DynamicTargets chooses the destinations of each message. All other fields
+	// except Name are then ignored.
+	IsDynamic bool
 }
 
 // Binding lists the destinations for one routing key or key pattern.
@@ -102,7 +103,7 @@ func normalizeKey(key string) string {
 
 // AcceptsSubscribers reports whether clients can receive messages by subscribing to the exchange itself. Dynamic
 // exchanges and exchanges of type "distribution" only forward messages to other destinations.
-func (e *Exchange) AcceptsSubscribers() bool { return !e.Dynamic && e.Type != "distribution" }
+func (e *Exchange) AcceptsSubscribers() bool { return !e.IsDynamic && e.Type != "distribution" }
 
 // matchingTargets returns the destinations of all bindings that match a routing key. For a distribution exchange these
 // are the candidates, from which the caller picks one.
@@ -115,29 +116,29 @@ func (e *Exchange) matchingTargets(key string) (targets []Target) {
 	return targets
 }
 
-// Expansion computes the final destinations of one message by following exchanges. Set Exchanges, Authorize and
-// RouteDynamic, call Add for each destination of the message, then read Targets.
-type Expansion struct {
+// TargetResolver computes the final destinations of one message by following exchanges. Set Exchanges, Authorize and
+// DynamicTargets, call Add for each destination of the message, then read Targets.
+type TargetResolver struct {
 	Exchanges Set
 	// Authorize is called for each destination that an exchange forwards to. It returns an error if the client may not
 	// write to the destination. It may modify the Target.
 	Authorize func(*Target) error
-	// RouteDynamic returns the message's next destinations for an exchange that has Spec.Dynamic set.
-	RouteDynamic func(*Exchange, Target) ([]Target, error)
+	// DynamicTargets returns the message's next destinations for an exchange that has Spec.IsDynamic set.
+	DynamicTargets func(*Exchange, Target) ([]Target, error)
 	// Targets are the final destinations found so far, without duplicates.
 	Targets []Target
-	// Intermediates are the exchanges that forwarded the message but do not deliver it to subscribers of their own. The
-	// list has no duplicates.
-	Intermediates []Target
+	// IntermediateExchanges are the exchanges that forwarded the message but do not deliver it to subscribers of their
+	// own. The list has no duplicates.
+	IntermediateExchanges []Target
 	// forwardDepth is the length of the chain of exchanges that Add is currently following.
 	forwardDepth int
 }
 
 // Add adds a destination and, if it is an exchange, the destinations that it forwards to. The caller must have checked
 // that the client may write to t.
-func (x *Expansion) Add(t Target) error {
+func (x *TargetResolver) Add(t Target) error {
 	hasSameRoute := func(other Target) bool { return other.Route == t.Route }
-	if slices.ContainsFunc(x.Targets, hasSameRoute) || slices.ContainsFunc(x.Intermediates, hasSameRoute) {
+	if slices.ContainsFunc(x.Targets, hasSameRoute) || slices.ContainsFunc(x.IntermediateExchanges, hasSameRoute) {
 		return nil
 	}
 	name, key, _ := router.ExchangeOf(t.Route)
@@ -167,25 +168,25 @@ func (x *Expansion) Add(t Target) error {
 	if !e.AcceptsSubscribers() {
 		// Record the exchange only now, after following its destinations. Add skips destinations that are already
 		// recorded, so recording it earlier would hide a forwarding loop instead of reporting it as an error.
-		x.Intermediates = append(x.Intermediates, t)
+		x.IntermediateExchanges = append(x.IntermediateExchanges, t)
 	}
 	return nil
 }
 
 // forwardTargets returns the destinations to which exchange e forwards a message with the given routing key.
-func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target, error) {
-	if e.Dynamic {
-		return x.RouteDynamic(e, t)
+func (x *TargetResolver) forwardTargets(e *Exchange, t Target, key string) ([]Target, error) {
+	if e.IsDynamic {
+		return x.DynamicTargets(e, t)
 	}
 	targets := e.matchingTargets(key)
 	if e.Type != "distribution" {
 		return targets, nil
 	}
 	if len(targets) == 0 {
-		return nil, ErrUnbound
+		return nil, ErrNoMatchingBinding
 	}
 	chosenIndex := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
-	if e.Choose == "round-robin" {
+	if e.DistributionStrategy == "round-robin" {
 		firstMatchIndex := slices.IndexFunc(e.bindingKeys, func(bindingKey string) bool { return e.matchesBinding(bindingKey, key) })
 		chosenIndex = int((e.roundRobinCounters[firstMatchIndex].Add(1) - 1) % uint32(len(targets)))
 	}

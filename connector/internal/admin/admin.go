@@ -1,5 +1,5 @@
 // Package admin implements natstomp's admin HTTP endpoints: health probes, metrics, the admin API and the web UI.
-// Responses never contain secrets. Guard implements access control.
+// Responses never contain secrets. AccessGuard implements access control.
 package admin
 
 import (
@@ -16,14 +16,15 @@ import (
 // Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
 //
 // If a method returns a *StatusError, the HTTP response has that error's status. Any other error is assumed to be a
-// NATS failure and results in status 503.
+// NATSInfo failure and results in status 503.
 type Server interface {
-	// Started returns nil once the node has finished starting. A later NATS failure does not change the result.
-	Started() error
-	// Ready returns nil if the node can serve clients, and otherwise the reason why it cannot.
-	Ready() error
-	// Checks returns the individual checks that /readyz reports.
-	Checks() []Check
+	// CheckStarted returns nil once the node has finished starting. A later NATSInfo failure does not change the
+	// result.
+	CheckStarted() error
+	// CheckReady returns nil if the node can serve clients, and otherwise the reason why it cannot.
+	CheckReady() error
+	// ReadinessChecks returns the individual checks that /readyz reports.
+	ReadinessChecks() []ReadinessCheck
 
 	// Overview describes this node. The result includes the metric samples that were taken after samplesSince.
 	Overview(samplesSince time.Time) Overview
@@ -31,8 +32,8 @@ type Server interface {
 	// supplied the configuration.
 	Settings() []Setting
 
-	// Sessions returns the open sessions of this node.
-	Sessions() []Connection
+	// LocalConnections returns the open sessions of this node.
+	LocalConnections() []Connection
 	// Connections returns a page of sessions.
 	Connections(ctx context.Context, q ConnectionQuery) (ConnectionPage, error)
 	// Disconnect closes the session with the given ID.
@@ -43,15 +44,15 @@ type Server interface {
 
 	// Topics returns a page of the topics that have subscribers on any node.
 	Topics(ctx context.Context, q TopicQuery) (TopicPage, error)
-	// Tail subscribes to a topic. It calls onMessage for one message at a time, and onMessage must not block.
-	Tail(ctx context.Context, q TailQuery, onMessage func(Message)) (Tail, error)
+	// TailTopic subscribes to a topic. It calls onMessage for one message at a time, and onMessage must not block.
+	TailTopic(ctx context.Context, q TailQuery, onMessage func(Message)) (TailSubscription, error)
 
 	// Queues returns all queues, sorted by name.
 	Queues(ctx context.Context) (QueueList, error)
 	// Queue returns a queue and its consumers. The name is the queue's channel or its destination.
 	Queue(ctx context.Context, name string) (QueueDetail, error)
-	// Messages returns the first messages of a queue without consuming them.
-	Messages(ctx context.Context, name string, limit int) (MessageList, error)
+	// PeekMessages returns the first messages of a queue without consuming them.
+	PeekMessages(ctx context.Context, name string, limit int) (MessageList, error)
 	// PurgeQueue empties a queue, and DeleteQueue also deletes it. Both return the number of messages removed.
 	PurgeQueue(ctx context.Context, name string) (uint64, error)
 	DeleteQueue(ctx context.Context, name string) (uint64, error)
@@ -59,7 +60,7 @@ type Server interface {
 	Redrive(ctx context.Context, name string) (RedriveResult, error)
 
 	// Policy returns the state of the authorization policy.
-	Policy() Policy
+	Policy() PolicyStatus
 	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
 	Explain(q PolicyQuery) (any, error)
 	// LogLevel and SetLogLevel get and set the level of the process log.
@@ -118,13 +119,13 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 			_, _ = io.WriteString(w, indexText)
 		}),
 		"GET /livez":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, nil) }),
-		"GET /startupz": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, s.Started()) }),
+		"GET /startupz": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, s.CheckStarted()) }),
 		"GET /readyz":   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveReadyz(w, r, s) }),
 
 		"GET /metrics":            metrics,
 		"GET /metrics/per-object": perQueueMetrics,
 
-		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeKubeMQConnections(w, s.Sessions()) }),
+		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeKubeMQConnections(w, s.LocalConnections()) }),
 		"GET /api/v1/connections":            handleConnections(s),
 		"DELETE /api/v1/connections/{id}":    handleDisconnect(s),
 		"GET /api/v1/queues":                 handleQueues(s),
@@ -167,8 +168,8 @@ const indexText = `natstomp
 STOMP is on other ports: 61613, and 15674 for WebSocket, unless set otherwise.
 `
 
-// ReadOnly wraps next and rejects all requests that would change state with 405.
-func ReadOnly(next http.Handler) http.Handler {
+// ReadOnlyHandler wraps next and rejects all requests that would change state with 405.
+func ReadOnlyHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isMutating(r) {
 			w.Header().Set("Allow", "GET, HEAD")

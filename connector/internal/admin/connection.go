@@ -36,14 +36,14 @@ type Connection struct {
 
 // Subscription is the JSON form of a subscription of a Connection.
 type Subscription struct {
-	ID      string `json:"id"`
-	Filter  string `json:"filter"` // The destination header of the SUBSCRIBE frame.
-	Pattern string `json:"pattern"`
-	Channel string `json:"channel"`
-	Ack     string `json:"ack"`
-	Browser bool   `json:"browser"` // True if the subscription browses a queue without consuming messages.
-	Unacked int    `json:"unacked"`
-	Dropped uint64 `json:"dropped"` // Messages dropped because the client was too slow.
+	ID              string `json:"id"`
+	Destination     string `json:"filter"` // The destination header of the SUBSCRIBE frame.
+	Pattern         string `json:"pattern"`
+	Channel         string `json:"channel"`
+	Ack             string `json:"ack"`
+	IsQueueBrowser  bool   `json:"browser"` // True if the subscription browses a queue without consuming messages.
+	Unacked         int    `json:"unacked"`
+	DroppedMessages uint64 `json:"dropped"` // Messages dropped because the client was too slow.
 }
 
 // ConnectionPage is one page of the session list.
@@ -56,16 +56,16 @@ type ConnectionPage struct {
 
 // ConnectionQuery filters, sorts and pages the session list. Empty filters match all sessions.
 type ConnectionQuery struct {
-	Cluster bool   // If true, list the sessions of all nodes instead of only this node.
-	ID      string // Selects the session with this ID.
-	Search  string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
-	Queue   string // Selects the consumers of this queue, named without its prefix.
-	Topic   string // Selects the subscribers of this topic, named without its prefix.
-	// Sort is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
+	AllNodes bool   // If true, list the sessions of all nodes instead of only this node.
+	ID       string // Selects the session with this ID.
+	Search   string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
+	Queue    string // Selects the consumers of this queue, named without its prefix.
+	Topic    string // Selects the subscribers of this topic, named without its prefix.
+	// SortKey is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
 	// "connected_at" and in descending order for all other keys.
-	Sort   string
-	Offset int
-	Limit  int
+	SortKey string
+	Offset  int
+	Limit   int
 }
 
 // maxOffsetPlusLimit is the largest allowed sum of offset and limit in a connection query.
@@ -83,11 +83,11 @@ var connectionComparators = map[string]func(a, b *Connection) int{
 // ParseConnectionQuery parses URL query parameters. It returns a *StatusError if one is invalid.
 func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 	q := ConnectionQuery{
-		Cluster: values.Get("scope") == "cluster", ID: values.Get("id"), Search: values.Get("search"), Queue: values.Get("queue"), Topic: values.Get("topic"),
-		Sort: cmp.Or(values.Get("sort"), "connected_at"),
+		AllNodes: values.Get("scope") == "cluster", ID: values.Get("id"), Search: values.Get("search"), Queue: values.Get("queue"), Topic: values.Get("topic"),
+		SortKey: cmp.Or(values.Get("sort"), "connected_at"),
 	}
-	if connectionComparators[q.Sort] == nil {
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.Sort)}
+	if connectionComparators[q.SortKey] == nil {
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.SortKey)}
 	}
 	var err error
 	if q.Limit, err = intParam(values, "limit", 100, maxOffsetPlusLimit); err == nil {
@@ -109,18 +109,18 @@ func intParam(values url.Values, name string, defaultValue, maxValue int) (int, 
 	return n, nil
 }
 
-// NodeQuery returns the URL query parameters with which to ask each node for its sessions. The offset can only be
+// PerNodeParams returns the URL query parameters with which to ask each node for its sessions. The offset can only be
 // applied after Merge has combined the lists of all nodes. Each node is therefore asked for its first q.Offset+q.Limit
 // matches.
-func (q ConnectionQuery) NodeQuery() url.Values {
+func (q ConnectionQuery) PerNodeParams() url.Values {
 	return url.Values{
-		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.Sort}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
+		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.SortKey}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}
 }
 
-// Select filters and sorts one node's sessions in place, and returns the first q.Offset+q.Limit matches. It does not
-// skip the first q.Offset matches; Merge does that once it has the results of all nodes.
-func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
+// FilterAndSort filters and sorts one node's sessions in place, and returns the first q.Offset+q.Limit matches. It does
+// not skip the first q.Offset matches; Merge does that once it has the results of all nodes.
+func (q ConnectionQuery) FilterAndSort(list []Connection) ConnectionPage {
 	search := strings.ToLower(q.Search)
 	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.matches(&c, search) })
 	total := len(list)
@@ -128,7 +128,7 @@ func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 	return ConnectionPage{Connections: list[:min(q.Offset+q.Limit, total)], Total: total, UnresponsiveNodes: []string{}}
 }
 
-// Merge combines the results of Select from all nodes into the requested page.
+// Merge combines the results of FilterAndSort from all nodes into the requested page.
 func (q ConnectionQuery) Merge(nodePages []ConnectionPage, unresponsiveNodes []string) ConnectionPage {
 	page := ConnectionPage{UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
 	for _, nodePage := range nodePages {
@@ -143,7 +143,7 @@ func (q ConnectionQuery) Merge(nodePages []ConnectionPage, unresponsiveNodes []s
 
 func (q ConnectionQuery) sort(list []Connection) {
 	slices.SortFunc(list, func(a, b Connection) int {
-		return cmp.Or(connectionComparators[q.Sort](&a, &b), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(connectionComparators[q.SortKey](&a, &b), cmp.Compare(a.ID, b.ID))
 	})
 }
 
@@ -162,12 +162,12 @@ func (q ConnectionQuery) matches(c *Connection, search string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return strings.Contains(strings.ToLower(s.Filter), search) })
+	return slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return strings.Contains(strings.ToLower(s.Destination), search) })
 }
 
 // consumesQueue reports whether the subscription consumes from the queue with the given channel.
 func (s *Subscription) consumesQueue(queue string) bool {
-	return s.Pattern == "queues" && !s.Browser && s.Channel == queue
+	return s.Pattern == "queues" && !s.IsQueueBrowser && s.Channel == queue
 }
 
 // subscribesToTopic reports whether the subscription is on the topic or stored topic with the given channel.

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// Policy is the JSON form of the state of a node's authorization policy.
-type Policy struct {
-	Enforced  bool       `json:"enforced"` // If false, all actions are allowed.
-	Epoch     uint64     `json:"epoch"`    // Number of policies applied since startup.
-	Origin    string     `json:"origin"`
-	LoadedAt  *time.Time `json:"loaded_at"` // null until a policy has been loaded.
-	Rules     int        `json:"rules"`
-	LoadError string     `json:"fault"` // Why the most recent policy failed to load; empty if it loaded.
+// PolicyStatus is the JSON form of the state of a node's authorization policy.
+type PolicyStatus struct {
+	Enforced     bool       `json:"enforced"` // If false, all actions are allowed.
+	PolicyEpoch  uint64     `json:"epoch"`    // Number of policies applied since startup.
+	PolicyOrigin string     `json:"origin"`
+	LoadedAt     *time.Time `json:"loaded_at"` // null until a policy has been loaded.
+	RuleCount    int        `json:"rules"`
+	LoadError    string     `json:"fault"` // Why the most recent policy failed to load; empty if it loaded.
 }
 
 func handlePolicy(s Server) http.Handler {
-	return jsonHandler(func(context.Context, *http.Request) (Policy, error) { return s.Policy(), nil })
+	return jsonHandler(func(context.Context, *http.Request) (PolicyStatus, error) { return s.Policy(), nil })
 }
 
 // PolicyQuery describes the authorization decision to explain.

@@ -10,18 +10,19 @@ import (
 	"time"
 )
 
-// Guard controls access to the admin listener. Local clients need no credentials. Remote clients can read the health
-// probes and the metrics, and need a token or a certificate for everything else. If tokens are configured, remote
-// clients can also load the web UI's static files, so that the UI can prompt for a token.
-type Guard struct {
-	// Host is the host part of the admin listener's address. If it is a DNS name, requests may use that name in their
-	// Host header, in addition to localhost and IP addresses.
-	Host string
+// AccessGuard controls access to the admin listener. Local clients need no credentials. Remote clients can read the
+// health probes and the metrics, and need a token or a certificate for everything else. If tokens are configured,
+// remote clients can also load the web UI's static files, so that the UI can prompt for a token.
+type AccessGuard struct {
+	// ListenerHost is the host part of the admin listener's address. If it is a DNS name, requests may use that name in
+	// their Host header, in addition to localhost and IP addresses.
+	ListenerHost string
 	// Authenticate returns the name of a token's owner and whether the token allows changes. It is nil if no tokens are
 	// configured.
 	Authenticate func(ctx context.Context, token string, clientIP netip.Addr) (name string, canWrite bool, err error)
-	// FailureDelay returns how long to delay the response to an invalid token. It is required if Authenticate is set.
-	FailureDelay func(clientIP netip.Addr) time.Duration
+	// AuthFailureDelay returns how long to delay the response to an invalid token. It is required if Authenticate is
+	// set.
+	AuthFailureDelay func(clientIP netip.Addr) time.Duration
 	// ProtectMetrics makes remote clients authenticate for /metrics too.
 	ProtectMetrics bool
 }
@@ -45,8 +46,8 @@ type Caller struct {
 // callerKey is the context key for a request's Caller.
 type callerKey struct{}
 
-// CallerOf returns the name of the Caller stored in a request's context.
-func CallerOf(ctx context.Context) string { return callerOf(ctx).Name }
+// CallerName returns the name of the Caller stored in a request's context.
+func CallerName(ctx context.Context) string { return callerOf(ctx).Name }
 
 func callerOf(ctx context.Context) Caller {
 	caller, _ := ctx.Value(callerKey{}).(Caller)
@@ -59,7 +60,7 @@ func callerOf(ctx context.Context) Caller {
 // these cases:
 //   - The listener has a loopback address and the Host header is not trusted. That indicates DNS rebinding.
 //   - The request changes state, and comes from a page of another site or with an untrusted host name.
-func (g Guard) Handler(next http.Handler) http.Handler {
+func (g AccessGuard) Handler(next http.Handler) http.Handler {
 	csrfProtection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || r.URL.Path == "/startupz" {
@@ -84,7 +85,7 @@ func (g Guard) Handler(next http.Handler) http.Handler {
 
 // checkHostAndOrigin checks the Host and Origin headers to detect a request sent by a malicious web page. It returns
 // the reason to refuse the request, or "" if the request may proceed.
-func (g Guard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r *http.Request) string {
+func (g AccessGuard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r *http.Request) string {
 	listenerAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if (listenerAddr == nil || isLoopback(listenerAddr.String())) && !g.isTrustedHost(r.Host) {
 		return msgUntrustedHostHeader
@@ -104,7 +105,7 @@ func (g Guard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtection, r 
 
 // authorize identifies the caller and checks that it may send this request. If tokens are configured, a presented token
 // is checked even for a local client.
-func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError) {
+func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *StatusError) {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
 	}
@@ -124,7 +125,7 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError
 	switch {
 	case err != nil:
 		select {
-		case <-time.After(g.FailureDelay(clientAddr.Addr())):
+		case <-time.After(g.AuthFailureDelay(clientAddr.Addr())):
 		case <-r.Context().Done():
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgInvalidToken}
@@ -158,9 +159,9 @@ func isForwarded(r *http.Request) bool {
 	return false
 }
 
-// isTrustedHost reports whether host is an IP address, localhost or g.Host. Any port is ignored. These hosts are safe
-// from DNS rebinding, because an attacker does not control how they resolve.
-func (g Guard) isTrustedHost(host string) bool {
+// isTrustedHost reports whether host is an IP address, localhost or g.ListenerHost. Any port is ignored. These hosts
+// are safe from DNS rebinding, because an attacker does not control how they resolve.
+func (g AccessGuard) isTrustedHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -168,7 +169,7 @@ func (g Guard) isTrustedHost(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}
-	return host == "localhost" || strings.HasSuffix(host, ".localhost") || host != "" && host == strings.ToLower(g.Host)
+	return host == "localhost" || strings.HasSuffix(host, ".localhost") || host != "" && host == strings.ToLower(g.ListenerHost)
 }
 
 // isLoopback reports whether an ip:port address is a loopback address.

@@ -25,15 +25,15 @@ type requestCase struct {
 	wantStatus               int
 }
 
-// stubServer implements the methods of admin.Server that these tests call.
+// stubServer implements the methods of admin.ServerName that these tests call.
 type stubServer struct{ admin.Server }
 
-func (stubServer) Ready() error                             { return nil }
-func (stubServer) Checks() []admin.Check                    { return nil }
-func (stubServer) Sessions() []admin.Connection             { return nil }
+func (stubServer) CheckReady() error                        { return nil }
+func (stubServer) ReadinessChecks() []admin.ReadinessCheck  { return nil }
+func (stubServer) LocalConnections() []admin.Connection     { return nil }
 func (stubServer) Disconnect(context.Context, string) error { return nil }
 
-// TestGuard checks which requests the Guard admits when no tokens are configured. It covers local clients, remote
+// TestGuard checks which requests the AccessGuard admits when no tokens are configured. It covers local clients, remote
 // clients, requests from other web sites and DNS rebinding.
 func TestGuard(t *testing.T) {
 	const (
@@ -66,8 +66,8 @@ func TestGuard(t *testing.T) {
 		{"a sandboxed page", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:null", 403},
 		{"a form", "POST", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:https://evil.example Content-Type:text/plain", 403},
 		{"a malformed origin", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:: Sec-Fetch-Site:same-site", 403},
-		// Most of the following cases use a listener on a public address, which accepts any Host header. The Guard
-		// admits the request for /metrics. Its status is 404 only because this test has no metrics handler.
+		// Most of the following cases use a listener on a public address, which accepts any Host header. The
+		// AccessGuard admits the request for /metrics. Its status is 404 only because this test has no metrics handler.
 		{"Prometheus", "GET", "/metrics", publicListener, remoteClient, "natstomp-1:8161", "", 404},
 		{"remote read", "GET", listPath, publicListener, remoteClient, "natstomp-1:8161", "", 401},
 		{"remote change", "DELETE", disconnectPath, publicListener, remoteClient, "natstomp-1:8161", "", 401},
@@ -83,7 +83,7 @@ func TestGuard(t *testing.T) {
 		{"a remote probe", "GET", "/livez", publicListener, remoteClient, "10.0.0.5:8161", "", 200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if got, text := tt.send(admin.Guard{Host: "admin.example"}.Handler(unguardedHandler)); got != tt.wantStatus {
+			if got, text := tt.send(admin.AccessGuard{ListenerHost: "admin.example"}.Handler(unguardedHandler)); got != tt.wantStatus {
 				t.Errorf("got %d %s, want %d", got, text, tt.wantStatus)
 			}
 		})
@@ -99,14 +99,14 @@ func TestGuardTokens(t *testing.T) {
 		host                          = "natstomp-1:8161"
 		readToken, writeToken         = "Authorization:Bearer.reader", "Authorization:Bearer.writer"
 	)
-	g := admin.Guard{
+	g := admin.AccessGuard{
 		Authenticate: func(_ context.Context, token string, _ netip.Addr) (string, bool, error) {
 			if token != "reader" && token != "writer" {
 				return "", false, errors.New("unknown")
 			}
 			return token, token == "writer", nil
 		},
-		FailureDelay: func(netip.Addr) time.Duration { return 0 },
+		AuthFailureDelay: func(netip.Addr) time.Duration { return 0 },
 	}
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	unguardedHandler := admin.Handler(stubServer{}, okHandler, okHandler)
@@ -152,12 +152,12 @@ func TestGuardTokens(t *testing.T) {
 // no changes.
 func TestGuardEveryRoute(t *testing.T) {
 	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	readOnlyGuard := admin.Guard{Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) { return "ann", false, nil }}
+	readOnlyGuard := admin.AccessGuard{Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) { return "ann", false, nil }}
 	publicPaths := map[string]bool{"/livez": true, "/readyz": true, "/startupz": true, "/metrics": true}
 	for _, pattern := range admin.RoutePatterns(stubServer{}) {
 		method, path, _ := strings.Cut(strings.NewReplacer("{$}", "", "{name}", "app.js", "{id}", "c1").Replace(pattern), " ")
 		req := requestCase{method: method, path: path, listenerAddr: "10.0.0.5:8161", clientAddr: "10.0.0.9:40000", host: "10.0.0.5:8161"}
-		if got, _ := req.send(admin.Guard{}.Handler(okHandler)); (got == 200) != publicPaths[path] {
+		if got, _ := req.send(admin.AccessGuard{}.Handler(okHandler)); (got == 200) != publicPaths[path] {
 			t.Errorf("%s where there are no tokens: got %d", pattern, got)
 		}
 		if got, _ := req.send(readOnlyGuard.Handler(okHandler)); (got == 200) != (publicPaths[path] || strings.HasPrefix(path, "/stomp")) {

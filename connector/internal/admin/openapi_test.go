@@ -19,7 +19,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// populatedServer is an admin.Server whose responses have a value in every field.
+// populatedServer is an admin.ServerName whose responses have a value in every field.
 type populatedServer struct{ stubServer }
 
 func newPopulated[T any]() (v T) {
@@ -49,7 +49,9 @@ func populate(v reflect.Value) {
 	}
 }
 
-func (populatedServer) Sessions() []admin.Connection { return newPopulated[[]admin.Connection]() }
+func (populatedServer) LocalConnections() []admin.Connection {
+	return newPopulated[[]admin.Connection]()
+}
 func (populatedServer) Connections(context.Context, admin.ConnectionQuery) (admin.ConnectionPage, error) {
 	return newPopulated[admin.ConnectionPage](), nil
 }
@@ -62,7 +64,7 @@ func (populatedServer) Queue(context.Context, string) (admin.QueueDetail, error)
 	return newPopulated[admin.QueueDetail](), nil
 }
 
-func (populatedServer) Messages(context.Context, string, int) (admin.MessageList, error) {
+func (populatedServer) PeekMessages(context.Context, string, int) (admin.MessageList, error) {
 	return newPopulated[admin.MessageList](), nil
 }
 func (populatedServer) Overview(time.Time) admin.Overview { return newPopulated[admin.Overview]() }
@@ -71,7 +73,7 @@ func (populatedServer) Topics(context.Context, admin.TopicQuery) (admin.TopicPag
 	return newPopulated[admin.TopicPage](), nil
 }
 
-func (populatedServer) Tail(context.Context, admin.TailQuery, func(admin.Message)) (admin.Tail, error) {
+func (populatedServer) TailTopic(context.Context, admin.TailQuery, func(admin.Message)) (admin.TailSubscription, error) {
 	return closedTailSubscription{}, nil
 }
 func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
@@ -83,8 +85,8 @@ func (populatedServer) Redrive(context.Context, string) (admin.RedriveResult, er
 func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
 	return newPopulated[admin.RefusalList](), nil
 }
-func (populatedServer) Policy() admin.Policy { return newPopulated[admin.Policy]() }
-func (populatedServer) Started() error       { return nil }
+func (populatedServer) Policy() admin.PolicyStatus { return newPopulated[admin.PolicyStatus]() }
+func (populatedServer) CheckStarted() error        { return nil }
 func (populatedServer) Explain(admin.PolicyQuery) (any, error) {
 	return newPopulated[authz.Explanation](), nil
 }
@@ -92,7 +94,7 @@ func (populatedServer) LogLevel() (string, error)                 { return "info
 func (populatedServer) SetLogLevel(context.Context, string) error { return nil }
 func (populatedServer) Drain(context.Context) (int, error)        { return 1, nil }
 
-// closedTailSubscription is an admin.Tail that has already ended.
+// closedTailSubscription is an admin.TailTopic that has already ended.
 type closedTailSubscription struct{}
 
 func (closedTailSubscription) Done() <-chan struct{} {

@@ -8,21 +8,21 @@ import (
 
 // Overview is the JSON description of a node.
 type Overview struct {
-	Node      string        `json:"node"`
-	Version   string        `json:"version"`
-	StartedAt time.Time     `json:"started_at"`
-	NotReady  string        `json:"not_ready"` // Why the node cannot serve clients; empty if it can.
-	Checks    []CheckResult `json:"checks"`
-	Listeners []Listener    `json:"listeners"`
-	NATS      NATS          `json:"nats"`
-	AuthMode  string        `json:"auth_mode"`
-	// Transports is the number of open connections per transport.
-	Transports map[string]int `json:"transports"`
-	// MaxConnections and MemoryLimit are the configured limits. Zero means no limit.
-	MaxConnections int    `json:"max_connections"`
-	MemoryLimit    uint64 `json:"memory_limit"`
+	Node           string        `json:"node"`
+	Version        string        `json:"version"`
+	StartedAt      time.Time     `json:"started_at"`
+	NotReadyReason string        `json:"not_ready"` // Why the node cannot serve clients; empty if it can.
+	Checks         []CheckResult `json:"checks"`
+	Listeners      []Listener    `json:"listeners"`
+	NATS           NATSInfo      `json:"nats"`
+	AuthMode       string        `json:"auth_mode"`
+	// ConnectionsByTransport is the number of open connections per transport.
+	ConnectionsByTransport map[string]int `json:"transports"`
+	// MaxConnections and MemoryLimitBytes are the configured limits. Zero means no limit.
+	MaxConnections   int    `json:"max_connections"`
+	MemoryLimitBytes uint64 `json:"memory_limit"`
 	// Samples are ordered oldest first. The last one is the current state.
-	Samples []Sample `json:"samples"`
+	Samples []MetricsSample `json:"samples"`
 	// Caller is the sender of the request.
 	Caller Caller `json:"caller"`
 }
@@ -33,36 +33,36 @@ type Listener struct {
 	Address string `json:"address"`
 }
 
-// NATS describes the NATS server that a node uses.
-type NATS struct {
-	Mode       string `json:"mode"`    // embedded or external
-	Version    string `json:"version"` // Empty while disconnected.
-	Server     string `json:"server"`
-	Cluster    string `json:"cluster"`
-	Address    string `json:"address"`
-	Store      string `json:"store"` // The store directory of an embedded server.
-	Replicas   int    `json:"replicas"`
-	Durability string `json:"durability"` // The durability level announced in CONNECTED frames.
+// NATSInfo describes the NATSInfo server that a node uses.
+type NATSInfo struct {
+	Mode        string `json:"mode"`    // embedded or external
+	Version     string `json:"version"` // Empty while disconnected.
+	ServerName  string `json:"server"`
+	ClusterName string `json:"cluster"`
+	Address     string `json:"address"`
+	StoreDir    string `json:"store"` // The store directory of an embedded server.
+	Replicas    int    `json:"replicas"`
+	Durability  string `json:"durability"` // The durability level announced in CONNECTED frames.
 }
 
-// Sample holds a node's gauges and counters at one point in time.
-type Sample struct {
-	At            time.Time `json:"at"`
-	Connections   int       `json:"connections"`
-	Subscriptions int       `json:"subscriptions"`
-	Unacked       int       `json:"unacked"`
-	PendingBytes  int       `json:"pending_bytes"`
-	MemoryBytes   uint64    `json:"memory_bytes"` // Memory obtained from the operating system.
+// MetricsSample holds a node's gauges and counters at one point in time.
+type MetricsSample struct {
+	At                time.Time `json:"at"`
+	ConnectionCount   int       `json:"connections"`
+	SubscriptionCount int       `json:"subscriptions"`
+	Unacked           int       `json:"unacked"`
+	PendingBytes      int       `json:"pending_bytes"`
+	MemoryBytes       uint64    `json:"memory_bytes"` // Memory obtained from the operating system.
 
 	// The following counters are totals since startup.
-	Sent      uint64 `json:"messages_in"`  // SEND frames received.
-	Delivered uint64 `json:"messages_out"` // MESSAGE frames sent.
-	BytesIn   uint64 `json:"bytes_in"`
-	BytesOut  uint64 `json:"bytes_out"`
-	Errors    uint64 `json:"errors"` // ERROR frames sent.
+	MessagesIn      uint64 `json:"messages_in"`  // SEND frames received.
+	MessagesOut     uint64 `json:"messages_out"` // MESSAGE frames sent.
+	BytesIn         uint64 `json:"bytes_in"`
+	BytesOut        uint64 `json:"bytes_out"`
+	ErrorFramesSent uint64 `json:"errors"` // ERROR frames sent.
 
-	// NATSSeconds is the round-trip time to NATS, or null if NATS did not respond.
-	NATSSeconds *float64 `json:"nats_seconds"`
+	// NATSRoundTripSeconds is the round-trip time to NATSInfo, or null if NATSInfo did not respond.
+	NATSRoundTripSeconds *float64 `json:"nats_seconds"`
 }
 
 // Setting is a configuration key and its effective value.

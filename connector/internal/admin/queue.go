@@ -12,22 +12,23 @@ type Queue struct {
 	Destination string `json:"destination"` // The destination that STOMP clients use.
 	Stream      string `json:"stream"`      // Stream and Consumer name the queue's JetStream stream and consumer.
 	Consumer    string `json:"consumer"`
-	// Bound is true if the setting destinations.bindings maps the queue to an existing JetStream stream.
-	Bound bool `json:"bound"`
+	// IsBoundToExistingStream is true if the setting destinations.bindings maps the queue to an existing JetStream
+	// stream.
+	IsBoundToExistingStream bool `json:"bound"`
 
-	Messages uint64 `json:"messages"` // The number of messages, including unacked messages.
-	Unacked  int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
+	MessageCount uint64 `json:"messages"` // The number of messages, including unacked messages.
+	Unacked      int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
 	// Bytes is the total size of the queue's messages. It is 0 if the configuration maps the queue to an existing
-	// JetStream stream (see Bound).
-	Bytes     uint64 `json:"bytes"`
-	MaxBytes  uint64 `json:"max_bytes"`
-	Consumers int    `json:"consumers"` // The number of STOMP subscriptions to the queue on all nodes.
-	// OldestAt is the time at which the oldest message was stored. It is null if the queue is empty, or if the
-	// configuration maps the queue to an existing JetStream stream (see Bound).
-	OldestAt    *time.Time `json:"oldest_at"`
-	In          float64    `json:"in_per_second"`
-	Out         float64    `json:"out_per_second"`
-	DeadLetters uint64     `json:"dead_letters"` // The number of messages in the dead-letter queue, dlq.<name>.
+	// JetStream stream (see IsBoundToExistingStream).
+	Bytes           uint64 `json:"bytes"`
+	MaxBytes        uint64 `json:"max_bytes"`
+	SubscriberCount int    `json:"consumers"` // The number of STOMP subscriptions to the queue on all nodes.
+	// OldestMessageAt is the time at which the oldest message was stored. It is null if the queue is empty, or if the
+	// configuration maps the queue to an existing JetStream stream (see IsBoundToExistingStream).
+	OldestMessageAt *time.Time `json:"oldest_at"`
+	InPerSecond     float64    `json:"in_per_second"`
+	OutPerSecond    float64    `json:"out_per_second"`
+	DeadLetterCount uint64     `json:"dead_letters"` // The number of messages in the dead-letter queue, dlq.<name>.
 	// Warning is a short warning if the queue needs attention, and otherwise empty.
 	Warning string `json:"remark"`
 }
@@ -35,8 +36,8 @@ type Queue struct {
 // QueueList is the response that lists all queues.
 type QueueList struct {
 	Queues []Queue `json:"queues"`
-	// AbsentServers lists the NATS servers that should hold queue replicas but do not respond.
-	AbsentServers []string `json:"absent_servers"`
+	// UnresponsiveNATSServers lists the NATSInfo servers that should hold queue replicas but do not respond.
+	UnresponsiveNATSServers []string `json:"absent_servers"`
 	// UnresponsiveNodes lists the nodes that did not respond. Their consumers and unacked messages are not counted.
 	UnresponsiveNodes []string `json:"silent_nodes"`
 }
@@ -44,24 +45,24 @@ type QueueList struct {
 // QueueDetail is a queue with its consumers. The consumers with the most unacked messages come first.
 type QueueDetail struct {
 	Queue
-	Readers           []QueueSubscriber `json:"readers"`
+	Subscribers       []QueueSubscriber `json:"readers"`
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
 }
 
 // QueueSubscriber is a subscription that consumes from a queue.
 type QueueSubscriber struct {
-	Connection   string `json:"connection"` // The connection's ID.
-	Node         string `json:"node"`
-	ClientID     string `json:"client_id"`
-	Username     string `json:"username"`
-	RemoteAddr   string `json:"remote_addr"`
-	Subscription string `json:"subscription"` // The id header of SUBSCRIBE.
-	Ack          string `json:"ack"`
-	Unacked      int    `json:"unacked"`
+	ConnectionID   string `json:"connection"` // The connection's ID.
+	Node           string `json:"node"`
+	ClientID       string `json:"client_id"`
+	Username       string `json:"username"`
+	RemoteAddr     string `json:"remote_addr"`
+	SubscriptionID string `json:"subscription"` // The id header of SUBSCRIBE.
+	Ack            string `json:"ack"`
+	Unacked        int    `json:"unacked"`
 }
 
-// Readers returns the connection's subscriptions on the queue with the given channel.
-func (c *Connection) Readers(queue string) (list []QueueSubscriber) {
+// QueueSubscribers returns the connection's subscriptions on the queue with the given channel.
+func (c *Connection) QueueSubscribers(queue string) (list []QueueSubscriber) {
 	for _, s := range c.Subscriptions {
 		if s.consumesQueue(queue) {
 			list = append(list, QueueSubscriber{c.ID, c.Node, c.ClientID, c.Username, c.RemoteAddr, s.ID, s.Ack, s.Unacked})
@@ -81,7 +82,7 @@ type Message struct {
 // MessageList holds the first messages of a queue.
 type MessageList struct {
 	Messages []Message `json:"messages"`
-	More     bool      `json:"more"` // The queue has further messages.
+	HasMore  bool      `json:"more"` // The queue has further messages.
 }
 
 const (
@@ -105,7 +106,7 @@ func handleMessages(s Server) http.Handler {
 		if err != nil {
 			return MessageList{}, err
 		}
-		return s.Messages(ctx, r.PathValue("name"), limit)
+		return s.PeekMessages(ctx, r.PathValue("name"), limit)
 	})
 }
 
@@ -123,13 +124,14 @@ func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64,
 
 // RedriveResult is the result of moving a queue's dead letters back into the queue.
 type RedriveResult struct {
-	// Messages is the number of dead letters moved back to their queue.
-	Messages int `json:"messages"`
-	// Skipped is the number of dead letters that were left in the dead-letter queue because they came from a topic.
-	// Republishing such a message to its topic would deliver a duplicate to the subscribers that already processed it.
-	Skipped int `json:"stayed"`
-	// More is true if the request ran out of time before all dead letters were moved.
-	More bool `json:"more"`
+	// MovedCount is the number of dead letters moved back to their queue.
+	MovedCount int `json:"messages"`
+	// SkippedCount is the number of dead letters that were left in the dead-letter queue because they came from a
+	// topic. Republishing such a message to its topic would deliver a duplicate to the subscribers that already
+	// processed it.
+	SkippedCount int `json:"stayed"`
+	// HasMore is true if the request ran out of time before all dead letters were moved.
+	HasMore bool `json:"more"`
 }
 
 func handleRedrive(s Server) http.Handler {

@@ -5,23 +5,23 @@ import (
 	"net/http"
 )
 
-// Check is the result of one readiness check.
-type Check struct {
+// ReadinessCheck is the result of one readiness check.
+type ReadinessCheck struct {
 	// Name identifies the check in the /readyz response and query.
 	Name string
 	// Err is nil if the check passes.
 	Err error
 }
 
-// CheckResult is the JSON form of a Check.
+// CheckResult is the JSON form of a ReadinessCheck.
 type CheckResult struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// Results converts checks to their JSON form.
-func Results(checks []Check) []CheckResult {
+// ToCheckResults converts checks to their JSON form.
+func ToCheckResults(checks []ReadinessCheck) []CheckResult {
 	list := make([]CheckResult, len(checks))
 	for i, check := range checks {
 		list[i] = CheckResult{Name: check.Name, OK: check.Err == nil}
@@ -35,9 +35,9 @@ func Results(checks []Check) []CheckResult {
 // serveReadyz responds with 200 if the node can serve clients, and otherwise with 503 and the reason. Checks named in
 // the query, as in /readyz?store, must also pass. With ?verbose the response lists all checks as JSON.
 func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
-	checks := s.Checks()
+	checks := s.ReadinessChecks()
 	query := r.URL.Query()
-	err := s.Ready()
+	err := s.CheckReady()
 	for _, check := range checks {
 		if err == nil && query.Has(check.Name) {
 			err = check.Err
@@ -55,5 +55,5 @@ func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
 	_ = json.NewEncoder(w).Encode(struct {
 		Ready  bool          `json:"ready"`
 		Checks []CheckResult `json:"checks"`
-	}{err == nil, Results(checks)})
+	}{err == nil, ToCheckResults(checks)})
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// TestRefusalsAreBounded checks that Refusals keeps only the 100 newest entries, and that an entry that keeps recurring
-// is not evicted.
+// TestRefusalsAreBounded checks that RefusalLog keeps only the 100 newest entries, and that an entry that keeps
+// recurring is not evicted.
 func TestRefusalsAreBounded(t *testing.T) {
-	var l admin.Refusals
+	var l admin.RefusalLog
 	for i := range 1_000 {
 		l.Add(admin.Refusal{Text: strconv.Itoa(i)})
 		l.Add(admin.Refusal{Text: "again"})

@@ -14,9 +14,9 @@ type TailQuery struct {
 	Selector    string // A message selector. If empty, all messages match.
 }
 
-// Tail is the subscription that feeds a live stream of a topic's messages to an operator. Done is closed if the
-// subscription ends without a call to Close, and Err then returns the reason.
-type Tail interface {
+// TailSubscription is the subscription that feeds a live stream of a topic's messages to an operator. Done is closed if
+// the subscription ends without a call to Close, and Err then returns the reason.
+type TailSubscription interface {
 	Done() <-chan struct{}
 	Err() error
 	Close() error
@@ -37,10 +37,10 @@ const (
 
 // tailResponseLine is one JSON line in the response of /api/v1/tail. It describes one message.
 type tailResponseLine struct {
-	At      time.Time `json:"at"`
-	Message           // The body may be truncated.
-	Size    int       `json:"size"`    // Size of the whole body, in bytes.
-	Skipped uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
+	At              time.Time `json:"at"`
+	Message                   // The body may be truncated.
+	Size            int       `json:"size"`    // Size of the whole body, in bytes.
+	SkippedMessages uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
 }
 
 // handleTail streams a topic's messages as JSON lines until the client disconnects.
@@ -56,13 +56,13 @@ func handleTail(s Server) http.Handler {
 		}
 		lines := make(chan tailResponseLine, maxBufferedTailMessages)
 		var skippedCount atomic.Uint64
-		t, err := s.Tail(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m Message) {
+		t, err := s.TailTopic(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m Message) {
 			line := newTailResponseLine(m)
-			line.Skipped = skippedCount.Swap(0)
+			line.SkippedMessages = skippedCount.Swap(0)
 			select {
 			case lines <- line:
 			default:
-				skippedCount.Add(line.Skipped + 1)
+				skippedCount.Add(line.SkippedMessages + 1)
 			}
 		})
 		if err != nil {
@@ -77,7 +77,7 @@ func handleTail(s Server) http.Handler {
 
 // writeTailResponse writes each message from lines to the HTTP response as a line of JSON. It returns when the client
 // disconnects or the subscription ends.
-func writeTailResponse(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tailResponseLine) {
+func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscription, lines <-chan tailResponseLine) {
 	c := http.NewResponseController(w)
 	keepAlive := time.NewTicker(tailKeepAliveInterval)
 	defer keepAlive.Stop()

@@ -12,11 +12,11 @@ import (
 
 // Topic is the JSON form of a topic that has subscribers.
 type Topic struct {
-	Destination string `json:"destination"` // The destination, spelled as in one of the topic's SUBSCRIBE frames.
-	Channel     string `json:"channel"`     // The topic's name without its prefix, as in "a.b".
-	Stored      bool   `json:"stored"`      // True for a stored topic (/topic-store).
-	Subscribers int    `json:"subscribers"`
-	Dropped     uint64 `json:"dropped"` // Messages dropped because subscribers were too slow.
+	Destination     string `json:"destination"` // The destination, spelled as in one of the topic's SUBSCRIBE frames.
+	Channel         string `json:"channel"`     // The topic's name without its prefix, as in "a.b".
+	IsStoredTopic   bool   `json:"stored"`      // True for a stored topic (/topic-store).
+	SubscriberCount int    `json:"subscribers"`
+	DroppedMessages uint64 `json:"dropped"` // Messages dropped because subscribers were too slow.
 }
 
 // TopicPage is one page of the topic list.
@@ -30,26 +30,26 @@ type TopicPage struct {
 // TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
 	Search string // Case-insensitive substring of the destination.
-	// Sort is the sort key, one of the keys of topicComparators. Topics are sorted in ascending order for "destination"
-	// and in descending order for all other keys.
-	Sort          string
+	// SortKey is the sort key, one of the keys of topicComparators. Topics are sorted in ascending order for
+	// "destination" and in descending order for all other keys.
+	SortKey       string
 	Offset, Limit int
 }
 
 // topicComparators maps each sort key to its comparison function.
 var topicComparators = map[string]func(a, b *Topic) int{
 	"destination": func(_, _ *Topic) int { return 0 },
-	"subscribers": func(a, b *Topic) int { return cmp.Compare(b.Subscribers, a.Subscribers) },
-	"dropped":     func(a, b *Topic) int { return cmp.Compare(b.Dropped, a.Dropped) },
+	"subscribers": func(a, b *Topic) int { return cmp.Compare(b.SubscriberCount, a.SubscriberCount) },
+	"dropped":     func(a, b *Topic) int { return cmp.Compare(b.DroppedMessages, a.DroppedMessages) },
 }
 
 // maxTopicsPerPage is the maximum number of topics in one response.
 const maxTopicsPerPage = 10_000
 
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
-	q := TopicQuery{Search: values.Get("search"), Sort: cmp.Or(values.Get("sort"), "destination")}
-	if topicComparators[q.Sort] == nil {
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of destination, subscribers and dropped", q.Sort)}
+	q := TopicQuery{Search: values.Get("search"), SortKey: cmp.Or(values.Get("sort"), "destination")}
+	if topicComparators[q.SortKey] == nil {
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of destination, subscribers and dropped", q.SortKey)}
 	}
 	var err error
 	if q.Limit, err = intParam(values, "limit", 100, maxTopicsPerPage); err == nil {
@@ -64,15 +64,15 @@ func (q TopicQuery) Merge(topicsByNode [][]Topic, unresponsiveNodes []string) To
 	topicsByChannel := make(map[Topic]*Topic)
 	for _, nodeTopics := range topicsByNode {
 		for _, t := range nodeTopics {
-			key := Topic{Channel: t.Channel, Stored: t.Stored}
+			key := Topic{Channel: t.Channel, IsStoredTopic: t.IsStoredTopic}
 			mergedTopic := topicsByChannel[key]
 			if mergedTopic == nil {
-				mergedTopic = &Topic{Destination: t.Destination, Channel: t.Channel, Stored: t.Stored}
+				mergedTopic = &Topic{Destination: t.Destination, Channel: t.Channel, IsStoredTopic: t.IsStoredTopic}
 				topicsByChannel[key] = mergedTopic
 			}
 			mergedTopic.Destination = min(mergedTopic.Destination, t.Destination)
-			mergedTopic.Subscribers += t.Subscribers
-			mergedTopic.Dropped += t.Dropped
+			mergedTopic.SubscriberCount += t.SubscriberCount
+			mergedTopic.DroppedMessages += t.DroppedMessages
 		}
 	}
 	all := make([]Topic, 0, len(topicsByChannel))
@@ -82,7 +82,7 @@ func (q TopicQuery) Merge(topicsByNode [][]Topic, unresponsiveNodes []string) To
 		}
 	}
 	slices.SortFunc(all, func(a, b Topic) int {
-		return cmp.Or(topicComparators[q.Sort](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
+		return cmp.Or(topicComparators[q.SortKey](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
 	})
 	n := len(all)
 	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}

@@ -15,13 +15,13 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// Proxied returns a listener that supports the PROXY protocol, versions 1 and 2, and takes ownership of l.
+// WithProxyProtocol returns a listener that supports the PROXY protocol, versions 1 and 2, and takes ownership of l.
 //
 // A connection from one of the trusted networks must start with a PROXY header, and its RemoteAddr is then the client's
 // address from that header. If the header is missing or invalid, the connection is closed and the reason is logged to
 // connLogger(nc). Connections from other addresses are passed through unread. Headers are read concurrently, so a slow
 // proxy does not delay other connections.
-func Proxied(l net.Listener, trustedNetworks []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
+func WithProxyProtocol(l net.Listener, trustedNetworks []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
 	return newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
 		tcp, ok := nc.(*net.TCPConn)
 		peerAddr, err := netip.ParseAddrPort(nc.RemoteAddr().String())

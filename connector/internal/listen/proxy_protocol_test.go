@@ -25,7 +25,7 @@ func listenProxied(t *testing.T, network string) (l net.Listener, log *rig.Log) 
 	}
 	log = &rig.Log{}
 	logger := slog.New(slog.NewTextHandler(log, nil))
-	l = listen.Proxied(inner, []netip.Prefix{netip.MustParsePrefix(network)}, func(net.Conn) *slog.Logger { return logger })
+	l = listen.WithProxyProtocol(inner, []netip.Prefix{netip.MustParsePrefix(network)}, func(net.Conn) *slog.Logger { return logger })
 	t.Cleanup(func() { _ = l.Close() })
 	return l, log
 }

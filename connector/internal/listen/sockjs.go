@@ -22,20 +22,20 @@ const (
 
 // SockJSConfig configures a SockJS server.
 type SockJSConfig struct {
-	// Origins lists the origins of the web pages that may connect; see OriginAllowed.
-	Origins []string
-	// MaxFrame is the maximum size of an outgoing WebSocket frame in bytes, or 0 for no limit.
-	MaxFrame int
+	// AllowedOrigins lists the origins of the web pages that may connect; see OriginAllowed.
+	AllowedOrigins []string
+	// MaxWebSocketFrameBytes is the maximum size of an outgoing WebSocket frame in bytes, or 0 for no limit.
+	MaxWebSocketFrameBytes int
 	// StallTimeout is how long a session on an HTTP transport waits for its client before the session is aborted. It
 	// applies when the client stops reading a response, and when the client does not send its next polling or streaming
 	// request. It is required.
 	StallTimeout time.Duration
 	// IsAccepting reports whether new sessions may start. It is required.
 	IsAccepting func() bool
-	// Admit is called for each new session and is required. It takes ownership of nc and must close it eventually.
-	// Admit is also responsible for limiting the number of sessions. upgrade is the WebSocket handshake request, or nil
-	// for an HTTP transport (see TakeRequest).
-	Admit func(nc net.Conn, upgrade *http.Request)
+	// OnNewSession is called for each new session and is required. It takes ownership of nc and must close it
+	// eventually. OnNewSession is also responsible for limiting the number of sessions. upgrade is the WebSocket
+	// handshake request, or nil for an HTTP transport (see TakeFirstSendRequest).
+	OnNewSession func(nc net.Conn, upgrade *http.Request)
 }
 
 // SockJS serves the websocket, xhr-streaming, eventsource and xhr-polling transports of the SockJS protocol 0.3.3. Like
@@ -89,11 +89,11 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 		}
 	case "websocket":
 		if s.checkAccepting(w) {
-			nc, err := upgrade(w, r, s.cfg.MaxFrame, id != "")
+			nc, err := upgrade(w, r, s.cfg.MaxWebSocketFrameBytes, id != "")
 			if err != nil {
 				return err
 			}
-			s.cfg.Admit(nc, r)
+			s.cfg.OnNewSession(nc, r)
 		}
 	case "xhr_send":
 		if c, _ := s.findOrCreateSession(id, nil); c != nil {
@@ -134,7 +134,7 @@ func (s *SockJS) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	// A browser sends no Origin header when another site loads this URL as an image or links to it. Recognize such
 	// requests by their Sec-Fetch-Site header, so that they are refused too.
 	isCrossSite := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
-	if isCrossSite || !OriginAllowed(r, s.cfg.Origins) {
+	if isCrossSite || !OriginAllowed(r, s.cfg.AllowedOrigins) {
 		return false
 	}
 	h := w.Header()
@@ -193,7 +193,7 @@ func (s *SockJS) serveReceivingRequest(w http.ResponseWriter, r *http.Request, i
 		c, created = s.findOrCreateSession(id, r)
 	}
 	if created {
-		s.cfg.Admit(c, nil)
+		s.cfg.OnNewSession(c, nil)
 	}
 	c.serveReceivingRequest(w, r, transport)
 }
@@ -234,13 +234,13 @@ func IsSockJS(nc net.Conn) bool {
 	return ok
 }
 
-// TakeRequest returns the first HTTP request in which the client of a SockJS session sent data. It returns nil on later
-// calls, and if nc is not a SockJS session on an HTTP transport.
+// TakeFirstSendRequest returns the first HTTP request in which the client of a SockJS session sent data. It returns nil
+// on later calls, and if nc is not a SockJS session on an HTTP transport.
 //
 // Use the cookies of the returned request to authenticate the client. Do not use the earlier request that created the
 // session, because it can be forged. Any web page can make a browser send that request, without an Origin header and
 // with a session ID that the page chose.
-func TakeRequest(nc net.Conn) *http.Request {
+func TakeFirstSendRequest(nc net.Conn) *http.Request {
 	c, ok := nc.(*httpSession)
 	if !ok {
 		return nil

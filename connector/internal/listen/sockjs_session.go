@@ -44,7 +44,7 @@ type httpSession struct {
 	sendingRequest      *http.ResponseController // guarded by mu; the xhr_send request being read, or nil
 	hadReceivingRequest bool                     // guarded by mu
 	hadSendingRequest   bool                     // guarded by mu
-	firstSendRequest    *http.Request            // guarded by mu; the first xhr_send request, until TakeRequest
+	firstSendRequest    *http.Request            // guarded by mu; the first xhr_send request; see TakeFirstSendRequest
 	tlsState            *tls.ConnectionState     // guarded by mu; TLS state of the first xhr_send request
 	queuedCloseFrame    string                   // guarded by mu; the SockJS close frame to send, or ""
 	stallTimeout        time.Duration            // guarded by mu
@@ -191,8 +191,8 @@ func (c *httpSession) hasEnded() bool {
 	}
 }
 
-// CloseReason queues a close frame with the given code and reason. Read keeps working until the frame has been sent.
-func (c *httpSession) CloseReason(code int, reason string) {
+// SendCloseFrame queues a close frame with the given code and reason. Read keeps working until the frame has been sent.
+func (c *httpSession) SendCloseFrame(code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.queueCloseFrame(code, reason)
@@ -225,9 +225,9 @@ func (c *httpSession) Close() error {
 		}
 	}
 	defer c.onClose()
-	// Call TakeRequest only to release the HTTP request that the session stores. The server remembers a closed session
-	// for a few seconds, which would keep that request in memory.
-	_ = TakeRequest(c)
+	// Call TakeFirstSendRequest only to release the HTTP request that the session stores. The server remembers a closed
+	// session for a few seconds, which would keep that request in memory.
+	_ = TakeFirstSendRequest(c)
 	return c.Abort()
 }
 

@@ -22,7 +22,7 @@ func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, 
 	synctest.Test(t, func(t *testing.T) {
 		var latestSession net.Conn
 		s := listen.NewSockJS(listen.SockJSConfig{
-			StallTimeout: 10 * time.Second, IsAccepting: func() bool { return true }, Admit: func(nc net.Conn, _ *http.Request) { latestSession = nc },
+			StallTimeout: 10 * time.Second, IsAccepting: func() bool { return true }, OnNewSession: func(nc net.Conn, _ *http.Request) { latestSession = nc },
 		})
 		test(t, func(path, body, want string) {
 			t.Helper()
@@ -44,7 +44,7 @@ func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
 		synctest.Wait()
 		post("/1/a/xhr", "", `200 c[2010,"Another connection still open"]`)
 		_, err := latestSession().Read(make([]byte, 1))
-		if elapsed := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || elapsed != 35*time.Second || listen.Stalled(latestSession()) {
+		if elapsed := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || elapsed != 35*time.Second || listen.WasClosedByStall(latestSession()) {
 			t.Errorf("got %v after %v, want EOF 10 s after the heartbeat at 25 s", err, elapsed)
 		}
 		post("/0/a/xhr", "", `200 c[1002,"Connection interrupted"]`)
@@ -76,7 +76,7 @@ func TestSockJSPrunesClosedSessions(t *testing.T) {
 	runPollingTest(t, func(_ *testing.T, post func(path, body, want string), latestSession func() net.Conn) {
 		for i := range 1_025 {
 			post(fmt.Sprintf("/0/%d/xhr", i), "", "200 o")
-			latestSession().(interface{ CloseReason(code int, text string) }).CloseReason(1008, "why")
+			latestSession().(interface{ SendCloseFrame(code int, text string) }).SendCloseFrame(1008, "why")
 			_ = latestSession().Close()
 		}
 		post("/0/0/xhr_send", "[]", "404 404 page not found")

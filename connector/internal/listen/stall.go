@@ -53,10 +53,10 @@ type stallDetector interface {
 // HasStallTimeout reports whether nc, or the connection it wraps, closes itself when its peer stops reading.
 func HasStallTimeout(nc net.Conn) bool { return findStallDetector(nc) != nil }
 
-// Stalled reports whether nc was closed because its peer stopped reading. Write detects that condition, but closing the
-// connection also makes a concurrent Read fail. The reading goroutine can call Stalled to learn the reason without
-// waiting for Write to return.
-func Stalled(nc net.Conn) bool {
+// WasClosedByStall reports whether nc was closed because its peer stopped reading. Write detects that condition, but
+// closing the connection also makes a concurrent Read fail. The reading goroutine can call WasClosedByStall to learn
+// the reason without waiting for Write to return.
+func WasClosedByStall(nc net.Conn) bool {
 	c := findStallDetector(nc)
 	return c != nil && c.hasStalled()
 }

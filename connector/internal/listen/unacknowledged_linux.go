@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Unacknowledged returns the number of bytes in the send queue of the TCP socket under nc, that is, bytes that the peer
-// has not acknowledged yet. It returns 0 if the number is unknown.
-func Unacknowledged(nc net.Conn) (unackedBytes int) {
+// UnackedTCPBytes returns the number of bytes in the send queue of the TCP socket under nc, that is, bytes that the
+// peer has not acknowledged yet. It returns 0 if the number is unknown.
+func UnackedTCPBytes(nc net.Conn) (unackedBytes int) {
 	for wrapper, ok := nc.(interface{ NetConn() net.Conn }); ok; wrapper, ok = nc.(interface{ NetConn() net.Conn }) {
 		nc = wrapper.NetConn()
 	}

@@ -4,5 +4,5 @@ package listen
 
 import "net"
 
-// Unacknowledged returns 0, because the size of a socket's send queue is read only on Linux.
-func Unacknowledged(net.Conn) int { return 0 }
+// UnackedTCPBytes returns 0, because the size of a socket's send queue is read only on Linux.
+func UnackedTCPBytes(net.Conn) int { return 0 }

@@ -218,15 +218,15 @@ func (c *webSocket) writeContext() (context.Context, context.CancelFunc) {
 	return context.WithDeadline(context.Background(), deadline)
 }
 
-// Closed returns the code and the reason of the peer's close frame. The code is 0 if the peer sent none.
-func (c *webSocket) Closed() (code int, reason string) {
+// PeerCloseReason returns the code and the reason of the peer's close frame. The code is 0 if the peer sent none.
+func (c *webSocket) PeerCloseReason() (code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return int(c.peerCloseFrame.Code), c.peerCloseFrame.Reason
 }
 
-// CloseReason sends a close frame with the given code and reason, truncating the reason to fit. Read keeps working.
-func (c *webSocket) CloseReason(code int, reason string) {
+// SendCloseFrame sends a close frame with the given code and reason, truncating the reason to fit. Read keeps working.
+func (c *webSocket) SendCloseFrame(code int, reason string) {
 	for len(reason) > maxCloseReasonLen || !utf8.ValidString(reason) {
 		reason = reason[:min(len(reason), maxCloseReasonLen+1)-1]
 	}

@@ -261,7 +261,7 @@ func TestCloseSendsNormalClosure(t *testing.T) {
 func TestCloseReason(t *testing.T) {
 	t.Parallel()
 	server, client := newWebSocketPair(t)
-	server.(interface{ CloseReason(int, string) }).CloseReason(1001, strings.Repeat("ü", 100))
+	server.(interface{ SendCloseFrame(int, string) }).SendCloseFrame(1001, strings.Repeat("ü", 100))
 	_, _, err := client.Read(t.Context())
 	var ce websocket.CloseError
 	if !errors.As(err, &ce) || ce.Code != websocket.StatusGoingAway || ce.Reason != strings.Repeat("ü", 61) {
@@ -292,7 +292,7 @@ func TestClosedReturnsPeerReason(t *testing.T) {
 		if _, err := io.Copy(io.Discard, server); err != nil {
 			t.Error(err)
 		}
-		code, text := server.(interface{ Closed() (int, string) }).Closed()
+		code, text := server.(interface{ PeerCloseReason() (int, string) }).PeerCloseReason()
 		if code != 1009 || text != "Max frame length of 65536 has been exceeded." {
 			t.Errorf("within a message: %t: got %d %q", midMessage, code, text)
 		}

@@ -45,7 +45,7 @@ type Node interface {
 	// Ready returns nil if the server can serve clients, or an error that explains why it cannot.
 	Ready() error
 	// Checks returns the results of the readiness checks.
-	Checks() []admin.Check
+	Checks() []admin.ReadinessCheck
 	// Sample returns the current metrics.
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
@@ -54,7 +54,7 @@ type Node interface {
 	Drain(ctx context.Context) (int, error)
 	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
-		handleMessage func(session.Message)) (admin.Tail, error)
+		handleMessage func(session.Message)) (admin.TailSubscription, error)
 }
 
 // Config holds the dependencies and settings of an Operator.
@@ -69,7 +69,7 @@ type Config struct {
 	LogLevel *slog.LevelVar
 }
 
-// Operator implements admin.Server. Requests that concern other nodes go through NATS. Its methods are safe for
+// Operator implements admin.ServerName. Requests that concern other nodes go through NATS. Its methods are safe for
 // concurrent use.
 type Operator struct {
 	cfg Config
@@ -82,7 +82,7 @@ type Operator struct {
 	monitor *monitor.Monitor
 
 	history     statsHistory
-	refusals    admin.Refusals
+	refusals    admin.RefusalLog
 	queueTotals queueTotalsCache
 }
 
@@ -119,7 +119,7 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 			if err != nil {
 				return nil
 			}
-			return encodeJSON(q.Select(o.Sessions()))
+			return encodeJSON(q.FilterAndSort(o.LocalConnections()))
 		},
 		requestQueues: func([]byte) []byte { return encodeJSON(o.localQueueUsage()) },
 		requestDisconnect: func(request []byte) []byte {
@@ -165,19 +165,19 @@ func requestAll[T any](
 	return results, append([]string{}, unresponsiveNodes...), nil
 }
 
-// Started implements admin.Server.
-func (o *Operator) Started() error {
+// Started implements admin.ServerName.
+func (o *Operator) CheckStarted() error {
 	if !o.cfg.Node.IsStarted() {
 		return ErrNotStarted
 	}
 	return nil
 }
 
-// Ready implements admin.Server.
-func (o *Operator) Ready() error { return o.cfg.Node.Ready() }
+// Ready implements admin.ServerName.
+func (o *Operator) CheckReady() error { return o.cfg.Node.Ready() }
 
-// Checks implements admin.Server.
-func (o *Operator) Checks() []admin.Check { return o.cfg.Node.Checks() }
+// Checks implements admin.ServerName.
+func (o *Operator) ReadinessChecks() []admin.ReadinessCheck { return o.cfg.Node.Checks() }
 
 // nodeName returns the name of this node, or "" if the server has not been started.
 func (o *Operator) nodeName() string {
@@ -187,20 +187,20 @@ func (o *Operator) nodeName() string {
 	return o.nodes.Name()
 }
 
-// Connections implements admin.Server.
+// Connections implements admin.ServerName.
 func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (admin.ConnectionPage, error) {
-	if !q.Cluster {
-		return q.Merge([]admin.ConnectionPage{q.Select(o.Sessions())}, nil), nil
+	if !q.AllNodes {
+		return q.Merge([]admin.ConnectionPage{q.FilterAndSort(o.LocalConnections())}, nil), nil
 	}
-	pages, unresponsiveNodes, err := requestAll[admin.ConnectionPage](ctx, o, requestConnections, []byte(q.NodeQuery().Encode()))
+	pages, unresponsiveNodes, err := requestAll[admin.ConnectionPage](ctx, o, requestConnections, []byte(q.PerNodeParams().Encode()))
 	if err != nil {
 		return admin.ConnectionPage{}, err
 	}
 	return q.Merge(pages, unresponsiveNodes), nil
 }
 
-// Sessions implements admin.Server.
-func (o *Operator) Sessions() []admin.Connection {
+// Sessions implements admin.ServerName.
+func (o *Operator) LocalConnections() []admin.Connection {
 	connections := o.cfg.Sessions.Connections()
 	for i := range connections {
 		connections[i].Node = o.nodeName()
@@ -218,7 +218,7 @@ func (o *Operator) Kick(ctx context.Context, id, errorText string) (found bool, 
 	return slices.Contains(results, true), unresponsiveNodes, err
 }
 
-// Disconnect implements admin.Server.
+// Disconnect implements admin.ServerName.
 func (o *Operator) Disconnect(ctx context.Context, id string) error {
 	found, unresponsiveNodes, err := o.Kick(ctx, id, "disconnected by an operator")
 	switch {

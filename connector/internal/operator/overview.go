@@ -12,14 +12,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Overview implements admin.Server.
+// Overview implements admin.ServerName.
 func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	overview := o.cfg.Node.Describe()
-	overview.Checks, overview.Transports = admin.Results(o.cfg.Node.Checks()), map[string]int{}
+	overview.Checks, overview.ConnectionsByTransport = admin.ToCheckResults(o.cfg.Node.Checks()), map[string]int{}
 	currentMetrics := o.cfg.Node.Sample()
 	for labels, n := range currentMetrics.Connections {
 		if n > 0 {
-			overview.Transports[labels.Transport] += n
+			overview.ConnectionsByTransport[labels.Transport] += n
 		}
 	}
 	overview.Samples = append(o.history.samplesAfter(historySince), o.newSample(currentMetrics))
@@ -29,7 +29,7 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	return overview
 }
 
-// Settings implements admin.Server.
+// Settings implements admin.ServerName.
 func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settings) }
 
 // localTopics returns the topics that clients of this node are subscribed to, with their subscriber and drop counts.
@@ -42,12 +42,12 @@ func (o *Operator) localTopics() []admin.Topic {
 			}
 			t := topicsByChannel[s.Pattern+" "+s.Channel]
 			if t == nil {
-				t = &admin.Topic{Destination: s.Filter, Channel: s.Channel, Stored: s.Pattern == router.Store.String()}
+				t = &admin.Topic{Destination: s.Destination, Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String()}
 				topicsByChannel[s.Pattern+" "+s.Channel] = t
 			}
-			t.Destination = min(t.Destination, s.Filter)
-			t.Subscribers++
-			t.Dropped += s.Dropped
+			t.Destination = min(t.Destination, s.Destination)
+			t.SubscriberCount++
+			t.DroppedMessages += s.DroppedMessages
 		}
 	}
 	topics := make([]admin.Topic, 0, len(topicsByChannel))
@@ -57,7 +57,7 @@ func (o *Operator) localTopics() []admin.Topic {
 	return topics
 }
 
-// Topics implements admin.Server.
+// Topics implements admin.ServerName.
 func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
 	topicsPerNode, unresponsiveNodes, err := requestAll[[]admin.Topic](ctx, o, requestTopics, nil)
 	if err != nil {
@@ -66,8 +66,8 @@ func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicP
 	return q.Merge(topicsPerNode, unresponsiveNodes), nil
 }
 
-// Tail implements admin.Server.
-func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, handleMessage func(admin.Message)) (admin.Tail, error) {
+// Tail implements admin.ServerName.
+func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessage func(admin.Message)) (admin.TailSubscription, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// Policy implements admin.Server.
-func (o *Operator) Policy() admin.Policy {
+// Policy implements admin.ServerName.
+func (o *Operator) Policy() admin.PolicyStatus {
 	if o.cfg.Env.Authorizer == nil {
-		return admin.Policy{}
+		return admin.PolicyStatus{}
 	}
 	status := o.cfg.Env.Authorizer.Status()
-	p := admin.Policy{Enforced: true, Epoch: status.Epoch, Origin: status.Origin, Rules: status.Rules}
-	if status.Epoch > 0 {
+	p := admin.PolicyStatus{Enforced: true, PolicyEpoch: status.PolicyEpoch, PolicyOrigin: status.PolicyOrigin, RuleCount: status.RuleCount}
+	if status.PolicyEpoch > 0 {
 		p.LoadedAt = &status.LoadedAt
 	}
 	if status.Err != nil {
@@ -28,7 +28,7 @@ func (o *Operator) Policy() admin.Policy {
 	return p
 }
 
-// Explain implements admin.Server.
+// Explain implements admin.ServerName.
 func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	action, ok := authz.ParseAction(q.Action)
 	if !ok {
@@ -47,14 +47,14 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	case o.cfg.Env.Authorizer == nil:
 		return authz.Explanation{Allowed: true, Reason: "there is no policy, and auth.mode none allows everything"}, nil
 	}
-	session, err := o.cfg.Env.Authorizer.Session(q.Identity, q.Roles)
+	session, err := o.cfg.Env.Authorizer.NewSession(q.Identity, q.Roles)
 	if err != nil {
 		return authz.Explanation{Reason: "not let in: " + err.Error()}, nil
 	}
 	return session.Explain(action, resource, channel), nil
 }
 
-// LogLevel implements admin.Server.
+// LogLevel implements admin.ServerName.
 func (o *Operator) LogLevel() (string, error) {
 	if o.cfg.LogLevel == nil {
 		return "", &admin.StatusError{Status: http.StatusConflict, Text: "the log is the host program's, and so is its level"}
@@ -63,7 +63,7 @@ func (o *Operator) LogLevel() (string, error) {
 	return strings.ToLower(string(text)), err
 }
 
-// SetLogLevel implements admin.Server.
+// SetLogLevel implements admin.ServerName.
 func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 	if _, err := o.LogLevel(); err != nil {
 		return err
@@ -76,15 +76,15 @@ func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 		}
 	}
 	o.cfg.LogLevel.Set(level)
-	o.cfg.Env.Logs.Audit.Info("log.level", "by", admin.CallerOf(ctx), "level", level.String())
+	o.cfg.Env.Logs.Audit.Info("log.level", "by", admin.CallerName(ctx), "level", level.String())
 	return nil
 }
 
-// Drain implements admin.Server.
+// Drain implements admin.ServerName.
 func (o *Operator) Drain(ctx context.Context) (int, error) {
 	if !o.cfg.Node.IsStarted() {
 		return 0, ErrNotStarted
 	}
-	o.cfg.Env.Logs.Audit.Info("server.drained", "by", admin.CallerOf(ctx))
+	o.cfg.Env.Logs.Audit.Info("server.drained", "by", admin.CallerName(ctx))
 	return o.cfg.Node.Drain(ctx)
 }

@@ -69,7 +69,7 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 	usage := make(map[string]queueUsage)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
-			if s.Pattern == router.Queues.String() && !s.Browser {
+			if s.Pattern == router.Queues.String() && !s.IsQueueBrowser {
 				u := usage[s.Channel]
 				usage[s.Channel] = queueUsage{u.Consumers + 1, u.Unacked + s.Unacked}
 			}
@@ -78,7 +78,7 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 	return usage
 }
 
-// Queues implements admin.Server.
+// Queues implements admin.ServerName.
 func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	usagePerNode, unresponsiveNodes, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
 	if err != nil {
@@ -93,23 +93,23 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		messageCounts[q.Channel] = q.Messages
 	}
 	list := admin.QueueList{
-		Queues:            make([]admin.Queue, 0, len(queues)),
-		UnresponsiveNodes: unresponsiveNodes,
-		AbsentServers:     append([]string{}, monitor.AbsentServers(queues)...),
+		Queues:                  make([]admin.Queue, 0, len(queues)),
+		UnresponsiveNodes:       unresponsiveNodes,
+		UnresponsiveNATSServers: append([]string{}, monitor.AbsentServers(queues)...),
 	}
 	for _, q := range queues {
 		adminQueue := admin.Queue{
-			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, Bound: q.Bound,
-			Messages: q.Messages, Bytes: q.Bytes, MaxBytes: q.MaxBytes, In: q.InRate, Out: q.OutRate,
+			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.Bound,
+			MessageCount: q.Messages, Bytes: q.Bytes, MaxBytes: q.MaxBytes, InPerSecond: q.InRate, OutPerSecond: q.OutRate,
 		}
 		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
-			adminQueue.DeadLetters = messageCounts[redo.DLQChannel(route)]
+			adminQueue.DeadLetterCount = messageCounts[redo.DLQChannel(route)]
 		}
 		if !q.Oldest.IsZero() {
-			adminQueue.OldestAt = &q.Oldest
+			adminQueue.OldestMessageAt = &q.Oldest
 		}
 		for _, usage := range usagePerNode {
-			adminQueue.Consumers += usage[q.Channel].Consumers
+			adminQueue.SubscriberCount += usage[q.Channel].Consumers
 			adminQueue.Unacked += usage[q.Channel].Unacked
 		}
 		adminQueue.Warning = queueWarning(&adminQueue)
@@ -121,15 +121,15 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 // queueWarning returns a short warning if the queue needs an operator's attention, and "" otherwise.
 func queueWarning(q *admin.Queue) string {
 	switch {
-	case q.Messages == 0:
+	case q.MessageCount == 0:
 	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFullRatio*float64(q.MaxBytes):
 		return "nearly full"
-	case q.Consumers == 0 && redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Name}):
+	case q.SubscriberCount == 0 && redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Name}):
 		return "dead letters"
-	case q.Out > 0:
-	case q.Consumers == 0:
+	case q.OutPerSecond > 0:
+	case q.SubscriberCount == 0:
 		return "nobody reads it"
-	case q.Unacked > 0 && q.OldestAt != nil && time.Since(*q.OldestAt) > maxUnackedAge:
+	case q.Unacked > 0 && q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge:
 		return "not acknowledged"
 	}
 	return ""
@@ -176,7 +176,7 @@ func conflictError(format string, args ...any) error {
 	return &admin.StatusError{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
 }
 
-// Queue implements admin.Server.
+// Queue implements admin.ServerName.
 func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, error) {
 	route, err := o.resolveQueue(name)
 	if err != nil {
@@ -194,20 +194,20 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	}
 	const maxConnections = 1_000
 	page, err := o.Connections(ctx, admin.ConnectionQuery{
-		Cluster: true, Queue: route.Channel, Sort: "unacked", Limit: maxConnections,
+		AllNodes: true, Queue: route.Channel, SortKey: "unacked", Limit: maxConnections,
 	})
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
-	detail := admin.QueueDetail{Queue: list.Queues[index], Readers: []admin.QueueSubscriber{}, UnresponsiveNodes: page.UnresponsiveNodes}
+	detail := admin.QueueDetail{Queue: list.Queues[index], Subscribers: []admin.QueueSubscriber{}, UnresponsiveNodes: page.UnresponsiveNodes}
 	for i := range page.Connections {
-		detail.Readers = append(detail.Readers, page.Connections[i].Readers(route.Channel)...)
+		detail.Subscribers = append(detail.Subscribers, page.Connections[i].QueueSubscribers(route.Channel)...)
 	}
-	slices.SortStableFunc(detail.Readers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	slices.SortStableFunc(detail.Subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
 	return detail, nil
 }
 
-// PurgeQueue implements admin.Server.
+// PurgeQueue implements admin.ServerName.
 func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) {
 	route, err := o.resolveManagedQueue(name)
 	if err != nil {
@@ -217,11 +217,11 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 	if err != nil {
 		return 0, mapQueueError(name, err)
 	}
-	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerOf(ctx), "queue", route.Channel, "messages", n)
+	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
 	return n, nil
 }
 
-// DeleteQueue implements admin.Server. It refuses to delete a queue that is declared in the configuration or has
+// DeleteQueue implements admin.ServerName. It refuses to delete a queue that is declared in the configuration or has
 // consumers, because that queue would be recreated.
 func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error) {
 	route, err := o.resolveManagedQueue(name)
@@ -235,7 +235,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	if err != nil {
 		return 0, err
 	}
-	if q.Consumers > 0 {
+	if q.SubscriberCount > 0 {
 		return 0, conflictError("%q has consumers, which would make it anew: end them first, or purge it", name)
 	}
 	purgedCount := uint64(0)
@@ -249,7 +249,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 		purgedCount += n
 		err = o.bridge.DeleteQueue(route)
 		if err == nil {
-			o.cfg.Env.Logs.Audit.Info("queue.deleted", "by", admin.CallerOf(ctx), "queue", route.Channel, "messages", purgedCount)
+			o.cfg.Env.Logs.Audit.Info("queue.deleted", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", purgedCount)
 			return purgedCount, nil
 		}
 		if !errors.Is(err, bridge.ErrInUse) {
@@ -259,7 +259,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	return purgedCount, conflictError("%q is empty now, but somebody uses it, here or on NATS, so it was not deleted", name)
 }
 
-// Redrive implements admin.Server.
+// Redrive implements admin.ServerName.
 func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResult, error) {
 	route, err := o.resolveManagedQueue(name)
 	if err != nil {
@@ -275,13 +275,13 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 		return admin.RedriveResult{}, mapQueueError(name, o.monitor.CheckExists(ctx, route))
 	}
 	if result.Moved > 0 {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerOf(ctx), "queue", dlqChannel, "messages", result.Moved)
+		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", dlqChannel, "messages", result.Moved)
 	}
-	return admin.RedriveResult{Messages: result.Moved, Skipped: result.Skipped, More: result.More}, err
+	return admin.RedriveResult{MovedCount: result.Moved, SkippedCount: result.Skipped, HasMore: result.More}, err
 }
 
-// Messages implements admin.Server.
-func (o *Operator) Messages(ctx context.Context, name string, limit int) (admin.MessageList, error) {
+// Messages implements admin.ServerName.
+func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (admin.MessageList, error) {
 	route, err := o.resolveQueue(name)
 	if err != nil {
 		return admin.MessageList{}, err
@@ -341,7 +341,7 @@ func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 		return false
 	}
 	if len(c.list.Messages) >= c.maxMessages || c.totalBytes > maxPreviewBytes {
-		c.list.More = true
+		c.list.HasMore = true
 		c.done <- nil
 		return false
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// Refusals implements admin.Server.
+// Refusals implements admin.ServerName.
 func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
 	refusalsPerNode, unresponsiveNodes, err := requestAll[[]admin.Refusal](ctx, o, requestRefusals, nil)
 	if err != nil {

@@ -22,11 +22,11 @@ type statsHistory struct {
 	startedAt time.Time // Set once by StartHistory.
 
 	mu      sync.Mutex
-	samples []admin.Sample // guarded by mu; oldest first
+	samples []admin.MetricsSample // guarded by mu; oldest first
 }
 
 // add appends a sample and drops the oldest one if the history is full.
-func (h *statsHistory) add(sample admin.Sample) {
+func (h *statsHistory) add(sample admin.MetricsSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.samples) == historyLength {
@@ -36,12 +36,12 @@ func (h *statsHistory) add(sample admin.Sample) {
 }
 
 // samplesAfter returns a copy of the samples taken after t.
-func (h *statsHistory) samplesAfter(t time.Time) []admin.Sample {
+func (h *statsHistory) samplesAfter(t time.Time) []admin.MetricsSample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range h.samples {
 		if h.samples[i].At.After(t) {
-			return append([]admin.Sample{}, h.samples[i:]...)
+			return append([]admin.MetricsSample{}, h.samples[i:]...)
 		}
 	}
 	return nil
@@ -66,16 +66,16 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 
 // newSample builds a history sample from the current metrics. It also measures the round-trip time to NATS, so it may
 // block for up to natsPingTimeout.
-func (o *Operator) newSample(m metrics.Sample) admin.Sample {
-	sample := admin.Sample{
+func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
+	sample := admin.MetricsSample{
 		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: memoryUsed(),
-		Sent: m.FramesReceived["SEND"], Delivered: m.FramesSent["MESSAGE"], Errors: m.FramesSent["ERROR"],
+		MessagesIn: m.FramesReceived["SEND"], MessagesOut: m.FramesSent["MESSAGE"], ErrorFramesSent: m.FramesSent["ERROR"],
 	}
 	for _, n := range m.Connections {
-		sample.Connections += n
+		sample.ConnectionCount += n
 	}
 	for _, n := range m.Subscriptions {
-		sample.Subscriptions += n
+		sample.SubscriptionCount += n
 	}
 	for transport, n := range m.BytesReceived {
 		sample.BytesIn += n
@@ -85,7 +85,7 @@ func (o *Operator) newSample(m metrics.Sample) admin.Sample {
 		start := time.Now()
 		if o.broker.Control.FlushTimeout(natsPingTimeout) == nil {
 			roundTrip := time.Since(start).Seconds()
-			sample.NATSSeconds = &roundTrip
+			sample.NATSRoundTripSeconds = &roundTrip
 		}
 	}
 	return sample

@@ -257,12 +257,12 @@ func (c *Conn) closeWithError(err error, discardUnsent bool) {
 // set, lingerClose does not wait.
 func (c *Conn) lingerClose(cause error, peerGone bool) {
 	switch nc := c.netConn.(type) {
-	case interface{ CloseReason(code int, text string) }:
+	case interface{ SendCloseFrame(code int, text string) }:
 		code, text := wsCloseReason(cause)
 		if code == 0 {
 			return // For a normal close, the Close call in teardown performs the WebSocket closing handshake.
 		}
-		nc.CloseReason(code, text)
+		nc.SendCloseFrame(code, text)
 	case interface{ CloseWrite() error }:
 		if !peerGone {
 			_ = nc.CloseWrite() // CloseWrite fails only if the client is already gone.

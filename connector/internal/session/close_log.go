@@ -25,9 +25,9 @@ func (c *Conn) logClose(cause error) {
 		"frames_in", framesReceived, "frames_out", framesSent,
 	}
 	if ws, ok := c.netConn.(interface {
-		Closed() (code int, text string)
+		PeerCloseReason() (code int, text string)
 	}); ok && reason == reasonClosed {
-		if code, text := ws.Closed(); code != 0 {
+		if code, text := ws.PeerCloseReason(); code != 0 {
 			attrs = append(attrs, "close_code", code, "close_text", clienterr.Printable(text))
 		}
 	}
@@ -86,7 +86,7 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 	refusal := admin.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
 	refusal.Action, refusal.Destination = clienterr.DeniedAccess(e)
 	if addr := c.remoteIP(); addr.IsValid() {
-		refusal.Host = addr.String()
+		refusal.RemoteHost = addr.String()
 	}
 	c.mu.Lock()
 	refusal.Username, refusal.Roles = c.loginInfo.login, c.authIdentity.Roles

@@ -233,7 +233,7 @@ func (c *Conn) readLoop() (receipt string, err error) {
 
 // classifyReadError turns the error that ended the read loop into the cause of the close.
 func (c *Conn) classifyReadError(err error) error {
-	if listen.Stalled(c.netConn) {
+	if listen.WasClosedByStall(c.netConn) {
 		c.abortStalled()
 		return ErrAborted
 	}

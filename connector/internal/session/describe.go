@@ -49,9 +49,9 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 // describeLocked returns a snapshot of the subscription for hooks and the admin API. The caller holds conn.mu.
 func (s *subscription) describeLocked() admin.Subscription {
 	return admin.Subscription{
-		ID: s.clientID(), Filter: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
-		Ack: s.mode.String(), Browser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
-		Dropped: s.droppedCount,
+		ID: s.clientID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
+		Ack: s.mode.String(), IsQueueBrowser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
+		DroppedMessages: s.droppedCount,
 	}
 }
 

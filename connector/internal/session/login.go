@@ -41,7 +41,7 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 		v, _ := f.Lookup(name)
 		return string(v)
 	}
-	if r := listen.TakeRequest(c.netConn); r != nil {
+	if r := listen.TakeFirstSendRequest(c.netConn); r != nil {
 		c.handshake = c.env.handshakeOf(r)
 	}
 	credentials := auth.Credentials{
@@ -88,7 +88,7 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 // setIdentity stores the identity and its permissions, and restarts the expiry timer.
 func (c *Conn) setIdentity(identity auth.Identity) error {
 	if c.env.Authorizer != nil && c.transport != traffic.Local {
-		permissions, err := c.env.Authorizer.Session(identity.Name, identity.Roles)
+		permissions, err := c.env.Authorizer.NewSession(identity.Name, identity.Roles)
 		if err != nil {
 			return err
 		}

@@ -58,7 +58,7 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 	if pendingBytes < minOutboxBytesToClose {
 		return 0
 	}
-	isStalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
+	isStalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.UnackedTCPBytes(c.netConn)), now) >= stallTimeout
 	switch reason {
 	case pressure.ShedUrgent:
 		isStalled = isStalled || pendingBytes >= urgentBacklogBytes && c.pullSubCount.Load() == 0 &&

@@ -58,10 +58,10 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 // sendToTargets sends a message to several targets. A target that is an exchange is replaced by the destinations that
 // it forwards to. The caller has checked the write permission for the given targets.
 func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
-	expansion := exchange.Expansion{
+	expansion := exchange.TargetResolver{
 		Exchanges: c.env.Exchanges,
 		Authorize: func(t *exchange.Target) error { return c.authorizeTarget(f, t) },
-		RouteDynamic: func(e *exchange.Exchange, t exchange.Target) ([]exchange.Target, error) {
+		DynamicTargets: func(e *exchange.Exchange, t exchange.Target) ([]exchange.Target, error) {
 			return c.callExchangeHook(e, t, f)
 		},
 	}
@@ -87,12 +87,12 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 	if tx, ok := f.Lookup("transaction"); ok {
 		for i, s := range sends {
 			targetFrame := withDestination(f, expansion.Targets[i].Destination)
-			if err := c.bufferSend(targetFrame, s, string(tx), expansion.Intermediates); err != nil {
+			if err := c.bufferSend(targetFrame, s, string(tx), expansion.IntermediateExchanges); err != nil {
 				return err
 			}
 			// COMMIT rechecks the permissions for the exchanges that the message passed through. One check is enough,
 			// so attach those exchanges only to the first of the buffered SENDs.
-			expansion.Intermediates = nil
+			expansion.IntermediateExchanges = nil
 		}
 		c.sendReceipt(c.receiptOf(f))
 		return nil

@@ -154,7 +154,7 @@ func destinationHeader(route router.Route, destination, key string) string {
 	case route.Wildcard:
 		return ""
 	}
-	return route.EchoDestination(destination)
+	return route.MessageDestination(destination)
 }
 
 // subscribeTopic subscribes to a topic. It passes replays and durable subscriptions on to subscribeStored.

@@ -131,7 +131,7 @@ func (s *subscription) initFramePrefix() {
 // deliveryOptions returns the selector and the encoding options for the subscription's messages. If the client wrote
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
-	useDots := s.destination == "" && s.route.UsesDots(s.rawDestination)
+	useDots := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
 	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDots: useDots, Selector: s.selector}
 }
 

@@ -55,7 +55,7 @@ func resolvePolicyFiles(source *settings.Source, policy, model string) (string, 
 // loadPolicy returns an authorizer for the policy file. An empty model selects the built-in model. Errors in the policy
 // are printed to stderr.
 func loadPolicy(p cli.Process, policy, model string) (*authz.Authorizer, error) {
-	config := authz.Config{Model: policies.Model}
+	config := authz.Config{Model: policies.DefaultModel}
 	if model != "" {
 		text, err := os.ReadFile(filepath.Clean(model))
 		if err != nil {
@@ -67,7 +67,7 @@ func loadPolicy(p cli.Process, policy, model string) (*authz.Authorizer, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", model, err)
 	}
-	err = authz.NewFile(authorizer, policy).Reload()
+	err = authz.NewPolicyFile(authorizer, policy).Reload()
 	var policyErr *authz.PolicyError
 	if errors.As(err, &policyErr) {
 		_, _ = fmt.Fprintln(p.Stderr, policyErr)
@@ -107,7 +107,7 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 				checkErr = err
 			default:
 				status := authorizer.Status()
-				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.Rules, "rule"), cli.Plural(status.RoleBindings, "role line"))
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.RuleCount, "rule"), cli.Plural(status.RoleBindingCount, "role line"))
 			}
 		}
 		return checkErr

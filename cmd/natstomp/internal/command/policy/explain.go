@@ -61,7 +61,7 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		session, err := authorizer.Session(identity, roles)
+		session, err := authorizer.NewSession(identity, roles)
 		if err != nil {
 			_, err = fmt.Fprintf(p.Stdout, "not let in: %v\n", err)
 			return err
@@ -80,13 +80,13 @@ func formatExplanation(explanation authz.Explanation, file string, showAllRules 
 	if explanation.Rule != nil {
 		fmt.Fprintf(&b, "  %s:%d: %v\n", file, explanation.Rule.Line, explanation.Rule)
 	}
-	if explanation.Epoch == 0 {
+	if explanation.PolicyEpoch == 0 {
 		// The request was decided without consulting the policy, so there are no rules to list.
 		return b.String()
 	}
 	fmt.Fprintf(&b, "the session is %s\n", strings.Join(append(explanation.Subjects, "*"), ", "))
 	hiddenRuleCount := 0
-	for _, other := range explanation.Others {
+	for _, other := range explanation.OtherRules {
 		if !showAllRules && other.Subject != "*" && !slices.Contains(explanation.Subjects, other.Subject) {
 			hiddenRuleCount++
 			continue

@@ -123,7 +123,7 @@ func (t *testRunner) resolvePath(file string) string {
 // runCase checks the decisions of one test case and reports mismatches. It returns an error only if the test case
 // itself is malformed.
 func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error {
-	session, err := authorizer.Session(test.Identity.text, test.Roles)
+	session, err := authorizer.NewSession(test.Identity.text, test.Roles)
 	if test.WantLoginRefused || err != nil {
 		t.decisionCount++
 		switch {

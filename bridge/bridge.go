@@ -24,14 +24,14 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors and warnings.
 	Logger *slog.Logger
-	// Audit receives an event when stored messages are lost. By default the events are discarded.
-	Audit *slog.Logger
+	// AuditLogger receives an event when stored messages are lost. By default the events are discarded.
+	AuditLogger *slog.Logger
 	// PublishTimeout is how long a SEND may wait for NATS to confirm the message.
 	PublishTimeout time.Duration
 	// RequestTimeout is how long a STOMP responder may take to reply to a request.
 	RequestTimeout time.Duration
-	// ExpiryInterval is how often the Bridge checks for expired queues. The default is 1 s.
-	ExpiryInterval time.Duration
+	// ExpiryCheckInterval is how often the Bridge checks for expired queues. The default is 1 s.
+	ExpiryCheckInterval time.Duration
 	// DropCheckInterval is how often the Bridge polls the stream of durable subscriptions for evicted messages and
 	// deleted subscriptions. The default is 10 s.
 	DropCheckInterval time.Duration
@@ -88,20 +88,20 @@ type Bridge struct {
 
 // New returns a Bridge. Call Start before using it.
 func New(cfg Config) *Bridge {
-	if cfg.Audit == nil {
-		cfg.Audit = slog.New(slog.DiscardHandler)
+	if cfg.AuditLogger == nil {
+		cfg.AuditLogger = slog.New(slog.DiscardHandler)
 	}
-	cfg.ExpiryInterval = cmp.Or(cfg.ExpiryInterval, defaultExpiryInterval)
+	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
 	cfg.DropCheckInterval = cmp.Or(cfg.DropCheckInterval, defaultDropCheckInterval)
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
 	b.Streams = stream.New(stream.Config{
-		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.Audit, PublishTimeout: cfg.PublishTimeout,
+		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() },
 	})
 	b.topicFanout = newTopicFanout(b)
 	b.queues = newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
-	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.Subjects}
+	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
 	b.storedTopics, b.clusterLockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
 	b.bindings = &bindingResolver{b: b}
 	return b
@@ -115,7 +115,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 	}
 	b.Streams.Start()
 	var streams []*jetstream.StreamInfo
-	if !b.cfg.Broker.External() {
+	if !b.cfg.Broker.IsExternal() {
 		var err error
 		if streams, err = b.listStreams(ctx); err != nil {
 			return err
@@ -137,7 +137,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
 	var watermarks map[string]uint64
-	if !b.cfg.Broker.External() {
+	if !b.cfg.Broker.IsExternal() {
 		watermarks = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()
@@ -154,21 +154,21 @@ type Stats struct {
 	DeletedQueues uint64
 	// LateReplies counts replies that arrived after their request was completed, cancelled or timed out.
 	LateReplies uint64
-	// Undeliverable counts messages sent to reply addresses of this node that were already closed.
-	Undeliverable uint64
-	// GroupDrops counts topic messages that were lost because a member of a subscriber group (the x-group header)
-	// unsubscribed while NATS was delivering them to that member.
-	GroupDrops uint64
-	// DurableDrops counts topic messages that were removed from a full stream before all durable subscriptions had
-	// received them. All nodes watch the same stream, so their counts must not be added up.
-	DurableDrops uint64
+	// UndeliverableReplies counts messages sent to reply addresses of this node that were already closed.
+	UndeliverableReplies uint64
+	// DroppedGroupMessages counts topic messages that were lost because a member of a subscriber group (the x-group
+	// header) unsubscribed while NATS was delivering them to that member.
+	DroppedGroupMessages uint64
+	// DroppedDurableMessages counts topic messages that were removed from a full stream before all durable
+	// subscriptions had received them. All nodes watch the same stream, so their counts must not be added up.
+	DroppedDurableMessages uint64
 }
 
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
-		GroupDrops: b.droppedGroupMessageCount.Load(), DurableDrops: b.droppedDurableMessageCount.Load(),
+		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplies(), UndeliverableReplies: b.RPC.Undeliverable(),
+		DroppedGroupMessages: b.droppedGroupMessageCount.Load(), DroppedDurableMessages: b.droppedDurableMessageCount.Load(),
 	}
 	s.Expired += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreamCount.Load()

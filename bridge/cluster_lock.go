@@ -30,7 +30,7 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 			Bucket: lockBucket, Description: "natstomp: what one node at a time may change",
 			LimitMarkerTTL: time.Second, Replicas: b.cfg.Broker.Replicas(), MaxBytes: 1 << 20,
 		}
-		if !b.cfg.Broker.External() {
+		if !b.cfg.Broker.IsExternal() {
 			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of the embedded server.
 		}
 		kv, err = b.cfg.Broker.JS.CreateKeyValue(ctx, config)

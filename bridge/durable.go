@@ -21,12 +21,12 @@ import (
 var (
 	// ErrNoDurable means that a durable subscription does not exist or was deleted.
 	ErrNoDurable = errors.New("no such durable subscription")
-	// ErrDurableFilter means that the durable subscription exists, but for another destination.
-	ErrDurableFilter = errors.New("the durable subscription has another destination")
-	// ErrDurableStart means that the durable subscription was created with another start position.
-	ErrDurableStart = errors.New("the durable subscription has another start")
-	// ErrDurableSelector means that the durable subscription was created with another selector.
-	ErrDurableSelector = errors.New("the durable subscription has another selector")
+	// ErrDurableDestinationMismatch means that the durable subscription exists, but for another destination.
+	ErrDurableDestinationMismatch = errors.New("the durable subscription has another destination")
+	// ErrDurableStartMismatch means that the durable subscription was created with another start position.
+	ErrDurableStartMismatch = errors.New("the durable subscription has another start")
+	// ErrDurableSelectorMismatch means that the durable subscription was created with another selector.
+	ErrDurableSelectorMismatch = errors.New("the durable subscription has another selector")
 	// ErrDurableLimit means that creating another durable subscription would exceed StoreConfig.MaxDurables.
 	ErrDurableLimit = errors.New("too many durable subscriptions")
 )
@@ -51,15 +51,15 @@ type DurableID struct {
 	Identity string
 	// Name is the name that the client chose.
 	Name string
-	// Queue is true if the subscription implements a consumer queue of an ActiveMQ-style virtual topic. Such a
-	// subscription has no owner, and Name is the queue's channel.
-	Queue bool
+	// IsVirtualTopicQueue is true if the subscription implements a consumer queue of an ActiveMQ-style virtual topic.
+	// Such a subscription has no owner, and Name is the queue's channel.
+	IsVirtualTopicQueue bool
 }
 
 // consumerName returns the name of the subscription's JetStream consumer, which is a hash of owner and name.
 func (id DurableID) consumerName() string {
 	owner := strconv.Itoa(len(id.Identity)) + ":" + id.Identity
-	if id.Queue {
+	if id.IsVirtualTopicQueue {
 		owner = "queue:"
 	}
 	sum := sha256.Sum256([]byte(owner + id.Name))
@@ -111,7 +111,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		return nil, err
 	}
 	if cfg.Metadata[selectorMetadataKey] != selector {
-		return nil, ErrDurableSelector
+		return nil, ErrDurableSelectorMismatch
 	}
 	if !slices.Equal(consumerFilters(cfg), filters) { // Updating the filters preserves the consumer's position.
 		stream.SetFilters(&cfg, filters)
@@ -224,9 +224,9 @@ func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig
 	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
 		return fmt.Errorf("consumer %s is another's", existingConfig.Durable)
 	case consumerFilters(existingConfig)[0] != subjectFilter(route) || existingConfig.Metadata[routingPatternMetadataKey] != route.Filter:
-		return ErrDurableFilter
+		return ErrDurableDestinationMismatch
 	case startPosition != nil && existingConfig.Metadata[startPositionMetadataKey] != startPosition.String():
-		return ErrDurableStart
+		return ErrDurableStartMismatch
 	}
 	return nil
 }
@@ -244,7 +244,7 @@ func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
 	}
 	ok := false
 	if route.Channel, ok = b.cfg.Router.Channel(route.Pattern, route.Subject); !ok {
-		return router.Route{}, ErrDurableFilter
+		return router.Route{}, ErrDurableDestinationMismatch
 	}
 	return route, nil
 }

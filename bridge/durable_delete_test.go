@@ -76,7 +76,7 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 	t.Parallel()
 	for _, recreate := range []bool{false, true} {
 		srv := startExternalNATS(t)
-		withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
+		withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
 		offlineNode, onlineNode := newExternalNode(t, srv, withStoreSubjects), newExternalNode(t, srv, withStoreSubjects)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
 		sub, c := offlineNode.subscribeDurableWithoutCredit("/topic-store/a", id)

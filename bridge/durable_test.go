@@ -114,10 +114,10 @@ func TestDurableChangesAreRefused(t *testing.T) {
 	}{
 		{"/topic-store/a", nil, nil},
 		{"/topic-store/a", &stream.Start{Kind: stream.StartAge, Age: 60 * time.Minute}, nil},
-		{"/topic-store/a", &stream.Start{Kind: stream.StartAge, Age: time.Minute}, bridge.ErrDurableStart},
-		{"/topic-store/a", &stream.Start{}, bridge.ErrDurableStart},
-		{"/topic-store/b", nil, bridge.ErrDurableFilter},
-		{"/topic-store/>", nil, bridge.ErrDurableFilter},
+		{"/topic-store/a", &stream.Start{Kind: stream.StartAge, Age: time.Minute}, bridge.ErrDurableStartMismatch},
+		{"/topic-store/a", &stream.Start{}, bridge.ErrDurableStartMismatch},
+		{"/topic-store/b", nil, bridge.ErrDurableDestinationMismatch},
+		{"/topic-store/>", nil, bridge.ErrDurableDestinationMismatch},
 	} {
 		sub, err := node.trySubscribeDurable(tt.destination, id, tt.start, consumer)
 		if !errors.Is(err, tt.want) {

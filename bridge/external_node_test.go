@@ -89,7 +89,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 func (node *externalNode) waitDisconnected() {
 	node.t.Helper()
 	poll.Equal(node.t, "connected", func() (got, want any) {
-		return node.broker.Data.IsConnected() || node.broker.Control.IsConnected() || node.broker.Wildcard.IsConnected(), false
+		return node.broker.DataConn.IsConnected() || node.broker.ControlConn.IsConnected() || node.broker.WildcardConn.IsConnected(), false
 	})
 }
 

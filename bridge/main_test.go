@@ -67,7 +67,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 		Logger:         slog.New(slog.DiscardHandler),
 		PublishTimeout: poll.Timeout,
 		Queues:         bridge.QueueConfig{DedupWindow: time.Minute},
-		Store:          bridge.StoreConfig{Subjects: "stomp.store.>"},
+		Store:          bridge.StoreConfig{SubjectFilter: "stomp.store.>"},
 	}
 	if configure != nil {
 		configure(&cfg)
@@ -94,9 +94,9 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 // inProcessBroker returns a Broker that is connected to an in-process server.
 func inProcessBroker(t testing.TB, srv nats.InProcessConnProvider) *broker.Broker {
 	t.Helper()
-	b := &broker.Broker{Data: connectInProcess(t, srv), Control: connectInProcess(t, srv), Wildcard: connectInProcess(t, srv)}
+	b := &broker.Broker{DataConn: connectInProcess(t, srv), ControlConn: connectInProcess(t, srv), WildcardConn: connectInProcess(t, srv)}
 	var err error
-	if b.JS, err = jetstream.New(b.Control.Conn); err != nil {
+	if b.JS, err = jetstream.New(b.ControlConn.Conn); err != nil {
 		t.Fatal(err)
 	}
 	return b

@@ -32,7 +32,7 @@ func TestPublishIgnoresRepliesOtherThanPubAck(t *testing.T) {
 		if err := node.nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		node.broker.Data.RequestAsync(&nats.Msg{Subject: "answered"}, func(m *nats.Msg, err error) {
+		node.broker.DataConn.RequestAsync(&nats.Msg{Subject: "answered"}, func(m *nats.Msg, err error) {
 			if err != nil {
 				got <- err.Error()
 				return

@@ -32,8 +32,8 @@ const (
 // ErrQueueLimit means that creating another queue would exceed QueueConfig.MaxQueues.
 var ErrQueueLimit = errors.New("too many queues")
 
-// ErrQueueName means that a queue cannot be created because a different stream already has its stream's name.
-var ErrQueueName = errors.New("stream name is taken")
+// ErrStreamNameTaken means that a queue cannot be created because a different stream already has its stream's name.
+var ErrStreamNameTaken = errors.New("stream name is taken")
 
 // queueManager tracks the queues known to this node, creates them on first use and deletes them when they expire.
 type queueManager struct {
@@ -159,7 +159,7 @@ func (qm *queueManager) isAtQueueLimit(channel string) bool {
 // queues and ordinary queues are counted separately, so that neither kind can use up the limit of the other. Declared
 // queues are not counted.
 func (q *queue) sharesLimitWith(channel string) bool {
-	return !q.settings.Declared && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
+	return !q.settings.IsDeclared && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
 }
 
 func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
@@ -233,17 +233,17 @@ func (qm *queueManager) announceQueueUse(q *queue) error {
 	if err != nil || !isFirstUse {
 		return err
 	}
-	if err := qm.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout); err != nil {
+	if err := qm.b.cfg.Broker.ControlConn.FlushTimeout(stream.APITimeout); err != nil {
 		return err
 	}
 	return qm.b.Streams.Retry(q.stream.Ensure)
 }
 
-// applyAutoDelete makes the queue expire after it has been unused for QueueSettings.AutoDelete, by storing that
-// duration in the stream's metadata. It is called on SUBSCRIBE, because AutoDelete applies only to queues that have had
-// a subscription.
+// applyAutoDelete makes the queue expire after it has been unused for QueueSettings.AutoDeleteDelay, by storing that
+// duration in the stream's metadata. It is called on SUBSCRIBE, because AutoDeleteDelay applies only to queues that
+// have had a subscription.
 func (qm *queueManager) applyAutoDelete(q *queue) error {
-	expiryMillis := q.settings.AutoDelete.Milliseconds()
+	expiryMillis := q.settings.AutoDeleteDelay.Milliseconds()
 	if requestedMillis := q.requestedExpiryMillis.Load(); expiryMillis == 0 || requestedMillis > 0 && requestedMillis <= expiryMillis {
 		return nil
 	}
@@ -279,9 +279,9 @@ func (qm *queueManager) removeSubscription(q *queue) {
 
 // QueueOptions holds the options of a SUBSCRIBE to a queue.
 type QueueOptions struct {
-	// Expires is the idle time after which the queue is deleted with its messages. It applies only if this subscription
-	// creates the queue. 0 means no expiry is requested.
-	Expires time.Duration
+	// IdleExpiry is the idle time after which the queue is deleted with its messages. It applies only if this
+	// subscription creates the queue. 0 means no expiry is requested.
+	IdleExpiry time.Duration
 	// Priority ranges from 0 to 9. On a prioritized queue, subscriptions with a higher value are served first.
 	Priority int
 }
@@ -297,7 +297,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 		}
 		return consumer.Subscribe(options, r)
 	}
-	q, err := b.queues.addSubscription(route, opts.Expires)
+	q, err := b.queues.addSubscription(route, opts.IdleExpiry)
 	if err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ func newFakeBrowser(freeBytes int) *fakeBrowser {
 	return &fakeBrowser{freeBytes: freeBytes, receivedFrames: make(chan string, 10_000), lossErrors: make(chan error, 1)}
 }
 
-func (b *fakeBrowser) Room() int {
+func (b *fakeBrowser) FreeBytes() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.freeBytes

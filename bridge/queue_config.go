@@ -52,13 +52,13 @@ type QueueSettings struct {
 	MaxAge time.Duration
 	// Policy determines how subscriptions share the queue.
 	Policy stream.Policy
-	// Expires is the idle time after which the queue is deleted with its messages. 0 means never.
-	Expires time.Duration
-	// AutoDelete is like Expires, but applies only once the queue has had a subscription.
-	AutoDelete time.Duration
-	// Declared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
+	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
+	IdleExpiry time.Duration
+	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
+	AutoDeleteDelay time.Duration
+	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
 	// count towards QueueConfig.MaxQueues.
-	Declared bool
+	IsDeclared bool
 }
 
 const (
@@ -137,7 +137,7 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 // storage.
 func (qm *queueManager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
 	c := baseConsumerConfig(stream.DurableName)
-	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.External()
+	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.IsExternal()
 	if maxDeliveredSeq > 0 {
 		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(maxDeliveredSeq, 10)}
 	}

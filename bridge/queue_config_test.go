@@ -31,11 +31,11 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 		t.Fatalf("got %q, want one", got)
 	}
 	for range 2 { // Try twice, to check that the first failure did not register the queue as usable.
-		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), false); !errors.Is(err, bridge.ErrQueueName) {
-			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrQueueName)
+		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), false); !errors.Is(err, bridge.ErrStreamNameTaken) {
+			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrStreamNameTaken)
 		}
-		if err := node.send(collidingQueue, "stray"); !errors.Is(err, bridge.ErrQueueName) {
-			t.Errorf("SendQueue: got %v, want %v", err, bridge.ErrQueueName)
+		if err := node.send(collidingQueue, "stray"); !errors.Is(err, bridge.ErrStreamNameTaken) {
+			t.Errorf("SendQueue: got %v, want %v", err, bridge.ErrStreamNameTaken)
 		}
 	}
 	if err := node.send(existingQueue, "two"); err != nil {
@@ -55,8 +55,8 @@ func TestQueueDoesNotTakeOverAForeignStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := node.send("/queue/mine", "x"); !errors.Is(err, bridge.ErrQueueName) {
-		t.Errorf("got %v, want %v", err, bridge.ErrQueueName)
+	if err := node.send("/queue/mine", "x"); !errors.Is(err, bridge.ErrStreamNameTaken) {
+		t.Errorf("got %v, want %v", err, bridge.ErrStreamNameTaken)
 	}
 	stream, err := node.js.Stream(t.Context(), bridge.QueueStream("mine"))
 	if err != nil {

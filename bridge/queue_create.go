@@ -73,10 +73,10 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	existingConfig := info.Config
 	channel := existingConfig.Metadata[channelMetadataKey]
 	if channel != q.channel && (channel != "" || !slices.Contains(existingConfig.Subjects, q.subject)) {
-		return fmt.Errorf("%w: it belongs to %q", ErrQueueName, channel)
+		return fmt.Errorf("%w: it belongs to %q", ErrStreamNameTaken, channel)
 	}
 	if existingConfig.Retention != jetstream.WorkQueuePolicy {
-		return fmt.Errorf("%w: it is no work queue", ErrQueueName)
+		return fmt.Errorf("%w: it is no work queue", ErrStreamNameTaken)
 	}
 	if err := qm.ensureConsumer(ctx, q, info); err != nil {
 		return err

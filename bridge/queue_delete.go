@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// defaultExpiryInterval is the default of Config.ExpiryInterval.
+	// defaultExpiryInterval is the default of Config.ExpiryCheckInterval.
 	defaultExpiryInterval = time.Second
 	// usageNoticesPerExpiryPeriod is how often a node tells the other nodes that it still uses a queue. For a queue
 	// that expires after 20 idle minutes, the node sends one notice a minute.
@@ -46,9 +46,9 @@ var ErrInUse = errors.New("in use")
 // idleExpiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
 // subscription ask for an expiry, the shorter time applies.
 func (q *queue) idleExpiry() time.Duration {
-	requestedExpiry, configuredExpiry := time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.settings.Expires
+	requestedExpiry, configuredExpiry := time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.settings.IdleExpiry
 	switch {
-	case q.settings.Declared:
+	case q.settings.IsDeclared:
 		return 0
 	case requestedExpiry == 0 || configuredExpiry > 0 && configuredExpiry < requestedExpiry:
 		return configuredExpiry
@@ -70,7 +70,7 @@ func (q *queue) hasExpired() bool {
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
 func (qm *queueManager) runExpiryLoop() {
 	lastDiscovery := time.Now()
-	for tickNumber := range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryInterval) {
+	for tickNumber := range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryCheckInterval) {
 		qm.announceUsedQueues(tickNumber)
 		if time.Since(lastDiscovery) > queueDiscoveryInterval {
 			lastDiscovery = time.Now()
@@ -101,12 +101,12 @@ func (qm *queueManager) runExpiryLoop() {
 // nodes then know roughly when each queue was last used. tickNumber counts the rounds of runExpiryLoop; a queue with a
 // long expiry is announced only in some rounds.
 func (qm *queueManager) announceUsedQueues(tickNumber int) {
-	if !qm.b.cfg.Broker.External() {
+	if !qm.b.cfg.Broker.IsExternal() {
 		return // With an embedded NATS server, no other node outlives a crash of this node, so no notices are needed.
 	}
 	for _, q := range qm.knownQueues() {
 		idleExpiry := q.idleExpiry()
-		ticksPerUsageNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
+		ticksPerUsageNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryCheckInterval), 1)
 		if idleExpiry > 0 && tickNumber%ticksPerUsageNotice == 0 && !q.stream.Window.IsUnused() {
 			// The error can be ignored. Publishing fails when NATS is unavailable, and without NATS no other node can
 			// delete the queue.
@@ -325,7 +325,7 @@ func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) erro
 		return err
 	}
 	qm.b.Streams.Sleep(subjectRemovalDelay)
-	response, err := qm.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
+	response, err := qm.b.cfg.Broker.DataConn.RequestMsgWithContext(ctx, &nats.Msg{
 		Subject: q.stream.MarkerSubject("empty"),
 		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})

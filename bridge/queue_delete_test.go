@@ -28,7 +28,7 @@ import (
 // withExpiry configures all queues to be deleted after the given idle time.
 func withExpiry(idleTime time.Duration) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Expires: idleTime} }
+		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{IdleExpiry: idleTime} }
 	}
 }
 
@@ -259,7 +259,7 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 func (node *testNode) subscribeWithExpiry(destination string, idleExpiry time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{Expires: idleExpiry}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{IdleExpiry: idleExpiry}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -274,7 +274,7 @@ func TestQueuesExpire(t *testing.T) {
 	srv := startNATS(t)
 	nodeA := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings {
-			return bridge.QueueSettings{Expires: 2 * time.Second, Declared: channel == "kept"}
+			return bridge.QueueSettings{IdleExpiry: 2 * time.Second, IsDeclared: channel == "kept"}
 		}
 	})
 	nodeB := newNodeOnServer(t, srv, nil)

@@ -99,7 +99,7 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, func(cfg *bridge.Config) {
 		withExpiry(100 * time.Millisecond)(cfg)
-		cfg.ExpiryInterval = shortPollInterval
+		cfg.ExpiryCheckInterval = shortPollInterval
 	})
 	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: bridge.QueueStream("foreign"), Subjects: []string{"stomp.queue.foreign"}, Retention: jetstream.WorkQueuePolicy,

@@ -25,7 +25,7 @@ func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams
 		return err
 	}
 	qm.b.Streams.Launch(qm.usageTracker.respondToUsageRequests)
-	if !qm.b.cfg.Broker.External() {
+	if !qm.b.cfg.Broker.IsExternal() {
 		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 		qm.b.missingStreamCount.Add(uint64(len(missingStreams)))
 		names := slices.Sorted(maps.Keys(missingStreams))
 		qm.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", names)
-		qm.b.cfg.Audit.Error("stream.lost", "streams", names)
+		qm.b.cfg.AuditLogger.Error("stream.lost", "streams", names)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstr
 // InitExternal discovers the queues on an external NATS server, without changing them, and creates the stream for
 // stored topics. It may be called again after an error. With an embedded server it has no effect.
 func (b *Bridge) InitExternal(ctx context.Context) error {
-	if !b.cfg.Broker.External() {
+	if !b.cfg.Broker.IsExternal() {
 		return nil
 	}
 	if err := b.queues.discoverQueues(ctx); err != nil {

@@ -236,7 +236,7 @@ func TestQueueLimit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.MaxQueues = 4
-		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{Declared: channel == "kept"} }
+		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{IsDeclared: channel == "kept"} }
 	})
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/used", consumer)
@@ -273,7 +273,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	log := &logBuffer{}
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.Audit = log.logger(), log.logger() })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.AuditLogger = log.logger(), log.logger() })
 	consumer := newFakeConsumer(100)
 	sub := node.subscribe("/queue/read", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()

@@ -56,7 +56,7 @@ func newQueueUsageTracker(b *Bridge) *queueUsageTracker {
 
 // start subscribes to the notices of other nodes.
 func (u *queueUsageTracker) start() (err error) {
-	u.noticeSub, err = u.b.cfg.Broker.Control.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
+	u.noticeSub, err = u.b.cfg.Broker.ControlConn.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
 		if m.Header.Get(senderNodeHeader) != u.nodeID {
 			u.handleNotice(strings.TrimPrefix(m.Subject, noticeSubjectPrefix), m.Data)
 		}
@@ -98,7 +98,7 @@ func (u *queueUsageTracker) isOtherNodeDeleting(channel string) bool {
 // waitForNotices waits until this node has processed all pending notices from other nodes about used and deleted
 // queues. A notice is pending if the NATS server received it before the call.
 func (u *queueUsageTracker) waitForNotices() error {
-	err := u.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
+	err := u.b.cfg.Broker.ControlConn.FlushTimeout(stream.APITimeout)
 	for err == nil {
 		// The error of Pending is ignored, because Delivered returns an error in the same cases.
 		pendingCount, _, _ := u.noticeSub.Pending()
@@ -155,7 +155,7 @@ func (u *queueUsageTracker) updateUsageSubscription(q *queue) (didSubscribe bool
 			}
 			continue
 		}
-		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usageSubjectPrefix+q.stream.Name, u.usageRequests)
+		sub, err := u.b.cfg.Broker.ControlConn.ChanSubscribe(usageSubjectPrefix+q.stream.Name, u.usageRequests)
 		if err != nil {
 			return didSubscribe, err
 		}
@@ -190,13 +190,13 @@ func (u *queueUsageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Dur
 			return hasSubscribers || err != nil
 		}
 	}
-	_, err := u.b.cfg.Broker.Control.Request(usageSubjectPrefix+q.stream.Name, nil, timeout)
+	_, err := u.b.cfg.Broker.ControlConn.Request(usageSubjectPrefix+q.stream.Name, nil, timeout)
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 
 // publishNotice sends a notice about a channel's queue to the other nodes.
 func (u *queueUsageTracker) publishNotice(noticeKind, channel string) error {
-	return u.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + noticeKind, Header: nats.Header{senderNodeHeader: {u.nodeID}}, Data: []byte(channel)})
+	return u.b.cfg.Broker.ControlConn.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + noticeKind, Header: nats.Header{senderNodeHeader: {u.nodeID}}, Data: []byte(channel)})
 }
 
 // publishNoticeAndFlush sends a notice and waits until the server has received it.

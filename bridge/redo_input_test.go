@@ -148,7 +148,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	r, c := node.restartRedoLog(), newFakeConsumer(1)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
 	c.expectBodies(t, "job")
-	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
+	if _, err := node.broker.PurgeSubject(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
 		t.Fatal(err)
 	}
 	unacked := c.takeUnacked()
@@ -233,7 +233,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if b.Durability() != config.DurabilityFsync {
 		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
 	}
-	node := startBridge(t, b.Wildcard.Conn, b, nil)
+	node := startBridge(t, b.WildcardConn.Conn, b, nil)
 	node.mustSend("/queue/in", "job")
 	consumer := newFakeConsumer(1)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
@@ -248,13 +248,13 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
-	// Commit must fail with ErrStore. If it has written a redo record, the error must also wrap ErrInDoubt. Commit
-	// writes no record if the background disk sync has already failed.
-	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStore) || wasRedoRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
-		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
+	// Commit must fail with ErrStoreUnavailable. If it has written a redo record, the error must also wrap ErrInDoubt.
+	// Commit writes no record if the background disk sync has already failed.
+	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
+		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStoreUnavailable)
 	}
-	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || node.queueLength("in") != 1 {
-		t.Errorf("recovering the records: got %v and %d inputs left, want %v and 1", err, node.queueLength("in"), broker.ErrStore)
+	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStoreUnavailable) || node.queueLength("in") != 1 {
+		t.Errorf("recovering the records: got %v and %d inputs left, want %v and 1", err, node.queueLength("in"), broker.ErrStoreUnavailable)
 	}
 }
 

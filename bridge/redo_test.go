@@ -148,7 +148,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 	sub := node.subscribe("/queue/x", consumer)
 	defer sub.Stop(consumer.takeUnacked)
 	consumer.nextMessage(t)
-	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
+	if _, err := node.broker.PurgeSubject(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)

@@ -146,8 +146,8 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 		consumers = append(consumers, consumer)
 	}
 	for _, otherSelector := range []string{"n = 2", ""} {
-		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, bridge.ErrDurableSelector) {
-			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, bridge.ErrDurableSelector)
+		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, bridge.ErrDurableSelectorMismatch) {
+			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, bridge.ErrDurableSelectorMismatch)
 		}
 	}
 	for i := range 4 * matchingCount {

@@ -136,12 +136,12 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.Launch(t.watchDroppedMessages)
-	t.topicsChangedSub, err = t.b.cfg.Broker.Control.Subscribe(topicsChangedSubject, func(*nats.Msg) {
+	t.topicsChangedSub, err = t.b.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) {
 		if t.isIndexRefreshPending.CompareAndSwap(false, true) {
 			t.b.Streams.Launch(t.refreshSubjectIndex)
 		}
 	})
-	if err != nil || t.b.cfg.Broker.External() {
+	if err != nil || t.b.cfg.Broker.IsExternal() {
 		return err
 	}
 	if err := errors.Join(t.configuredTopicsStream.recoverStream(ctx), t.durableTopicsStream.recoverStream(ctx)); err != nil {
@@ -309,7 +309,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	if err := t.reloadSubjectIndex(); err != nil || !subjectsChanged {
 		return err
 	}
-	return t.b.cfg.Broker.Control.Publish(topicsChangedSubject, nil)
+	return t.b.cfg.Broker.ControlConn.Publish(topicsChangedSubject, nil)
 }
 
 // reloadSubjectIndex rebuilds the index of stored subjects from the TOPICS and DURABLE_TOPICS streams. A pending SEND
@@ -446,7 +446,7 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) err
 	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
 		return nil
 	}
-	if t.b.cfg.Broker.External() && filtersChanged {
+	if t.b.cfg.Broker.IsExternal() && filtersChanged {
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
 	err := t.updateSubjects(&t.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {

@@ -189,7 +189,7 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	const nodes = 3
 	durablesPerNode := tier.Pick(5, 5, 15)
 	srv := startExternalNATS(t)
-	withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
+	withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
 	var wg sync.WaitGroup
 	var want []string
 	for nodeIndex := range nodes {
@@ -240,12 +240,12 @@ func TestDropsAreCounted(t *testing.T) {
 		consumer.close()
 		sub.Stop(consumer.takeUnacked)
 	}()
-	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DurableDrops > 0, true })
+	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DroppedDurableMessages > 0, true })
 	deliveredCount := 0
 	for receivedBody := ""; receivedBody != lastBody; deliveredCount++ {
 		_, receivedBody = consumer.nextMessage(t)
 	}
-	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + deliveredCount, sentCount })
+	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DroppedDurableMessages) + deliveredCount, sentCount })
 	if deliveredCount < 50 {
 		t.Errorf("%d were delivered, want at least 50", deliveredCount)
 	}

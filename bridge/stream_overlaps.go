@@ -6,17 +6,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// WarnOfOverlaps logs a warning if another application's stream captures all the subjects of queues or of stored
-// topics. An audit stream on ">" is an example. JetStream does not allow overlapping streams, so natstomp cannot create
-// its own streams while that stream exists.
-func (b *Bridge) WarnOfOverlaps(ctx context.Context) error {
+// WarnAboutOverlappingStreams logs a warning if another application's stream captures all the subjects of queues or of
+// stored topics. An audit stream on ">" is an example. JetStream does not allow overlapping streams, so natstomp cannot
+// create its own streams while that stream exists.
+func (b *Bridge) WarnAboutOverlappingStreams(ctx context.Context) error {
 	sampleQueueRoute, err := b.cfg.Router.Parse("/queue/x", router.Send)
 	if err != nil {
 		return err
 	}
 	for _, required := range [...]struct{ filter, consequence string }{
 		{sampleQueueRoute.Subject[:len(sampleQueueRoute.Subject)-1] + ">", "no queue can be made"},
-		{b.cfg.Store.Subjects, "there are no stored topics"},
+		{b.cfg.Store.SubjectFilter, "there are no stored topics"},
 		{"_natstomp.>", "no queue can be made"},
 	} {
 		name, coversWholeFilter, err := b.storedTopics.findOverlappingStream(ctx, required.filter, storeStreamName)

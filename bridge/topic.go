@@ -50,10 +50,10 @@ type TopicSubscription struct {
 	isOrderedBeforeSends bool
 }
 
-// IsOrdered reports whether the subscription is certain to reach the NATS server before any later SEND. That is the
-// case once the SUB command has been written to the NATS connection that carries SENDs. The caller then need not wait
-// for the server to confirm the subscription.
-func (s *TopicSubscription) IsOrdered() bool { return s.isOrderedBeforeSends }
+// IsOrderedBeforeSends reports whether the subscription is certain to reach the NATS server before any later SEND. That
+// is the case once the SUB command has been written to the NATS connection that carries SENDs. The caller then need not
+// wait for the server to confirm the subscription.
+func (s *TopicSubscription) IsOrderedBeforeSends() bool { return s.isOrderedBeforeSends }
 
 // topicFanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
 type topicFanout struct {
@@ -167,9 +167,9 @@ func (t *topic) unsubscribe(s *TopicSubscription) {
 // separate connection.
 func (f *topicFanout) connForSubscription(hasLeadingWildcard bool) *broker.Conn {
 	if hasLeadingWildcard {
-		return f.b.cfg.Broker.Wildcard
+		return f.b.cfg.Broker.WildcardConn
 	}
-	return f.b.cfg.Broker.Data
+	return f.b.cfg.Broker.DataConn
 }
 
 // subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may
@@ -362,10 +362,10 @@ func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []by
 	return s.Send(topicMessage(route, headers, body, senderConnID), done)
 }
 
-// SendToAddress publishes a message to a reply address, which any node may have issued. It returns rpc.ErrAddress if
-// the address is forged. If the address has been closed, the issuing node drops the message and counts it in
-// Stats.Undeliverable.
-func (s *Sender) SendToAddress(replyAddress string, headers []frame.Header, body []byte, done func(error)) error {
+// SendToReplyAddress publishes a message to a reply address, which any node may have issued. It returns rpc.ErrAddress
+// if the address is forged. If the address has been closed, the issuing node drops the message and counts it in
+// Stats.UndeliverableReplies.
+func (s *Sender) SendToReplyAddress(replyAddress string, headers []frame.Header, body []byte, done func(error)) error {
 	m, err := s.b.RPC.NewAddressMessage(replyAddress, headers, body)
 	switch {
 	case err != nil:

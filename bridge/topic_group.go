@@ -11,7 +11,7 @@ import (
 
 // queueGroupMember is a topic subscription with an x-group header, which maps to a NATS queue group. NATS delivers each
 // message to one member only, so the messages in flight to a member that leaves are lost. They are counted in
-// Stats.GroupDrops.
+// Stats.DroppedGroupMessages.
 type queueGroupMember struct {
 	b        *Bridge
 	receiver TopicReceiver

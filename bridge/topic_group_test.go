@@ -90,7 +90,9 @@ func TestGroupChurn(t *testing.T) {
 	peerNode := node.newPeerNode()
 	deliveryCounter := &groupDeliveryCounter{countByBody: map[string]int{}}
 	permanentMember := peerNode.joinGroup(deliveryCounter.newMember(math.MaxInt))
-	countDeliveredOrDropped := func() int { return deliveryCounter.sum() + int(node.Stats().GroupDrops+peerNode.Stats().GroupDrops) }
+	countDeliveredOrDropped := func() int {
+		return deliveryCounter.sum() + int(node.Stats().DroppedGroupMessages+peerNode.Stats().DroppedGroupMessages)
+	}
 	publishedCount, stopPublishing := 0, make(chan struct{})
 	var publisherWG sync.WaitGroup
 	publisherWG.Go(func() {
@@ -148,7 +150,7 @@ func TestLastMemberLeaves(t *testing.T) {
 	}
 	// Check only that some drops are counted. After the member has unsubscribed, NATS discards the messages, and the
 	// bridge cannot count them.
-	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().GroupDrops > 0, true })
+	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DroppedGroupMessages > 0, true })
 	sub.Close()
 	if got := tally.sum(); got != 1 {
 		t.Errorf("got %d messages, want 1", got)

@@ -19,7 +19,7 @@ func (node *externalNode) makeTopicStored(topic string) {
 	node.subscribeDurable(topic, bridge.DurableID{Name: topic}, nil, consumer).Stop(consumer.takeUnacked)
 }
 
-func withTopicStore(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
+func withTopicStore(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
 
 // TestStoredTopicSendDuringOutage checks that non-durable subscribers receive the messages sent to a stored topic
 // during an outage. NATS sees these messages for the first time after the reconnect. The bridge must therefore not mark
@@ -84,8 +84,8 @@ func TestStoredTopicRetryIsDelayed(t *testing.T) {
 func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	conn := node.broker.Data
-	generationBeforeOutage := conn.Generation()
+	conn := node.broker.DataConn
+	generationBeforeOutage := conn.ReconnectGeneration()
 	if err := conn.Publish("x", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -94,9 +94,9 @@ func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
 	node.proxy.Restore()
 	poll.Equal(t, "connected", func() (got, want any) { return conn.IsConnected(), true })
 	results := make(chan error, 2)
-	for generation, want := range map[uint64]error{generationBeforeOutage: broker.ErrUnavailable, conn.Generation(): nil} {
-		conn.ConfirmAsync(generation, func(err error) { results <- err })
-		if err := awaitResult(t, "ConfirmAsync", results); !errors.Is(err, want) {
+	for generation, want := range map[uint64]error{generationBeforeOutage: broker.ErrUnavailable, conn.ReconnectGeneration(): nil} {
+		conn.ConfirmPublishAsync(generation, func(err error) { results <- err })
+		if err := awaitResult(t, "ConfirmPublishAsync", results); !errors.Is(err, want) {
 			t.Errorf("generation %d: got %v, want %v", generation, err, want)
 		}
 	}

@@ -32,8 +32,8 @@ type StoreConfig struct {
 	MaxAge time.Duration
 	// MaxBytes is the maximum size of each stream in bytes. A full stream drops its oldest messages. 0 means no limit.
 	MaxBytes int64
-	// Subjects is the subject filter of /topic-store, such as "stomp.store.>".
-	Subjects string
+	// SubjectFilter is the subject filter of /topic-store, such as "stomp.store.>".
+	SubjectFilter string
 	// Topics lists the subjects of the topics that are stored for replay. They may contain wildcards.
 	Topics []string
 	// AllowDurable reports whether a durable subscription may cause a subject to be stored. If AllowDurable is nil, all
@@ -157,7 +157,7 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 		return nil
 	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
-	case s.b.cfg.Broker.External():
+	case s.b.cfg.Broker.IsExternal():
 		// Other nodes may share an external server, so do not overwrite the stream's size and age limits.
 		return s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
 	case !streamNeedsUpdate(currentConfig, desiredConfig):

@@ -71,8 +71,8 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	t.Parallel()
 	var gate *writeGate
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		gate = newWriteGate(cfg.Broker.Data.Opts.InProcessServer)
-		cfg.Broker.Data = connectInProcess(t, gate)
+		gate = newWriteGate(cfg.Broker.DataConn.Opts.InProcessServer)
+		cfg.Broker.DataConn = connectInProcess(t, gate)
 	})
 	route := node.route("/topic/making", router.Subscribe)
 
@@ -102,7 +102,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	}
 	// The first subscriber is still blocked in nats.go, so the subscriber that returns now is the second.
 	secondSubscriber := <-joinedSubscribers
-	if secondSubscriber.IsOrdered() {
+	if secondSubscriber.IsOrderedBeforeSends() {
 		t.Error("the second subscriber is ordered, although the SUB has not been sent")
 	}
 	select {
@@ -112,7 +112,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	}
 	gate.unblock()
 	firstSubscriber := <-joinedSubscribers
-	if !firstSubscriber.IsOrdered() {
+	if !firstSubscriber.IsOrderedBeforeSends() {
 		t.Error("the first subscriber is not ordered, although it has sent the SUB")
 	}
 	for _, s := range []subscriber{firstSubscriber, secondSubscriber} {

@@ -117,7 +117,7 @@ func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, deliver
 	return t
 }
 
-func (*memoryTopicSubscription) IsOrdered() bool { return true }
+func (*memoryTopicSubscription) IsOrderedBeforeSends() bool { return true }
 
 func (t *memoryTopicSubscription) Close() {
 	t.backend.mu.Lock()

@@ -38,10 +38,10 @@ func (s *Server) sampleMetrics() metrics.Sample {
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
 		m.Pulls, m.Expired, m.DeletedQueues = stats.Pulls, stats.Expired, stats.DeletedQueues
-		m.GroupDrops = stats.GroupDrops
-		m.DurableDrops = stats.DurableDrops
+		m.GroupDrops = stats.DroppedGroupMessages
+		m.DurableDrops = stats.DroppedDurableMessages
 		m.OutageDrops, m.Retries, m.LostStreams = stats.Drops, stats.Retries, stats.LostStreams
-		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.Undeliverable
+		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.Queues = s.adminService.QueueTotals()
 		m.NATSServer = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {

@@ -42,7 +42,7 @@ const (
 
 // natsMode returns "external" or "embedded".
 func (s *Server) natsMode() string {
-	if s.broker.External() {
+	if s.broker.IsExternal() {
 		return "external"
 	}
 	return "embedded"
@@ -69,7 +69,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	})
 	s.updateMaxBodySize()
 	err := s.tryInitNATS(ctx, declaredQueues)
-	if err == nil || !s.broker.External() {
+	if err == nil || !s.broker.IsExternal() {
 		return err
 	}
 	s.wg.Go(func() {
@@ -94,7 +94,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 	if err := s.bridge.InitExternal(ctx); err != nil {
 		return err
 	}
-	if err := s.bridge.WarnOfOverlaps(ctx); err != nil {
+	if err := s.bridge.WarnAboutOverlappingStreams(ctx); err != nil {
 		return err
 	}
 	for _, route := range declaredQueues {
@@ -110,11 +110,11 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 // fires, all operations that still wait for NATS are aborted. The timer fires immediately if NATS is known to be
 // unavailable. With an embedded server the timer has no effect. The caller must stop the timer.
 func (s *Server) startNATSAbortTimer() *time.Timer {
-	if !s.broker.External() {
+	if !s.broker.IsExternal() {
 		return time.NewTimer(0)
 	}
 	delay := natsShutdownWaitTimeout
-	if s.broker.Ready() != nil {
+	if s.broker.CheckReady() != nil {
 		delay = 0
 	}
 	return time.AfterFunc(delay, s.bridge.Streams.Abandon)
@@ -124,7 +124,7 @@ func (s *Server) startNATSAbortTimer() *time.Timer {
 // its headers would not fit in the max_payload of an external NATS server.
 func (s *Server) updateMaxBodySize() {
 	maxBodyBytes := int64(s.cfg.Limits.Body)
-	if maxPayload := s.broker.Data.MaxPayload(); s.broker.External() && maxPayload > 0 {
+	if maxPayload := s.broker.DataConn.MaxPayload(); s.broker.IsExternal() && maxPayload > 0 {
 		maxBodyBytes = min(maxBodyBytes, max(maxPayload-externalNATSHeaderBytes, maxPayload/2))
 	}
 	s.env.MaxBody.Store(maxBodyBytes)
@@ -155,7 +155,7 @@ func (s *Server) newDurableTopicFilter() func(subject string) bool {
 	allowedSubjects := resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics)
 	return func(subject string) bool {
 		if len(allowedSubjects) == 0 {
-			return !s.broker.External()
+			return !s.broker.IsExternal()
 		}
 		return slices.ContainsFunc(allowedSubjects, func(allowedSubject string) bool { return router.Covers(allowedSubject, subject) })
 	}
@@ -192,37 +192,37 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		Broker:         b,
 		Router:         s.env.Router,
 		Logger:         s.log,
-		Audit:          s.auditLog,
+		AuditLogger:    s.auditLog,
 		PublishTimeout: s.cfg.NATS.PublishTimeout,
 		RequestTimeout: s.cfg.RPC.Timeout,
 		Queues: bridge.QueueConfig{
 			MaxQueues:     s.cfg.Limits.Queues,
 			Settings:      resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
 			DedupWindow:   s.cfg.Queues.DedupWindow,
-			Watermarks:    watermarks.Delivered,
-			CleanShutdown: watermarks.Clean,
+			Watermarks:    watermarks.MaxDeliveredSeqByStream,
+			CleanShutdown: watermarks.WasCleanShutdown,
 		},
 		Store: bridge.StoreConfig{
-			MaxAge:       s.cfg.Store.MaxAge,
-			MaxBytes:     int64(s.cfg.Store.MaxBytes),
-			Subjects:     s.cfg.Destinations.Subjects.Store + ">",
-			Topics:       resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
-			AllowDurable: s.newDurableTopicFilter(),
-			MaxDurables:  s.cfg.Limits.Durables,
+			MaxAge:        s.cfg.Store.MaxAge,
+			MaxBytes:      int64(s.cfg.Store.MaxBytes),
+			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">",
+			Topics:        resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
+			AllowDurable:  s.newDurableTopicFilter(),
+			MaxDurables:   s.cfg.Limits.Durables,
 		},
 	})
 	s.redoLog = redo.New(redo.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
-		CleanStart: watermarks.Clean, Timeout: s.cfg.NATS.PublishTimeout,
+		CleanStart: watermarks.WasCleanShutdown, Timeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
-	s.nodeGroup = nodes.New(b.Control, s.log, s.adminService.NodeHandlers())
+	s.nodeGroup = nodes.New(b.ControlConn, s.log, s.adminService.NodeHandlers())
 	err = s.adminService.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
 	if err == nil {
 		err = s.bridge.Start(ctx)
 	}
 	s.userRelay = user.New(user.Config{
-		Conn: b.Data, Router: s.env.Router, Logger: s.log, ExposeReply: s.bridge.RPC.ExposeReply,
+		Conn: b.DataConn, Router: s.env.Router, Logger: s.log, AddReplyToHeader: s.bridge.RPC.ExposeReply,
 		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
 	})
 	if err == nil {
@@ -255,5 +255,5 @@ func (s *Server) stopBridge(ctx context.Context) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(timeout, time.Until(deadline)-timeReservedForExit)
 	}
-	return s.broker.Stop(timeout, broker.DeliveryWatermarks{Clean: true, Delivered: watermarks})
+	return s.broker.Stop(timeout, broker.DeliveryWatermarks{WasCleanShutdown: true, MaxDeliveredSeqByStream: watermarks})
 }

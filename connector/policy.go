@@ -114,7 +114,7 @@ func (s *Server) onPolicyChange(status authz.Status) {
 // watchPolicyBucket applies each revision of the policy in the NATS bucket, until ctx is done.
 func (s *Server) watchPolicyBucket(ctx context.Context) {
 	watch := func() error {
-		if err := s.broker.Ready(); err != nil {
+		if err := s.broker.CheckReady(); err != nil {
 			return err
 		}
 		return broker.WatchPolicy(ctx, s.broker.JS, s.broker.Replicas(), s.applyBucketPolicy)

@@ -191,7 +191,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
 	defer s.startNATSAbortTimer().Stop()
 	s.sessions.HaltPulls()
-	if !s.broker.External() {
+	if !s.broker.IsExternal() {
 		s.bridge.Streams.SetServerClosing()
 	}
 	stopAbortOnCancel := context.AfterFunc(ctx, s.bridge.Streams.Abandon)

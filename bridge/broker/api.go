@@ -34,7 +34,7 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 	if err != nil {
 		return err
 	}
-	m, err := b.Control.RequestWithContext(ctx, b.APIPrefix()+subject, data)
+	m, err := b.ControlConn.RequestWithContext(ctx, b.APIPrefix()+subject, data)
 	if err != nil {
 		return err
 	}
@@ -44,12 +44,12 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 	return response.apiError()
 }
 
-// Purge removes the messages that match subject from a stream, and returns their number.
-func (b *Broker) Purge(ctx context.Context, stream, subject string) (uint64, error) {
+// PurgeSubject removes the messages that match subject from a stream, and returns their number.
+func (b *Broker) PurgeSubject(ctx context.Context, stream, subject string) (uint64, error) {
 	var response struct {
 		APIResponse
-		Purged uint64 `json:"purged"`
+		PurgedCount uint64 `json:"purged"`
 	}
 	err := b.CallAPI(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject}, &response)
-	return response.Purged, err
+	return response.PurgedCount, err
 }

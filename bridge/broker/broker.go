@@ -35,14 +35,14 @@ type Options struct {
 
 // Broker holds natstomp's connections to NATS, and the embedded server if there is one. It is safe for concurrent use.
 type Broker struct {
-	// Data carries publishes and their acknowledgements, and topic subscriptions.
-	Data *Conn
-	// Control carries pull requests, queue deliveries and their acks.
-	Control *Conn
-	// Wildcard carries subscriptions whose subject starts with a wildcard. They can match a lot of traffic, which must
-	// not slow down the other connections.
-	Wildcard *Conn
-	// JS is the JetStream API on Control.
+	// DataConn carries publishes and their acknowledgements, and topic subscriptions.
+	DataConn *Conn
+	// ControlConn carries pull requests, queue deliveries and their acks.
+	ControlConn *Conn
+	// WildcardConn carries subscriptions whose subject starts with a wildcard. They can match a lot of traffic, which
+	// must not slow down the other connections.
+	WildcardConn *Conn
+	// JS is the JetStream API on ControlConn.
 	JS jetstream.JetStream
 
 	cfg             Config
@@ -70,7 +70,7 @@ type Broker struct {
 func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	b := &Broker{
 		cfg: cfg, log: o.Logger,
-		Data: newConn(cfg.PublishTimeout), Control: newConn(cfg.PublishTimeout), Wildcard: newConn(cfg.PublishTimeout),
+		DataConn: newConn(cfg.PublishTimeout), ControlConn: newConn(cfg.PublishTimeout), WildcardConn: newConn(cfg.PublishTimeout),
 	}
 	if cfg.External() {
 		if err := b.startExternal(); err != nil {
@@ -98,13 +98,13 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 
 // conns returns the connections, indexed by role.
 func (b *Broker) conns() [numRoles]*Conn {
-	return [...]*Conn{DataRole: b.Data, ControlRole: b.Control, WildcardRole: b.Wildcard}
+	return [...]*Conn{DataRole: b.DataConn, ControlRole: b.ControlConn, WildcardRole: b.WildcardConn}
 }
 
-// ConnsByRole returns the three connections. The keys are "data" for Broker.Data, "control" for Broker.Control and
-// "wide" for Broker.Wildcard.
+// ConnsByRole returns the three connections. The keys are "data" for Broker.DataConn, "control" for Broker.ControlConn
+// and "wide" for Broker.WildcardConn.
 func (b *Broker) ConnsByRole() map[string]*Conn {
-	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WildcardRole.String(): b.Wildcard}
+	return map[string]*Conn{DataRole.String(): b.DataConn, ControlRole.String(): b.ControlConn, WildcardRole.String(): b.WildcardConn}
 }
 
 // writeBufferSize is how many bytes a connection buffers before it writes to the embedded server. The buffer should
@@ -116,7 +116,7 @@ func (b *Broker) connectEmbedded() error {
 	// Reusing a reply subject for the next request is faster, but a second PubAck for the old request would then
 	// complete the new request. A NATS config file can cause a second PubAck, by adding a leaf node or an account that
 	// has a stream of the same name. Reuse is therefore enabled only if there is no config file.
-	b.Data.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == ""
+	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == ""
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		if b.loginOption != nil {
@@ -130,7 +130,7 @@ func (b *Broker) connectEmbedded() error {
 			return fmt.Errorf("connecting to the embedded NATS (%s): %w", Role(r), err)
 		}
 	}
-	js, err := jetstream.New(b.Control.Conn)
+	js, err := jetstream.New(b.ControlConn.Conn)
 	b.JS = newLockedJetStream(js, b.AwaitDurable)
 	return err
 }
@@ -170,13 +170,13 @@ func isAuthError(err error) bool {
 		errors.Is(err, nats.ErrAccountAuthExpired)
 }
 
-// Ready returns nil if all connections are up and ProbeJetStream has succeeded. Otherwise it returns an error that
+// CheckReady returns nil if all connections are up and ProbeJetStream has succeeded. Otherwise it returns an error that
 // wraps ErrNotReady.
-func (b *Broker) Ready() error {
+func (b *Broker) CheckReady() error {
 	if err := b.checkConnected(); err != nil {
 		return err
 	}
-	if b.External() && b.Replicas() == 0 {
+	if b.IsExternal() && b.Replicas() == 0 {
 		return fmt.Errorf("%w: JetStream was not found yet", ErrNotReady)
 	}
 	return nil
@@ -200,8 +200,8 @@ func (b *Broker) checkConnected() error {
 	return nil
 }
 
-// External reports whether the broker uses an external NATS server instead of the embedded server.
-func (b *Broker) External() bool { return b.external != nil }
+// IsExternal reports whether the broker uses an external NATS server instead of the embedded server.
+func (b *Broker) IsExternal() bool { return b.external != nil }
 
 // Durability returns how safely a confirmed message is stored, for example "fsync". The value is announced to clients
 // in the CONNECTED frame. For an external server it may be empty until ProbeJetStream has succeeded.
@@ -209,7 +209,7 @@ func (b *Broker) Durability() string {
 	switch {
 	case b.isStoreInRAM:
 		return config.DurabilityMemory
-	case !b.External():
+	case !b.IsExternal():
 		return b.cfg.Embedded.Durability
 	case b.cfg.Durability != "":
 		return b.cfg.Durability
@@ -221,22 +221,22 @@ func (b *Broker) Durability() string {
 
 // Storage returns the storage type for new streams.
 func (b *Broker) Storage() jetstream.StorageType {
-	if !b.External() && b.cfg.Embedded.Durability == config.DurabilityMemory {
+	if !b.IsExternal() && b.cfg.Embedded.Durability == config.DurabilityMemory {
 		return jetstream.MemoryStorage
 	}
 	return jetstream.FileStorage
 }
 
 // ServerVersion returns the version of the NATS server, or "" while disconnected.
-func (b *Broker) ServerVersion() string { return b.Data.ConnectedServerVersion() }
+func (b *Broker) ServerVersion() string { return b.DataConn.ConnectedServerVersion() }
 
 // ServerName returns the name of the NATS server, or "" while disconnected.
-func (b *Broker) ServerName() string { return b.Data.ConnectedServerName() }
+func (b *Broker) ServerName() string { return b.DataConn.ConnectedServerName() }
 
-// Address returns the comma-separated URLs of the external NATS servers without credentials. It returns "" for the
+// ExternalURLs returns the comma-separated URLs of the external NATS servers without credentials. It returns "" for the
 // embedded server.
-func (b *Broker) Address() string {
-	if !b.External() {
+func (b *Broker) ExternalURLs() string {
+	if !b.IsExternal() {
 		return ""
 	}
 	return b.external.redactedURLs()
@@ -250,10 +250,10 @@ func (b *Broker) OnReconnect(f func(Role)) {
 	}
 }
 
-// ClientAddress returns the host:port on which the embedded server accepts native NATS clients, or "" if that port is
-// disabled.
-func (b *Broker) ClientAddress() string {
-	if b.External() || b.cfg.Embedded.Listen == "off" || b.srv.Addr() == nil {
+// NativeClientAddress returns the host:port on which the embedded server accepts native NATS clients, or "" if that
+// port is disabled.
+func (b *Broker) NativeClientAddress() string {
+	if b.IsExternal() || b.cfg.Embedded.Listen == "off" || b.srv.Addr() == nil {
 		return ""
 	}
 	return b.srv.Addr().String()
@@ -263,24 +263,24 @@ func (b *Broker) ClientAddress() string {
 func (b *Broker) StoreDir() string { return b.storeDir }
 
 // Stop closes the connections, stops the embedded server and saves the watermarks (the highest delivered sequence of
-// each stream). The field watermarks.Clean records whether this is a clean stop. The caller must have stopped using the
-// connections.
+// each stream). The field watermarks.WasCleanShutdown records whether this is a clean stop. The caller must have
+// stopped using the connections.
 //
 // Stop returns when the server is down, or after timeout. The server can take a long time to save its state if it has
 // many durable subscriptions or a busy disk. After a timeout the server and the lock on its store remain until the
 // process exits, and the stop is recorded as unclean.
 func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
 	serverStopped, syncErr := b.shutdown(timeout)
-	if b.External() {
+	if b.IsExternal() {
 		return nil
 	}
 	if syncErr != nil {
 		b.log.Error("not all of the store may be on disk", "err", syncErr)
-		watermarks.Clean = false
+		watermarks.WasCleanShutdown = false
 	}
 	if !serverStopped {
 		b.log.Warn("embedded NATS takes long to stop and is left behind; at the next start more messages count as redelivered")
-		watermarks.Clean = false
+		watermarks.WasCleanShutdown = false
 		return writeWatermarks(b.storeDir, watermarks)
 	}
 	err := writeWatermarks(b.storeDir, watermarks)

@@ -55,7 +55,7 @@ func startBroker(t *testing.T, cfg broker.Config) *broker.Broker {
 
 func stopBroker(t *testing.T, b *broker.Broker, watermarks map[string]uint64) {
 	t.Helper()
-	if err := b.Stop(time.Minute, broker.DeliveryWatermarks{Clean: true, Delivered: watermarks}); err != nil {
+	if err := b.Stop(time.Minute, broker.DeliveryWatermarks{WasCleanShutdown: true, MaxDeliveredSeqByStream: watermarks}); err != nil {
 		t.Error(err)
 	}
 }
@@ -64,7 +64,7 @@ func TestStoreSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	b := startBroker(t, cfg)
-	if err := b.Ready(); err != nil {
+	if err := b.CheckReady(); err != nil {
 		t.Error(err)
 	}
 	if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, MaxBytes: 1 << 50}); err != nil {
@@ -74,7 +74,7 @@ func TestStoreSurvivesRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	stopBroker(t, b, nil)
-	if err := b.Ready(); err == nil {
+	if err := b.CheckReady(); err == nil {
 		t.Error("ready after Stop")
 	}
 
@@ -101,13 +101,13 @@ func TestWatermarksRecordCleanStop(t *testing.T) {
 		return m
 	}
 	b := startBroker(t, cfg)
-	if m := loadWatermarks(b); m.Clean {
+	if m := loadWatermarks(b); m.WasCleanShutdown {
 		t.Error("a new store counts as cleanly stopped")
 	}
 	stopBroker(t, b, map[string]uint64{"Q_a": 7})
 
 	b = startBroker(t, cfg)
-	if m := loadWatermarks(b); !m.Clean || m.Delivered["Q_a"] != 7 {
+	if m := loadWatermarks(b); !m.WasCleanShutdown || m.MaxDeliveredSeqByStream["Q_a"] != 7 {
 		t.Errorf("after a clean stop: %+v", m)
 	}
 	// Read the watermarks file while the broker is running. Its current contents are what the next start would find if
@@ -126,7 +126,7 @@ func TestWatermarksRecordCleanStop(t *testing.T) {
 	}
 	b = startBroker(t, cfg)
 	defer stopBroker(t, b, nil)
-	if m := loadWatermarks(b); m.Clean {
+	if m := loadWatermarks(b); m.WasCleanShutdown {
 		t.Error("a truncated file counts as a clean stop")
 	}
 }
@@ -150,7 +150,7 @@ func TestClientPort(t *testing.T) {
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	b := startBroker(t, cfg)
 	defer stopBroker(t, b, nil)
-	nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.Timeout(poll.Timeout))
+	nc, err := nats.Connect("nats://"+b.NativeClientAddress(), nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestUsersProtectTheClientPort(t *testing.T) {
 	cfg.Embedded.Users = []string{"app:secret:with:colons"}
 	b := startBroker(t, cfg)
 	defer stopBroker(t, b, nil)
-	url := "nats://" + b.ClientAddress()
+	url := "nats://" + b.NativeClientAddress()
 	if nc, err := nats.Connect(url, nats.Timeout(poll.Timeout)); err == nil {
 		nc.Close()
 		t.Error("connected without a login")
@@ -212,7 +212,7 @@ func TestConfigFile(t *testing.T) {
 	}
 	b := startBroker(t, cfg)
 	defer stopBroker(t, b, nil)
-	nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.UserInfo("u", "p"), nats.Timeout(poll.Timeout))
+	nc, err := nats.Connect("nats://"+b.NativeClientAddress(), nats.UserInfo("u", "p"), nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ func TestConfigFileWithAccounts(t *testing.T) {
 		}
 		for user, want := range map[string]string{"own:pw": "S", "a:b": ""} {
 			name, password, _ := strings.Cut(user, ":")
-			nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.UserInfo(name, password), nats.Timeout(poll.Timeout))
+			nc, err := nats.Connect("nats://"+b.NativeClientAddress(), nats.UserInfo(name, password), nats.Timeout(poll.Timeout))
 			if err != nil {
 				t.Fatal(err)
 			}

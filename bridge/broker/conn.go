@@ -36,7 +36,7 @@ const inboxIDLength = 10
 // Conn is one of natstomp's connections to NATS. It is safe for concurrent use. It extends *nats.Conn with:
 //   - asynchronous requests that share one inbox (RequestAsync),
 //   - flushes that share one round trip to the server (FlushAsync),
-//   - a counter that changes with each reconnect (Generation).
+//   - a counter that changes with each reconnect (ReconnectGeneration).
 //
 // Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
@@ -112,14 +112,14 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// Generation returns a counter that identifies the current network connection to an external NATS server. The counter
-// increases after a connection breaks and before the next connection carries any data. For the embedded server it is
-// always 0.
-func (c *Conn) Generation() uint64 { return c.reconnectGuard.connGeneration() }
+// ReconnectGeneration returns a counter that identifies the current network connection to an external NATS server. The
+// counter increases after a connection breaks and before the next connection carries any data. For the embedded server
+// it is always 0.
+func (c *Conn) ReconnectGeneration() uint64 { return c.reconnectGuard.connGeneration() }
 
-// TryBeginPublish reports whether the network connection is still the same as when Generation returned the given value.
-// If it returns true, the caller may publish and must then call EndPublish. Until that call, the Conn does not
-// reconnect. If it returns false, the caller must not call EndPublish.
+// TryBeginPublish reports whether the network connection is still the same as when ReconnectGeneration returned the
+// given value. If it returns true, the caller may publish and must then call EndPublish. Until that call, the Conn does
+// not reconnect. If it returns false, the caller must not call EndPublish.
 func (c *Conn) TryBeginPublish(connGeneration uint64) bool {
 	return c.reconnectGuard.tryBeginPublish(connGeneration)
 }

@@ -14,11 +14,11 @@ import (
 type Role int
 
 const (
-	// DataRole is the role of Broker.Data.
+	// DataRole is the role of Broker.DataConn.
 	DataRole Role = iota
-	// ControlRole is the role of Broker.Control.
+	// ControlRole is the role of Broker.ControlConn.
 	ControlRole
-	// WildcardRole is the role of Broker.Wildcard.
+	// WildcardRole is the role of Broker.WildcardConn.
 	WildcardRole
 	numRoles
 )
@@ -160,13 +160,13 @@ func reconnectDelay(attempt, serverCount int) time.Duration {
 // callOnConnect is set, it calls the onConnect callback.
 func (g *connGroup) handleConnect(r Role, nc *nats.Conn, callOnConnect bool) {
 	m := g.members[r]
-	connGeneration := m.conn.Generation()
+	connGeneration := m.conn.ReconnectGeneration()
 	serverID, host := nc.ConnectedServerId(), hostPort(nc.ConnectedUrl())
 	if serverID == "" {
 		return // The connection is already down again. nats.go calls handleConnect after the next reconnect.
 	}
 	g.mu.Lock()
-	if m.conn.Generation() != connGeneration {
+	if m.conn.ReconnectGeneration() != connGeneration {
 		g.mu.Unlock()
 		return // The connection broke after its server ID was read, so that ID is out of date.
 	}

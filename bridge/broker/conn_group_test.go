@@ -45,11 +45,11 @@ func startThreeServers(t *testing.T) (servers []*server.Server, addressList stri
 
 // checkSameServer returns nil if all connections of b are up and on the same server.
 func checkSameServer(b *broker.Broker) error {
-	if err := b.Ready(); err != nil {
+	if err := b.CheckReady(); err != nil {
 		return err
 	}
-	for _, nc := range []*broker.Conn{b.Control, b.Wildcard} {
-		if nc.ConnectedServerId() != b.Data.ConnectedServerId() {
+	for _, nc := range []*broker.Conn{b.ControlConn, b.WildcardConn} {
+		if nc.ConnectedServerId() != b.DataConn.ConnectedServerId() {
 			return errors.New("the connections are on different servers")
 		}
 	}
@@ -68,14 +68,14 @@ func TestConnectionsMoveTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 { // Stop two of the three servers, one after the other.
-		serverID := b.Data.ConnectedServerId()
+		serverID := b.DataConn.ConnectedServerId()
 		for _, srv := range servers {
 			if srv.ID() == serverID {
 				srv.Shutdown()
 			}
 		}
 		poll.Until(t, func() error {
-			if b.Data.ConnectedServerId() == serverID {
+			if b.DataConn.ConnectedServerId() == serverID {
 				return errors.New("still connected to the stopped server")
 			}
 			return checkSameServer(b)
@@ -92,20 +92,20 @@ func TestOneConnectionBreaks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serverID := b.Data.ConnectedServerId()
-	for i, nc := range []*broker.Conn{b.Data, b.Control, b.Wildcard} {
+	serverID := b.DataConn.ConnectedServerId()
+	for i, nc := range []*broker.Conn{b.DataConn, b.ControlConn, b.WildcardConn} {
 		role := broker.Role(i)
-		generationBefore := nc.Generation()
+		generationBefore := nc.ReconnectGeneration()
 		if err := nc.ForceReconnect(); err != nil {
 			t.Fatal(err)
 		}
 		poll.Until(t, func() error {
-			if nc.Generation() == generationBefore {
+			if nc.ReconnectGeneration() == generationBefore {
 				return errors.New("not reconnected")
 			}
 			return checkSameServer(b)
 		})
-		if got := b.Data.ConnectedServerId(); got != serverID {
+		if got := b.DataConn.ConnectedServerId(); got != serverID {
 			t.Errorf("%s: all moved to %s, want them to stay on %s", role, got, serverID)
 		}
 	}
@@ -123,14 +123,14 @@ func TestLameDuck(t *testing.T) {
 	}
 	reconnected := make(chan broker.Role, 16)
 	b.OnReconnect(func(r broker.Role) { reconnected <- r })
-	serverID := b.Data.ConnectedServerId()
+	serverID := b.DataConn.ConnectedServerId()
 	for _, srv := range servers {
 		if srv.ID() == serverID {
 			go srv.LameDuckShutdown()
 		}
 	}
 	poll.Until(t, func() error {
-		if b.Data.ConnectedServerId() == serverID {
+		if b.DataConn.ConnectedServerId() == serverID {
 			return errors.New("still connected to the server in lame duck mode")
 		}
 		return checkSameServer(b)

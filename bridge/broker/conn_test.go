@@ -16,13 +16,13 @@ func TestCompletedRequestsFreeMemory(t *testing.T) {
 	requestCount := tier.Pick(20_000, 20_000, 50_000)
 	b := startBroker(t, testConfig(t))
 	defer stopBroker(t, b, nil)
-	if _, err := b.Control.SubscribeSync("silent"); err != nil {
+	if _, err := b.ControlConn.SubscribeSync("silent"); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Control.Flush(); err != nil {
+	if err := b.ControlConn.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	b.Data.RequestAsync(&nats.Msg{Subject: "silent"}, func(*nats.Msg, error) {})
+	b.DataConn.RequestAsync(&nats.Msg{Subject: "silent"}, func(*nats.Msg, error) {})
 	heapSize := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
@@ -31,7 +31,7 @@ func TestCompletedRequestsFreeMemory(t *testing.T) {
 	}
 	result := make(chan error, 1)
 	sendRequest := func() {
-		b.Data.RequestAsync(&nats.Msg{Subject: "nobody"}, func(_ *nats.Msg, err error) { result <- err })
+		b.DataConn.RequestAsync(&nats.Msg{Subject: "nobody"}, func(_ *nats.Msg, err error) { result <- err })
 		if err := <-result; err != nil {
 			t.Fatal(err)
 		}

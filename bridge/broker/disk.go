@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// ErrStore is returned while messages cannot be stored.
-var ErrStore = errors.New("messages cannot be stored")
+// ErrStoreUnavailable is returned while messages cannot be stored.
+var ErrStoreUnavailable = errors.New("messages cannot be stored")
 
 const (
 	// maxReservedDiskBytes is how many bytes natstomp keeps free on the embedded server's disk. On a small disk the
@@ -45,9 +45,9 @@ func newDiskMonitor(storeDir string) (*diskMonitor, error) {
 	return d, err
 }
 
-// ReserveDiskSpace reserves size bytes for a message on the embedded server's disk. It returns ErrStore if the disk is
-// full, has failed or has disappeared. For an external NATS server it is a no-op. It is fast enough to be called for
-// every message.
+// ReserveDiskSpace reserves size bytes for a message on the embedded server's disk. It returns ErrStoreUnavailable if
+// the disk is full, has failed or has disappeared. For an external NATS server it is a no-op. It is fast enough to be
+// called for every message.
 func (b *Broker) ReserveDiskSpace(size int) error {
 	if b.disk == nil {
 		return nil
@@ -80,20 +80,20 @@ func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
 	info, err := os.Stat(d.dir)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: the store of the embedded NATS: %w", ErrStore, err)
+		return fmt.Errorf("%w: the store of the embedded NATS: %w", ErrStoreUnavailable, err)
 	case !os.SameFile(info, d.dirInfoAtStart):
-		return fmt.Errorf("%w: %s is not the directory that it was at the start; restart natstomp", ErrStore, d.dir)
+		return fmt.Errorf("%w: %s is not the directory that it was at the start; restart natstomp", ErrStoreUnavailable, d.dir)
 	}
 	freeBytes, totalBytes, err := diskSpace(d.dir)
 	if err != nil {
-		return fmt.Errorf("%w: the disk of %s: %w", ErrStore, d.dir, err)
+		return fmt.Errorf("%w: the disk of %s: %w", ErrStoreUnavailable, d.dir, err)
 	}
 	reservedBytes := min(maxReservedDiskBytes, totalBytes/diskReserveDivisor)
 	d.availableBytes.Store(freeBytes - reservedBytes - messageSize)
 	d.lastRefreshNanos.Store(int64(time.Since(d.startedAt)))
 	if freeBytes-reservedBytes < messageSize || freeBytes <= reservedBytes {
 		d.maxRejectedMessageSize.Store(max(messageSize, d.maxRejectedMessageSize.Load()))
-		return fmt.Errorf("%w: the disk of %s is full; %d KiB of it stay free so that consumers can empty the queues", ErrStore, d.dir, reservedBytes>>10)
+		return fmt.Errorf("%w: the disk of %s is full; %d KiB of it stay free so that consumers can empty the queues", ErrStoreUnavailable, d.dir, reservedBytes>>10)
 	}
 	return nil
 }

@@ -5,4 +5,6 @@ package broker
 import "math"
 
 // diskSpace reports unlimited space, because it is not implemented for this platform.
-func diskSpace(string) (freeBytes, totalBytes int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
+func diskSpace(string) (freeBytes, totalBytes int64, err error) {
+	return math.MaxInt64, math.MaxInt64, nil
+}

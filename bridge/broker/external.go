@@ -51,7 +51,7 @@ func (b *Broker) startExternal() error {
 		b.connGroup.add(m.role, nc)
 	}
 	var err error
-	b.JS, err = e.newJetStream(b.Control.Conn)
+	b.JS, err = e.newJetStream(b.ControlConn.Conn)
 	return err
 }
 

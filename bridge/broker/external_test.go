@@ -74,7 +74,7 @@ func writeFile(t *testing.T, name string, text []byte) string {
 // checkBrokerWorks fails the test unless b is ready, can store a message, and has all its connections on one server.
 func checkBrokerWorks(t *testing.T, b *broker.Broker) {
 	t.Helper()
-	if err := b.Ready(); err != nil {
+	if err := b.CheckReady(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "W", Subjects: []string{"w"}}); err != nil {
@@ -83,8 +83,8 @@ func checkBrokerWorks(t *testing.T, b *broker.Broker) {
 	if _, err := b.JS.Publish(t.Context(), "w", []byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	for _, nc := range []*broker.Conn{b.Data, b.Wildcard} {
-		if got, want := nc.ConnectedServerId(), b.Control.ConnectedServerId(); got != want {
+	for _, nc := range []*broker.Conn{b.DataConn, b.WildcardConn} {
+		if got, want := nc.ConnectedServerId(), b.ControlConn.ConnectedServerId(); got != want {
 			t.Errorf("a connection is on %s, another on %s", got, want)
 		}
 	}
@@ -126,8 +126,8 @@ func TestLogins(t *testing.T) {
 			if got, want := b.Durability(), "nats;r=1"; got != want {
 				t.Errorf("durability: got %q, want %q", got, want)
 			}
-			if strings.Contains(b.Address(), "p@") {
-				t.Errorf("the address shows the login: %s", b.Address())
+			if strings.Contains(b.ExternalURLs(), "p@") {
+				t.Errorf("the address shows the login: %s", b.ExternalURLs())
 			}
 			if got, want := b.Storage(), jetstream.FileStorage; got != want {
 				t.Errorf("storage: got %s, want %s", got, want)
@@ -165,7 +165,7 @@ func TestRejectedLoginIsRetried(t *testing.T) {
 	if err := b.ProbeJetStream(t.Context()); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
 		t.Errorf("ProbeJetStream: got %v, want an authorization error", err)
 	}
-	if err := b.Ready(); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
+	if err := b.CheckReady(); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
 		t.Errorf("Ready: got %v, want an authorization error", err)
 	}
 	if got := b.Durability(); got != "" {
@@ -226,11 +226,11 @@ func TestContexts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := b.Ready(); err != nil {
+			if err := b.CheckReady(); err != nil {
 				t.Error(err)
 			}
-			if strings.HasPrefix(name, "by") && !strings.HasPrefix(b.Control.NewInbox(), "_INBOX_mine.") {
-				t.Errorf("inbox prefix: got %s, want the context's", b.Control.NewInbox())
+			if strings.HasPrefix(name, "by") && !strings.HasPrefix(b.ControlConn.NewInbox(), "_INBOX_mine.") {
+				t.Errorf("inbox prefix: got %s, want the context's", b.ControlConn.NewInbox())
 			}
 			if got, want := b.JS.Options().Domain, map[bool]string{true: "hub"}[strings.HasPrefix(name, "by")]; got != want {
 				t.Errorf("domain: got %q, want %q", got, want)

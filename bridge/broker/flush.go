@@ -17,7 +17,7 @@ const (
 // server runs at a time. A caller that arrives during a round trip waits for the next round trip.
 //
 // If the connection breaks, callers wait for the reconnect. A completed flush therefore does not prove that earlier
-// data arrived. Callers that need that proof use ConfirmAsync.
+// data arrived. Callers that need that proof use ConfirmPublishAsync.
 type flusher struct {
 	wake chan struct{}
 
@@ -49,12 +49,12 @@ func (c *Conn) FlushAsync(done func(error)) {
 	c.wakeFlusher()
 }
 
-// ConfirmAsync is like FlushAsync, but is meant for data that must not be lost. generation is the value of
-// Conn.Generation when the data was sent. If the connection has broken since then, the data may have been lost, and
-// done gets ErrUnavailable.
-func (c *Conn) ConfirmAsync(generation uint64, done func(error)) {
+// ConfirmPublishAsync is like FlushAsync, but is meant for data that must not be lost. generation is the value of
+// Conn.ReconnectGeneration when the data was sent. If the connection has broken since then, the data may have been
+// lost, and done gets ErrUnavailable.
+func (c *Conn) ConfirmPublishAsync(generation uint64, done func(error)) {
 	c.FlushAsync(func(err error) {
-		if err == nil && c.Generation() != generation {
+		if err == nil && c.ReconnectGeneration() != generation {
 			err = ErrUnavailable
 		}
 		done(err)

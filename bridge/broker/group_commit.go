@@ -29,7 +29,7 @@ func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jets
 // from the page cache. If a sync failed in the previous run, the cache may hold data that never reached the disk, and
 // the server must not read that data.
 func (b *Broker) inspectStore() error {
-	if !b.watermarks.Clean {
+	if !b.watermarks.WasCleanShutdown {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
@@ -41,14 +41,14 @@ func (b *Broker) inspectStore() error {
 }
 
 // startSyncer starts syncing the files that the embedded server writes. If durability is "fsync", it also makes
-// Broker.Data delay each PubAck until the message is on disk.
+// Broker.DataConn delay each PubAck until the message is on disk.
 func (b *Broker) startSyncer(log *serverLogAdapter) (err error) {
-	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.Data.isAwaitingResponses, b.lookupStreamKind); err != nil {
+	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.DataConn.isAwaitingResponses, b.lookupStreamKind); err != nil {
 		return err
 	}
 	log.syncer.Store(b.syncer)
 	if b.cfg.Embedded.Durability == config.DurabilityFsync {
-		b.Data.holdResponseUntilSynced = b.holdPubAckUntilSynced
+		b.DataConn.holdResponseUntilSynced = b.holdPubAckUntilSynced
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (b *Broker) syncError() error {
 	return toStoreError(b.syncer.Err())
 }
 
-// toStoreError converts an error of the fsync package to ErrStopped or ErrStore.
+// toStoreError converts an error of the fsync package to ErrStopped or ErrStoreUnavailable.
 func toStoreError(err error) error {
 	switch {
 	case err == nil:
@@ -133,13 +133,13 @@ func toStoreError(err error) error {
 	case errors.Is(err, fsync.ErrStopped):
 		return ErrStopped
 	}
-	return fmt.Errorf("%w: %w; once the disk is well, restart natstomp", ErrStore, err)
+	return fmt.Errorf("%w: %w; once the disk is well, restart natstomp", ErrStoreUnavailable, err)
 }
 
 // AwaitDurable waits until a stream's configuration, messages and consumer configurations are on disk. It only waits if
 // natstomp syncs the store itself with durability "fsync". Otherwise it returns immediately.
 func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
-	if b.Data.holdResponseUntilSynced == nil {
+	if b.DataConn.holdResponseUntilSynced == nil {
 		return nil
 	}
 	done := make(chan error, 1)

@@ -20,7 +20,7 @@ import (
 // publish stores a message in the same way as package stream, and returns the error.
 func publish(b *broker.Broker, subject string, h nats.Header) error {
 	result := make(chan error, 1)
-	b.Data.RequestAsync(&nats.Msg{Subject: subject, Header: h, Data: []byte("x")}, func(_ *nats.Msg, err error) { result <- err })
+	b.DataConn.RequestAsync(&nats.Msg{Subject: subject, Header: h, Data: []byte("x")}, func(_ *nats.Msg, err error) { result <- err })
 	return <-result
 }
 
@@ -52,8 +52,8 @@ func TestFailedSyncIsReported(t *testing.T) {
 			}
 			makeSyncsFail(t, cfg)
 			if durability == config.DurabilityFsync {
-				if err := publish(b, "s", nil); !errors.Is(err, broker.ErrStore) {
-					t.Errorf("got %v instead of a PubAck, want %v", err, broker.ErrStore)
+				if err := publish(b, "s", nil); !errors.Is(err, broker.ErrStoreUnavailable) {
+					t.Errorf("got %v instead of a PubAck, want %v", err, broker.ErrStoreUnavailable)
 				}
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -67,13 +67,13 @@ func TestFailedSyncIsReported(t *testing.T) {
 			if !errors.Is(reportedErr, fsync.ErrFailed) {
 				t.Errorf("the state of the store: got %v, want %v", reportedErr, fsync.ErrFailed)
 			}
-			if err := b.ReserveDiskSpace(1); !errors.Is(err, broker.ErrStore) {
-				t.Errorf("reserving disk space: got %v, want %v", err, broker.ErrStore)
+			if err := b.ReserveDiskSpace(1); !errors.Is(err, broker.ErrStoreUnavailable) {
+				t.Errorf("reserving disk space: got %v, want %v", err, broker.ErrStoreUnavailable)
 			}
 			stopBroker(t, b, nil)
 			b = startBroker(t, cfg)
 			defer stopBroker(t, b, nil)
-			if m, err := b.LoadWatermarks(); err != nil || m.Clean {
+			if m, err := b.LoadWatermarks(); err != nil || m.WasCleanShutdown {
 				t.Errorf("the stop counts as clean although a sync failed: %v", err)
 			}
 		})
@@ -92,8 +92,8 @@ func TestErrorResponseWaitsForSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	makeSyncsFail(t, cfg)
-	if err := publish(b, "s", nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}}); !errors.Is(err, broker.ErrStore) {
-		t.Errorf("got %v, want %v", err, broker.ErrStore)
+	if err := publish(b, "s", nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}}); !errors.Is(err, broker.ErrStoreUnavailable) {
+		t.Errorf("got %v, want %v", err, broker.ErrStoreUnavailable)
 	}
 }
 

@@ -29,13 +29,13 @@ const (
 )
 
 // WatchStore periodically checks whether messages can be stored, even if no client is sending. It runs until ctx is
-// done. After each check it calls reportHealth with nil or with an error that wraps ErrStore.
+// done. After each check it calls reportHealth with nil or with an error that wraps ErrStoreUnavailable.
 //
 // A failed check of an external server is retried for up to timeout, as a SEND would be. A busy server or a leader
 // election is therefore not reported as an error.
 func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, reportHealth func(error)) {
 	interval, checkStore := diskCheckInterval, b.newEmbeddedStoreCheck()
-	if b.External() {
+	if b.IsExternal() {
 		interval, checkStore = healthCheckInterval, func() error { return b.checkExternalStore(ctx, timeout) }
 	}
 	tick := time.NewTicker(interval)
@@ -46,7 +46,7 @@ func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, reportHe
 			return
 		}
 		// ErrNotReady means that NATS is unreachable, so the state of the store is unknown. Do not report it as a store
-		// error; Broker.Ready already reports the outage.
+		// error; Broker.CheckReady already reports the outage.
 		if !errors.Is(err, ErrNotReady) {
 			reportHealth(err)
 		}
@@ -81,7 +81,7 @@ func (b *Broker) newEmbeddedStoreCheck() func() error {
 		if len(persistentErrors) == 0 {
 			return nil
 		}
-		return fmt.Errorf("%w: embedded NATS: %s; once the cause is gone, restart natstomp", ErrStore, strings.Join(persistentErrors, "; "))
+		return fmt.Errorf("%w: embedded NATS: %s; once the cause is gone, restart natstomp", ErrStoreUnavailable, strings.Join(persistentErrors, "; "))
 	}
 }
 
@@ -109,7 +109,7 @@ func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) 
 	defer cancel()
 	var lastErr error
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
-		if err := b.Ready(); err != nil {
+		if err := b.CheckReady(); err != nil {
 			return struct{}{}, backoff.Permanent(err)
 		}
 		lastErr = b.publishHealthProbe(ctx)
@@ -118,7 +118,7 @@ func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) 
 	if err == nil || errors.Is(err, ErrNotReady) {
 		return err
 	}
-	return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStore, lastErr.Error())
+	return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStoreUnavailable, lastErr.Error())
 }
 
 // publishHealthProbe publishes a test message to the health stream. If the publish fails, it recreates the stream and

@@ -73,7 +73,7 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		if reportedErr != nil && strings.Contains(reportedErr.Error(), "GONE") {
 			t.Fatalf("got %v, want no error about a stream that was deleted", reportedErr)
 		}
-		if errors.Is(reportedErr, broker.ErrStore) && strings.Contains(reportedErr.Error(), "A' write error") {
+		if errors.Is(reportedErr, broker.ErrStoreUnavailable) && strings.Contains(reportedErr.Error(), "A' write error") {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -81,7 +81,7 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		}
 		// Keep publishing until the write error is reported. The earlier publishes may have timed out on a slow server
 		// before the block file was full, in which case no write has failed yet.
-		if err := b.Data.Publish("A", body); err != nil {
+		if err := b.DataConn.Publish("A", body); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -78,7 +78,7 @@ func storeBatch(b *broker.Broker, name string, withMsgIDs bool) error {
 		if i == 3 {
 			m.Header.Set(broker.BatchCommitHeader, "1")
 		}
-		if _, err := b.Data.RequestMsg(m, time.Minute); err != nil {
+		if _, err := b.DataConn.RequestMsg(m, time.Minute); err != nil {
 			return err
 		}
 	}

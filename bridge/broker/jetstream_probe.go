@@ -34,7 +34,7 @@ func (b *Broker) Replicas() int { return int(b.replicaCount.Load()) }
 // replica count. natstomp cannot work until it has succeeded, so the caller must retry after an error. For the embedded
 // server it is a no-op.
 func (b *Broker) ProbeJetStream(ctx context.Context) error {
-	if !b.External() || b.Replicas() > 0 {
+	if !b.IsExternal() || b.Replicas() > 0 {
 		return nil
 	}
 	if err := b.checkConnected(); err != nil {
@@ -61,7 +61,7 @@ func (b *Broker) chooseReplicaCount(ctx context.Context) (int, error) {
 	if b.cfg.Replicas != "auto" {
 		return strconv.Atoi(b.cfg.Replicas)
 	}
-	if b.Data.ConnectedClusterName() == "" {
+	if b.DataConn.ConnectedClusterName() == "" {
 		return 1, nil // A server without a cluster can hold only one replica.
 	}
 	tick := time.NewTicker(500 * time.Millisecond)

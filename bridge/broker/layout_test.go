@@ -52,12 +52,12 @@ func TestUnknownLayoutFailsPubAck(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 3 {
-				if err := publish(b, "s", nil); !errors.Is(err, broker.ErrStore) {
-					t.Errorf("publish: got %v, want %v", err, broker.ErrStore)
+				if err := publish(b, "s", nil); !errors.Is(err, broker.ErrStoreUnavailable) {
+					t.Errorf("publish: got %v, want %v", err, broker.ErrStoreUnavailable)
 				}
 			}
-			if err := b.AwaitDurable(t.Context(), "S"); !errors.Is(err, broker.ErrStore) {
-				t.Errorf("AwaitDurable: got %v, want %v", err, broker.ErrStore)
+			if err := b.AwaitDurable(t.Context(), "S"); !errors.Is(err, broker.ErrStoreUnavailable) {
+				t.Errorf("AwaitDurable: got %v, want %v", err, broker.ErrStoreUnavailable)
 			}
 			if err := errors.Join(os.Rename(path+"-v2", path), publish(b, "s", nil)); err != nil {
 				t.Errorf("after restoring the files: %v", err)
@@ -132,8 +132,8 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 				for {
 					// The loop does not wait for the PubAck, because a stream that is being deleted may never send it.
 					// AwaitDurable paces the loop instead.
-					b.Data.RequestAsync(&nats.Msg{Subject: "s"}, func(_ *nats.Msg, err error) {
-						if errors.Is(err, broker.ErrStore) {
+					b.DataConn.RequestAsync(&nats.Msg{Subject: "s"}, func(_ *nats.Msg, err error) {
+						if errors.Is(err, broker.ErrStoreUnavailable) {
 							t.Errorf("publish: %v", err)
 						}
 					})
@@ -176,7 +176,7 @@ func TestPubAckFormats(t *testing.T) {
 		}
 	}
 	for _, pubAck := range []string{`{"name":"S","seq":1}`, `{"stream":"","seq":1}`, `{"stream":7}`, `{"stream":"S`, "+OK"} {
-		checkPubAckResult("", pubAck, broker.ErrStore)
+		checkPubAckResult("", pubAck, broker.ErrStoreUnavailable)
 	}
 	validPubAcks := []string{
 		`{"stream":"S","seq":1,"new":true}`,

@@ -21,14 +21,14 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 	for i := range 200 {
 		startedAt, deniedSubject := time.Now(), "secret."+strconv.Itoa(i)
 		for _, subject := range []string{"open." + strconv.Itoa(i), deniedSubject} {
-			if err := b.Data.Publish(subject, nil); err != nil {
+			if err := b.DataConn.Publish(subject, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
 		results := make(chan error, 2)
-		b.Data.FlushAsync(func(err error) {
-			results <- errors.Join(err, b.Data.CheckDenied(true, "open."+strconv.Itoa(i), startedAt))
-			results <- b.Data.CheckDenied(true, deniedSubject, startedAt)
+		b.DataConn.FlushAsync(func(err error) {
+			results <- errors.Join(err, b.DataConn.CheckDenied(true, "open."+strconv.Itoa(i), startedAt))
+			results <- b.DataConn.CheckDenied(true, deniedSubject, startedAt)
 		})
 		if err := <-results; err != nil {
 			t.Fatalf("a permitted subject: %v", err)
@@ -37,7 +37,7 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 			t.Fatalf("%s: got %v, want %v", deniedSubject, err, broker.ErrDenied)
 		}
 	}
-	if err := b.Control.CheckDenied(true, "secret.1", time.Time{}); err != nil {
+	if err := b.ControlConn.CheckDenied(true, "secret.1", time.Time{}); err != nil {
 		t.Errorf("on a connection that did not publish it: %v", err)
 	}
 }

@@ -25,7 +25,7 @@ type reconnectGuard struct {
 	isDialed          atomic.Bool // true from a successful dial until that connection breaks
 }
 
-// connGeneration implements Conn.Generation.
+// connGeneration implements Conn.ReconnectGeneration.
 func (g *reconnectGuard) connGeneration() uint64 {
 	if g == nil {
 		return 0

@@ -21,7 +21,7 @@ type requestResult struct {
 
 func sendRequest(b *broker.Broker, stream, subject string) <-chan requestResult {
 	result := make(chan requestResult, 1)
-	b.Data.StoreAsync(stream, &nats.Msg{Subject: subject}, func(m *nats.Msg, err error) {
+	b.DataConn.StoreAsync(stream, &nats.Msg{Subject: subject}, func(m *nats.Msg, err error) {
 		if err != nil {
 			result <- requestResult{err: err}
 			return
@@ -45,8 +45,8 @@ func startWithStream(t *testing.T, cfg broker.Config) *broker.Broker {
 // subscribe subscribes to subject and returns a function that waits for the next message.
 func subscribe(t *testing.T, b *broker.Broker, subject string) (nextMessage func() *nats.Msg) {
 	t.Helper()
-	sub, err := b.Control.SubscribeSync(subject)
-	if err = errors.Join(err, b.Control.Flush()); err != nil {
+	sub, err := b.ControlConn.SubscribeSync(subject)
+	if err = errors.Join(err, b.ControlConn.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	return func() *nats.Msg {
@@ -137,7 +137,7 @@ func TestStrayInboxMessagesAreIgnored(t *testing.T) {
 	m := nextServiceRequest()
 	inboxPrefix := m.Reply[:len(m.Reply)-len("0-1")]
 	for _, token := range []string{"0", "0-", "0-2", "-", "1-1", "zzzzzzzzzzzzzzzzzzzz-1", "-1-1", "é"} {
-		if err := b.Control.Publish(inboxPrefix+token, []byte("stray")); err != nil {
+		if err := b.ControlConn.Publish(inboxPrefix+token, []byte("stray")); err != nil {
 			t.Fatal(err)
 		}
 	}

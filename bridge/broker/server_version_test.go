@@ -62,21 +62,21 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 			if got := b.srv.JetStreamConfig().SyncAlways; got != tt.wantSyncAlways {
 				t.Errorf("SyncAlways: got %v, want %v", got, tt.wantSyncAlways)
 			}
-			if tt.wantWarning && (b.syncer != nil || b.Data.holdResponseUntilSynced != nil) {
+			if tt.wantWarning && (b.syncer != nil || b.DataConn.holdResponseUntilSynced != nil) {
 				t.Error("natstomp syncs the files of an unverified server")
 			}
 			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: b.Storage()}); err != nil {
 				t.Error(err)
 			}
 			result := make(chan error, 1)
-			b.Data.StoreAsync("S", &nats.Msg{Subject: "S"}, func(_ *nats.Msg, err error) { result <- err })
+			b.DataConn.StoreAsync("S", &nats.Msg{Subject: "S"}, func(_ *nats.Msg, err error) { result <- err })
 			if err := <-result; err != nil {
 				t.Errorf("publish: %v", err)
 			}
 			if err := b.Sync(); err != nil {
 				t.Errorf("Sync: %v", err)
 			}
-			if err := b.Stop(time.Minute, DeliveryWatermarks{Clean: true}); err != nil {
+			if err := b.Stop(time.Minute, DeliveryWatermarks{WasCleanShutdown: true}); err != nil {
 				t.Fatal(err)
 			}
 			if got := strings.Contains(log.String(), "not the verified version"); got != tt.wantWarning {

@@ -19,38 +19,39 @@ const watermarksFile = "natstomp-marks.json"
 // natstomp was restarted. natstomp flags the messages up to that sequence as redelivered. It cannot use JetStream's
 // delivery counts for this, because the embedded server keeps them only in memory.
 type DeliveryWatermarks struct {
-	// Clean is true if the watermarks were saved by a clean stop. Otherwise any stored message may have been delivered.
-	Clean bool `json:"clean"`
-	// Delivered maps a stream to the highest sequence ever delivered from it.
-	Delivered map[string]uint64 `json:"delivered"`
+	// WasCleanShutdown is true if the watermarks were saved by a clean stop. Otherwise any stored message may have been
+	// delivered.
+	WasCleanShutdown bool `json:"clean"`
+	// MaxDeliveredSeqByStream maps a stream to the highest sequence ever delivered from it.
+	MaxDeliveredSeqByStream map[string]uint64 `json:"delivered"`
 }
 
 // LoadWatermarks returns the highest delivered sequence of each stream, as saved by the previous stop. It also marks
 // the store as not cleanly stopped until Stop is called. For an external NATS server the result is empty.
 func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
-	if b.External() {
+	if b.IsExternal() {
 		return DeliveryWatermarks{}, nil
 	}
 	m := b.watermarks
-	return m, writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: m.Delivered})
+	return m, writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: m.MaxDeliveredSeqByStream})
 }
 
 // DeleteWatermark removes a stream from the file of highest delivered sequences. Call it before deleting the stream.
 // The next start reports a stream as lost if it is listed in that file but does not exist.
 func (b *Broker) DeleteWatermark(stream string) error {
-	if b.External() {
+	if b.IsExternal() {
 		return nil
 	}
 	b.watermarksMu.Lock()
 	defer b.watermarksMu.Unlock()
-	if _, ok := b.watermarks.Delivered[stream]; !ok {
+	if _, ok := b.watermarks.MaxDeliveredSeqByStream[stream]; !ok {
 		return nil
 	}
 	// The map is copied before it is changed, because the caller of LoadWatermarks may still be reading it.
-	maxDeliveredSeqs := maps.Clone(b.watermarks.Delivered)
+	maxDeliveredSeqs := maps.Clone(b.watermarks.MaxDeliveredSeqByStream)
 	delete(maxDeliveredSeqs, stream)
-	b.watermarks.Delivered = maxDeliveredSeqs
-	return writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: maxDeliveredSeqs})
+	b.watermarks.MaxDeliveredSeqByStream = maxDeliveredSeqs
+	return writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: maxDeliveredSeqs})
 }
 
 func readWatermarks(dir string) (DeliveryWatermarks, error) {

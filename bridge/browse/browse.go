@@ -26,8 +26,9 @@ import (
 
 // Receiver receives the messages of a browsed queue.
 type Receiver interface {
-	// Room returns how many bytes the receiver can accept now. If it returns 0, the Reader waits for a call to Wake.
-	Room() int
+	// FreeBytes returns how many bytes the receiver can accept now. If it returns 0, the Reader waits for a call to
+	// Wake.
+	FreeBytes() int
 	// DeliverBrowsed delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
 	// DeliverBrowsed must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
 	// no more messages.
@@ -160,7 +161,7 @@ func (r *Reader) deliverEndFrame() error {
 
 // waitForReceiverSpace blocks until the receiver has room. It returns stream.ErrStopped if the Reader is stopped first.
 func (r *Reader) waitForReceiverSpace() error {
-	for r.Receiver.Room() <= 0 {
+	for r.Receiver.FreeBytes() <= 0 {
 		select {
 		case <-r.wake:
 		case <-r.stop:
@@ -188,7 +189,7 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 		// Fetch messages one by one from the stream's leader. This is necessary even after Direct Get has found no more
 		// messages, because a replica that lacks the newest messages may have responded.
 		hasMore = true
-		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtMessageLimit(); numRequests++ {
+		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.FreeBytes() > 0 && !r.isAtMessageLimit(); numRequests++ {
 			hasMore, err = r.readNextMessage(ctx, st)
 		}
 		return err

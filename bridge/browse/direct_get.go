@@ -25,13 +25,13 @@ type batchRequest struct {
 // readBatch fetches the next messages with one Direct Get request and delivers them. hasMore is false if the responding
 // server has no further messages. That server may be a lagging replica.
 func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
-	nc := r.Broker.Control
+	nc := r.Broker.ControlConn
 	sub, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
-	params := batchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.Room(), stream.MaxPageBytes)}
+	params := batchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.FreeBytes(), stream.MaxPageBytes)}
 	if r.Limit > 0 {
 		params.MaxMessages = min(params.MaxMessages, r.Limit-r.numDelivered)
 	}

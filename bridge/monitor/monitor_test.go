@@ -29,7 +29,7 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	b := &broker.Broker{Control: c}
+	b := &broker.Broker{ControlConn: c}
 	if b.JS, err = jetstream.New(nc); err != nil {
 		t.Fatal(err)
 	}

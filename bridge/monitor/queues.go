@@ -255,7 +255,7 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 // bound queue. If it does not exist, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
 	streamName := m.cfg.Stream(route.Channel)
-	purgedCount, err := m.cfg.Broker.Purge(ctx, streamName, route.Subject)
+	purgedCount, err := m.cfg.Broker.PurgeSubject(ctx, streamName, route.Subject)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = ErrNoQueue
 	}

@@ -184,7 +184,7 @@ func awaitResults(ctx context.Context, results <-chan error, count int) error {
 func (l *Log) purgeSubject(streamName, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()
-	if _, err := l.cfg.Broker.Purge(ctx, streamName, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if _, err := l.cfg.Broker.PurgeSubject(ctx, streamName, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
 	return nil

@@ -27,7 +27,7 @@ type consumerFetcher struct {
 // Fetch methods of nats.go are not used, because they mistake a second of silence for the end of the messages. On an
 // error, fetch also returns the messages received so far.
 func (f *consumerFetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
-	conn, info := f.log.cfg.Broker.Control, f.consumer
+	conn, info := f.log.cfg.Broker.ControlConn, f.consumer
 	responses := make(chan *nats.Msg, maxMessages+1)
 	sub, err := conn.ChanSubscribe(conn.NewInbox(), responses)
 	if err != nil {

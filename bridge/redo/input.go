@@ -178,7 +178,7 @@ func (l *Log) removeAckedMessages(ctx context.Context, rec *redoRecord) error {
 // JetStream ignores acks for messages beyond that position until they have been delivered again. fetchUpToDelivery does
 // nothing if the consumer was created after recordCreatedAt.
 func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.DeliveryInfo, recordCreatedAt time.Time) (fetchedDeliveries []stream.Delivery, err error) {
-	if l.cfg.Broker.External() {
+	if l.cfg.Broker.IsExternal() {
 		// An external server keeps running when this process crashes, so its consumers have not lost their position.
 		return nil, nil
 	}

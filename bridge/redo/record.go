@@ -116,7 +116,7 @@ func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err err
 	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
 		return nil, 0, fmt.Errorf("writing a transaction: %w", err)
 	}
-	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.Data.MaxPayload())-reservedHeaderBytes
+	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.DataConn.MaxPayload())-reservedHeaderBytes
 	for b.Len() > 0 {
 		msgs = append(msgs, &nats.Msg{Subject: recordSubjectPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunkBytes)})
 	}

@@ -107,7 +107,7 @@ func New(cfg Config) *Log {
 // Start starts the background recovery. With the embedded server it first completes the transactions that the previous
 // process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
-	if !l.cfg.Broker.External() {
+	if !l.cfg.Broker.IsExternal() {
 		if err := l.recoverOrphanRecords(ctx, 0); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (l *Log) Stop() {
 	// server, all deduplication markers are deleted. With an external server, the markers that another node may still
 	// need are kept.
 	markerDeletionDelay := multiNodeDedupMarkerRetention
-	if l.cfg.Broker.External() {
+	if l.cfg.Broker.IsExternal() {
 		markerDeletionDelay = recordCleanupDelay
 	}
 	recordDeletionTime := time.Now().Add(recordCleanupDelay)
@@ -149,7 +149,7 @@ func (l *Log) ensureStream(ctx context.Context) error {
 		// AllowDirect stays off, because a direct read could go to a replica that lacks the latest records.
 		AllowMsgTTL: true, AllowAtomicPublish: true,
 	}
-	if !l.cfg.Broker.External() {
+	if !l.cfg.Broker.IsExternal() {
 		cfg.MaxBytes = maxStreamBytes
 	}
 	return l.recordStream.CreateIfMissing(ctx, cfg, nil)
@@ -175,7 +175,7 @@ func (l *Log) Commit(tx Transaction) error {
 	l.markRecordInProgress(rec.id)
 	if err := l.writeRecord(rec); err != nil {
 		l.unmarkRecordInProgress(rec.id)
-		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
+		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStoreUnavailable) {
 			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 		}
 		return err

@@ -55,7 +55,7 @@ func newTestNode(t testing.TB) *testNode {
 // startNode starts a node on an existing broker.
 func startNode(t testing.TB, b *broker.Broker, r *router.Router) *testNode {
 	t.Helper()
-	node := &testNode{t: t, broker: b, nc: b.Wildcard.Conn, js: b.JS, router: r}
+	node := &testNode{t: t, broker: b, nc: b.WildcardConn.Conn, js: b.JS, router: r}
 	node.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), Timeout: 30 * time.Second})
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func (node *testNode) flush() {
 	node.t.Helper()
 	ctx, cancel := context.WithTimeout(node.t.Context(), poll.Timeout)
 	defer cancel()
-	if err := node.broker.Data.FlushWithContext(ctx); err != nil {
+	if err := node.broker.DataConn.FlushWithContext(ctx); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -95,7 +95,7 @@ func (node *testNode) sendToAddress(address, body string) {
 	node.t.Helper()
 	m, err := node.NewAddressMessage(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
 	if err == nil && m.Subject != "" {
-		err = node.broker.Data.PublishMsg(&m)
+		err = node.broker.DataConn.PublishMsg(&m)
 	}
 	if err != nil {
 		node.t.Errorf("%s: %v", address, err)

@@ -40,7 +40,7 @@ type Node struct {
 
 // New returns a Node. Call Start before using it.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, conn: cfg.Broker.Data, pubAckCandidates: make(chan pubAckCandidate, maxQueuedPubAckChecks)}
+	n := &Node{cfg: cfg, conn: cfg.Broker.DataConn, pubAckCandidates: make(chan pubAckCandidate, maxQueuedPubAckChecks)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.requests, n.replyAddresses = newRequestTable(n), newReplyAddressTable(n)
 	return n

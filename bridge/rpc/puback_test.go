@@ -28,7 +28,7 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 	const maxGoroutines = 2_000
 	for i := range tier.Pick(5_000, 20_000, 20_000) {
 		m := rpc.NewMessage(route.Subject, headers, nil)
-		if err := node.broker.Data.PublishMsg(&m); err != nil {
+		if err := node.broker.DataConn.PublishMsg(&m); err != nil {
 			t.Fatal(err)
 		}
 		if goroutineCount := runtime.NumGoroutine(); goroutineCount > maxGoroutines {

@@ -261,7 +261,7 @@ func TestRequestWithoutNATS(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t)
 	recorder := newResponseRecorder(t)
-	node.broker.Data.Close()
+	node.broker.DataConn.Close()
 	recorder.sendRequest(node, 1, "/command/x", time.Minute)
 	recorder.checkResponses(node, 1)
 	if text := string(recorder.responses[1][0].Tail); !strings.Contains(text, "x-error:no responder\nx-executed:false\n") {

@@ -37,7 +37,7 @@ func (r *fakeResponder) DeliverRequest(req *rpc.Incoming) string {
 	r.requests = append(r.requests, string(req.Append(nil, "/reply/token")))
 	if req.Reply != "" {
 		m := rpc.NewMessage(req.Reply, nil, []byte("answer"))
-		if err := r.node.broker.Data.PublishMsg(&m); err != nil {
+		if err := r.node.broker.DataConn.PublishMsg(&m); err != nil {
 			r.node.t.Error(err)
 		}
 	}

@@ -91,10 +91,10 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	sortDeliveries(deliveries)
 	numSentWithoutConfirmation := len(deliveries) - 1
 	delay, timeout := c.requeueDelay(), c.cfg.PublishTimeout
-	if c.cfg.Broker.External() {
+	if c.cfg.Broker.IsExternal() {
 		timeout = flushTimeout
 	}
-	if !c.cfg.Broker.Control.IsConnected() {
+	if !c.cfg.Broker.ControlConn.IsConnected() {
 		numSentWithoutConfirmation++
 	}
 	var errs []error
@@ -133,7 +133,7 @@ func (c *Client) requeueDelay() time.Duration {
 // sendAck publishes an ack or nack, or buffers it while NATS is unavailable. An error means that the ack will never be
 // sent. An ack that is in flight when the connection breaks may be lost, and the message is then redelivered.
 func (c *Client) sendAck(ackSubject string, payload []byte) error {
-	err := c.cfg.Broker.Control.Publish(ackSubject, payload)
+	err := c.cfg.Broker.ControlConn.Publish(ackSubject, payload)
 	if !isDisconnected(err) || c.bufferedAckSender.Len() >= maxBufferedAcks {
 		return err
 	}
@@ -175,10 +175,10 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 		return
 	}
 	reportResult := AfterAll(len(deliveries), done)
-	isExternalServer := c.cfg.Broker.External()
+	isExternalServer := c.cfg.Broker.IsExternal()
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
-		Conn:       c.cfg.Broker.Control,
+		Conn:       c.cfg.Broker.ControlConn,
 		Idempotent: isExternalServer && bytes.Equal(payloadFor(deliveries[0]), ackPayload),
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)

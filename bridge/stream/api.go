@@ -61,7 +61,7 @@ const (
 // retried with backoff while NATS is temporarily unavailable. Retry gives up with ErrTimeout after the publish timeout,
 // or with ErrStopped when the Client stops.
 func (c *Client) Retry(f func(context.Context) error) error {
-	if !c.cfg.Broker.External() {
+	if !c.cfg.Broker.IsExternal() {
 		ctx, cancel := c.WithTimeout(APITimeout)
 		defer cancel()
 		return f(ctx)
@@ -93,18 +93,18 @@ func (c *Client) Retry(f func(context.Context) error) error {
 // callAPIOnce calls f with a timeout. It fails immediately if the control connection is down. If the connection
 // reconnects during the call, the response is lost, so f is canceled.
 func (c *Client) callAPIOnce(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
-	if !c.cfg.Broker.Control.IsConnected() {
+	if !c.cfg.Broker.ControlConn.IsConnected() {
 		return nats.ErrDisconnected
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	connGeneration := c.cfg.Broker.Control.Generation()
+	connGeneration := c.cfg.Broker.ControlConn.ReconnectGeneration()
 	c.mu.Lock()
 	untilReconnectCtx := c.untilReconnectCtx
 	c.mu.Unlock()
 	defer context.AfterFunc(untilReconnectCtx, cancel)()
 	err := f(ctx)
-	if err != nil && c.cfg.Broker.Control.Generation() != connGeneration {
+	if err != nil && c.cfg.Broker.ControlConn.ReconnectGeneration() != connGeneration {
 		return nats.ErrDisconnected
 	}
 	return err

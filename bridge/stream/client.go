@@ -92,16 +92,16 @@ func New(cfg Config) *Client {
 		cfg:                cfg,
 		log:                cfg.Logger,
 		stop:               make(chan struct{}),
-		backlogReadLimiter: newBacklogReadLimiter(cfg.Broker.External()),
+		backlogReadLimiter: newBacklogReadLimiter(cfg.Broker.IsExternal()),
 		largePullSemaphore: make(chan struct{}, maxConcurrentLargePulls),
 	}
 	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())
 	c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
-	cfg.Broker.Data.IsResponse = isPubAck
+	cfg.Broker.DataConn.IsResponse = isPubAck
 	c.batchIDGenerator.prefix, c.messageIDGenerator.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
-	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.Control}
+	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.ControlConn}
 	c.delayedNacks.client = c
 	return c
 }
@@ -131,7 +131,7 @@ func (c *Client) Abandon() {
 }
 
 func (c *Client) abortPendingRequests() {
-	for _, conn := range []*broker.Conn{c.cfg.Broker.Data, c.cfg.Broker.Control, c.cfg.Broker.Wildcard} {
+	for _, conn := range []*broker.Conn{c.cfg.Broker.DataConn, c.cfg.Broker.ControlConn, c.cfg.Broker.WildcardConn} {
 		conn.AbortPending()
 	}
 }
@@ -144,7 +144,7 @@ func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 // control connection breaks, the Client trusts JetStream's delivery counts. For a stream that is first used during that
 // time, a message is flagged as redelivered only if its delivery count is above 1.
 func (c *Client) TrustCurrentLink() {
-	c.connGenerationAtStartup.Store(c.cfg.Broker.Control.Generation())
+	c.connGenerationAtStartup.Store(c.cfg.Broker.ControlConn.ReconnectGeneration())
 }
 
 // NotifyReconnect tells the Client that a NATS connection has reconnected. isControlConn is true for the control
@@ -210,17 +210,17 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 func (c *Client) isStopping() bool { return c.lifetimeCtx.Err() != nil }
 
 // FlushControl waits until the server has processed everything that was sent on the control connection.
-func (c *Client) FlushControl() error { return c.cfg.Broker.Control.FlushTimeout(flushTimeout) }
+func (c *Client) FlushControl() error { return c.cfg.Broker.ControlConn.FlushTimeout(flushTimeout) }
 
 // HasSubscribers reports whether any NATS client is subscribed to subject. It sends an empty request and checks for a
 // No Responders status; it does not wait for a subscriber to reply.
 func (c *Client) HasSubscribers(subject string) (bool, error) {
-	sub, err := c.cfg.Broker.Control.SubscribeSync(c.cfg.Broker.Control.NewInbox())
+	sub, err := c.cfg.Broker.ControlConn.SubscribeSync(c.cfg.Broker.ControlConn.NewInbox())
 	if err != nil {
 		return false, err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
-	if err = c.cfg.Broker.Control.PublishRequest(subject, sub.Subject, nil); err == nil {
+	if err = c.cfg.Broker.ControlConn.PublishRequest(subject, sub.Subject, nil); err == nil {
 		// If the subject has no subscriber, the server's No Responders status arrives before this flush completes.
 		err = c.FlushControl()
 	}

@@ -18,7 +18,7 @@ type CorePublisher struct {
 
 // NewCorePublisher returns a CorePublisher. It does not need to be closed.
 func (c *Client) NewCorePublisher() *CorePublisher {
-	return &CorePublisher{client: c, sender: resend.Sender{Scheduler: c.scheduler, Conn: c.cfg.Broker.Data}}
+	return &CorePublisher{client: c, sender: resend.Sender{Scheduler: c.scheduler, Conn: c.cfg.Broker.DataConn}}
 }
 
 // Flush calls done when the server has received all earlier messages that were not dropped. done must not block.
@@ -69,7 +69,7 @@ func (m *pendingCorePublish) Transmit(attempt int, connGeneration uint64) {
 			return
 		}
 	}
-	m.Conn().ConfirmAsync(connGeneration, func(err error) {
+	m.Conn().ConfirmPublishAsync(connGeneration, func(err error) {
 		if err == nil && m.msg != nil {
 			err = m.Conn().CheckDenied(true, m.msg.Subject, sentAt)
 		}

@@ -27,9 +27,9 @@ func (b *publishBatch) dropDuplicates() {
 	case err == nil && len(unstoredMsgs) == 0: // An earlier attempt stored the batch, but the PubAck was lost.
 		b.finish(nil)
 		return
-	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
+	case (err == nil || c.cfg.Broker.IsExternal() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
 		err = ErrTimeout
-	case err != nil && c.cfg.Broker.External() && isRetryablePublishError(err):
+	case err != nil && c.cfg.Broker.IsExternal() && isRetryablePublishError(err):
 		c.Sleep(resend.MinBackoff)
 		// The duplicates could not be identified because of a temporary error, so submit the whole batch again.
 		unstoredMsgs, err = b.msgs, nil
@@ -63,7 +63,7 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (unstoredMsgs []*nats.Msg, 
 		}
 		wg.Add(1)
 		probe := &nats.Msg{Subject: m.Subject, Header: nats.Header{jetstream.MsgIDHeader: {id}, nats.MsgRollup: {"none"}}}
-		c.cfg.Broker.Data.RequestAsync(probe, func(response *nats.Msg, err error) {
+		c.cfg.Broker.DataConn.RequestAsync(probe, func(response *nats.Msg, err error) {
 			if err == nil {
 				err = ParsePubAck(response)
 			}

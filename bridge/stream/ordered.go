@@ -259,7 +259,7 @@ func (o *OrderedReader) deleteConsumer() {
 	o.messages = make(chan *nats.Msg, cap(o.messages))
 	// Delete the consumer without waiting for the response. If the request is lost, the server deletes the consumer
 	// later because it is inactive.
-	_ = o.client.cfg.Broker.Control.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+o.consumer.Name, nil)
+	_ = o.client.cfg.Broker.ControlConn.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+o.consumer.Name, nil)
 }
 
 // createConsumer creates a consumer that begins at the start position or, if the reader has already started, at

@@ -73,7 +73,7 @@ func (s *Subscription) refreshExclusivePin() {
 	}
 	s.lastPinRefreshAt = time.Now()
 	request := append(append([]byte(`{"batch":1,"max_bytes":1,"no_wait":true`), s.priorityFieldsJSON...), '}')
-	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), s.inbox+".pin", request); err != nil {
+	if err := s.client.cfg.Broker.ControlConn.PublishRequest(s.pullSubject(), s.inbox+".pin", request); err != nil {
 		s.client.log.Debug("exclusive queue may pass on", "stream", s.stream.Name, "err", err)
 	}
 }

@@ -97,7 +97,7 @@ func (c *Client) CheckMessage(h nats.Header, bodyBytes int, isForStream bool) er
 	if isForStream && headerBytes > maxStoredHeaderBytes {
 		return fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, headerBytes)
 	}
-	if int64(bodyBytes+headerBytes+reservedHeaderBytes) > c.cfg.Broker.Data.MaxPayload() {
+	if int64(bodyBytes+headerBytes+reservedHeaderBytes) > c.cfg.Broker.DataConn.MaxPayload() {
 		return ErrTooLarge
 	}
 	return nil
@@ -262,7 +262,7 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		expectedStream = st.Name
 	}
 	if len(msgs) == 1 {
-		c.cfg.Broker.Data.StoreAsync(expectedStream, msgs[0], done)
+		c.cfg.Broker.DataConn.StoreAsync(expectedStream, msgs[0], done)
 		return
 	}
 	id := c.batchIDGenerator.next()
@@ -276,10 +276,10 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		m.Header[broker.BatchSequenceHeader] = []string{strconv.Itoa(i + 1)}
 		if i == len(msgs)-1 {
 			m.Header[broker.BatchCommitHeader] = []string{"1"}
-			c.cfg.Broker.Data.StoreAsync(expectedStream, &m, done)
+			c.cfg.Broker.DataConn.StoreAsync(expectedStream, &m, done)
 			return
 		}
-		if err := c.cfg.Broker.Data.PublishMsg(&m); err != nil {
+		if err := c.cfg.Broker.DataConn.PublishMsg(&m); err != nil {
 			// The incomplete batch needs no cleanup. The server discards an atomic batch if its last message, which
 			// commits it, never arrives.
 			done(nil, err)

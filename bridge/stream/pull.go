@@ -132,7 +132,7 @@ func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit
 		maxOutstandingMessages = min(maxOutstandingMessages, consumer.maxPullMessages)
 	}
 	st, heartbeatPeriod, channelCapacity := consumer.Source, heartbeatInterval, maxOutstandingMessages
-	if st.client.cfg.Broker.External() {
+	if st.client.cfg.Broker.IsExternal() {
 		// An external server can lose a pull request, which is then repeated with a new inbox. If the first request was
 		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
 		heartbeatPeriod, channelCapacity = externalHeartbeatInterval, 2*maxOutstandingMessages
@@ -153,8 +153,8 @@ func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit
 func (p *pullLoop) openInbox() (err error) {
 	p.resetOutstandingPulls()
 	p.minNextMessageBytes, p.retryTimer = 0, nil
-	p.inbox = p.client.cfg.Broker.Control.NewInbox()
-	p.sub, err = p.client.cfg.Broker.Control.ChanSubscribe(p.inbox, p.messages)
+	p.inbox = p.client.cfg.Broker.ControlConn.NewInbox()
+	p.sub, err = p.client.cfg.Broker.ControlConn.ChanSubscribe(p.inbox, p.messages)
 	return err
 }
 

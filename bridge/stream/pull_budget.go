@@ -112,7 +112,7 @@ func (p *pullLoop) sendNextPull() {
 	case largestMessageBytes > 0:
 		messageLimit = min(messageLimit, max(byteLimit/largestMessageBytes, 1))
 	}
-	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodePullRequest(messageLimit, byteLimit, waitForMessages)); err != nil {
+	if err := p.client.cfg.Broker.ControlConn.PublishRequest(p.pullSubject(), p.inbox, p.encodePullRequest(messageLimit, byteLimit, waitForMessages)); err != nil {
 		p.releaseLargePull()
 		p.retryTimer = time.After(pullRetryDelay)
 		return

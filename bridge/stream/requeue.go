@@ -108,7 +108,7 @@ func (s *Subscription) hasOpenPull() bool { return s.outstandingMessages > 0 || 
 // any NATS client is subscribed to all subjects. In that case the inboxes stay open, and hasOpenPull keeps returning
 // true.
 func (s *Subscription) closePulls() {
-	if !s.client.cfg.Broker.Control.IsConnected() { // No messages are in flight while the connection is down.
+	if !s.client.cfg.Broker.ControlConn.IsConnected() { // No messages are in flight while the connection is down.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
 		s.receiveBufferedMessages()
 		s.resetOutstandingPulls()
@@ -147,7 +147,7 @@ func (s *Subscription) cancelPulls() error {
 	// Request the consumer info only for its side effect: the server drops the pulls whose inbox is closed. Without the
 	// request, the server could try to deliver a requeued message to the closed inbox, and would then move that message
 	// behind the others.
-	_, err := s.client.cfg.Broker.Control.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
+	_, err := s.client.cfg.Broker.ControlConn.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
 	if err == nil && s.outstandingMessages > 0 && time.Since(s.lastActivityAt) < maxDeliveryInFlightTime {
 		err = s.fetchUndelivered()
 	}
@@ -156,7 +156,7 @@ func (s *Subscription) cancelPulls() error {
 		// subscription matches the closed inbox, so the server keeps the pull open. In that case, subscribe to the
 		// inbox again so that the pull's messages are not missed.
 		if hasCatchAllSub, _ := s.client.hasCatchAllSubscriber(); hasCatchAllSub {
-			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
+			s.sub, err = s.client.cfg.Broker.ControlConn.ChanSubscribe(s.inbox, s.messages)
 			return err
 		}
 	}
@@ -196,7 +196,7 @@ func (s *Subscription) awaitNoWaitPull() error {
 // queue messages to that inbox. If nc is the connection for wildcard subscriptions, ListenOn therefore first waits for
 // running cancellations to finish.
 func (c *Client) ListenOn(nc *broker.Conn, subject, queueGroup string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
-	if nc != c.cfg.Broker.Wildcard {
+	if nc != c.cfg.Broker.WildcardConn {
 		return nc.SubscribeConfirmed(subject, queueGroup, handler, onReady)
 	}
 	c.wildcardSubscribeMu.Lock()
@@ -217,7 +217,7 @@ func (c *Client) hasCatchAllSubscriber() (bool, error) {
 		return true, nil
 	}
 	// Only a subscription to all subjects can match a newly generated random subject.
-	return c.HasSubscribers(c.cfg.Broker.Control.NewInbox())
+	return c.HasSubscribers(c.cfg.Broker.ControlConn.NewInbox())
 }
 
 // requeueDeliveriesAfterStop runs if Stop could not cancel a pull. It keeps the inboxes open and requeues every message
@@ -273,15 +273,15 @@ func (s *Subscription) fetchUndelivered() error {
 
 // fetchForRequeue fetches up to maxMessages messages without waiting, and adds them to the list of messages to requeue.
 func (s *Subscription) fetchForRequeue(maxMessages int) error {
-	inbox := s.client.cfg.Broker.Control.NewInbox()
+	inbox := s.client.cfg.Broker.ControlConn.NewInbox()
 	responses := make(chan *nats.Msg, maxMessages+1)
-	sub, err := s.client.cfg.Broker.Control.ChanSubscribe(inbox, responses)
+	sub, err := s.client.cfg.Broker.ControlConn.ChanSubscribe(inbox, responses)
 	if err != nil {
 		return err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(maxMessages), 10)
-	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), inbox, append(append(request, s.priorityFieldsJSON...), '}')); err != nil {
+	if err := s.client.cfg.Broker.ControlConn.PublishRequest(s.pullSubject(), inbox, append(append(request, s.priorityFieldsJSON...), '}')); err != nil {
 		return err
 	}
 	timeout := time.NewTimer(fetchTimeout)

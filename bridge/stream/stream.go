@@ -103,8 +103,8 @@ func NewStream(c *Client, name string) *Stream {
 	}
 	st.sender = resend.Sender{
 		Scheduler:  c.scheduler,
-		Conn:       c.cfg.Broker.Data,
-		Idempotent: c.cfg.Broker.External(),
+		Conn:       c.cfg.Broker.DataConn,
+		Idempotent: c.cfg.Broker.IsExternal(),
 		OnStall:    st.verifyExistsAsync,
 	}
 	return st
@@ -176,7 +176,7 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 		// Report the missing stream as data loss, unless natstomp itself deleted it. Nodes announce their deletions,
 		// and deletedAtNanos is the time of the last announcement. This node may have missed an announcement while it
 		// was disconnected. After a reconnect, a stream with an idle expiry is therefore assumed to have expired.
-		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.connGenerationWhenLastSeen.Load() != st.client.cfg.Broker.Control.Generation()
+		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.connGenerationWhenLastSeen.Load() != st.client.cfg.Broker.ControlConn.ReconnectGeneration()
 		if st.resetSequenceTracking(createdAtNanos) && !mayHaveExpired && createdAtNanos > st.deletedAtNanos.Load() {
 			st.client.reportDataLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
 		}
@@ -214,9 +214,9 @@ func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 		st.recreatedAtNanos.Store(time.Now().UnixNano())
 		defer st.Resubscribe()
 	}
-	connGeneration := st.client.cfg.Broker.Control.Generation()
+	connGeneration := st.client.cfg.Broker.ControlConn.ReconnectGeneration()
 	st.connGenerationWhenLastSeen.Store(connGeneration)
-	if st.client.cfg.Broker.External() {
+	if st.client.cfg.Broker.IsExternal() {
 		st.Watermark.replicaCount.Store(int32(info.Config.Replicas))
 		if connGeneration == st.client.connGenerationAtStartup.Load() {
 			// This node has not reconnected since startup, so JetStream's delivery counts are trusted. Mark the
@@ -312,7 +312,7 @@ func (st *Stream) SetSubjects(subjects []string) {
 	if changed {
 		st.sender.SuspectLoss()
 	}
-	conn, corePublisher := st.client.cfg.Broker.Data, st.client.NewCorePublisher()
+	conn, corePublisher := st.client.cfg.Broker.DataConn, st.client.NewCorePublisher()
 	publishesToRemovedSubjects := st.sender.Remove(func(item resend.Item) bool {
 		subject := item.(*publishBatch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
@@ -322,8 +322,8 @@ func (st *Stream) SetSubjects(subjects []string) {
 		sendOverCoreNATS := func() {
 			corePublisher.sender.Send(&pendingCorePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
 		}
-		if connGeneration := conn.Generation(); b.WasInFlight() && b.connGenerationAtSend.Load() == connGeneration+1 {
-			conn.ConfirmAsync(connGeneration, func(err error) {
+		if connGeneration := conn.ReconnectGeneration(); b.WasInFlight() && b.connGenerationAtSend.Load() == connGeneration+1 {
+			conn.ConfirmPublishAsync(connGeneration, func(err error) {
 				if isDisconnected(err) {
 					sendOverCoreNATS()
 					return

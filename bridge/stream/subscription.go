@@ -357,7 +357,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 // The check is needed because JetStream can deliver expired messages shortly after the server has started. With an
 // external server the result is always false, because that server's clock may differ from this node's.
 func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata) bool {
-	if s.client.cfg.Broker.External() {
+	if s.client.cfg.Broker.IsExternal() {
 		return false
 	}
 	ttlEndMillis := meta.TTLEnd(m.Header)
@@ -384,7 +384,7 @@ func (s *Subscription) tick(now time.Time) {
 	}
 	s.refreshExclusivePin()
 	for _, d := range stillHeld {
-		if err := s.client.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
+		if err := s.client.cfg.Broker.ControlConn.Publish(d.Reply, progressPayload); err != nil {
 			return // NATS is unavailable. Without progress reports, JetStream may redeliver the messages.
 		}
 	}

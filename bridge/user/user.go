@@ -43,9 +43,9 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors.
 	Logger *slog.Logger
-	// ExposeReply is called for each received message. If the message is a request from a native NATS client,
-	// ExposeReply adds a reply-to header, so that a STOMP client can respond.
-	ExposeReply func(*nats.Msg)
+	// AddReplyToHeader is called for each received message. If the message is a request from a native NATS client,
+	// AddReplyToHeader adds a reply-to header, so that a STOMP client can respond.
+	AddReplyToHeader func(*nats.Msg)
 	// Deliver passes a message to its recipients among the clients of this node. It must not block.
 	Deliver func(*Message)
 }
@@ -75,8 +75,8 @@ func (r *Relay) Start() error {
 
 // Message is a message for all sessions of a user, or for a single session. It is not safe for concurrent use.
 type Message struct {
-	// Name is the recipient's user name or, if ToSession is set, the session ID.
-	Name string
+	// Recipient is the recipient's user name or, if ToSession is set, the session ID.
+	Recipient string
 	// ToSession is true if the message is addressed to a single session.
 	ToSession bool
 	// Channel is the part of the destination after /user/, with dots as separators.
@@ -103,7 +103,7 @@ func (r *Relay) NewMessage(recipient string, toSession bool, route router.Route,
 	if err != nil {
 		return nil, err
 	}
-	m := &Message{Name: recipient, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
+	m := &Message{Recipient: recipient, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
 	m.msg = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}
 	if toSession {
 		m.msg.Subject = sessionSubjectPrefix + strings.TrimPrefix(route.Subject, router.UserSubjectPrefix)
@@ -118,12 +118,12 @@ func (r *Relay) Send(ctx context.Context, m *Message) error {
 	if m.Topic != "" {
 		message.SetHeader(&m.msg, topicHeader, m.Topic)
 	}
-	generation := r.cfg.Conn.Generation()
+	generation := r.cfg.Conn.ReconnectGeneration()
 	if err := r.cfg.Conn.PublishMsg(&m.msg); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
-	r.cfg.Conn.ConfirmAsync(generation, func(err error) { done <- err })
+	r.cfg.Conn.ConfirmPublishAsync(generation, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -149,23 +149,23 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 		m.ToSession, m.subject = true, router.UserSubjectPrefix+suffix
 	}
 	ok := false
-	if m.Name, m.Channel, ok = router.ParseUserSubject(m.subject); !ok {
+	if m.Recipient, m.Channel, ok = router.ParseUserSubject(m.subject); !ok {
 		return
 	}
-	r.cfg.ExposeReply(natsMsg)
+	r.cfg.AddReplyToHeader(natsMsg)
 	m.msg = *natsMsg
 	r.cfg.Deliver(m)
 }
 
-// Tail encodes m for a subscription whose selector and encoding options are in opts. The result is the MESSAGE frame
-// from the destination header onward, or nil if the subscription should not receive the message. The caller must not
-// modify the result.
+// EncodeFrameTail encodes m for a subscription whose selector and encoding options are in opts. The result is the
+// MESSAGE frame from the destination header onward, or nil if the subscription should not receive the message. The
+// caller must not modify the result.
 //
 // Set isTopicSubscription for a subscription to m.Topic, and clear it for a subscription to a /user/ destination.
 //
 // isBufferShared is true if the body is large. The caller should then keep a reference to the result instead of copying
 // it.
-func (m *Message) Tail(opts message.DeliveryOptions, isTopicSubscription bool) (frameTail []byte, isBufferShared bool) {
+func (m *Message) EncodeFrameTail(opts message.DeliveryOptions, isTopicSubscription bool) (frameTail []byte, isBufferShared bool) {
 	if !opts.Matches(&m.msg, nil) {
 		return nil, false
 	}

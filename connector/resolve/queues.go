@@ -94,9 +94,9 @@ func IsAutoDelete(q *config.Queues, channel string) bool {
 func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) bridge.QueueSettings {
 	return func(channel string) bridge.QueueSettings {
 		setting := QueueSettingFor(q, channel)
-		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, Expires: setting.Expires, Declared: declaredQueues[channel]}
-		if !result.Declared && IsAutoDelete(q, channel) {
-			result.AutoDelete = AutoDeleteDelay
+		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
+		if !result.IsDeclared && IsAutoDelete(q, channel) {
+			result.AutoDeleteDelay = AutoDeleteDelay
 		}
 		if setting.MaxBytes == config.Auto {
 			if result.MaxBytes = embeddedQueueMaxBytes; isExternalNATS {

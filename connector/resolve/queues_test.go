@@ -34,9 +34,9 @@ func TestQueueSettings(t *testing.T) {
 		"a":        {MaxBytes: gib},
 		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, Policy: stream.Exclusive},
 		"a.c":      {MaxBytes: 5 << 20, Policy: stream.Prioritized},
-		"e-user7":  {MaxBytes: gib, Expires: time.Minute},
-		"kept":     {MaxBytes: gib, Declared: true},
-		"kept.too": {MaxBytes: gib, Declared: true},
+		"e-user7":  {MaxBytes: gib, IdleExpiry: time.Minute},
+		"kept":     {MaxBytes: gib, IsDeclared: true},
+		"kept.too": {MaxBytes: gib, IsDeclared: true},
 	} {
 		if got := BridgeQueueSettings(&q, declaredChannels, false)(channel); got != want {
 			t.Errorf("%s: got %+v, want %+v", channel, got, want)

@@ -167,7 +167,7 @@ func (s *Sender) Send(item Item) {
 	e.sender, e.item = s, item
 	s.mu.Lock()
 	if len(s.queue) == 0 {
-		s.state, s.connGeneration, s.lastProgressAt = stateSending, s.Conn.Generation(), now
+		s.state, s.connGeneration, s.lastProgressAt = stateSending, s.Conn.ReconnectGeneration(), now
 	}
 	s.queue = append(s.queue, e)
 	wasScheduled := s.isScheduled.Swap(true)
@@ -361,7 +361,7 @@ func (s *Sender) processQueue(now time.Time) (hasQueuedItems bool) {
 		s.FailAll(broker.ErrStopped)
 	}
 	s.failExpired(now)
-	connGeneration, connected := s.Conn.Generation(), s.Conn.IsConnected()
+	connGeneration, connected := s.Conn.ReconnectGeneration(), s.Conn.IsConnected()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gotResponseSinceLastCheck {
@@ -379,7 +379,7 @@ func (s *Sender) processQueue(now time.Time) (hasQueuedItems bool) {
 		s.retryAt, s.backoff = now.Add(s.backoff), min(2*s.backoff, MaxBackoff)
 		s.retryOldest(now)
 	}
-	for s.state == stateSendingBacklog && connected && s.connGeneration == s.Conn.Generation() {
+	for s.state == stateSendingBacklog && connected && s.connGeneration == s.Conn.ReconnectGeneration() {
 		e := s.nextUnsent()
 		if e == nil {
 			s.state, s.lastProgressAt = stateSending, time.Now()

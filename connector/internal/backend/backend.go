@@ -92,7 +92,7 @@ type Backend interface {
 // may be nil. It is called when NATS has the message or the send has failed, but not if the method returns an error.
 type Sender interface {
 	SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
-	SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
+	SendToReplyAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
 	SendReply(replySubject string, headers []frame.Header, body []byte, done func(error)) error
 	// Flush calls done when NATS has received all earlier messages.
 	Flush(done func(error))
@@ -112,9 +112,9 @@ type Pull interface {
 
 // TopicSubscription is a subscription to the live messages of a topic.
 type TopicSubscription interface {
-	// IsOrdered reports whether NATS is certain to process the subscription before any later SEND. If so, the caller
-	// need not wait for NATS to confirm the subscription.
-	IsOrdered() bool
+	// IsOrderedBeforeSends reports whether NATS is certain to process the subscription before any later SEND. If so,
+	// the caller need not wait for NATS to confirm the subscription.
+	IsOrderedBeforeSends() bool
 	Close()
 }
 
@@ -147,7 +147,7 @@ func New(b *bridge.Bridge, r *redo.Log, nats *broker.Broker) Backend {
 	return natsBackend{b, r, nats}
 }
 
-func (b natsBackend) Ready() error { return b.broker.Ready() }
+func (b natsBackend) Ready() error { return b.broker.CheckReady() }
 
 func (b natsBackend) Durability() string { return b.broker.Durability() }
 

@@ -97,12 +97,12 @@ var errorTable = []struct {
 	{redo.ErrTooManyIDs, &Error{
 		Text: "refused, nothing happened; there is no room to remember more x-dedup-id of COMMIT until some have expired (transactions.remember)",
 	}},
-	{broker.ErrStore, &Error{
+	{broker.ErrStoreUnavailable, &Error{
 		Text:   "messages cannot be stored at the moment, the server's disk is full or gone",
 		reason: "store",
 	}},
 	{bridge.ErrQueueLimit, &Error{Text: "no more queues can be created, limits.queues is reached", reason: "queue_limit"}},
-	{bridge.ErrQueueName, &Error{Text: "the queue cannot be made because its stream's name is taken, choose another channel"}},
+	{bridge.ErrStreamNameTaken, &Error{Text: "the queue cannot be made because its stream's name is taken, choose another channel"}},
 	{stream.ErrDenied, &Error{Text: "the NATS server does not let natstomp use this destination"}},
 	{stream.ErrNoStorage, &Error{Text: "NATS has no room for one more queue, each reserves queues.max_bytes"}},
 	// A timeout error may also wrap its cause, such as ErrNoStream. ErrTimeout is listed before those causes, so that
@@ -110,13 +110,13 @@ var errorTable = []struct {
 	{stream.ErrTimeout, &Error{Text: "not confirmed by NATS within nats.publish_timeout", reason: "publish_timeout"}},
 	{stream.ErrNoStream, &Error{Text: "the stream of the destination was removed from NATS", reason: "stream_gone"}},
 	{bridge.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
-	{bridge.ErrDurableFilter, &Error{
+	{bridge.ErrDurableDestinationMismatch, &Error{
 		Text: "the durable subscription has another destination, which cannot be changed; UNSUBSCRIBE with the same header deletes it",
 	}},
-	{bridge.ErrDurableStart, &Error{
+	{bridge.ErrDurableStartMismatch, &Error{
 		Text: "the durable subscription began elsewhere, which cannot be changed; UNSUBSCRIBE with the same header deletes it",
 	}},
-	{bridge.ErrDurableSelector, &Error{
+	{bridge.ErrDurableSelectorMismatch, &Error{
 		Text: "the durable subscription has another selector, which cannot be changed; UNSUBSCRIBE with the same header deletes it",
 	}},
 	{bridge.ErrDurableLimit, &Error{Text: "no more durable subscriptions can be made, limits.durables is reached"}},

@@ -322,8 +322,8 @@ type previewCollector struct {
 	done        chan error
 }
 
-// Room implements browse.Receiver.
-func (c *previewCollector) Room() int { return max(maxPreviewBytes-c.totalBytes, 1) }
+// FreeBytes implements browse.Receiver.
+func (c *previewCollector) FreeBytes() int { return max(maxPreviewBytes-c.totalBytes, 1) }
 
 // DeliverBrowsed implements browse.Receiver. It decodes the headers and body of one MESSAGE frame, and adds the message
 // to the list.

@@ -83,7 +83,7 @@ func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 	}
 	if o.cfg.Node.IsStarted() {
 		start := time.Now()
-		if o.broker.Control.FlushTimeout(natsPingTimeout) == nil {
+		if o.broker.ControlConn.FlushTimeout(natsPingTimeout) == nil {
 			roundTrip := time.Since(start).Seconds()
 			sample.NATSRoundTripSeconds = &roundTrip
 		}

@@ -47,13 +47,13 @@ func (r *Registry) recipientsOf(m *user.Message) []*session.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m.ToSession {
-		if c := r.index.byID[m.Name]; c != nil {
+		if c := r.index.byID[m.Recipient]; c != nil {
 			return []*session.Conn{c}
 		}
 		return nil
 	}
-	conns := make([]*session.Conn, 0, len(r.index.byUser[m.Name]))
-	for c := range r.index.byUser[m.Name] {
+	conns := make([]*session.Conn, 0, len(r.index.byUser[m.Recipient]))
+	for c := range r.index.byUser[m.Recipient] {
 		conns = append(conns, c)
 	}
 	return conns

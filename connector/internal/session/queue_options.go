@@ -21,7 +21,7 @@ func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 	if route.Binding != nil {
 		return options, headers.CheckSupported(f, headers.ScopeSubscribeBoundQueue)
 	}
-	if options.Expires, err = c.parseQueueExpiry(f, route.Channel); err != nil {
+	if options.IdleExpiry, err = c.parseQueueExpiry(f, route.Channel); err != nil {
 		return options, err
 	}
 	exclusive, err := headers.Bool(f, "activemq.exclusive")

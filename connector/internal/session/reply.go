@@ -160,7 +160,7 @@ func (c *Conn) sendPrivate(route router.Route, f *frame.Frame, done func(error))
 	if channel == "" {
 		return c.sendReply(route, f, done)
 	}
-	return c.sender.SendToAddress(channel, f.Headers, f.Body, done)
+	return c.sender.SendToReplyAddress(channel, f.Headers, f.Body, done)
 }
 
 // checkPrivateSend validates a SEND to /reply, /temp-queue or /temp-topic without sending it.

@@ -39,8 +39,8 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// Room implements browse.Receiver. It returns how many more bytes the browser may deliver now.
-func (s *subscription) Room() int {
+// FreeBytes implements browse.Receiver. It returns how many more bytes the browser may deliver now.
+func (s *subscription) FreeBytes() int {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()

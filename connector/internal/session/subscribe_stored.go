@@ -113,7 +113,7 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic rout
 			return err
 		}
 	}
-	id := bridge.DurableID{Name: s.route.Channel, Queue: true}
+	id := bridge.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true}
 	return c.subscribePull(f, s, func(_ router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {

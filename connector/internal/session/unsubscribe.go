@@ -191,7 +191,7 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id bridge.DurableID) error {
 	if hasDestination {
 		err := c.env.Backend.CheckDurable(route, id)
-		if errors.Is(err, bridge.ErrDurableFilter) {
+		if errors.Is(err, bridge.ErrDurableDestinationMismatch) {
 			err = clienterr.Newf("the durable subscription %s has another destination", clienterr.Sanitize(id.Name))
 		}
 		return err

@@ -79,7 +79,7 @@ func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
 func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
 	for _, r := range c.recipientsOf(m) {
-		if headersAndBody, shared := m.Tail(r.deliveryOpts, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
+		if headersAndBody, shared := m.EncodeFrameTail(r.deliveryOpts, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
 			acceptedCount++
 		}
 	}

@@ -60,5 +60,5 @@ func (c *Conn) includeStoredParent(s *subscription) string {
 // precedesLaterSends reports whether the subscription is certain to reach the NATS server before the client's later
 // SENDs. If so, the reader need not wait for NATS to confirm the subscription.
 func (s *subscription) precedesLaterSends() bool {
-	return s.topicSub.IsOrdered() && (s.wildcardParent == nil || s.wildcardParent.topicSub.IsOrdered())
+	return s.topicSub.IsOrderedBeforeSends() && (s.wildcardParent == nil || s.wildcardParent.topicSub.IsOrderedBeforeSends())
 }

@@ -41,17 +41,17 @@ type Backend interface {
 	SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver,
 		onReady func(error)) TopicSubscription
 	// SubscribeQueue starts consuming from a queue.
-	SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
+	SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
 	// SubscribeDurable starts consuming from a durable subscription. If parentSubject is not empty, the subscription
 	// reads that subject too. This lets a subscription to the wildcard "a.>" include the parent topic "a".
 	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.Start, deliveryOpts message.DeliveryOptions,
 		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
-	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, deliveryOpts message.DeliveryOptions,
+	SubscribeOrdered(route router.Route, filterSubjects []string, start stream.Start, end stream.End, deliveryOpts message.DeliveryOptions,
 		r stream.OrderedReceiver) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
-	BrowseQueue(route router.Route, startSequence uint64, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
+	BrowseQueue(route router.Route, startSequence uint64, maxMessages int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
 
 	// CheckDurable returns nil if the durable subscription exists and its destination is route.
 	CheckDurable(route router.Route, id bridge.DurableID) error
@@ -91,7 +91,7 @@ type Backend interface {
 // Sender publishes, in order, the messages of one connection that bypass JetStream. The done callback of each method
 // may be nil. It is called when NATS has the message or the send has failed, but not if the method returns an error.
 type Sender interface {
-	SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
+	SendTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string, done func(error)) error
 	SendToReplyAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
 	SendReply(replySubject string, headers []frame.Header, body []byte, done func(error)) error
 	// Flush calls done when NATS has received all earlier messages.
@@ -143,8 +143,8 @@ type natsBackend struct {
 }
 
 // New returns the backend of a server that has been started.
-func New(b *bridge.Bridge, r *redo.Log, nats *broker.Broker) Backend {
-	return natsBackend{b, r, nats}
+func New(b *bridge.Bridge, r *redo.Log, natsBroker *broker.Broker) Backend {
+	return natsBackend{b, r, natsBroker}
 }
 
 func (b natsBackend) Ready() error { return b.broker.CheckReady() }

@@ -87,9 +87,9 @@ func IsInternal(e *Error) bool { return e.reason == reasonInternal }
 // DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
 func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
 
-// errorTable maps the sentinel errors of other packages to the errors that clients see. From uses the first entry that
+// clientErrorsByCause maps the sentinel errors of other packages to the errors that clients see. From uses the first entry that
 // matches with errors.Is, so the order matters.
-var errorTable = []struct {
+var clientErrorsByCause = []struct {
 	cause     error
 	clientErr *Error
 }{
@@ -196,7 +196,7 @@ func From(err error) *Error {
 	case errors.As(err, &routeErr):
 		return &Error{Text: routeErr.Text, reason: "destination"}
 	}
-	for _, entry := range errorTable {
+	for _, entry := range clientErrorsByCause {
 		if errors.Is(err, entry.cause) {
 			return entry.clientErr
 		}
@@ -221,7 +221,7 @@ func fromLimitError(e *frame.LimitError) *Error {
 	if e.Got > 0 {
 		got = fmt.Sprintf(" (got %d)", e.Got)
 	}
-	problem := map[string]string{ //nolint:gosec // These are error texts, not credentials.
+	limitDescription := map[string]string{ //nolint:gosec // These are error texts, not credentials.
 		"headers":              "too many headers",
 		"header_line":          "header line too long",
 		"header_bytes":         "headers too large",
@@ -229,10 +229,10 @@ func fromLimitError(e *frame.LimitError) *Error {
 		"body":                 "body too large",
 		"frame_before_connect": "frame too large before CONNECT",
 	}[e.Name]
-	if problem == "" {
-		problem = "limit exceeded"
+	if limitDescription == "" {
+		limitDescription = "limit exceeded"
 	}
-	return Newf("%s, limits.%s is %d%s", problem, e.Name, e.Max, got)
+	return Newf("%s, limits.%s is %d%s", limitDescription, e.Name, e.Max, got)
 }
 
 // ForHost converts err into the error that the host application receives. That is normally the *Error that a client
@@ -276,7 +276,7 @@ func Sanitize[T ~string | ~[]byte](text T) string {
 //
 // The content type includes a charset because a bare text/plain with a small content-length crashes the Node.js client
 // stompit 1.0.0.
-func Encode(v frame.Version, e *Error, receipt string) []byte {
+func Encode(v frame.Version, e *Error, receiptID string) []byte {
 	text := Sanitize(e.Text) // The text may quote client input that the caller did not sanitize.
 	f := frame.Frame{Command: frame.Error, Body: []byte(text)}
 	addHeader := func(name, value string) {
@@ -284,8 +284,8 @@ func Encode(v frame.Version, e *Error, receipt string) []byte {
 	}
 	addHeader("message", text)
 	addHeader("content-type", "text/plain;charset=utf-8")
-	if receipt != "" {
-		addHeader("receipt-id", receipt)
+	if receiptID != "" {
+		addHeader("receipt-id", receiptID)
 	}
 	f.Headers = append(f.Headers, e.headers...)
 	return frame.Append(nil, v, &f)

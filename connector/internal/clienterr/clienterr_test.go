@@ -38,7 +38,7 @@ func TestErrorTexts(t *testing.T) {
 	}
 }
 
-// TestReasons checks the reason of each kind of error, and that every reason in errorTable is listed in Reasons.
+// TestReasons checks the reason of each kind of error, and that every reason in clientErrorsByCause is listed in Reasons.
 func TestReasons(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -59,7 +59,7 @@ func TestReasons(t *testing.T) {
 			t.Errorf("%v: got %s, want %s", tt.err, got, tt.want)
 		}
 	}
-	for _, entry := range errorTable {
+	for _, entry := range clientErrorsByCause {
 		if reason := Reason(entry.clientErr); !slices.Contains(Reasons, reason) {
 			t.Errorf("%v: reason %s is missing from Reasons", entry.cause, reason)
 		}

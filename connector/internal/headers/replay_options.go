@@ -77,13 +77,13 @@ func ReplayEnd(f *frame.Frame) (end stream.End, err error) {
 // parseStreamOffset parses the value of x-stream-offset. It rejects numeric offsets and timestamps, because they refer
 // to positions in RabbitMQ's own streams.
 func parseStreamOffset(v string) (*stream.Start, error) {
-	kind := stream.StartNew
+	startKind := stream.StartNew
 	switch {
 	case v == "next":
 	case v == "first":
-		kind = stream.StartFirst
+		startKind = stream.StartFirst
 	case v == "last":
-		kind = stream.StartLast
+		startKind = stream.StartLast
 	case strings.HasPrefix(v, "offset="):
 		return nil, clienterr.Newf(
 			"header x-stream-offset with %q is not supported; use x-start with seq, a colon and the x-seq of a message",
@@ -96,7 +96,7 @@ func parseStreamOffset(v string) (*stream.Start, error) {
 		return nil, clienterr.Newf("header x-stream-offset must be first, last or next, not %q; x-start knows more",
 			clienterr.Sanitize(v))
 	}
-	return &stream.Start{Kind: kind}, nil
+	return &stream.Start{Kind: startKind}, nil
 }
 
 // parseStart parses the value of x-start. ok is false if the value is invalid.
@@ -134,14 +134,14 @@ func parseAge(v string) (time.Duration, bool) {
 		return time.Duration(ms) * time.Millisecond, ms >= 0 && ms <= maxReplayAge.Milliseconds()
 	}
 	days := time.Duration(0)
-	if dayCount, remainder, ok := strings.Cut(v, "d"); ok {
+	if daysText, textAfterDays, ok := strings.Cut(v, "d"); ok {
 		const day = 24 * time.Hour
-		n, err := strconv.ParseUint(dayCount, 10, 32)
+		n, err := strconv.ParseUint(daysText, 10, 32)
 		if err != nil || n > uint64(maxReplayAge/day) {
 			return 0, false
 		}
 		days = time.Duration(n) * day
-		if v = remainder; v == "" {
+		if v = textAfterDays; v == "" {
 			return days, true
 		}
 	}

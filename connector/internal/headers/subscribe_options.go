@@ -52,7 +52,7 @@ func Prefetch(f *frame.Frame) (n int, present bool, err error) {
 
 // ConsumerPriority returns the priority given by ActiveMQ's activemq.priority or RabbitMQ's x-priority, or 0 if f has
 // neither header. A priority above 0 is an error unless the queue is configured as prioritized.
-func ConsumerPriority(f *frame.Frame, prioritized bool) (int, error) {
+func ConsumerPriority(f *frame.Frame, isQueuePrioritized bool) (int, error) {
 	for _, name := range []string{"activemq.priority", "x-priority"} {
 		v, ok := f.Lookup(name)
 		if !ok {
@@ -62,7 +62,7 @@ func ConsumerPriority(f *frame.Frame, prioritized bool) (int, error) {
 		switch {
 		case err != nil || n > maxPriority:
 			return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
-		case n > 0 && !prioritized:
+		case n > 0 && !isQueuePrioritized:
 			return 0, clienterr.Newf(
 				"header %s on SUBSCRIBE is not supported; set prioritized for the queue in queues.settings",
 				name)
@@ -77,38 +77,38 @@ func ConsumerPriority(f *frame.Frame, prioritized bool) (int, error) {
 //
 // The identity parameter is the user who owns the subscription. The maxLength parameter limits the name in bytes; 0
 // means no limit.
-func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableID, error) {
-	durable, err := Bool(f, "durable")
+func DurableID(f *frame.Frame, userName string, maxNameBytes int) (*bridge.DurableID, error) {
+	isDurable, err := Bool(f, "durable")
 	if err != nil {
 		return nil, err
 	}
-	header, name := "", []byte(nil)
+	headerName, durableName := "", []byte(nil)
 	for _, h := range durableNameHeaders {
 		if v, ok := f.Lookup(h); ok {
-			header, name = h, v
+			headerName, durableName = h, v
 			break
 		}
 	}
-	if header == "" {
-		if !durable {
+	if headerName == "" {
+		if !isDurable {
 			return nil, nil
 		}
-		header = "id"
-		if name, _ = f.Lookup(header); len(name) == 0 {
+		headerName = "id"
+		if durableName, _ = f.Lookup(headerName); len(durableName) == 0 {
 			return nil, clienterr.Newf("header durable on %s needs a header id, which names the durable subscription", f.Command)
 		}
 	}
 	switch {
-	case len(name) == 0:
-		return nil, clienterr.Newf("header %s is empty, it names the durable subscription", header)
-	case maxLength > 0 && len(name) > maxLength:
-		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", header, maxLength, len(name))
-	case !utf8.Valid(name):
-		return nil, clienterr.Newf("header %s is not valid UTF-8, it names the durable subscription", header)
+	case len(durableName) == 0:
+		return nil, clienterr.Newf("header %s is empty, it names the durable subscription", headerName)
+	case maxNameBytes > 0 && len(durableName) > maxNameBytes:
+		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", headerName, maxNameBytes, len(durableName))
+	case !utf8.Valid(durableName):
+		return nil, clienterr.Newf("header %s is not valid UTF-8, it names the durable subscription", headerName)
 	// Authentication rejects names with invalid UTF-8, so this case occurs only for an unauthenticated client.
-	case !utf8.ValidString(identity):
+	case !utf8.ValidString(userName):
 		return nil, clienterr.Newf(
 			"header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
 	}
-	return &bridge.DurableID{Identity: identity, Name: string(name)}, nil
+	return &bridge.DurableID{Identity: userName, Name: string(durableName)}, nil
 }

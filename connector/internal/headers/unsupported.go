@@ -220,9 +220,9 @@ var unsupportedHeaders = []struct {
 	{ScopeSendRequest, []string{"x-delay", "AMQ_SCHEDULED_DELAY"}, "a request is not kept, use /queue"},
 }
 
-// disabledValues maps an unsupported header to the value that turns its feature off, such as 0 for x-delay. A header
+// offValueByHeader maps an unsupported header to the value that turns its feature off, such as 0 for x-delay. A header
 // with that value requests no feature, so it is always accepted.
-var disabledValues = map[string]string{
+var offValueByHeader = map[string]string{
 	"expires":              "0",
 	"expiration":           "0",
 	"x-delay":              "0",
@@ -262,7 +262,7 @@ func CheckSupported(f *frame.Frame, scope Scope) error {
 		case "destination", "content-length", "content-type", "receipt":
 			continue
 		}
-		if advice, ok := adviceByScope[scope][string(h.Name)]; ok && disabledValues[string(h.Name)] != string(h.Value) {
+		if advice, ok := adviceByScope[scope][string(h.Name)]; ok && offValueByHeader[string(h.Name)] != string(h.Value) {
 			return clienterr.Newf("header %s on %s is not supported; %s", h.Name, f.Command, advice)
 		}
 	}

@@ -23,8 +23,8 @@ type Limiter struct {
 	onSummary func(Summary)
 
 	mu       sync.Mutex
-	stopped  bool                    // guarded by mu
-	counters map[counterKey]*counter // guarded by mu
+	stopped  bool                         // guarded by mu
+	counters map[counterKey]*eventCounter // guarded by mu
 }
 
 // Summary describes the events of one source that were suppressed since the previous summary.
@@ -51,12 +51,12 @@ type counterKey struct {
 	event  string
 }
 
-// counter holds the event counts of one counterKey for the current interval.
-type counter struct {
-	totalEvents     int // events in this interval, allowed or suppressed
-	allowance       int // how many more events may be logged in this interval
-	suppressedCount int // events that the next summary reports
-	timer           *time.Timer
+// eventCounter holds the event counts of one counterKey for the current interval.
+type eventCounter struct {
+	totalEvents            int // events in this interval, allowed or suppressed
+	remainingAllowedEvents int // how many more events may be logged in this interval
+	suppressedCount        int // events that the next summary reports
+	timer                  *time.Timer
 }
 
 // New returns a Limiter that allows burst events for each source and event name, and suppresses further ones. The
@@ -64,7 +64,7 @@ type counter struct {
 //
 // The Limiter calls onSummary from a timer goroutine, never concurrently for the same source and event name.
 func New(burst int, onSummary func(Summary)) *Limiter {
-	return &Limiter{burst: burst, onSummary: onSummary, counters: make(map[counterKey]*counter)}
+	return &Limiter{burst: burst, onSummary: onSummary, counters: make(map[counterKey]*eventCounter)}
 }
 
 // Allow records an event and reports whether the caller should log it. If not, the event is included in a summary
@@ -81,12 +81,12 @@ func (l *Limiter) Allow(source netip.Addr, event string) bool {
 	}
 	c := l.counters[key]
 	if c == nil {
-		c = &counter{allowance: l.burst, timer: time.AfterFunc(summaryInterval, func() { l.finishInterval(key) })}
+		c = &eventCounter{remainingAllowedEvents: l.burst, timer: time.AfterFunc(summaryInterval, func() { l.finishInterval(key) })}
 		l.counters[key] = c
 	}
 	c.totalEvents++
-	if c.allowance > 0 {
-		c.allowance--
+	if c.remainingAllowedEvents > 0 {
+		c.remainingAllowedEvents--
 		return true
 	}
 	c.suppressedCount++
@@ -98,19 +98,19 @@ func (l *Limiter) IsLimited(source netip.Addr, event string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.counters[counterKey{sourceNetwork(source), event}]
-	return c != nil && c.allowance == 0
+	return c != nil && c.remainingAllowedEvents == 0
 }
 
 // finishInterval reports the suppressed events of key. It then starts another interval if the flood continues, and
 // removes the counter otherwise.
 func (l *Limiter) finishInterval(key counterKey) {
 	l.mu.Lock()
-	c, suppressedCount, floodOver := l.counters[key], 0, true
+	c, suppressedCount, isFloodOver := l.counters[key], 0, true
 	if c != nil {
-		suppressedCount, floodOver = c.suppressedCount, c.suppressedCount == 0 || c.totalEvents < l.burst
-		c.totalEvents, c.allowance, c.suppressedCount = 0, 0, 0
+		suppressedCount, isFloodOver = c.suppressedCount, c.suppressedCount == 0 || c.totalEvents < l.burst
+		c.totalEvents, c.remainingAllowedEvents, c.suppressedCount = 0, 0, 0
 	}
-	if floodOver {
+	if isFloodOver {
 		delete(l.counters, key)
 	}
 	l.mu.Unlock()
@@ -118,7 +118,7 @@ func (l *Limiter) finishInterval(key counterKey) {
 		l.onSummary(Summary{From: key.source, Event: key.event, Count: suppressedCount})
 	}
 	l.mu.Lock()
-	if !floodOver && !l.stopped {
+	if !isFloodOver && !l.stopped {
 		c.timer.Reset(summaryInterval)
 	}
 	l.mu.Unlock()

@@ -44,26 +44,26 @@ func TestOneSummaryPerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var recorder summaryRecorder
 		limiter := loglimit.New(1, recorder.record)
-		from := netip.MustParseAddr("192.0.2.1")
-		if !limiter.Allow(from, "expired") {
+		sourceAddr := netip.MustParseAddr("192.0.2.1")
+		if !limiter.Allow(sourceAddr, "expired") {
 			t.Error("the first event was suppressed")
 		}
 		for range 3 * 10 { // Ten events a minute, for three minutes.
 			time.Sleep(6*time.Second - time.Millisecond)
-			if limiter.Allow(from, "expired") {
+			if limiter.Allow(sourceAddr, "expired") {
 				t.Error("a repeated event was allowed")
 			}
 		}
 		synctest.Wait()
-		expectSummaries(t, &recorder, "after 3 minutes", loglimit.Summary{From: from, Event: "expired", Count: 10},
-			loglimit.Summary{From: from, Event: "expired", Count: 10})
+		expectSummaries(t, &recorder, "after 3 minutes", loglimit.Summary{From: sourceAddr, Event: "expired", Count: 10},
+			loglimit.Summary{From: sourceAddr, Event: "expired", Count: 10})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		expectSummaries(t, &recorder, "after the last event", loglimit.Summary{From: from, Event: "expired", Count: 10})
+		expectSummaries(t, &recorder, "after the last event", loglimit.Summary{From: sourceAddr, Event: "expired", Count: 10})
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		expectSummaries(t, &recorder, "silence")
-		if !limiter.Allow(from, "expired") {
+		if !limiter.Allow(sourceAddr, "expired") {
 			t.Error("an event after a quiet period was suppressed")
 		}
 		limiter.Stop()

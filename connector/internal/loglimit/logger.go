@@ -17,8 +17,8 @@ const (
 const (
 	// maxRecordsPerMinute is the number of records with the same message that one address may cause in a minute.
 	maxRecordsPerMinute = 30
-	// longSessionAge is how long a session must last for its disconnect to be logged regardless of the rate limit.
-	longSessionAge = time.Minute
+	// longSessionThreshold is how long a session must last for its disconnect to be logged regardless of the rate limit.
+	longSessionThreshold = time.Minute
 )
 
 // ClientLimiter limits the records that clients cause in one log. It allows 30 records a minute per client address and
@@ -38,14 +38,14 @@ func (c *ClientLimiter) Logger(log *slog.Logger, clientAddr netip.Addr) *slog.Lo
 	if c == nil {
 		return log
 	}
-	return slog.New(&handler{log.Handler(), &session{limiter: c.limiter, clientAddr: clientAddr, startedAt: time.Now()}})
+	return slog.New(&limitingHandler{log.Handler(), &sessionLogState{limiter: c.limiter, clientAddr: clientAddr, startedAt: time.Now()}})
 }
 
 // Stop logs all pending summaries. Later records are not limited.
 func (c *ClientLimiter) Stop() { c.limiter.Stop() }
 
-// session is the state shared by a client's logger and all loggers derived from it.
-type session struct {
+// sessionLogState is the state shared by a client's logger and all loggers derived from it.
+type sessionLogState struct {
 	limiter       *Limiter
 	clientAddr    netip.Addr
 	startedAt     time.Time
@@ -54,9 +54,9 @@ type session struct {
 
 // allow reports whether r should be written to the log.
 //
-// A session shorter than longSessionAge has its connect and disconnect records either both written or both suppressed.
+// A session shorter than longSessionThreshold has its connect and disconnect records either both written or both suppressed.
 // The pair counts as one event against the limit, at the time of the disconnect.
-func (s *session) allow(r slog.Record) bool {
+func (s *sessionLogState) allow(r slog.Record) bool {
 	switch {
 	case r.Level < slog.LevelInfo: // Debug records are never limited.
 		return true
@@ -64,7 +64,7 @@ func (s *session) allow(r slog.Record) bool {
 		s.connectLogged.Store(!s.limiter.IsLimited(s.clientAddr, ClientConnected))
 		return s.connectLogged.Load()
 	case r.Message == ClientDisconnected:
-		if r.Time.Sub(s.startedAt) >= longSessionAge {
+		if r.Time.Sub(s.startedAt) >= longSessionThreshold {
 			// Always log the end of a long session, even if short sessions from the same address have used up the
 			// limit.
 			return true
@@ -75,31 +75,31 @@ func (s *session) allow(r slog.Record) bool {
 	return s.limiter.Allow(s.clientAddr, r.Message)
 }
 
-// handler is a slog.Handler that passes on only the records that its session allows.
-type handler struct {
+// limitingHandler is a slog.Handler that passes on only the records that its session allows.
+type limitingHandler struct {
 	next slog.Handler
-	*session
+	*sessionLogState
 }
 
-var _ slog.Handler = (*handler)(nil)
+var _ slog.Handler = (*limitingHandler)(nil)
 
 // Enabled implements slog.Handler.
-func (h *handler) Enabled(ctx context.Context, level slog.Level) bool {
+func (h *limitingHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return h.next.Enabled(ctx, level)
 }
 
 // WithAttrs implements slog.Handler.
-func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &handler{h.next.WithAttrs(attrs), h.session}
+func (h *limitingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &limitingHandler{h.next.WithAttrs(attrs), h.sessionLogState}
 }
 
 // WithGroup implements slog.Handler.
-func (h *handler) WithGroup(name string) slog.Handler {
-	return &handler{h.next.WithGroup(name), h.session}
+func (h *limitingHandler) WithGroup(name string) slog.Handler {
+	return &limitingHandler{h.next.WithGroup(name), h.sessionLogState}
 }
 
 // Handle implements slog.Handler.
-func (h *handler) Handle(ctx context.Context, r slog.Record) error {
+func (h *limitingHandler) Handle(ctx context.Context, r slog.Record) error {
 	if !h.allow(r) {
 		return nil
 	}

@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// collector converts a Sample into Prometheus metrics.
-type collector struct {
+// sampleCollector converts a Sample into Prometheus metrics.
+type sampleCollector struct {
 	cfg       Config
 	goVersion string
 }
 
-var _ prometheus.Collector = (*collector)(nil)
+var _ prometheus.Collector = (*sampleCollector)(nil)
 
 func newDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(prometheus.BuildFQName(namespace, "", name), help, labels, nil)
@@ -33,13 +33,13 @@ var (
 	unackedMessagesDesc      = newDesc("unacked_messages", "Messages that clients hold without having acknowledged them.")
 	slowConsumerEventsDesc   = newDesc("slow_consumers_total", "Topic messages for which a connection had no room, by what was done.", "action")
 	memoryAlarmDesc          = newDesc("memory_alarm", "1 while publishers wait because memory is near memory_limit.")
-	unfinishedBytesDesc      = newDesc("unfinished_bytes", "Octets that unfinished frames and open transactions take; counted only with memory_limit.")
+	frameAndTxBytesDesc      = newDesc("unfinished_bytes", "Octets that unfinished frames and open transactions take; counted only with memory_limit.")
 	connsClosedForMemoryDesc = newDesc("memory_closed_total", "Connections that were closed with much to be written because memory was near memory_limit.")
 	droppedLogRecordsDesc    = newDesc("log_dropped_total", "Records of the log and the audit log that were dropped because the log did not take them.")
-	policyEpochDesc          = newDesc("policy_epoch", "Policies that were taken in force since the start.")
+	appliedPoliciesDesc      = newDesc("policy_epoch", "Policies that were taken in force since the start.")
 	policyRulesDesc          = newDesc("policy_rules", "Rules of the policy in force.")
 	policyReloadsDesc        = newDesc("policy_reloads_total", "Policies that were read, by result.", "result")
-	settingsRefusedDesc      = newDesc("settings_refused", "1 while the newest policy or file of auth is not in force, because it has a fault.")
+	authReloadFailedDesc     = newDesc("settings_refused", "1 while the newest policy or file of auth is not in force, because it has a fault.")
 	storeAlarmDesc           = newDesc("store_alarm", "1 while messages cannot be stored.")
 	deadLettersDesc          = newDesc("dead_letters_total", "Messages that went to a dead-letter queue, by reason.", "reason")
 	lateAcksDesc             = newDesc("late_acks_total", "ACKs and NACKs of messages that had gone to somebody else meanwhile.")
@@ -59,76 +59,76 @@ var (
 
 var serverDescs = []*prometheus.Desc{
 	connectionsDesc, acceptedConnsDesc, rejectedConnsDesc, framesReceivedDesc, framesSentDesc, bytesReceivedDesc, bytesSentDesc, deliveriesDesc, subscriptionsDesc,
-	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, unfinishedBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, policyEpochDesc, policyRulesDesc, policyReloadsDesc,
-	settingsRefusedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, publishRetriesDesc, lostStreamsDesc,
+	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
+	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, publishRetriesDesc, lostStreamsDesc,
 	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc,
 }
 
 // Describe implements prometheus.Collector.
-func (c *collector) Describe(ch chan<- *prometheus.Desc) {
+func (c *sampleCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(serverDescs, queueTotalDescs) {
 		ch <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (c *collector) Collect(ch chan<- prometheus.Metric) {
+func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	s := c.cfg.Sample()
-	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+	emitGauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
-	counter := func(d *prometheus.Desc, value uint64, labels ...string) {
+	emitCounter := func(d *prometheus.Desc, value uint64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
 	}
-	counters := func(d *prometheus.Desc, values map[string]uint64) {
-		for label, n := range values {
-			counter(d, n, label)
+	emitLabeledCounters := func(d *prometheus.Desc, countsByLabel map[string]uint64) {
+		for label, n := range countsByLabel {
+			emitCounter(d, n, label)
 		}
 	}
 	for labels, n := range s.Connections {
-		gauge(connectionsDesc, float64(n), labels.Transport, labels.Version)
+		emitGauge(connectionsDesc, float64(n), labels.Transport, labels.Version)
 	}
-	counters(acceptedConnsDesc, s.AcceptedConns)
-	counters(rejectedConnsDesc, s.RejectedConns)
-	counters(framesReceivedDesc, s.FramesReceived)
-	counters(framesSentDesc, s.FramesSent)
-	counters(bytesReceivedDesc, s.BytesReceived)
-	counters(bytesSentDesc, s.BytesSent)
-	counters(deliveriesDesc, s.Deliveries)
+	emitLabeledCounters(acceptedConnsDesc, s.AcceptedConns)
+	emitLabeledCounters(rejectedConnsDesc, s.RejectedConns)
+	emitLabeledCounters(framesReceivedDesc, s.FramesReceived)
+	emitLabeledCounters(framesSentDesc, s.FramesSent)
+	emitLabeledCounters(bytesReceivedDesc, s.BytesReceived)
+	emitLabeledCounters(bytesSentDesc, s.BytesSent)
+	emitLabeledCounters(deliveriesDesc, s.Deliveries)
 	for pattern, n := range s.Subscriptions {
-		gauge(subscriptionsDesc, float64(n), pattern)
+		emitGauge(subscriptionsDesc, float64(n), pattern)
 	}
-	gauge(pendingReceiptsDesc, float64(s.PendingReceipts))
-	gauge(pendingBytesDesc, float64(s.PendingBytes))
-	gauge(unackedMessagesDesc, float64(s.Unacked))
-	counters(slowConsumerEventsDesc, s.SlowConsumers)
-	gauge(memoryAlarmDesc, boolToFloat(s.MemoryPaused))
-	gauge(unfinishedBytesDesc, float64(s.UnfinishedBytes))
-	counter(connsClosedForMemoryDesc, s.ConnsClosedForMemory)
-	counter(droppedLogRecordsDesc, s.DroppedLines)
-	gauge(policyEpochDesc, float64(s.Policy.Epoch))
-	gauge(policyRulesDesc, float64(s.Policy.Rules))
-	counter(policyReloadsDesc, s.Policy.Epoch, "taken")
-	counter(policyReloadsDesc, s.Policy.Refused, "refused")
-	gauge(settingsRefusedDesc, boolToFloat(s.SettingsRefused))
-	gauge(storeAlarmDesc, boolToFloat(s.StoreAlarm))
-	counters(deadLettersDesc, s.DeadLetters)
-	counter(lateAcksDesc, s.LateAcks)
-	counter(expiredMessagesDesc, s.Expired)
-	counter(deletedQueuesDesc, s.DeletedQueues)
-	counters(droppedRepliesDesc, s.DroppedReplies)
-	counter(pullRequestsDesc, s.Pulls)
-	counter(outageDropsDesc, s.OutageDrops)
-	counter(groupDropsDesc, s.GroupDrops)
-	counter(durableDropsDesc, s.DurableDrops)
-	counter(publishRetriesDesc, s.Retries)
-	counter(lostStreamsDesc, s.LostStreams)
-	s.Queues.collect(gauge)
+	emitGauge(pendingReceiptsDesc, float64(s.PendingReceipts))
+	emitGauge(pendingBytesDesc, float64(s.PendingBytes))
+	emitGauge(unackedMessagesDesc, float64(s.Unacked))
+	emitLabeledCounters(slowConsumerEventsDesc, s.SlowConsumers)
+	emitGauge(memoryAlarmDesc, boolToFloat(s.MemoryPaused))
+	emitGauge(frameAndTxBytesDesc, float64(s.UnfinishedBytes))
+	emitCounter(connsClosedForMemoryDesc, s.ConnsClosedForMemory)
+	emitCounter(droppedLogRecordsDesc, s.DroppedLines)
+	emitGauge(appliedPoliciesDesc, float64(s.Policy.Epoch))
+	emitGauge(policyRulesDesc, float64(s.Policy.Rules))
+	emitCounter(policyReloadsDesc, s.Policy.Epoch, "taken")
+	emitCounter(policyReloadsDesc, s.Policy.Refused, "refused")
+	emitGauge(authReloadFailedDesc, boolToFloat(s.SettingsRefused))
+	emitGauge(storeAlarmDesc, boolToFloat(s.StoreAlarm))
+	emitLabeledCounters(deadLettersDesc, s.DeadLetters)
+	emitCounter(lateAcksDesc, s.LateAcks)
+	emitCounter(expiredMessagesDesc, s.Expired)
+	emitCounter(deletedQueuesDesc, s.DeletedQueues)
+	emitLabeledCounters(droppedRepliesDesc, s.DroppedReplies)
+	emitCounter(pullRequestsDesc, s.Pulls)
+	emitCounter(outageDropsDesc, s.OutageDrops)
+	emitCounter(groupDropsDesc, s.GroupDrops)
+	emitCounter(durableDropsDesc, s.DurableDrops)
+	emitCounter(publishRetriesDesc, s.Retries)
+	emitCounter(lostStreamsDesc, s.LostStreams)
+	s.Queues.collect(emitGauge)
 	for role, link := range s.Links {
-		gauge(natsConnectedDesc, boolToFloat(link.Connected), role)
-		counter(natsReconnectsDesc, link.Reconnects, role)
+		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)
+		emitCounter(natsReconnectsDesc, link.Reconnects, role)
 	}
-	gauge(buildInfoDesc, 1, c.cfg.Version, c.goVersion, s.NATSServer)
+	emitGauge(buildInfoDesc, 1, c.cfg.Version, c.goVersion, s.NATSServer)
 }
 
 // boolToFloat returns 1 for true and 0 for false.

@@ -31,31 +31,31 @@ type Config struct {
 
 // Metrics holds the metrics of one server. It is safe for concurrent use.
 type Metrics struct {
-	cfg                Config
-	registry           *prometheus.Registry
-	errorsByReason     map[string]prometheus.Counter
-	authFailuresByCode map[string]prometheus.Counter
-	authFailures       *prometheus.CounterVec
-	timers             map[string]*Timer
-	errorFrames        *prometheus.CounterVec
-	publishDurations   *prometheus.HistogramVec
-	connDurations      prometheus.Histogram
+	cfg                  Config
+	registry             *prometheus.Registry
+	errorsByReason       map[string]prometheus.Counter
+	authFailuresByCode   map[string]prometheus.Counter
+	authFailureCounters  *prometheus.CounterVec
+	storeTimersByPattern map[string]*Timer
+	errorFrameCounters   *prometheus.CounterVec
+	publishDurations     *prometheus.HistogramVec
+	connDurations        prometheus.Histogram
 }
 
 // New returns the metrics of a server. Until Register is called, they are visible only through Handler. Series with
 // known labels are created at once with the value 0, so that Prometheus does not miss their first increase.
 func New(cfg Config) *Metrics {
 	m := &Metrics{
-		cfg:                cfg,
-		registry:           prometheus.NewRegistry(),
-		errorsByReason:     make(map[string]prometheus.Counter, len(cfg.ErrorReasons)),
-		authFailuresByCode: make(map[string]prometheus.Counter, len(cfg.AuthFailureCodes)),
-		timers:             make(map[string]*Timer, len(cfg.Patterns)),
-		errorFrames: prometheus.NewCounterVec(prometheus.CounterOpts{
+		cfg:                  cfg,
+		registry:             prometheus.NewRegistry(),
+		errorsByReason:       make(map[string]prometheus.Counter, len(cfg.ErrorReasons)),
+		authFailuresByCode:   make(map[string]prometheus.Counter, len(cfg.AuthFailureCodes)),
+		storeTimersByPattern: make(map[string]*Timer, len(cfg.Patterns)),
+		errorFrameCounters: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "errors_total",
 			Help: "ERROR frames, each of which ended a session, by reason.",
 		}, []string{"reason"}),
-		authFailures: prometheus.NewCounterVec(prometheus.CounterOpts{
+		authFailureCounters: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "auth_failures_total",
 			Help: "Logins and new tokens that were refused, by reason.",
 		}, []string{"reason"}),
@@ -74,15 +74,15 @@ func New(cfg Config) *Metrics {
 		}),
 	}
 	for _, reason := range cfg.ErrorReasons {
-		m.errorsByReason[reason] = m.errorFrames.WithLabelValues(reason)
+		m.errorsByReason[reason] = m.errorFrameCounters.WithLabelValues(reason)
 	}
 	for _, code := range cfg.AuthFailureCodes {
-		m.authFailuresByCode[code] = m.authFailures.WithLabelValues(code)
+		m.authFailuresByCode[code] = m.authFailureCounters.WithLabelValues(code)
 	}
 	for _, pattern := range cfg.Patterns {
-		m.timers[pattern] = &Timer{
-			storedDurations: m.publishDurations.WithLabelValues(pattern, "stored"),
-			failedDurations: m.publishDurations.WithLabelValues(pattern, "failed"),
+		m.storeTimersByPattern[pattern] = &Timer{
+			successDurations: m.publishDurations.WithLabelValues(pattern, "stored"),
+			failureDurations: m.publishDurations.WithLabelValues(pattern, "failed"),
 		}
 	}
 	m.registry.MustRegister(m.serverCollectors()...)
@@ -91,7 +91,7 @@ func New(cfg Config) *Metrics {
 }
 
 func (m *Metrics) serverCollectors() []prometheus.Collector {
-	return []prometheus.Collector{&collector{m.cfg, runtime.Version()}, m.errorFrames, m.authFailures, m.publishDurations, m.connDurations}
+	return []prometheus.Collector{&sampleCollector{m.cfg, runtime.Version()}, m.errorFrameCounters, m.authFailureCounters, m.publishDurations, m.connDurations}
 }
 
 // Register adds the metrics to the host application's Registerer, if there is one. On error none of them stays
@@ -147,18 +147,18 @@ func (m *Metrics) ObserveConnection(duration time.Duration) {
 
 // Timer returns the Timer for SENDs to one kind of destination, such as "queue". It returns nil if pattern is not in
 // Config.Patterns. The caller may cache the result.
-func (m *Metrics) Timer(pattern string) *Timer { return m.timers[pattern] }
+func (m *Metrics) Timer(pattern string) *Timer { return m.storeTimersByPattern[pattern] }
 
 // Timer records how long it takes to store messages for one kind of destination. It holds one histogram for successes
 // and one for failures, so that recording a message needs no label lookup.
-type Timer struct{ storedDurations, failedDurations prometheus.Observer }
+type Timer struct{ successDurations, failureDurations prometheus.Observer }
 
 // Done records a publish that began at start and has just finished with err.
 func (t *Timer) Done(start time.Time, err error) {
 	seconds := time.Since(start).Seconds()
 	if err != nil {
-		t.failedDurations.Observe(seconds)
+		t.failureDurations.Observe(seconds)
 		return
 	}
-	t.storedDurations.Observe(seconds)
+	t.successDurations.Observe(seconds)
 }

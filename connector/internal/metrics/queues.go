@@ -45,14 +45,14 @@ type Queue struct {
 }
 
 var (
-	queueCountDesc        = newDesc("queues", "Queues on NATS, dead-letter queues included. Every node says the same of them.")
-	totalMessagesDesc     = newDesc("queues_messages", "Messages in all queues but dead-letter queues, with those that clients hold.")
-	totalDeadLettersDesc  = newDesc("queues_dead_letters", "Messages in dead-letter queues.")
-	totalQueueBytesDesc   = newDesc("queues_bytes", "Octets that all queues take on disk.")
-	oldestMessageAgeDesc  = newDesc("queues_oldest_message_age_seconds", "Age of the oldest message in all queues but dead-letter queues; 0 where there is none.")
-	fullestQueueRatioDesc = newDesc("queues_fullest_ratio", "How full the fullest queue is, from 0 to 1.")
-	absentServersDesc     = newDesc("nats_absent_servers", "Servers of the NATS cluster that keep copies of queues and do not answer.")
-	queueTotalDescs       = []*prometheus.Desc{queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, absentServersDesc}
+	queueCountDesc          = newDesc("queues", "Queues on NATS, dead-letter queues included. Every node says the same of them.")
+	totalMessagesDesc       = newDesc("queues_messages", "Messages in all queues but dead-letter queues, with those that clients hold.")
+	totalDeadLettersDesc    = newDesc("queues_dead_letters", "Messages in dead-letter queues.")
+	totalQueueBytesDesc     = newDesc("queues_bytes", "Octets that all queues take on disk.")
+	oldestMessageAgeDesc    = newDesc("queues_oldest_message_age_seconds", "Age of the oldest message in all queues but dead-letter queues; 0 where there is none.")
+	fullestQueueRatioDesc   = newDesc("queues_fullest_ratio", "How full the fullest queue is, from 0 to 1.")
+	unresponsiveServersDesc = newDesc("nats_absent_servers", "Servers of the NATS cluster that keep copies of queues and do not answer.")
+	queueTotalDescs         = []*prometheus.Desc{queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, unresponsiveServersDesc}
 
 	queueMessagesDesc         = newDesc("queue_messages", "Messages in a queue, with those that clients hold.", "queue")
 	queueUnackedDesc          = newDesc("queue_unacked_messages", "Messages of a queue that STOMP clients of all nodes hold.", "queue")
@@ -64,17 +64,17 @@ var (
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
-func (q *Queues) collect(gauge func(d *prometheus.Desc, value float64, labels ...string)) {
+func (q *Queues) collect(emitGauge func(d *prometheus.Desc, value float64, labels ...string)) {
 	if q == nil {
 		return
 	}
-	gauge(queueCountDesc, float64(q.Count))
-	gauge(totalMessagesDesc, float64(q.Messages))
-	gauge(totalDeadLettersDesc, float64(q.DeadLetters))
-	gauge(totalQueueBytesDesc, float64(q.Bytes))
-	gauge(oldestMessageAgeDesc, ageSeconds(q.OldestStoredAt))
-	gauge(absentServersDesc, float64(q.AbsentServers))
-	gauge(fullestQueueRatioDesc, q.MaxFillRatio)
+	emitGauge(queueCountDesc, float64(q.Count))
+	emitGauge(totalMessagesDesc, float64(q.Messages))
+	emitGauge(totalDeadLettersDesc, float64(q.DeadLetters))
+	emitGauge(totalQueueBytesDesc, float64(q.Bytes))
+	emitGauge(oldestMessageAgeDesc, ageSeconds(q.OldestStoredAt))
+	emitGauge(unresponsiveServersDesc, float64(q.AbsentServers))
+	emitGauge(fullestQueueRatioDesc, q.MaxFillRatio)
 }
 
 // ageSeconds returns the seconds since t, or 0 if t is zero.

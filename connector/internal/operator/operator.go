@@ -27,12 +27,12 @@ import (
 
 // Names of the requests that nodes send to each other. Responses are encoded as JSON.
 const (
-	requestConnections = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
-	requestQueues      = "queues"      // returns a map from channel to queueUsage
-	requestDisconnect  = "disconnect"  // takes a kickRequest, returns whether the node had the session
-	requestTopics      = "topics"      // returns a list of admin.Topic
-	requestPresence    = "presence"    // returns the names of the connected users
-	requestRefusals    = "refusals"    // returns a list of admin.Refusal
+	connectionsRequestName = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
+	queuesRequestName      = "queues"      // returns a map from channel to queueUsage
+	disconnectRequestName  = "disconnect"  // takes a kickRequest, returns whether the node had the session
+	topicsRequestName      = "topics"      // returns a list of admin.Topic
+	presenceRequestName    = "presence"    // returns the names of the connected users
+	refusalsRequestName    = "refusals"    // returns a list of admin.Refusal
 )
 
 // ErrNotStarted means that the server has not been started yet.
@@ -75,15 +75,15 @@ type Operator struct {
 	cfg Config
 
 	// Attach sets the fields in this group when the server starts.
-	broker  *broker.Broker
-	bridge  *bridge.Bridge
-	redo    *redo.Log
-	nodes   *nodes.Group
-	monitor *monitor.Monitor
+	broker       *broker.Broker
+	bridge       *bridge.Bridge
+	redoLog      *redo.Log
+	nodeGroup    *nodes.Group
+	queueMonitor *monitor.Monitor
 
-	history     statsHistory
-	refusals    admin.RefusalLog
-	queueTotals queueTotalsCache
+	history        statsHistory
+	recentRefusals admin.RefusalLog
+	queueTotals    queueTotalsCache
 }
 
 var _ admin.Server = (*Operator)(nil)
@@ -93,8 +93,8 @@ func New(cfg Config) *Operator { return &Operator{cfg: cfg} }
 
 // Attach connects the operator to NATS. The server calls it once, while it starts.
 func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, group *nodes.Group) (err error) {
-	o.broker, o.bridge, o.redo, o.nodes = b, br, r, group
-	o.monitor, err = o.newMonitor()
+	o.broker, o.bridge, o.redoLog, o.nodeGroup = b, br, r, group
+	o.queueMonitor, err = o.newMonitor()
 	return err
 }
 
@@ -110,7 +110,7 @@ type kickRequest struct{ ID, Text string }
 // NodeHandlers returns the handlers with which this node responds to requests from other nodes, keyed by request name.
 func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 	return map[string]nodes.Handler{
-		requestConnections: func(request []byte) []byte {
+		connectionsRequestName: func(request []byte) []byte {
 			values, err := url.ParseQuery(string(request))
 			if err != nil {
 				return nil
@@ -121,14 +121,14 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 			}
 			return encodeJSON(q.FilterAndSort(o.LocalConnections()))
 		},
-		requestQueues: func([]byte) []byte { return encodeJSON(o.localQueueUsage()) },
-		requestDisconnect: func(request []byte) []byte {
-			var kick kickRequest
-			return encodeJSON(json.Unmarshal(request, &kick) == nil && o.cfg.Sessions.Kick(kick.ID, kick.Text))
+		queuesRequestName: func([]byte) []byte { return encodeJSON(o.localQueueUsage()) },
+		disconnectRequestName: func(request []byte) []byte {
+			var kickReq kickRequest
+			return encodeJSON(json.Unmarshal(request, &kickReq) == nil && o.cfg.Sessions.Kick(kickReq.ID, kickReq.Text))
 		},
-		requestTopics:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
-		requestRefusals: func([]byte) []byte { return encodeJSON(o.refusals.List()) },
-		requestPresence: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
+		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
+		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.List()) },
+		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
 	}
 }
 
@@ -141,15 +141,15 @@ func encodeJSON(v any) []byte {
 	return data
 }
 
-// requestAll sends a request to all nodes, including this one, and decodes each response as a T. It also returns the
+// requestFromAllNodes sends a request to all nodes, including this one, and decodes each response as a T. It also returns the
 // names of the nodes that sent no valid response.
-func requestAll[T any](
+func requestFromAllNodes[T any](
 	ctx context.Context, o *Operator, requestName string, request []byte,
 ) (results []T, unresponsiveNodes []string, err error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, nil, ErrNotStarted
 	}
-	responses, unresponsiveNodes, err := o.nodes.RequestAll(ctx, requestName, request)
+	responses, unresponsiveNodes, err := o.nodeGroup.RequestAll(ctx, requestName, request)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -181,10 +181,10 @@ func (o *Operator) ReadinessChecks() []admin.ReadinessCheck { return o.cfg.Node.
 
 // nodeName returns the name of this node, or "" if the server has not been started.
 func (o *Operator) nodeName() string {
-	if !o.cfg.Node.IsStarted() || o.nodes == nil {
+	if !o.cfg.Node.IsStarted() || o.nodeGroup == nil {
 		return ""
 	}
-	return o.nodes.Name()
+	return o.nodeGroup.Name()
 }
 
 // Connections implements admin.ServerName.
@@ -192,7 +192,7 @@ func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (ad
 	if !q.AllNodes {
 		return q.Merge([]admin.ConnectionPage{q.FilterAndSort(o.LocalConnections())}, nil), nil
 	}
-	pages, unresponsiveNodes, err := requestAll[admin.ConnectionPage](ctx, o, requestConnections, []byte(q.PerNodeParams().Encode()))
+	pages, unresponsiveNodes, err := requestFromAllNodes[admin.ConnectionPage](ctx, o, connectionsRequestName, []byte(q.PerNodeParams().Encode()))
 	if err != nil {
 		return admin.ConnectionPage{}, err
 	}
@@ -214,7 +214,7 @@ func (o *Operator) Kick(ctx context.Context, id, errorText string) (found bool, 
 	if o.cfg.Sessions.Kick(id, errorText) {
 		return true, nil, nil
 	}
-	results, unresponsiveNodes, err := requestAll[bool](ctx, o, requestDisconnect, encodeJSON(kickRequest{id, errorText}))
+	results, unresponsiveNodes, err := requestFromAllNodes[bool](ctx, o, disconnectRequestName, encodeJSON(kickRequest{id, errorText}))
 	return slices.Contains(results, true), unresponsiveNodes, err
 }
 
@@ -235,7 +235,7 @@ func (o *Operator) Disconnect(ctx context.Context, id string) error {
 
 // Presence returns the names of the connected users, keyed by the name of each node that responds.
 func (o *Operator) Presence(ctx context.Context) (map[string][]string, error) {
-	responses, _, err := o.nodes.RequestAll(ctx, requestPresence, nil)
+	responses, _, err := o.nodeGroup.RequestAll(ctx, presenceRequestName, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func (o *Operator) localTopics() []admin.Topic {
 
 // Topics implements admin.ServerName.
 func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
-	topicsPerNode, unresponsiveNodes, err := requestAll[[]admin.Topic](ctx, o, requestTopics, nil)
+	topicsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]admin.Topic](ctx, o, topicsRequestName, nil)
 	if err != nil {
 		return admin.TopicPage{}, err
 	}

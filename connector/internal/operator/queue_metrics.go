@@ -18,14 +18,14 @@ const (
 	queueScanTimeout = 30 * time.Second
 	// scrapeWaitTimeout is how long a metrics scrape waits for a running scan before it uses the previous totals.
 	scrapeWaitTimeout = time.Second
-	// scanIntervalFactor limits the load on NATS from fetching the state of all queues. After a scan that took time d,
-	// the result is reused for scanIntervalFactor*d, but at most for maxScanInterval.
-	scanIntervalFactor = 20
+	// scanIntervalToDurationRatio limits the load on NATS from fetching the state of all queues. After a scan that took time d,
+	// the result is reused for scanIntervalToDurationRatio*d, but at most for maxScanInterval.
+	scanIntervalToDurationRatio = 20
 	// maxScanInterval caps the wait between two scans of all queues. Without the cap, one unusually slow scan, for
 	// example during the failure of a NATS server, would leave the metrics stale for minutes.
 	maxScanInterval = 20 * time.Second
-	// maxTotalsAge is the age at which the cached queue totals are too old to be reported in the metrics.
-	maxTotalsAge = 10 * time.Minute
+	// maxQueueTotalsAge is the age at which the cached queue totals are too old to be reported in the metrics.
+	maxQueueTotalsAge = 10 * time.Minute
 	// maxQueueSeries is the maximum number of queues that get their own Prometheus series.
 	maxQueueSeries = 1_000
 )
@@ -45,7 +45,7 @@ type queueTotalsCache struct {
 func (o *Operator) QueueTotals() *metrics.Queues {
 	cache := &o.queueTotals
 	cache.mu.Lock()
-	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalFactor*cache.scanDuration, maxScanInterval) {
+	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalToDurationRatio*cache.scanDuration, maxScanInterval) {
 		done := make(chan struct{})
 		if o.bridge.Streams.Launch(func() { cache.refresh(o, done) }) {
 			cache.scanDone = done
@@ -61,7 +61,7 @@ func (o *Operator) QueueTotals() *metrics.Queues {
 	}
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	if time.Since(cache.scannedAt) > maxTotalsAge {
+	if time.Since(cache.scannedAt) > maxQueueTotalsAge {
 		return nil
 	}
 	return cache.totals
@@ -72,7 +72,7 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 	defer close(done)
 	start := time.Now()
 	ctx, cancel := o.bridge.Streams.WithTimeout(queueScanTimeout)
-	queues, err := o.monitor.List(ctx)
+	queues, err := o.queueMonitor.List(ctx)
 	cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,11 +111,11 @@ func sumQueues(queues []monitor.Queue) *metrics.Queues {
 func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error) {
 	ctx, cancel := context.WithTimeout(ctx, queueScanTimeout)
 	defer cancel()
-	usagePerNode, _, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
+	usagePerNode, _, err := requestFromAllNodes[map[string]queueUsage](ctx, o, queuesRequestName, nil)
 	if err != nil {
 		return nil, err
 	}
-	queues, err := o.monitor.List(ctx)
+	queues, err := o.queueMonitor.List(ctx)
 	if err != nil {
 		return nil, err
 	}

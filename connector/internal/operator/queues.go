@@ -80,11 +80,11 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 
 // Queues implements admin.ServerName.
 func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
-	usagePerNode, unresponsiveNodes, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
+	usagePerNode, unresponsiveNodes, err := requestFromAllNodes[map[string]queueUsage](ctx, o, queuesRequestName, nil)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	queues, err := o.monitor.Queues(ctx)
+	queues, err := o.queueMonitor.Queues(ctx)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
@@ -213,7 +213,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 	if err != nil {
 		return 0, err
 	}
-	n, err := o.monitor.Purge(ctx, route)
+	n, err := o.queueMonitor.Purge(ctx, route)
 	if err != nil {
 		return 0, mapQueueError(name, err)
 	}
@@ -242,7 +242,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	// Only an empty queue can be deleted, so purge it first. A new message may arrive between the purge and the
 	// deletion. In that case both steps are repeated.
 	for range 5 {
-		n, err := o.monitor.Purge(ctx, route)
+		n, err := o.queueMonitor.Purge(ctx, route)
 		if err != nil {
 			return purgedCount, mapQueueError(name, err)
 		}
@@ -268,11 +268,11 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	redriveCtx, cancel := context.WithTimeout(ctx, redriveTimeout)
 	defer cancel()
 	dlqChannel := redo.DLQChannel(route)
-	result, err := o.redo.Redrive(redriveCtx, dlqChannel)
+	result, err := o.redoLog.Redrive(redriveCtx, dlqChannel)
 	if errors.Is(err, redo.ErrNoDLQ) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.
-		return admin.RedriveResult{}, mapQueueError(name, o.monitor.CheckExists(ctx, route))
+		return admin.RedriveResult{}, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
 	if result.Moved > 0 {
 		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", dlqChannel, "messages", result.Moved)
@@ -287,7 +287,7 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 		return admin.MessageList{}, err
 	}
 	if route.Binding == nil {
-		if err := o.monitor.CheckExists(ctx, route); err != nil {
+		if err := o.queueMonitor.CheckExists(ctx, route); err != nil {
 			return admin.MessageList{}, mapQueueError(name, err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // Refusals implements admin.ServerName.
 func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
-	refusalsPerNode, unresponsiveNodes, err := requestAll[[]admin.Refusal](ctx, o, requestRefusals, nil)
+	refusalsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]admin.Refusal](ctx, o, refusalsRequestName, nil)
 	if err != nil {
 		return admin.RefusalList{}, err
 	}
@@ -21,5 +21,5 @@ func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
 // RecordRefusal records an ERROR frame that was sent to a client of this node, so that Refusals lists it.
 func (o *Operator) RecordRefusal(r admin.Refusal) {
 	r.Node = o.nodeName()
-	o.refusals.Add(r)
+	o.recentRefusals.Add(r)
 }

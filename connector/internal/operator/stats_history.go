@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// The history holds one hour of samples: historyLength samples, taken every historyInterval.
-	historyInterval, historyLength = 10 * time.Second, 360
+	// The history holds one hour of samples: maxHistorySamples samples, taken every historyInterval.
+	historyInterval, maxHistorySamples = 10 * time.Second, 360
 	// natsPingTimeout is how long a sample waits for the round trip to NATS. After that, the sample has no latency.
 	natsPingTimeout = time.Second
 )
@@ -29,7 +29,7 @@ type statsHistory struct {
 func (h *statsHistory) add(sample admin.MetricsSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.samples) == historyLength {
+	if len(h.samples) == maxHistorySamples {
 		h.samples = append(h.samples[:0], h.samples[1:]...)
 	}
 	h.samples = append(h.samples, sample)
@@ -68,7 +68,7 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 // block for up to natsPingTimeout.
 func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 	sample := admin.MetricsSample{
-		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: memoryUsed(),
+		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: usedMemoryBytes(),
 		MessagesIn: m.FramesReceived["SEND"], MessagesOut: m.FramesSent["MESSAGE"], ErrorFramesSent: m.FramesSent["ERROR"],
 	}
 	for _, n := range m.Connections {
@@ -84,16 +84,16 @@ func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 	if o.cfg.Node.IsStarted() {
 		start := time.Now()
 		if o.broker.ControlConn.FlushTimeout(natsPingTimeout) == nil {
-			roundTrip := time.Since(start).Seconds()
-			sample.NATSRoundTripSeconds = &roundTrip
+			roundTripSeconds := time.Since(start).Seconds()
+			sample.NATSRoundTripSeconds = &roundTripSeconds
 		}
 	}
 	return sample
 }
 
-// memoryUsed returns the bytes that the Go runtime has obtained from the operating system and not released. This is the
+// usedMemoryBytes returns the bytes that the Go runtime has obtained from the operating system and not released. This is the
 // quantity that memory_limit applies to.
-func memoryUsed() uint64 {
+func usedMemoryBytes() uint64 {
 	samples := [...]runtimemetrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},

@@ -65,13 +65,13 @@ type AutoAck[S any] struct {
 // Outbox holds the frames that wait to be written to one connection. S is the connection's subscription type. The zero
 // value is an empty outbox. The connection's mutex guards it.
 type Outbox[S any] struct {
-	chunks        []Chunk
-	AutoAcks      []AutoAck[S]
-	bytesAppended uint64    // total bytes added to the outbox
-	bytesTaken    uint64    // total bytes passed to the writer
-	BytesWritten  uint64    // total bytes written to the socket
-	LastWrite     time.Time // when the last burst was written
-	Closed        bool      // no more frames may be appended; the writer exits when the outbox is empty
+	chunks              []Chunk
+	AutoAcks            []AutoAck[S]
+	bytesAppended       uint64    // total bytes added to the outbox
+	bytesPassedToWriter uint64    // total bytes passed to the writer
+	BytesWritten        uint64    // total bytes written to the socket
+	LastWrite           time.Time // when the last burst was written
+	Closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 }
 
 // Pending returns the number of bytes that have not been written yet.
@@ -128,14 +128,14 @@ func (o *Outbox[S]) TakeBurst(dst []Chunk) []Chunk {
 	remainingCount := copy(o.chunks, o.chunks[n:])
 	clear(o.chunks[remainingCount:])
 	o.chunks = o.chunks[:remainingCount]
-	o.bytesTaken += uint64(size)
+	o.bytesPassedToWriter += uint64(size)
 	return dst
 }
 
 // MarkWritten records that burst has been written and frees its buffers. It returns the ack:auto deliveries in the
 // burst, which the caller must ack.
 func (o *Outbox[S]) MarkWritten(burst []Chunk, writtenAt time.Time) []AutoAck[S] {
-	o.BytesWritten, o.LastWrite = o.bytesTaken, writtenAt
+	o.BytesWritten, o.LastWrite = o.bytesPassedToWriter, writtenAt
 	for _, c := range burst {
 		if !c.isShared {
 			freeChunk(c.Data)
@@ -158,9 +158,9 @@ func (o *Outbox[S]) MarkWritten(burst []Chunk, writtenAt time.Time) []AutoAck[S]
 // Discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
 func (o *Outbox[S]) Discard() []AutoAck[S] {
 	o.chunks = nil
-	o.bytesAppended = o.bytesTaken
+	o.bytesAppended = o.bytesPassedToWriter
 	n := 0
-	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.bytesTaken {
+	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.bytesPassedToWriter {
 		n++
 	}
 	unsentAutoAcks := append([]AutoAck[S](nil), o.AutoAcks[n:]...)

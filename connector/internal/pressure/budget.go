@@ -22,24 +22,24 @@ const LargeSize = 64 << 10
 // Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
 // always reports 0 bytes taken.
 type Budget struct {
-	limit int
+	limitBytes int
 
 	mu             sync.Mutex
-	reservedBytes  int       // guarded by mu
-	allowLarge     bool      // guarded by mu; false while publishers are paused, so large reservations must wait
-	overLimitSince time.Time // guarded by mu; since when reservedBytes has exceeded limit, or zero if it does not
-	waiters        []*waiter // guarded by mu; oldest first
+	reservedBytes  int                   // guarded by mu
+	allowLarge     bool                  // guarded by mu; false while publishers are paused, so large reservations must wait
+	overLimitSince time.Time             // guarded by mu; since when reservedBytes has exceeded limit, or zero if it does not
+	waiters        []*pendingReservation // guarded by mu; oldest first
 }
 
-// waiter is a blocked call of Take.
-type waiter struct {
+// pendingReservation is a blocked call of Take.
+type pendingReservation struct {
 	size         int
 	waitingSince time.Time
 	granted      chan struct{}
 }
 
 // NewBudget returns a Budget with a limit in bytes.
-func NewBudget(limit int) *Budget { return &Budget{limit: limit} }
+func NewBudget(limit int) *Budget { return &Budget{limitBytes: limit} }
 
 // Add reserves delta bytes even if that exceeds the limit, or releases bytes if delta is negative. It reports whether
 // the Budget is now over its limit.
@@ -51,12 +51,12 @@ func (b *Budget) Add(delta int) (overLimit bool) {
 	defer b.mu.Unlock()
 	b.reservedBytes += delta
 	switch {
-	case b.reservedBytes <= b.limit:
+	case b.reservedBytes <= b.limitBytes:
 		b.overLimitSince = time.Time{}
 	case b.overLimitSince.IsZero():
 		b.overLimitSince = time.Now()
 	}
-	return b.reservedBytes > b.limit
+	return b.reservedBytes > b.limitBytes
 }
 
 // Take reserves size bytes. It waits until there is room or cancel is closed. A reservation of LargeSize or more also
@@ -65,9 +65,9 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if b == nil {
 		return nil
 	}
-	w := &waiter{size: size, waitingSince: time.Now(), granted: make(chan struct{})}
+	w := &pendingReservation{size: size, waitingSince: time.Now(), granted: make(chan struct{})}
 	b.mu.Lock()
-	if maySkipQueue := size < LargeSize || b.allowLarge && len(b.waiters) == 0; maySkipQueue && b.shortfall(w) <= 0 {
+	if maySkipQueue := size < LargeSize || b.allowLarge && len(b.waiters) == 0; maySkipQueue && b.missingBytesFor(w) <= 0 {
 		b.reservedBytes += size
 		b.mu.Unlock()
 		return nil
@@ -103,7 +103,7 @@ func (b *Budget) hasTooManyWaiters(size int) bool {
 	for _, w := range b.waiters {
 		heldBytes += min(w.size, LargeSize)
 	}
-	return heldBytes > b.limit/2
+	return heldBytes > b.limitBytes/2
 }
 
 // Taken returns the number of reserved bytes.
@@ -122,11 +122,11 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.allowLarge = allowLarge
-	b.waiters = slices.DeleteFunc(b.waiters, func(w *waiter) bool {
+	b.waiters = slices.DeleteFunc(b.waiters, func(w *pendingReservation) bool {
 		if w.size >= LargeSize && !allowLarge {
 			return false
 		}
-		if b.shortfall(w) > 0 {
+		if b.missingBytesFor(w) > 0 {
 			allowLarge = allowLarge && w.size < LargeSize
 			return false
 		}
@@ -136,26 +136,26 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 	})
 }
 
-// shortfall returns how many bytes must be released before w fits. It is zero or negative if w fits now. The caller
+// missingBytesFor returns how many bytes must be released before w fits. It is zero or negative if w fits now. The caller
 // holds b.mu.
-func (b *Budget) shortfall(w *waiter) int {
-	limit := b.limit
+func (b *Budget) missingBytesFor(w *pendingReservation) int {
+	limit := b.limitBytes
 	if w.size >= LargeSize {
-		limit -= b.limit / 8
+		limit -= b.limitBytes / 8
 	}
 	return b.reservedBytes + w.size - limit
 }
 
-// deficit returns how many bytes must be released and when the shortage began. If usage exceeds the limit, size is the
+// bytesToRelease returns how many bytes must be released and when the shortage began. If usage exceeds the limit, size is the
 // excess. Otherwise size is the number of bytes that the first waiting caller still needs.
-func (b *Budget) deficit() (size int, neededSince time.Time) {
+func (b *Budget) bytesToRelease() (size int, shortageStart time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.overLimitSince.IsZero() {
-		return b.reservedBytes - b.limit, b.overLimitSince
+		return b.reservedBytes - b.limitBytes, b.overLimitSince
 	}
 	if len(b.waiters) > 0 {
-		return b.shortfall(b.waiters[0]), b.waiters[0].waitingSince
+		return b.missingBytesFor(b.waiters[0]), b.waiters[0].waitingSince
 	}
-	return 0, neededSince
+	return 0, shortageStart
 }

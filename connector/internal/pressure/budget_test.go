@@ -26,11 +26,11 @@ const kib = 1 << 10
 func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
-		firstTake, secondTake, thirdTake := f.takeAsync(200*kib, nil), f.takeAsync(200*kib, nil), f.takeAsync(70*kib, nil)
+		firstResult, secondResult, thirdResult := f.takeAsync(200*kib, nil), f.takeAsync(200*kib, nil), f.takeAsync(70*kib, nil)
 		f.pollWithUsage(100)
 		synctest.Wait()
-		if !hasReturned(firstTake) || hasReturned(secondTake) || hasReturned(thirdTake) {
-			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large reservations", hasReturned(firstTake), hasReturned(secondTake), hasReturned(thirdTake))
+		if !hasReturned(firstResult) || hasReturned(secondResult) || hasReturned(thirdResult) {
+			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large reservations", hasReturned(firstResult), hasReturned(secondResult), hasReturned(thirdResult))
 		}
 		if smallReservation := f.takeAsync(60*kib, nil); !hasReturned(smallReservation) {
 			t.Error("a small reservation had to wait")
@@ -38,13 +38,13 @@ func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 		f.budget.Add(-200 * kib)
 		f.pollWithUsage(750) // This usage makes the Guard pause publishers.
 		synctest.Wait()
-		if hasReturned(secondTake) {
+		if hasReturned(secondResult) {
 			t.Error("a large reservation was granted during a pause")
 		}
 		f.pollWithUsage(100)
 		synctest.Wait()
-		if !hasReturned(secondTake) || !hasReturned(thirdTake) {
-			t.Errorf("got %v, %v after there was room, want both", hasReturned(secondTake), hasReturned(thirdTake))
+		if !hasReturned(secondResult) || !hasReturned(thirdResult) {
+			t.Errorf("got %v, %v after there was room, want both", hasReturned(secondResult), hasReturned(thirdResult))
 		}
 		if got, want := f.budget.Taken(), 330*kib; got != want {
 			t.Errorf("got %d taken, want %d", got, want)
@@ -124,13 +124,13 @@ func TestReleaseIsRequestedForWaiters(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(100)
-		if len(f.releaseSizes) != 1 || f.releaseSizes[0] != 50*kib || f.lastReleaseOverdue {
-			t.Errorf("after a second: got %v, overdue %v, want the 50 KiB that are missing", f.releaseSizes, f.lastReleaseOverdue)
+		if len(f.releaseSizes) != 1 || f.releaseSizes[0] != 50*kib || f.lastReleaseMayCloseAny {
+			t.Errorf("after a second: got %v, overdue %v, want the 50 KiB that are missing", f.releaseSizes, f.lastReleaseMayCloseAny)
 		}
 		f.now = f.now.Add(9 * time.Second)
 		f.pollWithUsage(100)
-		if len(f.releaseSizes) != 2 || !f.lastReleaseOverdue {
-			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.lastReleaseOverdue)
+		if len(f.releaseSizes) != 2 || !f.lastReleaseMayCloseAny {
+			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.lastReleaseMayCloseAny)
 		}
 		close(cancel)
 		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {
@@ -182,8 +182,8 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(760)
-		if len(f.releaseSizes) != 1 || f.lastReleaseOverdue || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedAll {
-			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.lastReleaseOverdue, f.shedSizes, f.shedReasons)
+		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedAll {
+			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.lastReleaseMayCloseAny, f.shedSizes, f.shedReasons)
 		}
 		close(cancel)
 		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {

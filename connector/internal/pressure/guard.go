@@ -14,27 +14,27 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// minGCInterval is the minimum time between forced garbage collections.
 	minGCInterval = 250 * time.Millisecond
-	// If publishers have been paused for shedDelay and memory is still short, the Guard closes stalled connections.
-	// After shedAllDelay, it also closes connections that are only slow.
-	shedDelay, shedAllDelay = time.Second, 10 * time.Second
+	// If publishers have been paused for shedStalledConnsDelay and memory is still short, the Guard closes stalled connections.
+	// After shedSlowConnsDelay, it also closes connections that are only slow.
+	shedStalledConnsDelay, shedSlowConnsDelay = time.Second, 10 * time.Second
 	// copiesPerMessage is the number of copies of a message that NATS holds in memory while storing it.
 	copiesPerMessage = 3
 	// minShedInterval is the minimum time between two attempts to free memory by closing connections.
 	minShedInterval = 100 * time.Millisecond
 )
 
-// The thresholds of memory use, as fractions of the memory limit. The memory above shedRatio is a reserve. It covers
+// The thresholds of memory use, as fractions of the memory limit. The memory above shedMemoryRatio is a reserve. It covers
 // the executable, and the copies that NATS makes of the messages that are still in flight when publishers are paused.
 const (
-	resumeRatio = 0.65 // Paused publishers resume when memory use falls below this ratio.
-	// gcLimitRatio sets the Go runtime's soft memory limit. It is below pauseRatio, so that the runtime collects
+	resumeMemoryRatio = 0.65 // Paused publishers resume when memory use falls below this ratio.
+	// gcLimitRatio sets the Go runtime's soft memory limit. It is below pauseMemoryRatio, so that the runtime collects
 	// garbage before the garbage can cause a pause.
-	gcLimitRatio = 0.7
-	pauseRatio   = 0.75 // Publishers are paused when memory use reaches this ratio.
-	shedRatio    = 0.8  // Above this ratio, connections are closed without waiting for shedDelay.
+	gcLimitRatio     = 0.7
+	pauseMemoryRatio = 0.75 // Publishers are paused when memory use reaches this ratio.
+	shedMemoryRatio  = 0.8  // Above this ratio, connections are closed without waiting for shedStalledConnsDelay.
 	// After closing connections, the Guard waits for a garbage collection before it closes more. It stops waiting if
-	// memory use grows by reshedGrowthRatio in the meantime.
-	reshedGrowthRatio = 0.04
+	// memory use grows by shedAgainGrowthRatio in the meantime.
+	shedAgainGrowthRatio = 0.04
 )
 
 // ShedReason says why the Guard sheds load, that is, closes connections to free memory.
@@ -62,7 +62,7 @@ type Config struct {
 	Shed func(size uint64, reason ShedReason) uint64
 	// Release is called when clients are waiting for room in the Unfinished budget. It frees about size bytes of that
 	// budget by closing stalled clients. If overdue is set, the wait has lasted so long that any client may be closed.
-	Release func(size int, overdue bool)
+	Release func(size int, mayCloseAnyClient bool)
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
 	OnPauseChange func(paused bool, usedBytes uint64)
@@ -80,20 +80,20 @@ type Guard struct {
 	throttledBytes  atomic.Uint64 // estimated memory for the messages passed to Throttle since the last poll
 	throttlePermits chan struct{} // each value unblocks one Throttle call
 
-	mu      sync.Mutex
-	resumed chan struct{} // guarded by mu; closed at the end of the pause
+	mu         sync.Mutex
+	pauseEnded chan struct{} // guarded by mu; closed at the end of the pause
 
 	// Only the Guard's goroutine uses the fields below.
 	lastPoll         time.Time
 	processResumedAt time.Time // when the process last continued after being suspended
 	pausedAt         time.Time // when publishers were last paused
-	// lastPauseOrShed is the later of two times: the start of the pause, and the last time connections were closed.
-	lastPauseOrShed time.Time
-	lastShedAttempt time.Time     // last call of Config.Shed
-	lastGC          time.Time     // start of the last forced garbage collection; zero makes the next one due at once
-	gcDone          chan struct{} // closed when the running garbage collection ends; nil if none is running
-	lastPermit      time.Time     // when a Throttle call was last unblocked
-	lastRelease     time.Time     // last call of Config.Release
+	// lastPauseOrShedAt is the later of two times: the start of the pause, and the last time connections were closed.
+	lastPauseOrShedAt    time.Time
+	lastShedAttemptAt    time.Time     // last call of Config.Shed
+	lastGC               time.Time     // start of the last forced garbage collection; zero makes the next one due at once
+	gcDone               chan struct{} // closed when the running garbage collection ends; nil if none is running
+	lastThrottlePermitAt time.Time     // when a Throttle call was last unblocked
+	lastBudgetReleaseAt  time.Time     // last call of Config.Release
 	// usedBytesAtShed is the memory in use when connections were last closed. It is reset to 0 once a garbage
 	// collection has freed their memory.
 	usedBytesAtShed uint64
@@ -117,18 +117,18 @@ func (g *Guard) Start() {
 		return
 	}
 	if g.prevMemoryLimit = debug.SetMemoryLimit(-1); g.prevMemoryLimit == math.MaxInt64 {
-		debug.SetMemoryLimit(int64(g.threshold(gcLimitRatio)))
+		debug.SetMemoryLimit(int64(g.thresholdBytes(gcLimitRatio)))
 	}
 	go func() {
 		defer close(g.stopped)
-		tick := time.NewTicker(pollInterval)
-		defer tick.Stop()
+		ticker := time.NewTicker(pollInterval)
+		defer ticker.Stop()
 		for {
 			select {
 			case <-g.stop:
 				g.resume()
 				return
-			case now := <-tick.C:
+			case now := <-ticker.C:
 				g.poll(now)
 			}
 		}
@@ -157,13 +157,13 @@ func (g *Guard) Paused() bool { return g != nil && g.paused.Load() }
 func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	for g.Paused() {
 		g.mu.Lock()
-		resumed := g.resumed
+		pauseEnded := g.pauseEnded
 		g.mu.Unlock()
-		if resumed == nil {
+		if pauseEnded == nil {
 			continue // The Guard is just starting or ending a pause, so check its state again.
 		}
 		select {
-		case <-resumed:
+		case <-pauseEnded:
 		case <-cancel:
 			return false
 		}
@@ -181,7 +181,7 @@ func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 		return true
 	}
 	throttledBytes := g.throttledBytes.Add(copiesPerMessage * uint64(size))
-	if !g.Paused() && g.lastUsedBytes.Load()+throttledBytes < g.threshold(pauseRatio) {
+	if !g.Paused() && g.lastUsedBytes.Load()+throttledBytes < g.thresholdBytes(pauseMemoryRatio) {
 		return true
 	}
 	select {
@@ -195,7 +195,7 @@ func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 // poll measures memory use. As needed, it then pauses or resumes publishers, closes connections, and unblocks the
 // callers that wait for memory.
 func (g *Guard) poll(now time.Time) {
-	if !g.lastPoll.IsZero() && now.Sub(g.lastPoll) >= shedDelay {
+	if !g.lastPoll.IsZero() && now.Sub(g.lastPoll) >= shedStalledConnsDelay {
 		// A long gap between polls means that the process was suspended. Record when it resumed, so that clients get
 		// time to catch up before any connection is closed.
 		g.processResumedAt = now
@@ -205,12 +205,12 @@ func (g *Guard) poll(now time.Time) {
 	g.lastUsedBytes.Store(usedBytes)
 	g.throttledBytes.Store(0)
 	g.applyThresholds(now, usedBytes)
-	g.grantPermit(now, usedBytes)
+	g.grantThrottlePermit(now, usedBytes)
 	g.cfg.Unfinished.grantWaiters(!g.paused.Load())
-	deficit, neededSince := g.cfg.Unfinished.deficit()
-	if waitDuration := now.Sub(laterTime(neededSince, g.processResumedAt)); deficit > 0 && waitDuration >= shedDelay && now.Sub(g.lastRelease) >= minShedInterval {
-		g.lastRelease = now
-		g.cfg.Release(deficit, waitDuration >= shedAllDelay)
+	bytesToRelease, shortageStart := g.cfg.Unfinished.bytesToRelease()
+	if waitDuration := now.Sub(laterTime(shortageStart, g.processResumedAt)); bytesToRelease > 0 && waitDuration >= shedStalledConnsDelay && now.Sub(g.lastBudgetReleaseAt) >= minShedInterval {
+		g.lastBudgetReleaseAt = now
+		g.cfg.Release(bytesToRelease, waitDuration >= shedSlowConnsDelay)
 	}
 }
 
@@ -218,43 +218,43 @@ func (g *Guard) poll(now time.Time) {
 // it calls Config.Shed to close connections.
 func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 	if !g.paused.Load() {
-		if usedBytes < g.threshold(pauseRatio) {
+		if usedBytes < g.thresholdBytes(pauseMemoryRatio) {
 			return
 		}
 		g.pause(now, usedBytes)
 	}
 	g.maybeStartGC(now)
 	switch {
-	case usedBytes < g.threshold(resumeRatio):
+	case usedBytes < g.thresholdBytes(resumeMemoryRatio):
 		g.resume()
 		g.cfg.OnPauseChange(false, usedBytes)
-	case g.usedBytesAtShed > 0 && usedBytes < g.usedBytesAtShed+g.threshold(reshedGrowthRatio):
+	case g.usedBytesAtShed > 0 && usedBytes < g.usedBytesAtShed+g.thresholdBytes(shedAgainGrowthRatio):
 		// Connections were just closed, and the garbage collector has not freed their memory yet. Do not close more.
-	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.processResumedAt) < shedDelay:
-	case usedBytes >= g.threshold(shedRatio) || now.Sub(g.lastPauseOrShed) >= shedDelay:
-		g.lastShedAttempt = now
+	case now.Sub(g.lastShedAttemptAt) < minShedInterval, now.Sub(g.processResumedAt) < shedStalledConnsDelay:
+	case usedBytes >= g.thresholdBytes(shedMemoryRatio) || now.Sub(g.lastPauseOrShedAt) >= shedStalledConnsDelay:
+		g.lastShedAttemptAt = now
 		reason := ShedIneffectivePause
 		switch {
-		case now.Sub(laterTime(g.pausedAt, g.processResumedAt)) >= shedAllDelay:
+		case now.Sub(laterTime(g.pausedAt, g.processResumedAt)) >= shedSlowConnsDelay:
 			reason = ShedAll
-		case usedBytes >= g.threshold(shedRatio):
+		case usedBytes >= g.thresholdBytes(shedMemoryRatio):
 			reason = ShedUrgent
 		}
-		if g.cfg.Shed(usedBytes-g.threshold(resumeRatio), reason) > 0 {
-			g.lastPauseOrShed, g.usedBytesAtShed, g.lastGC = now, usedBytes, time.Time{}
+		if g.cfg.Shed(usedBytes-g.thresholdBytes(resumeMemoryRatio), reason) > 0 {
+			g.lastPauseOrShedAt, g.usedBytesAtShed, g.lastGC = now, usedBytes, time.Time{}
 		}
 	}
 }
 
-// grantPermit unblocks one Throttle call. When memory use is above shedRatio, it does so at most once per
+// grantThrottlePermit unblocks one Throttle call. When memory use is above shedMemoryRatio, it does so at most once per
 // minGCInterval, so that a garbage collection can run between two messages.
-func (g *Guard) grantPermit(now time.Time, usedBytes uint64) {
-	if usedBytes >= g.threshold(shedRatio) && now.Sub(g.lastPermit) < minGCInterval {
+func (g *Guard) grantThrottlePermit(now time.Time, usedBytes uint64) {
+	if usedBytes >= g.thresholdBytes(shedMemoryRatio) && now.Sub(g.lastThrottlePermitAt) < minGCInterval {
 		return
 	}
 	select {
 	case g.throttlePermits <- struct{}{}:
-		g.lastPermit = now
+		g.lastThrottlePermitAt = now
 	default: // No call of Throttle is waiting.
 	}
 }
@@ -287,19 +287,19 @@ func (g *Guard) maybeStartGC(now time.Time) {
 
 func (g *Guard) pause(now time.Time, usedBytes uint64) {
 	g.mu.Lock()
-	g.resumed = make(chan struct{})
+	g.pauseEnded = make(chan struct{})
 	g.mu.Unlock()
 	g.paused.Store(true)
-	g.pausedAt, g.lastPauseOrShed = now, now
+	g.pausedAt, g.lastPauseOrShedAt = now, now
 	g.cfg.OnPauseChange(true, usedBytes)
 }
 
 func (g *Guard) resume() {
 	g.paused.Store(false)
 	g.mu.Lock()
-	if g.resumed != nil {
-		close(g.resumed)
-		g.resumed = nil
+	if g.pauseEnded != nil {
+		close(g.pauseEnded)
+		g.pauseEnded = nil
 	}
 	g.mu.Unlock()
 }
@@ -311,7 +311,7 @@ func laterTime(a, b time.Time) time.Time {
 	return b
 }
 
-func (g *Guard) threshold(ratio float64) uint64 { return uint64(ratio * float64(g.cfg.Limit)) }
+func (g *Guard) thresholdBytes(ratio float64) uint64 { return uint64(ratio * float64(g.cfg.Limit)) }
 
 // memoryInUse returns the memory that the Go runtime holds from the operating system. It excludes the executable's code
 // and data, and memory allocated by C.

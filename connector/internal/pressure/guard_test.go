@@ -18,13 +18,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // fixture is a Guard with a limit of 1,000 bytes and fake memory. It records the Guard's callbacks.
 type fixture struct {
 	*pressure.Guard
-	now                time.Time
-	budget             *pressure.Budget
-	shedSizes          []uint64
-	shedReasons        []pressure.ShedReason
-	releaseSizes       []int // sizes passed to Release
-	lastReleaseOverdue bool  // the overdue argument of the last call of Release
-	pauseChanges       []bool
+	now                    time.Time
+	budget                 *pressure.Budget
+	shedSizes              []uint64
+	shedReasons            []pressure.ShedReason
+	releaseSizes           []int // sizes passed to Release
+	lastReleaseMayCloseAny bool  // the overdue argument of the last call of Release
+	pauseChanges           []bool
 
 	mu           sync.Mutex // guards the fields below
 	usedBytes    uint64
@@ -38,8 +38,8 @@ func newFixture() *fixture {
 	f.Guard = pressure.New(pressure.Config{
 		Limit:      1000,
 		Unfinished: f.budget,
-		Release: func(size int, overdue bool) {
-			f.releaseSizes, f.lastReleaseOverdue = append(f.releaseSizes, size), overdue
+		Release: func(size int, mayCloseAnyClient bool) {
+			f.releaseSizes, f.lastReleaseMayCloseAny = append(f.releaseSizes, size), mayCloseAnyClient
 		},
 		Shed: func(size uint64, reason pressure.ShedReason) uint64 {
 			f.mu.Lock()
@@ -182,15 +182,15 @@ func TestWait(t *testing.T) {
 		go func() { result <- f.Wait(cancel) }()
 		return result
 	}
-	firstWait := waitAsync()
+	firstWaitResult := waitAsync()
 	f.pollWithUsage(100)
-	if got := <-firstWait; !got {
+	if got := <-firstWaitResult; !got {
 		t.Error("Wait returned false when the pause ended")
 	}
 	f.pollWithUsage(760)
-	secondWait := waitAsync()
+	secondWaitResult := waitAsync()
 	close(cancel)
-	if got := <-secondWait; got {
+	if got := <-secondWaitResult; got {
 		t.Error("Wait returned true when it was canceled")
 	}
 	f.pollWithUsage(100)
@@ -250,7 +250,7 @@ func TestThrottle(t *testing.T) {
 			go func() { throttleResults <- f.Throttle(size, cancel) }()
 			synctest.Wait()
 		}
-		pollAndCount := func(usedBytes uint64) int {
+		pollAndCountUnblocked := func(usedBytes uint64) int {
 			f.pollWithUsage(usedBytes)
 			synctest.Wait()
 			return len(throttleResults)
@@ -266,23 +266,23 @@ func TestThrottle(t *testing.T) {
 		if got := len(throttleResults); got != 1 {
 			t.Fatal("too many passed at once")
 		}
-		if got := pollAndCount(100); got != 2 {
+		if got := pollAndCountUnblocked(100); got != 2 {
 			t.Errorf("got %d after a poll, want 2", got)
 		}
 		f.pollWithUsage(760)
 		for range 3 {
 			throttleAsync(1)
 		}
-		if got := pollAndCount(760); got != 3 {
+		if got := pollAndCountUnblocked(760); got != 3 {
 			t.Errorf("in a pause: got %d after a poll, want 3", got)
 		}
-		if got := pollAndCount(900); got != 3 {
+		if got := pollAndCountUnblocked(900); got != 3 {
 			t.Errorf("near the limit: got %d after a poll, want still 3", got)
 		}
 		for range 4 { // Four more polls advance the time by 0.2 s.
-			pollAndCount(900)
+			pollAndCountUnblocked(900)
 		}
-		if got := pollAndCount(900); got != 4 {
+		if got := pollAndCountUnblocked(900); got != 4 {
 			t.Errorf("near the limit: got %d after a quarter of a second, want 4", got)
 		}
 		close(cancel)

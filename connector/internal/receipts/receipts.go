@@ -17,11 +17,11 @@ const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 // after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, the connection is closed when that
 // frame reaches the front of the queue. The connection's mutex guards the Queue.
 type Queue struct {
-	slots        []Slot
-	headIndex    int       // the index in slots of the oldest pending slot
-	headNumber   uint64    // the number that Push returned for the oldest pending slot
-	PendingBytes int       // the total size of the frames in the pending slots
-	SpaceFreed   sync.Cond // signaled when slots leave the queue, and when the connection closes
+	slots          []Slot
+	headIndex      int       // the index in slots of the oldest pending slot
+	headSlotNumber uint64    // the number that Push returned for the oldest pending slot
+	PendingBytes   int       // the total size of the frames in the pending slots
+	SpaceFreed     sync.Cond // signaled when slots leave the queue, and when the connection closes
 }
 
 // Slot represents one client frame in a Queue, from when it is read until its RECEIPT or ERROR is due.
@@ -29,7 +29,7 @@ type Slot struct {
 	Receipt      string
 	Size         int
 	completed    bool
-	duplicate    bool // the message was not stored because it had been stored before
+	isDuplicate  bool // the message was not stored because it had been stored before
 	Err          error
 	AfterReceipt func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
 }
@@ -52,17 +52,17 @@ func (q *Queue) Push(s Slot) uint64 {
 	}
 	q.slots = append(q.slots, s)
 	q.PendingBytes += s.Size
-	return q.headNumber + uint64(q.Len()) - 1
+	return q.headSlotNumber + uint64(q.Len()) - 1
 }
 
 // Complete records the result of a slot. stream.ErrDuplicate counts as success. An unknown slot number is ignored; that
 // can happen after the connection has failed.
 func (q *Queue) Complete(slotNumber uint64, err error) {
-	if i := slotNumber - q.headNumber; i < uint64(q.Len()) {
+	if i := slotNumber - q.headSlotNumber; i < uint64(q.Len()) {
 		s := &q.slots[q.headIndex+int(i)]
 		s.completed, s.Err = true, err
 		if errors.Is(err, stream.ErrDuplicate) {
-			s.duplicate, s.Err = true, nil
+			s.isDuplicate, s.Err = true, nil
 		}
 	}
 }
@@ -75,7 +75,7 @@ func (q *Queue) Pop() (Slot, bool) {
 	s := q.slots[q.headIndex]
 	q.slots[q.headIndex] = Slot{}
 	q.headIndex++
-	q.headNumber++
+	q.headSlotNumber++
 	q.PendingBytes -= s.Size
 	return s, true
 }
@@ -84,7 +84,7 @@ func (q *Queue) Pop() (Slot, bool) {
 func AppendFrame(dst []byte, v frame.Version, s Slot) []byte {
 	dst = append(dst, "RECEIPT\n"...)
 	dst = frame.AppendHeader(dst, v, "receipt-id", s.Receipt)
-	if s.duplicate {
+	if s.isDuplicate {
 		dst = append(dst, "x-duplicate:true\n"...)
 	}
 	return append(dst, '\n', 0, '\n')

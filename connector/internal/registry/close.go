@@ -20,22 +20,22 @@ func (r *Registry) Drain(ctx context.Context) (int, error) {
 	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.Local })
 	// Stop fetching on all clients first. Otherwise the messages that one client requeues could be delivered to another
 	// client that is about to close.
-	haltPulls(clients)
+	haltPullsOf(clients)
 	for _, c := range clients {
 		c.Shutdown()
 	}
 	abortTimer := time.AfterFunc(shutdownGracePeriod, r.abortClients)
 	defer abortTimer.Stop()
 	for i, c := range clients {
-		if err := r.waitForEnd(ctx, c); err != nil {
+		if err := r.waitUntilConnRemoved(ctx, c); err != nil {
 			return i, fmt.Errorf("the sessions of some clients are not over yet: %w", err)
 		}
 	}
 	return len(clients), nil
 }
 
-// haltPulls stops the subscriptions of conns from fetching messages and waits until no message is in flight.
-func haltPulls(conns []*session.Conn) {
+// haltPullsOf stops the subscriptions of conns from fetching messages and waits until no message is in flight.
+func haltPullsOf(conns []*session.Conn) {
 	var pulls []backend.Pull
 	for _, c := range conns {
 		pulls = append(pulls, c.Pulls()...)
@@ -59,12 +59,12 @@ func (r *Registry) abortClients() {
 
 // HaltPulls stops all subscriptions from fetching messages and waits until no message is in flight. Call it before
 // CloseAll, so that requeued messages do not go to another connection that is about to close.
-func (r *Registry) HaltPulls() { haltPulls(r.Conns()) }
+func (r *Registry) HaltPulls() { haltPullsOf(r.Conns()) }
 
 // CloseAll closes all client connections gracefully and calls closeHostConns to close those of the host application. It
 // then waits until all have ended. If ctx is done first, it aborts the remaining connections and returns an error. The
 // caller sets Env.Stopping first.
-func (r *Registry) CloseAll(ctx context.Context, closeHostConns func()) error {
+func (r *Registry) CloseAll(ctx context.Context, closeInProcessConns func()) error {
 	for _, c := range r.Conns() {
 		if c.Transport() != traffic.Local {
 			c.Shutdown()
@@ -72,10 +72,10 @@ func (r *Registry) CloseAll(ctx context.Context, closeHostConns func()) error {
 	}
 	abortTimer := time.AfterFunc(shutdownGracePeriod, r.abortClients)
 	defer abortTimer.Stop()
-	closeHostConns()
+	closeInProcessConns()
 	var err error
 	for _, c := range r.Conns() {
-		if err = r.waitForEnd(ctx, c); err != nil {
+		if err = r.waitUntilConnRemoved(ctx, c); err != nil {
 			break
 		}
 	}
@@ -87,7 +87,7 @@ func (r *Registry) CloseAll(ctx context.Context, closeHostConns func()) error {
 		c.Abort()
 	}
 	for _, c := range remainingConns {
-		_ = r.waitForEnd(context.WithoutCancel(ctx), c) // This cannot fail, because the context is never canceled.
+		_ = r.waitUntilConnRemoved(context.WithoutCancel(ctx), c) // This cannot fail, because the context is never canceled.
 	}
 	return fmt.Errorf("sessions were cut: %w", err)
 }
@@ -97,18 +97,18 @@ func (r *Registry) Wait() { r.wg.Wait() }
 
 // Kick closes the connection with the given id. If text is not empty, the client first receives it in an ERROR frame.
 // Kick reports whether this node has the connection, and does not wait for the connection to end.
-func (r *Registry) Kick(id, text string) bool {
+func (r *Registry) Kick(id, errorText string) bool {
 	for _, c := range r.Conns() {
 		if c.ID() == id {
-			c.Kick(text)
+			c.Kick(errorText)
 			return true
 		}
 	}
 	return false
 }
 
-// waitForEnd waits until c has left the registry or ctx is done.
-func (r *Registry) waitForEnd(ctx context.Context, c *session.Conn) error {
+// waitUntilConnRemoved waits until c has left the registry or ctx is done.
+func (r *Registry) waitUntilConnRemoved(ctx context.Context, c *session.Conn) error {
 	r.mu.Lock()
 	e := r.conns[c]
 	r.mu.Unlock()

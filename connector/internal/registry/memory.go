@@ -25,7 +25,7 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 		return nil
 	}
 	budget := pressure.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
-	log := pauseLog{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
+	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
 	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
 		Limit:      uint64(limit),
 		Unfinished: budget,
@@ -35,56 +35,56 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 					c.RecordPauseStart()
 				}
 			}
-			log.logChange(paused, usedBytes, budget.Taken())
+			log.logPauseChange(paused, usedBytes, budget.Taken())
 		},
 		Shed: func(targetBytes uint64, reason pressure.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
 			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ShedAll)
 			if freedBytes == 0 && reason == pressure.ShedAll {
-				log.logExhausted()
+				log.logMemoryExhausted()
 			}
 			return uint64(freedBytes)
 		},
-		Release: func(targetBytes int, force bool) { r.closeMemoryHolders(targetBytes, force) },
+		Release: func(targetBytes int, mayCloseAnyClient bool) { r.closeMemoryHolders(targetBytes, mayCloseAnyClient) },
 	}), budget
 	return r.env.MemoryGuard
 }
 
-// pauseLog logs when publishers are paused and resumed because of memory_limit, at a limited rate.
-type pauseLog struct {
-	log             *slog.Logger
-	lastLoggedAt    time.Time // when the start of a pause was last logged
-	pauseStart      time.Time // when the current pause began; zero if its start was not logged
-	exhaustedLogged bool      // "memory.exhausted" has already been logged during this pause
+// memoryPauseLogger logs when publishers are paused and resumed because of memory_limit, at a limited rate.
+type memoryPauseLogger struct {
+	log                   *slog.Logger
+	lastLoggedAt          time.Time // when the start of a pause was last logged
+	pauseStart            time.Time // when the current pause began; zero if its start was not logged
+	memoryExhaustedLogged bool      // "memory.exhausted" has already been logged during this pause
 }
 
-func (l *pauseLog) logChange(paused bool, usedBytes uint64, clientBytes int) {
+func (l *memoryPauseLogger) logPauseChange(paused bool, usedBytes uint64, frameAndTxBytes int) {
 	now := time.Now()
-	l.exhaustedLogged = false
+	l.memoryExhaustedLogged = false
 	switch {
 	case paused && now.Sub(l.lastLoggedAt) >= minPauseLogInterval:
 		l.lastLoggedAt, l.pauseStart = now, now
-		l.log.Warn("memory.paused", "used", usedBytes, "unfinished", clientBytes)
+		l.log.Warn("memory.paused", "used", usedBytes, "unfinished", frameAndTxBytes)
 	case !paused && !l.pauseStart.IsZero():
-		l.log.Info("memory.resumed", "used", usedBytes, "unfinished", clientBytes,
+		l.log.Info("memory.resumed", "used", usedBytes, "unfinished", frameAndTxBytes,
 			"after", now.Sub(l.pauseStart).Round(time.Millisecond).String())
 		l.pauseStart = time.Time{}
 	}
 }
 
-// logExhausted logs, once per pause, that closing connections cannot free any memory.
-func (l *pauseLog) logExhausted() {
-	if !l.exhaustedLogged {
-		l.exhaustedLogged = true
+// logMemoryExhausted logs, once per pause, that closing connections cannot free any memory.
+func (l *memoryPauseLogger) logMemoryExhausted() {
+	if !l.memoryExhaustedLogged {
+		l.memoryExhaustedLogged = true
 		l.log.Error("memory.exhausted", "hint",
 			"publishers wait, and nothing that clients hold can be freed: "+
 				"the rest of the process, or the number of connections, needs a larger memory_limit")
 	}
 }
 
-// pickLargest picks connections in descending order of sizeOf, until their sizes add up to targetBytes. It returns them
+// pickLargestConns picks connections in descending order of sizeOf, until their sizes add up to targetBytes. It returns them
 // and their total size. It calls sizeOf for every connection, with r.mu held.
-func (r *Registry) pickLargest(targetBytes int, sizeOf func(*session.Conn) int) (chosenConns []*session.Conn, totalBytes int) {
+func (r *Registry) pickLargestConns(targetBytes int, sizeOf func(*session.Conn) int) (chosenConns []*session.Conn, totalBytes int) {
 	type candidate struct {
 		c    *session.Conn
 		size int
@@ -112,7 +112,7 @@ func (r *Registry) pickLargest(targetBytes int, sizeOf func(*session.Conn) int) 
 // are freed. It returns the number of bytes freed.
 func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReason) int {
 	now := time.Now()
-	stalledConns, freedBytes := r.pickLargest(targetBytes, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
+	stalledConns, freedBytes := r.pickLargestConns(targetBytes, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
 	for _, c := range stalledConns {
 		c.CloseForMemory()
 	}
@@ -122,10 +122,10 @@ func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReas
 // closeMemoryHolders frees about targetBytes of incomplete frames and open transactions by closing connections with an
 // ERROR. It starts with clients that make no progress. If force is set, it continues with clients that have open
 // transactions, and then with all others. It returns the number of bytes freed.
-func (r *Registry) closeMemoryHolders(targetBytes int, force bool) (freedBytes int) {
+func (r *Registry) closeMemoryHolders(targetBytes int, mayCloseAnyClient bool) (freedBytes int) {
 	now := time.Now()
 	sizeFuncs := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
-	if force {
+	if mayCloseAnyClient {
 		sizeFuncs = append(sizeFuncs, func(c *session.Conn) int { return c.Memory().TransactionBytes() },
 			func(c *session.Conn) int { return c.Memory().Total() })
 	}
@@ -133,8 +133,8 @@ func (r *Registry) closeMemoryHolders(targetBytes int, force bool) (freedBytes i
 		if freedBytes >= targetBytes {
 			break
 		}
-		holders, n := r.pickLargest(targetBytes-freedBytes, sizeOf)
-		for _, c := range holders {
+		connsToClose, n := r.pickLargestConns(targetBytes-freedBytes, sizeOf)
+		for _, c := range connsToClose {
 			c.Fail(clienterr.ErrMemoryLimit)
 		}
 		freedBytes += n

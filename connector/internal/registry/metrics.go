@@ -13,9 +13,9 @@ import (
 type rejectReason uint8
 
 const (
-	rejectedLimit    rejectReason = iota // limits.connections is reached; CONNECT gets an ERROR
-	rejectedFlood                        // too many clients are already above limits.connections; closed at once
-	rejectedStopping                     // the server is stopping or drained; closed at once
+	rejectReasonConnLimit rejectReason = iota // limits.connections is reached; CONNECT gets an ERROR
+	rejectReasonConnFlood                     // too many clients are already above limits.connections; closed at once
+	rejectReasonStopping                      // the server is stopping or drained; closed at once
 	numRejectReasons
 )
 
@@ -52,18 +52,18 @@ func (r *Registry) Sample() metrics.Sample {
 		m.Subscriptions[router.Pattern(p).String()] = 0
 	}
 	r.mu.Lock()
-	sums := r.closedTraffic
+	trafficTotals := r.closedConnTraffic
 	for c := range r.conns {
 		c.AddToSample(&m)
-		sums.Add(c.Traffic(), c.Transport())
+		trafficTotals.Add(c.Traffic(), c.Transport())
 	}
-	for transport, n := range r.acceptedCounts {
+	for transport, n := range r.acceptedByTransport {
 		m.AcceptedConns[traffic.Transport(transport).String()] = n
 	}
 	r.mu.Unlock()
-	for reason := range r.rejectedCounts {
-		m.RejectedConns[rejectReasonNames[reason]] = r.rejectedCounts[reason].Load()
+	for reason := range r.rejectedByReason {
+		m.RejectedConns[rejectReasonNames[reason]] = r.rejectedByReason[reason].Load()
 	}
-	sums.CopyTo(&m)
+	trafficTotals.CopyTo(&m)
 	return m
 }

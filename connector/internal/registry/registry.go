@@ -31,19 +31,19 @@ const (
 // Registry holds all connections of a server. It enforces the connection limits, finds connections by id and by user,
 // and acts on all of them at once. Its methods are safe for concurrent use.
 type Registry struct {
-	env            *session.Env
-	wg             sync.WaitGroup                  // waits for the reader goroutine of each connection
-	rejectedCounts [numRejectReasons]atomic.Uint64 // refused connections, by reason
+	env              *session.Env
+	wg               sync.WaitGroup                  // waits for the reader goroutine of each connection
+	rejectedByReason [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
 	// mu guards the fields below. Code that needs both mu and a connection's mutex must lock mu first.
-	mu              sync.Mutex
-	conns           map[*session.Conn]*connEntry
-	connCountByUser map[string]int // connections per user; only counted if limits.connections_per_user is set
-	index           sessionIndex
-	slotsInUse      int // connections that count against limits.connections
-	hostConnCount   int // connections of the host application
-	acceptedCounts  [traffic.NumTransports]uint64
-	closedTraffic   traffic.Sums // the traffic of connections that have ended
+	mu                  sync.Mutex
+	conns               map[*session.Conn]*connEntry
+	connCountByUser     map[string]int // connections per user; only counted if limits.connections_per_user is set
+	index               sessionIndex
+	connsTowardLimit    int // connections that count against limits.connections
+	inProcessConnCount  int // connections of the host application
+	acceptedByTransport [traffic.NumTransports]uint64
+	closedConnTraffic   traffic.Sums // the traffic of connections that have ended
 }
 
 var _ session.Owner = (*Registry)(nil)
@@ -53,8 +53,8 @@ type connEntry struct {
 	ended chan struct{} // closed when the connection has ended and left the registry
 
 	// Guarded by Registry.mu.
-	hasSlot bool   // the connection counts against limits.connections
-	user    string // the user under whom the connection counts against limits.connections_per_user, or empty
+	countsTowardLimit bool   // the connection counts against limits.connections
+	user              string // the user under whom the connection counts against limits.connections_per_user, or empty
 }
 
 // New returns an empty registry whose connections use env.
@@ -65,7 +65,7 @@ func New(env *session.Env) *Registry {
 // Admit starts a session for a new socket and returns its connection. upgrade is the HTTP request that opened a
 // WebSocket, or nil. A client above limits.connections still gets a session, which responds to CONNECT with an ERROR.
 // Admit closes the socket and returns nil if the server is stopping or too many clients are above the limit.
-func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
+func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Conn {
 	raw := nc
 	for wrapper, ok := raw.(interface{ NetConn() net.Conn }); ok; wrapper, ok = raw.(interface{ NetConn() net.Conn }) {
 		raw = wrapper.NetConn()
@@ -77,10 +77,10 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 		})
 	}
 	r.mu.Lock()
-	c, reason := r.addConn(nc, upgrade)
+	c, reason := r.addConn(nc, upgradeRequest)
 	r.mu.Unlock()
 	if c == nil {
-		r.rejectedCounts[reason].Add(1)
+		r.rejectedByReason[reason].Add(1)
 		_ = nc.Close() // The connection is refused, so an error from Close does not matter.
 		return nil
 	}
@@ -93,27 +93,27 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 
 // addConn creates and registers the connection for a new socket. It returns nil and the reason if the socket must be
 // closed at once. The caller holds r.mu.
-func (r *Registry) addConn(nc net.Conn, upgrade *http.Request) (*session.Conn, rejectReason) {
+func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.Conn, rejectReason) {
 	// Connections of the host application do not count against limits.connections.
-	isHost := traffic.TransportOf(nc) == traffic.Local
+	isInProcess := traffic.TransportOf(nc) == traffic.Local
 	limit := r.env.Limits.Connections
-	overLimit := !isHost && limit > 0 && r.slotsInUse >= limit
+	overLimit := !isInProcess && limit > 0 && r.connsTowardLimit >= limit
 	switch {
-	case r.env.Stopping.Load(), !isHost && r.env.Draining.Load():
-		return nil, rejectedStopping
-	case overLimit && len(r.conns)-r.slotsInUse-r.hostConnCount >= maxOverLimitConns:
-		return nil, rejectedFlood
+	case r.env.Stopping.Load(), !isInProcess && r.env.Draining.Load():
+		return nil, rejectReasonStopping
+	case overLimit && len(r.conns)-r.connsTowardLimit-r.inProcessConnCount >= maxOverLimitConns:
+		return nil, rejectReasonConnFlood
 	}
-	c := session.NewConn(r.env, r, nc, upgrade, overLimit)
-	r.conns[c] = &connEntry{ended: make(chan struct{}), hasSlot: !isHost && !overLimit}
-	r.acceptedCounts[c.Transport()]++
+	c := session.NewConn(r.env, r, nc, upgradeRequest, overLimit)
+	r.conns[c] = &connEntry{ended: make(chan struct{}), countsTowardLimit: !isInProcess && !overLimit}
+	r.acceptedByTransport[c.Transport()]++
 	switch {
-	case isHost:
-		r.hostConnCount++
+	case isInProcess:
+		r.inProcessConnCount++
 	case overLimit:
-		r.rejectedCounts[rejectedLimit].Add(1)
+		r.rejectedByReason[rejectReasonConnLimit].Add(1)
 	default:
-		r.slotsInUse++
+		r.connsTowardLimit++
 	}
 	return c, 0
 }
@@ -124,9 +124,9 @@ func (r *Registry) removeConn(c *session.Conn) {
 	r.mu.Lock()
 	e := r.conns[c]
 	delete(r.conns, c)
-	r.closedTraffic.Add(c.Traffic(), c.Transport())
+	r.closedConnTraffic.Add(c.Traffic(), c.Transport())
 	if c.Transport() == traffic.Local {
-		r.hostConnCount--
+		r.inProcessConnCount--
 	}
 	r.mu.Unlock()
 	r.env.Metrics.ObserveConnection(c.Age())
@@ -207,8 +207,8 @@ func (r *Registry) ReleaseUserSlot(c *session.Conn) {
 func (r *Registry) ReleaseSlot(c *session.Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e := r.conns[c]; e.hasSlot {
-		e.hasSlot = false
-		r.slotsInUse--
+	if e := r.conns[c]; e.countsTowardLimit {
+		e.countsTowardLimit = false
+		r.connsTowardLimit--
 	}
 }

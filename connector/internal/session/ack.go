@@ -35,16 +35,16 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	if tx, ok := f.Lookup("transaction"); ok {
 		return c.ackInTransaction(ack, f, string(tx))
 	}
-	receipt := c.receiptOf(f)
+	receiptID := c.receiptIDOf(f)
 	if ack.sub == nil {
 		c.env.Stats.LateAcks.Add(1)
-		c.sendReceipt(receipt)
+		c.sendReceipt(receiptID)
 		return nil
 	}
 	var buf []stream.Delivery
 	// Reuse c.ackBuf to save an allocation. That is safe only for an ACK without a receipt header, because such an ACK
 	// is finished with the buffer when this function returns.
-	if receipt == "" && !ack.isNack {
+	if receiptID == "" && !ack.isNack {
 		buf = c.ackBuf[:0]
 	}
 	c.mu.Lock()
@@ -53,20 +53,20 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if receipt == "" {
+	if receiptID == "" {
 		c.sendAcks(ack, deliveries)
-		ack.notifySettled(deliveries)
+		ack.notifyAckedOrNacked(deliveries)
 		return nil
 	}
-	slot := c.reserveReceipt(receipt, 0, nil)
-	done := func(err error) { c.completeReceipt(slot, err) }
+	receiptSlot := c.reserveReceipt(receiptID, 0, nil)
+	done := func(err error) { c.completeReceipt(receiptSlot, err) }
 	// If there is a Settled hook, the RECEIPT waits for two events: JetStream confirms the ack, and the hook returns.
 	if c.hooks.Settled != nil {
 		done = stream.AfterAll(2, done)
 		defer done(nil)
 	}
 	c.sendConfirmedAcks(ack, deliveries, done)
-	ack.notifySettled(deliveries)
+	ack.notifyAckedOrNacked(deliveries)
 	return nil
 }
 
@@ -107,13 +107,13 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 // If the message has already been requeued, the subscription is nil and there is no error. That happens when the client
 // acks a message from its previous connection, or acks a message after UNSUBSCRIBE.
 func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint64, error) {
-	connID, index, n, ok := headers.ParseMessageID(id)
+	connID, subIndex, n, ok := headers.ParseMessageID(id)
 	if ok && string(connID) != c.id {
 		return nil, n, nil
 	}
-	s := c.subsByIndex[index]
+	s := c.subsByIndex[subIndex]
 	if !ok || s == nil {
-		if lastMsgNum, wasClosed := c.closedSubs[index]; ok && (wasClosed && n <= lastMsgNum || index <= c.maxForgottenIndex) {
+		if lastMsgNum, wasClosed := c.lastMsgNumByClosedSub[subIndex]; ok && (wasClosed && n <= lastMsgNum || subIndex <= c.maxForgottenSubIndex) {
 			return nil, n, nil
 		}
 		return nil, 0, newUnknownMessageError(f.Command, clienterr.Sanitize(id))
@@ -147,14 +147,14 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		for sub.ackFloor < ack.msgNum {
 			sub.ackFloor++
 			if _, ok := sub.pendingAcks[sub.ackFloor]; ok {
-				dst = append(dst, sub.removePending(sub.ackFloor))
+				dst = append(dst, sub.removePendingAck(sub.ackFloor))
 			}
 		}
 		c.acceptLateAcks(ack)
 		return dst, nil
 	}
 	if _, ok := sub.pendingAcks[ack.msgNum]; ok {
-		return append(dst, sub.removePending(ack.msgNum)), nil
+		return append(dst, sub.removePendingAck(ack.msgNum)), nil
 	}
 	c.acceptLateAcks(ack)
 	return nil, nil
@@ -215,7 +215,7 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay
-	for n := s.conn.env.failureCounts.add(s.messageKeyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
+	for n := s.conn.env.failuresPerMessage.add(s.messageKeyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
 		delay *= 2
 	}
 	return min(delay, q.RedeliveryDelayMax)
@@ -226,14 +226,14 @@ func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
 	if ack.isNack {
 		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
 		for _, d := range toDeadLetter {
-			ack.sub.deadLetter(d, reason, nil)
+			ack.sub.moveToDLQ(d, reason, nil)
 		}
 		delay := c.nackDelayFunc(ack)
 		for _, d := range toRedeliver {
 			c.logAckError(c.env.Backend.Nack(d, delay(d)))
 		}
 	} else {
-		c.env.failureCounts.forget(ack.sub, deliveries)
+		c.env.failuresPerMessage.forget(ack.sub, deliveries)
 		for _, d := range deliveries {
 			c.logAckError(c.env.Backend.Ack(d))
 		}
@@ -254,11 +254,11 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
 		operationDone := stream.AfterAll(len(toDeadLetter)+1, done)
 		for _, d := range toDeadLetter {
-			ack.sub.deadLetter(d, reason, operationDone)
+			ack.sub.moveToDLQ(d, reason, operationDone)
 		}
 		c.env.Backend.ConfirmNack(toRedeliver, c.nackDelayFunc(ack), operationDone)
 	} else {
-		c.env.failureCounts.forget(ack.sub, deliveries)
+		c.env.failuresPerMessage.forget(ack.sub, deliveries)
 		c.env.Backend.ConfirmAck(deliveries, done)
 	}
 	c.wakePullsAfterAck(ack.sub)

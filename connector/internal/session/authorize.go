@@ -50,14 +50,14 @@ func (c *Conn) auditDenied(action authz.Action, destination []byte) {
 	c.mu.Lock()
 	sessionID := c.loginInfo.sessionID
 	c.mu.Unlock()
-	c.audit.Warn("client.denied", "session", sessionID, "action", action.String(),
+	c.auditLog.Warn("client.denied", "session", sessionID, "action", action.String(),
 		"destination", clienterr.Printable(string(destination)))
 }
 
 // reauthorize checks that the current policy still allows subscription s. If s ends in a wildcard (a.>) and also reads
 // the parent channel (a), the policy must allow the parent too.
 func (c *Conn) reauthorize(s *subscription) error {
-	if c.isAllowed(authz.Read, &s.route) && (s.parentRoute == nil || c.isAllowed(authz.Read, s.parentRoute)) {
+	if c.isAllowed(authz.Read, &s.route) && (s.parentTopicRoute == nil || c.isAllowed(authz.Read, s.parentTopicRoute)) {
 		return nil
 	}
 	return c.deny(authz.Read, []byte(s.rawDestination))

@@ -31,9 +31,9 @@ const (
 // messages, lets the writer send the remaining frames and closes the socket. It runs on the reader goroutine.
 //
 // The receipt parameter is the receipt header of the last frame that was read.
-func (c *Conn) teardown(receipt string, cause error) {
-	if hostConn, ok := c.netConn.(*socket.HostConn); ok {
-		hostConn.CloseRead()
+func (c *Conn) teardown(receiptID string, cause error) {
+	if inProcessConn, ok := c.netConn.(*socket.HostConn); ok {
+		inProcessConn.CloseRead()
 	}
 	c.mu.Lock()
 	if c.expiryTimer != nil {
@@ -61,15 +61,15 @@ func (c *Conn) teardown(receipt string, cause error) {
 	}
 	c.closeSubscriptions()
 	if !peerGone {
-		c.queueFinalFrame(receipt, cause, isGraceful)
+		c.queueFinalFrame(receiptID, cause, isGraceful)
 	}
 	// If the client was closed as a slow consumer, its unwritten ack:auto messages were removed from the outbox.
 	// Requeue them now, because the writer may take a long time to exit.
-	c.requeueUnsent()
+	c.requeueUnsentMessages()
 	stopAbortTimer := c.startAbortTimer()
 	c.waitForWriter()
 	stopAbortTimer()
-	c.requeueUnsent()
+	c.requeueUnsentMessages()
 	c.backgroundWG.Wait()
 	reason := c.closeCause(cause)
 	// Stop counting the connection against limits.connections_per_user before the hooks run. Otherwise a slow hook
@@ -136,25 +136,25 @@ func (c *Conn) closeSubscriptions() {
 }
 
 // queueFinalFrame queues the last RECEIPT or the ERROR of the connection, behind the receipts that are still pending.
-func (c *Conn) queueFinalFrame(receipt string, cause error, isGraceful bool) {
+func (c *Conn) queueFinalFrame(receiptID string, cause error, isGraceful bool) {
 	switch {
 	case errors.Is(cause, errAlreadyFailed):
 		return // The ERROR has already been queued.
 	case isShutdown(cause):
-		receipt = "" // The shutdown interrupted the client's last frame, so that frame gets no RECEIPT.
+		receiptID = "" // The shutdown interrupted the client's last frame, so that frame gets no RECEIPT.
 		fallthrough
 	case isGraceful:
-		slot := c.reserveReceipt(receipt, 0, func() { c.outbox.Closed = true })
-		c.flushSends(func(err error) { c.completeReceipt(slot, err) })
+		receiptSlot := c.reserveReceipt(receiptID, 0, func() { c.outbox.Closed = true })
+		c.flushSends(func(err error) { c.completeReceipt(receiptSlot, err) })
 	default:
-		c.completeReceipt(c.reserveReceipt(receipt, 0, nil), cause)
+		c.completeReceipt(c.reserveReceipt(receiptID, 0, nil), cause)
 	}
 }
 
 // flushSends calls done when NATS has received all of this connection's messages that bypass JetStream, such as
 // messages to live topics.
 func (c *Conn) flushSends(done func(error)) {
-	if !c.needsFlush {
+	if !c.needsNATSFlush {
 		done(nil)
 		return
 	}
@@ -204,7 +204,7 @@ func (c *Conn) interruptWriter(cause error) (stop func()) {
 		c.closeNow()
 	default:
 		c.stopWriter()
-		c.stallGuard.Stop(c.netConn)
+		c.writeStallGuard.Stop(c.netConn)
 	}
 	return func() {}
 }
@@ -224,17 +224,17 @@ func (c *Conn) closeSocket() {
 // No ERROR is sent. Client libraries reconnect after a plain close, but they pass an ERROR on to the application.
 func (c *Conn) Shutdown() {
 	c.reader.Interrupt()
-	c.stallGuard.Shorten(c.netConn, shutdownWriteTimeout)
+	c.writeStallGuard.Shorten(c.netConn, shutdownWriteTimeout)
 }
 
 // Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames
 // and then an ERROR with text, unless text is empty. Kick does not wait.
-func (c *Conn) Kick(text string) {
+func (c *Conn) Kick(errorText string) {
 	c.mu.Lock()
 	sessionID := c.loginInfo.sessionID
 	c.mu.Unlock()
-	c.audit.Info("client.kicked", "session", sessionID)
-	c.closeWithError(clienterr.New("kicked", text), false)
+	c.auditLog.Info("client.kicked", "session", sessionID)
+	c.closeWithError(clienterr.New("kicked", errorText), false)
 }
 
 // closeWithError queues an ERROR and closes the connection. If discardUnsent is set, unsent frames are dropped first. A
@@ -290,22 +290,22 @@ func wsCloseReason(cause error) (code int, text string) {
 	return wsPolicyViolation, "see the ERROR frame"
 }
 
-// requeueUnsent requeues the ack:auto deliveries that never reached the socket.
-func (c *Conn) requeueUnsent() {
+// requeueUnsentMessages requeues the ack:auto deliveries that never reached the socket.
+func (c *Conn) requeueUnsentMessages() {
 	c.mu.Lock()
 	unsentAutoAcks := c.unsentAutoAcks
 	c.unsentAutoAcks = nil
 	c.mu.Unlock()
-	type sourceKey struct {
+	type queueOrDurableKey struct {
 		channel string
 		durable bridge.DurableID
 	}
-	bySource := make(map[sourceKey][]stream.Delivery)
+	deliveriesBySource := make(map[queueOrDurableKey][]stream.Delivery)
 	for _, a := range unsentAutoAcks {
-		source := sourceKey{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
-		bySource[source] = append(bySource[source], a.Delivery)
+		source := queueOrDurableKey{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
+		deliveriesBySource[source] = append(deliveriesBySource[source], a.Delivery)
 	}
-	for source, deliveries := range bySource {
+	for source, deliveries := range deliveriesBySource {
 		if err := c.env.Backend.Requeue(deliveries); err != nil {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "channel", source.channel, "err", err)
 		}

@@ -31,7 +31,7 @@ func (c *Conn) logClose(cause error) {
 			attrs = append(attrs, "close_code", code, "close_text", clienterr.Printable(text))
 		}
 	}
-	c.audit.Info(loglimit.ClientDisconnected, attrs...)
+	c.auditLog.Info(loglimit.ClientDisconnected, attrs...)
 }
 
 // logCloseError logs the error with which the server closed the connection, if there is one.

@@ -38,16 +38,16 @@ type Conn struct {
 	transport           traffic.Transport
 	id                  string // shown in the admin API; also the first part of every message id
 	log                 *slog.Logger
-	audit               *slog.Logger
+	auditLog            *slog.Logger
 	hooks               *Hooks
-	hostHandle          any  // represents this connection to the host application; see Env.NewHandle
+	publicSession       any  // represents this connection to the host application; see Env.NewHandle
 	overConnectionLimit bool // the server was at limits.connections, so CONNECT gets an ERROR
 	writerWG            sync.WaitGroup
 	backgroundWG        sync.WaitGroup // the goroutines started by runInBackground
-	writerWake          chan struct{}  // signals the writer that the outbox has changed
+	writerWakeup        chan struct{}  // signals the writer that the outbox has changed
 	reader              socket.Reader
-	memory              socket.Memory
-	stallGuard          socket.StallGuard
+	heldMemory          socket.Memory
+	writeStallGuard     socket.StallGuard
 	traffic             traffic.Counters
 	acceptedAt          time.Time
 
@@ -58,28 +58,28 @@ type Conn struct {
 	sessionID string
 	// userName is the client's identity. Each user has a separate namespace for durable subscription names and
 	// x-dedup-id values.
-	userName    string
-	handshake   handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
-	subs        map[string]*subscription // keyed by subscription id; see subscriptionKey
-	subsByIndex map[uint32]*subscription
-	closedSubs  map[uint32]uint64 // maps the index of a closed subscription to its last message number
-	// maxForgottenIndex is set to lastSubIndex whenever closedSubs is full and gets cleared. A late ACK for a closed
+	userName              string
+	handshake             webSocketHandshake       // login data from the WebSocket's HTTP request; cleared after CONNECT
+	subs                  map[string]*subscription // keyed by subscription id; see subscriptionKey
+	subsByIndex           map[uint32]*subscription
+	lastMsgNumByClosedSub map[uint32]uint64 // maps the index of a closed subscription to its last message number
+	// maxForgottenSubIndex is set to lastSubIndex whenever closedSubs is full and gets cleared. A late ACK for a closed
 	// subscription up to this index can no longer be validated, so it is accepted.
-	maxForgottenIndex uint32
-	lastSubIndex      uint32
-	noLocalCount      int // the number of subscriptions with no-local
-	transactions      map[string]*transaction
-	txBytes           int
-	privateSubs       map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
-	routeCache        map[string]router.Route       // the parsed destinations of earlier SENDs
-	ackBuf            [1]stream.Delivery            // saves an allocation for an ACK of one message
-	// needsFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then flush
+	maxForgottenSubIndex uint32
+	lastSubIndex         uint32
+	noLocalSubCount      int // the number of subscriptions with no-local
+	transactions         map[string]*transaction
+	txBytes              int
+	replySubs            map[replyDestKey]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
+	routeCache           map[string]router.Route        // the parsed destinations of earlier SENDs
+	ackBuf               [1]stream.Delivery             // saves an allocation for an ACK of one message
+	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then flush
 	// the NATS connection.
-	needsFlush bool
+	needsNATSFlush bool
 	// requestReplyToPrefix starts the reply-to header of each /command or /query request that this client receives.
 	requestReplyToPrefix string
 	sendSpan             trace.Span // the span of the SEND being handled, or nil
-	frameRate            frameRate
+	frameRate            frameRateCounter
 	maxBodyBytes         int // the body limit that the decoder currently applies
 
 	sender backend.Sender
@@ -98,7 +98,7 @@ type Conn struct {
 
 	// mu guards all fields below, and the mutable state of the connection's subscriptions.
 	mu               sync.Mutex
-	loginInfo        connInfo
+	loginInfo        loginDetails
 	unregistered     bool              // the connection no longer appears in the admin API and the metrics
 	metadata         map[string]string // the metadata that the Login hook returned for the user
 	hookLock         chan struct{}     // serializes hooks: holds a value while a hook runs; created on first use
@@ -147,35 +147,35 @@ type Owner interface {
 
 // NewConn returns the connection for a new socket; Serve runs it. upgrade is the request that opened a WebSocket, or
 // nil. If overLimit is set, the server is at limits.connections, and CONNECT gets an ERROR.
-func NewConn(env *Env, owner Owner, nc net.Conn, upgrade *http.Request, overLimit bool) *Conn {
+func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request, overLimit bool) *Conn {
 	c := &Conn{
-		env:                 env,
-		owner:               owner,
-		netConn:             nc,
-		transport:           traffic.TransportOf(nc),
-		id:                  headers.NewConnectionID(),
-		log:                 env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		audit:               env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		hooks:               &env.Hooks,
-		overConnectionLimit: overLimit,
-		writerWake:          make(chan struct{}, 1),
-		subs:                make(map[string]*subscription),
-		subsByIndex:         make(map[uint32]*subscription),
-		closedSubs:          make(map[uint32]uint64),
-		transactions:        make(map[string]*transaction),
-		routeCache:          make(map[string]router.Route),
-		pullSubs:            make(map[*subscription]struct{}),
-		sender:              env.Backend.NewSender(),
-		acceptedAt:          time.Now(),
+		env:                   env,
+		owner:                 owner,
+		netConn:               nc,
+		transport:             traffic.TransportOf(nc),
+		id:                    headers.NewConnectionID(),
+		log:                   env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		auditLog:              env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		hooks:                 &env.Hooks,
+		overConnectionLimit:   overLimit,
+		writerWakeup:          make(chan struct{}, 1),
+		subs:                  make(map[string]*subscription),
+		subsByIndex:           make(map[uint32]*subscription),
+		lastMsgNumByClosedSub: make(map[uint32]uint64),
+		transactions:          make(map[string]*transaction),
+		routeCache:            make(map[string]router.Route),
+		pullSubs:              make(map[*subscription]struct{}),
+		sender:                env.Backend.NewSender(),
+		acceptedAt:            time.Now(),
 	}
-	c.handshake, c.hostHandle = env.handshakeOf(upgrade), env.NewHandle(c)
+	c.handshake, c.publicSession = env.handshakeOf(upgradeRequest), env.NewHandle(c)
 	c.receipts.SpaceFreed.L = &c.mu
-	c.stallGuard = socket.NewStallGuard(nc, env.Limits.WriteStall)
-	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.memory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
+	c.writeStallGuard = socket.NewStallGuard(nc, env.Limits.WriteStall)
+	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
 	if c.transport == traffic.Local {
 		c.hooks = &noHooks
 	} else {
-		c.memory.Budget = env.MemoryBudget
+		c.heldMemory.Budget = env.MemoryBudget
 	}
 	c.decoder = frame.NewDecoder(&c.reader, env.handshakeLimits())
 	return c
@@ -188,18 +188,18 @@ func (c *Conn) Serve() {
 		defer c.writerWG.Done()
 		c.writeLoop()
 	}()
-	receipt, err := c.readLoop()
+	receiptID, err := c.readLoop()
 	c.reader.MarkDone()
 	// Drop the decoder's buffer and the open transactions before the teardown, because other connections may be waiting
 	// for memory.
 	c.decoder, c.transactions = nil, nil
-	c.memory.ReleaseAll()
-	c.teardown(receipt, err)
+	c.heldMemory.ReleaseAll()
+	c.teardown(receiptID, err)
 }
 
 // readLoop handles frames until one fails or the client disconnects. It returns the receipt header of the last frame
 // and the reason for stopping.
-func (c *Conn) readLoop() (receipt string, err error) {
+func (c *Conn) readLoop() (receiptID string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			c.log.Error("panic in a session", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
@@ -226,7 +226,7 @@ func (c *Conn) readLoop() (receipt string, err error) {
 			err = c.handleFrame(&f)
 		}
 		if err != nil {
-			return c.receiptOf(&f), c.classifyReadError(err)
+			return c.receiptIDOf(&f), c.classifyReadError(err)
 		}
 	}
 }
@@ -234,7 +234,7 @@ func (c *Conn) readLoop() (receipt string, err error) {
 // classifyReadError turns the error that ended the read loop into the cause of the close.
 func (c *Conn) classifyReadError(err error) error {
 	if listen.WasClosedByStall(c.netConn) {
-		c.abortStalled()
+		c.abortStalledConn()
 		return ErrAborted
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -247,7 +247,7 @@ func (c *Conn) classifyReadError(err error) error {
 		return ErrStopping
 	case c.connected:
 		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errReadTimeout, c.reader.IdleTimeout)
-		c.audit.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
+		c.auditLog.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
 			"reason", err.Error())
 		return err
 	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
@@ -258,8 +258,8 @@ func (c *Conn) classifyReadError(err error) error {
 		c.env.Limits.ConnectTimeout)
 }
 
-// receiptOf returns the receipt header of f, which may be partly decoded. It ignores a value longer than limits.id.
-func (c *Conn) receiptOf(f *frame.Frame) string {
+// receiptIDOf returns the receipt header of f, which may be partly decoded. It ignores a value longer than limits.id.
+func (c *Conn) receiptIDOf(f *frame.Frame) string {
 	r, _ := f.Lookup("receipt")
 	if len(r) > c.env.Limits.ID && c.env.Limits.ID > 0 {
 		return ""
@@ -270,7 +270,7 @@ func (c *Conn) receiptOf(f *frame.Frame) string {
 // failLocked records err as the cause of the close, queues an ERROR as the last frame and interrupts the reader. Only
 // the first call has an effect. No ERROR is sent if err has no text for the client or if the server is stopping. The
 // caller holds c.mu.
-func (c *Conn) failLocked(err error, receipt string) {
+func (c *Conn) failLocked(err error, receiptID string) {
 	if c.closing.Load() {
 		return
 	}
@@ -278,7 +278,7 @@ func (c *Conn) failLocked(err error, receipt string) {
 	c.closeErr = err
 	if e := clienterr.From(err); !isShutdown(err) && e.Text != "" {
 		c.env.Metrics.CountError(clienterr.Reason(e))
-		errorFrame := clienterr.Encode(c.version, e, receipt)
+		errorFrame := clienterr.Encode(c.version, e, receiptID)
 		c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
 	}
 	c.outbox.Closed = true
@@ -305,7 +305,7 @@ func (c *Conn) discardOutbox() {
 // wakeWriter signals the writer to check the outbox. It does not block.
 func (c *Conn) wakeWriter() {
 	select {
-	case c.writerWake <- struct{}{}:
+	case c.writerWakeup <- struct{}{}:
 	default:
 	}
 }

@@ -69,7 +69,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // Show the authenticated name, because the login header is not verified.
 	}
-	c.loginInfo = connInfo{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
+	c.loginInfo = loginDetails{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
 	if c.transport != traffic.Local {
 		c.owner.Register(c, c.userName)
@@ -94,7 +94,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()
-	c.audit.Info(loglimit.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),
+	c.auditLog.Info(loglimit.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),
 		"version", version.String(), "transport", c.transport.String())
 	return nil
 }

@@ -13,7 +13,7 @@ const minPullBytes = 64 << 10
 // Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch.
 // requestedCount is the number of messages that have been requested but have not arrived. The pull subscriptions of a
 // connection share the connection's limits equally.
-func (s *subscription) Credit(requestedCount int) (messages, maxBytes int) {
+func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	c := s.conn
 	limits := &c.env.Limits
 	c.mu.Lock()
@@ -30,24 +30,24 @@ func (s *subscription) Credit(requestedCount int) (messages, maxBytes int) {
 			c.pullBlocked = true
 			return 0, 0
 		}
-		messages = s.prefetch - s.unackedCount - requestedCount
+		maxMessages = s.prefetch - s.unackedCount - requestedCount
 		if limits.Unacked > 0 {
-			messages = min(messages, max((limits.Unacked-c.unackedCount)/numSubs, 1)-requestedCount)
+			maxMessages = min(maxMessages, max((limits.Unacked-c.unackedCount)/numSubs, 1)-requestedCount)
 		}
 		if limits.UnackedBytes > 0 {
 			freeUnackedBytes := int(limits.UnackedBytes) - c.unackedBytes
 			maxBytes, minBytes = min(maxBytes, freeUnackedBytes), min(minBytes, freeUnackedBytes)
 		}
 	case s.prefetch > 0:
-		messages = s.prefetch - s.ackWindow.UnackedCount - requestedCount
+		maxMessages = s.prefetch - s.ackWindow.UnackedCount - requestedCount
 	default:
-		messages = math.MaxInt32 // Without a prefetch limit, only the number of bytes limits the pull request.
+		maxMessages = math.MaxInt32 // Without a prefetch limit, only the number of bytes limits the pull request.
 	}
 	if maxBytes <= 0 {
 		c.pullBlocked = true
 		return 0, 0
 	}
-	return messages, max(maxBytes/numSubs, minBytes)
+	return maxMessages, max(maxBytes/numSubs, minBytes)
 }
 
 // hasUnackedRoom reports whether a queue message of size bytes fits within limits.unacked and limits.unacked_bytes. A

@@ -70,15 +70,15 @@ func (s *subscription) messageKeyOf(d stream.Delivery) messageKey {
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
-	n := s.conn.env.failureCounts.add(s.messageKeyOf(d), 1)
+	n := s.conn.env.failuresPerMessage.add(s.messageKeyOf(d), 1)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDLQ(s.route)
 }
 
-// deadLetter moves a message to the dead-letter queue in the background. If the move fails, the message is nacked with
+// moveToDLQ moves a message to the dead-letter queue in the background. If the move fails, the message is nacked with
 // the maximum delay. The move is then tried again the next time a client fails to process the message.
 //
 // If done is not nil, it is called when JetStream has confirmed the move or the nack. The done function must not block.
-func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done func(error)) {
+func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.Reason, done func(error)) {
 	env := s.conn.env
 	if done == nil {
 		done = func(error) {}
@@ -87,7 +87,7 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
-			env.failureCounts.forget(s, []stream.Delivery{d})
+			env.failuresPerMessage.forget(s, []stream.Delivery{d})
 		// The message has already left its queue, most likely because an earlier attempt dead-lettered it. That counts
 		// as success.
 		case errors.Is(err, redo.ErrAlreadyAcked):

@@ -18,7 +18,7 @@ type unprefixedChannels struct {
 
 // add adds a channel unless it is already present or the set is full. It reports whether the channel was added, and
 // whether this call made the set full.
-func (u *unprefixedChannels) add(channel string) (added, nowFull bool) {
+func (u *unprefixedChannels) add(channel string) (added, isNowFull bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if _, known := u.channels[channel]; known || len(u.channels) == maxUnprefixedChannels {

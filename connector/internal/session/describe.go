@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// connInfo holds the login details that the admin API and the logs show. It is zero until CONNECT has been accepted.
-type connInfo struct {
+// loginDetails holds the login details that the admin API and the logs show. It is zero until CONNECT has been accepted.
+type loginDetails struct {
 	sessionID, login string
 	connectedAt      time.Time
 }
@@ -49,7 +49,7 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 // describeLocked returns a snapshot of the subscription for hooks and the admin API. The caller holds conn.mu.
 func (s *subscription) describeLocked() admin.Subscription {
 	return admin.Subscription{
-		ID: s.clientID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
+		ID: s.clientAssignedID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
 		Ack: s.mode.String(), IsQueueBrowser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
 		DroppedMessages: s.droppedCount,
 	}
@@ -62,8 +62,8 @@ func (s *subscription) snapshot() admin.Subscription {
 	return s.describeLocked()
 }
 
-// clientID returns the id that the client gave the subscription. It is empty if a STOMP 1.0 client gave none.
-func (s *subscription) clientID() string {
+// clientAssignedID returns the id that the client gave the subscription. It is empty if a STOMP 1.0 client gave none.
+func (s *subscription) clientAssignedID() string {
 	if strings.HasPrefix(s.key, "\x00") {
 		return ""
 	}
@@ -74,7 +74,7 @@ func (s *subscription) clientID() string {
 func (c *Conn) ID() string { return c.id }
 
 // HostHandle returns the value that Env.NewHandle created for this connection.
-func (c *Conn) HostHandle() any { return c.hostHandle }
+func (c *Conn) HostHandle() any { return c.publicSession }
 
 // RemoteAddr returns the address of the client.
 func (c *Conn) RemoteAddr() net.Addr { return c.netConn.RemoteAddr() }

@@ -24,7 +24,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 			return err
 		}
 	}
-	if err := c.checkIDs(f); err != nil {
+	if err := c.checkIDHeaders(f); err != nil {
 		return err
 	}
 	switch f.Command {
@@ -51,9 +51,9 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	return clienterr.Newf("%s is a server's frame", f.Command)
 }
 
-// checkIDs validates the headers that hold ids, such as id, receipt and transaction. A value must not be longer than
+// checkIDHeaders validates the headers that hold ids, such as id, receipt and transaction. A value must not be longer than
 // limits.id. The server may echo the value, so the connection's STOMP version must also be able to encode it.
-func (c *Conn) checkIDs(f *frame.Frame) error {
+func (c *Conn) checkIDHeaders(f *frame.Frame) error {
 	limit := c.env.Limits.ID
 	for _, h := range f.Headers {
 		switch string(h.Name) {
@@ -71,15 +71,15 @@ func (c *Conn) checkIDs(f *frame.Frame) error {
 	return nil
 }
 
-// frameRate counts a client's frames in the current second, for limits.frames_per_second.
-type frameRate struct {
+// frameRateCounter counts a client's frames in the current second, for limits.frames_per_second.
+type frameRateCounter struct {
 	unixSecond int64
 	frameCount int
 }
 
 // countFrame counts one frame and returns an error if the current second has more than limit frames. A limit of 0 means
 // no limit.
-func (r *frameRate) countFrame(limit int) error {
+func (r *frameRateCounter) countFrame(limit int) error {
 	if limit == 0 {
 		return nil
 	}

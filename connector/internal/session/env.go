@@ -67,15 +67,15 @@ type Env struct {
 	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
 
 	// State that only this package and package registry use.
-	Stats         Stats
-	MemoryGuard   *pressure.Guard  // nil unless memory_limit is set
-	MemoryBudget  *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	failureCounts failureCounter   // counts the NACKs and ack timeouts of each message
-	// disconnectCounts counts, for each message, how often a client disconnected abruptly while this message was its
+	Stats              Stats
+	MemoryGuard        *pressure.Guard  // nil unless memory_limit is set
+	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	failuresPerMessage failureCounter   // counts the NACKs and ack timeouts of each message
+	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was its
 	// oldest unacked message. A high count suggests that the message crashes its consumers.
-	disconnectCounts   failureCounter
-	unprefixedChannels unprefixedChannels
-	subscriberCounts   subscriberCounts
+	disconnectsPerMessage failureCounter
+	unprefixedChannels    unprefixedChannels
+	subscriberCounts      subscriberCounts
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

@@ -25,14 +25,14 @@ import (
 // Hooks are the callbacks of the host application. Each may be nil. Package connector fills them from its own Hooks,
 // whose comments say when each is called. The hooks of one connection never run concurrently.
 type Hooks struct {
-	Login        func(ctx context.Context, connectFrame *frame.Frame, nc net.Conn, upgrade *http.Request) (*User, error)
+	Login        func(ctx context.Context, connectFrame *frame.Frame, nc net.Conn, upgradeRequest *http.Request) (*User, error)
 	Allow        func(ctx context.Context, c *Conn, a authz.Action, destination string) error
 	Send         func(ctx context.Context, c *Conn, m *Message) error
 	Connected    func(c *Conn)
 	Disconnected func(c *Conn, cause error)
 	Subscribed   func(c *Conn, sub admin.Subscription)
 	Unsubscribed func(c *Conn, sub admin.Subscription)
-	Settled      func(c *Conn, sub admin.Subscription, messageID string, ack bool)
+	Settled      func(c *Conn, sub admin.Subscription, messageID string, isAck bool)
 	Dropped      func(c *Conn, sub admin.Subscription, droppedCount int)
 }
 
@@ -258,12 +258,12 @@ func (c *Conn) notifyDisconnected(cause error) {
 		}
 	}
 	if c.hooks.Disconnected != nil {
-		c.notifyHook("Disconnected", func() { c.hooks.Disconnected(c, causeForHook(cause)) })
+		c.notifyHook("Disconnected", func() { c.hooks.Disconnected(c, disconnectCauseForHook(cause)) })
 	}
 }
 
-// causeForHook converts the cause of a close into the error for the Disconnected hook. It is nil after DISCONNECT.
-func causeForHook(cause error) error {
+// disconnectCauseForHook converts the cause of a close into the error for the Disconnected hook. It is nil after DISCONNECT.
+func disconnectCauseForHook(cause error) error {
 	switch {
 	case errors.Is(cause, errDisconnect):
 		return nil
@@ -292,8 +292,8 @@ func (s *subscription) notifyUnsubscribed() {
 	}
 }
 
-// notifySettled calls the Settled hook for an ACK or NACK. It skips an ack whose messages had already been requeued.
-func (a ackRequest) notifySettled(deliveries []stream.Delivery) {
+// notifyAckedOrNacked calls the Settled hook for an ACK or NACK. It skips an ack whose messages had already been requeued.
+func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
 	if hooks := a.sub.conn.hooks; hooks.Settled != nil && (len(deliveries) > 0 || !a.sub.acksToJetStream) {
 		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
 		a.sub.conn.notifyHook("Settled", func() { hooks.Settled(a.sub.conn, a.sub.snapshot(), id, !a.isNack) })
@@ -309,7 +309,7 @@ func (s *subscription) scheduleNotifyDropped() {
 	if s.conn.hooks.Dropped == nil {
 		return
 	}
-	if s.unreportedDrops++; s.unreportedDrops == 1 {
+	if s.unreportedDropCount++; s.unreportedDropCount == 1 {
 		s.conn.runInBackground(s.notifyDropped)
 	}
 }
@@ -322,8 +322,8 @@ func (s *subscription) notifyDropped() {
 	}
 	c.notifyHook("Dropped", func() {
 		c.mu.Lock()
-		droppedCount := s.unreportedDrops
-		s.unreportedDrops = 0
+		droppedCount := s.unreportedDropCount
+		s.unreportedDropCount = 0
 		c.mu.Unlock()
 		if droppedCount > 0 {
 			c.hooks.Dropped(c, s.snapshot(), droppedCount)

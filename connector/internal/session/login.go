@@ -16,8 +16,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// refreshDestination is the special destination to which a client sends a new token. It is not routed.
-const refreshDestination = "/$auth/refresh"
+// tokenRefreshDestination is the special destination to which a client sends a new token. It is not routed.
+const tokenRefreshDestination = "/$auth/refresh"
 
 // expiryCheckInterval is the longest time between two comparisons of the credentials' expiry with the wall clock.
 const expiryCheckInterval = 30 * time.Second
@@ -28,8 +28,8 @@ var (
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
 
-// handshake holds the parts of a WebSocket's HTTP request that the login needs.
-type handshake struct {
+// webSocketHandshake holds the parts of a WebSocket's HTTP request that the login needs.
+type webSocketHandshake struct {
 	token   string        // the bearer token, or empty
 	request *http.Request // nil unless there is a Login hook
 }
@@ -37,7 +37,7 @@ type handshake struct {
 // authenticate verifies the credentials of a CONNECT frame, and sets the connection's identity and permissions.
 // Connections of the host application are trusted.
 func (c *Conn) authenticate(f *frame.Frame) error {
-	header := func(name string) string {
+	headerValue := func(name string) string {
 		v, _ := f.Lookup(name)
 		return string(v)
 	}
@@ -45,10 +45,10 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 		c.handshake = c.env.handshakeOf(r)
 	}
 	credentials := auth.Credentials{
-		ClientID: header("client-id"), Login: header("login"), Passcode: header("passcode"),
+		ClientID: headerValue("client-id"), Login: headerValue("login"), Passcode: headerValue("passcode"),
 		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),
 	}
-	defer func() { c.handshake = handshake{} }()
+	defer func() { c.handshake = webSocketHandshake{} }()
 	if c.transport == traffic.Local {
 		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}
@@ -128,7 +128,7 @@ func (c *Conn) rejectLogin(cause error) error {
 	}
 	c.env.Metrics.LoginRefused(code)
 	if c.env.Logs.AuthFailures.Allow(c.remoteIP(), code) {
-		c.audit.Warn("client.auth_failed", "session", c.sessionID, "code", code, "reason", clienterr.Printable(reason))
+		c.auditLog.Warn("client.auth_failed", "session", c.sessionID, "code", code, "reason", clienterr.Printable(reason))
 	}
 	if delay := c.env.LoginThrottle.RecordFailure(c.remoteIP()); delay > 0 {
 		timer := time.NewTimer(delay)
@@ -141,16 +141,16 @@ func (c *Conn) rejectLogin(cause error) error {
 	return errAuthentication
 }
 
-// refreshToken handles a SEND to refreshDestination. The body is a new token for the same identity.
+// refreshToken handles a SEND to tokenRefreshDestination. The body is a new token for the same identity.
 func (c *Conn) refreshToken(f *frame.Frame) error {
 	if _, ok := f.Lookup("transaction"); ok {
-		return clienterr.Newf("a SEND to %s cannot be in a transaction", refreshDestination)
+		return clienterr.Newf("a SEND to %s cannot be in a transaction", tokenRefreshDestination)
 	}
 	c.mu.Lock()
 	identity := c.authIdentity
 	c.mu.Unlock()
 	if identity.Source != auth.SourceToken {
-		return clienterr.Newf("destination %s is for sessions that a token opened", refreshDestination)
+		return clienterr.Newf("destination %s is for sessions that a token opened", tokenRefreshDestination)
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
@@ -162,8 +162,8 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 		return c.rejectLogin(err)
 	}
 	c.RecheckPermissions() // The new token may lack a role that an existing subscription needs.
-	c.audit.Info("session.renewed", "session", c.sessionID, "until", newIdentity.Expires)
-	c.sendReceipt(c.receiptOf(f))
+	c.auditLog.Info("session.renewed", "session", c.sessionID, "until", newIdentity.Expires)
+	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
@@ -180,7 +180,7 @@ func (c *Conn) checkExpiry() {
 	if !expired || closing {
 		return
 	}
-	c.audit.Info("session.expired", "session", sessionID)
+	c.auditLog.Info("session.expired", "session", sessionID)
 	if identity.Source == auth.SourceCertificate {
 		c.revokeAccess(errCertificateExpired)
 		return
@@ -205,7 +205,7 @@ func (c *Conn) contextWithTimeout(timeout time.Duration) (context.Context, conte
 func (c *Conn) remoteIP() netip.Addr { return socket.RemoteIP(c.netConn) }
 
 // handshakeOf extracts the login data from r, which may be nil.
-func (e *Env) handshakeOf(r *http.Request) (h handshake) {
+func (e *Env) handshakeOf(r *http.Request) (h webSocketHandshake) {
 	if r == nil {
 		return h
 	}
@@ -227,7 +227,7 @@ func (c *Conn) RecheckUser() {
 		return
 	}
 	if err := c.setIdentityAndRecheckUser(identity); err != nil {
-		c.audit.Info("session.expired", "session", identity.SessionName(), "reason", "the users file does not have it any more")
+		c.auditLog.Info("session.expired", "session", identity.SessionName(), "reason", "the users file does not have it any more")
 		c.revokeAccess(errAuthentication)
 		return
 	}

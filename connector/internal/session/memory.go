@@ -24,14 +24,14 @@ const (
 
 // stallTimer detects a lack of progress. It measures how long a counter has kept the same value.
 type stallTimer struct {
-	lastValue      uint64
-	unchangedSince time.Time
+	lastProgressValue uint64
+	unchangedSince    time.Time
 }
 
 // observe records the counter's value and returns how long it has been unchanged.
-func (s *stallTimer) observe(value uint64, now time.Time) time.Duration {
-	if value != s.lastValue || s.unchangedSince.IsZero() {
-		s.lastValue, s.unchangedSince = value, now
+func (s *stallTimer) observe(progressValue uint64, now time.Time) time.Duration {
+	if progressValue != s.lastProgressValue || s.unchangedSince.IsZero() {
+		s.lastProgressValue, s.unchangedSince = progressValue, now
 	}
 	return now.Sub(s.unchangedSince)
 }
@@ -77,10 +77,10 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 func (c *Conn) StalledBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readStallTimer.observe(c.memory.ProgressCount.Load(), now) < stallTimeout || !c.memory.WaitingForClient.Load() {
+	if c.readStallTimer.observe(c.heldMemory.ProgressCount.Load(), now) < stallTimeout || !c.heldMemory.WaitingForClient.Load() {
 		return 0
 	}
-	return c.memory.Total()
+	return c.heldMemory.Total()
 }
 
 // waitForMemory delays a SEND or a large COMMIT while publishers are paused because of memory_limit. It returns false
@@ -97,7 +97,7 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	case f.Command != frame.Send:
 		return true
 	case c.reader.BufferSize > pressure.LargeSize:
-		c.memory.ReleaseFrame()
+		c.heldMemory.ReleaseFrame()
 		return c.env.MemoryGuard.Throttle(len(f.Body), c.reader.Done)
 	case !c.env.MemoryGuard.Paused():
 		return true
@@ -107,8 +107,8 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	}
 	// Setting WaitingForClient lets the server close this connection to free the memory of its open transactions.
 	// Otherwise that memory would stay in use for as long as publishers are paused.
-	c.memory.WaitingForClient.Store(c.txBytes > 0)
-	defer c.memory.WaitingForClient.Store(false)
+	c.heldMemory.WaitingForClient.Store(c.txBytes > 0)
+	defer c.heldMemory.WaitingForClient.Store(false)
 	return c.env.MemoryGuard.Wait(c.reader.Done)
 }
 
@@ -118,9 +118,9 @@ func (c *Conn) CloseForMemory() {
 	c.mu.Lock()
 	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.Pending()
 	c.mu.Unlock()
-	c.audit.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
+	c.auditLog.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
 	c.Abort()
 }
 
 // Memory returns the memory that the client holds in an incomplete frame and in open transactions.
-func (c *Conn) Memory() *socket.Memory { return &c.memory }
+func (c *Conn) Memory() *socket.Memory { return &c.heldMemory }

@@ -39,7 +39,7 @@ func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 // parseQueueExpiry returns how long the queue may be without consumers before it is deleted, according to x-expires,
 // auto-delete and the configuration. It returns 0 if no expiry was requested.
 func (c *Conn) parseQueueExpiry(f *frame.Frame, channel string) (time.Duration, error) {
-	expires, hasExpires, err := headers.Milliseconds(f, "x-expires", time.Millisecond, math.MaxInt64)
+	idleExpiry, hasExpires, err := headers.Milliseconds(f, "x-expires", time.Millisecond, math.MaxInt64)
 	if err != nil {
 		return 0, err
 	}
@@ -57,9 +57,9 @@ func (c *Conn) parseQueueExpiry(f *frame.Frame, channel string) (time.Duration, 
 		return 0, nil
 	}
 	if autoDelete || resolve.IsAutoDelete(&c.env.Queues, channel) {
-		if !hasExpires || expires > resolve.AutoDeleteDelay {
-			expires = resolve.AutoDeleteDelay
+		if !hasExpires || idleExpiry > resolve.AutoDeleteDelay {
+			idleExpiry = resolve.AutoDeleteDelay
 		}
 	}
-	return expires, nil
+	return idleExpiry, nil
 }

@@ -11,7 +11,7 @@ import (
 //
 // To apply backpressure to the client, the call blocks while limits.publish_window frames or limits.pending_bytes bytes
 // are waiting for NATS.
-func (c *Conn) reserveReceipt(receipt string, size int, afterReceipt func()) uint64 {
+func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits := &c.env.Limits
@@ -19,7 +19,7 @@ func (c *Conn) reserveReceipt(receipt string, size int, afterReceipt func()) uin
 		(c.receipts.Len() >= limits.PublishWindow || c.receipts.PendingBytes+size > int(limits.PendingBytes)) {
 		c.receipts.SpaceFreed.Wait()
 	}
-	return c.receipts.Push(receipts.Slot{Receipt: receipt, Size: size, AfterReceipt: afterReceipt})
+	return c.receipts.Push(receipts.Slot{Receipt: receiptID, Size: size, AfterReceipt: afterReceipt})
 }
 
 // waitForEarlierFrames blocks until all earlier frames of the client have taken effect. A SUBSCRIBE uses it to see the
@@ -35,9 +35,9 @@ func (c *Conn) waitForEarlierFrames() bool {
 
 // completeReceipt records the result of a frame and queues the RECEIPTs, or the ERROR, that are now due. It does not
 // block. Any goroutine that does not hold c.mu may call it.
-func (c *Conn) completeReceipt(slot uint64, err error) {
+func (c *Conn) completeReceipt(slotNumber uint64, err error) {
 	c.mu.Lock()
-	c.receipts.Complete(slot, err)
+	c.receipts.Complete(slotNumber, err)
 	c.queueDueReceipts()
 	c.mu.Unlock()
 	c.wakeWriter()
@@ -46,13 +46,13 @@ func (c *Conn) completeReceipt(slot uint64, err error) {
 // queueDueReceipts pops the completed slots at the front of the receipt queue and appends their frames to the outbox.
 // The caller holds c.mu.
 func (c *Conn) queueDueReceipts() {
-	freedSlot := false
+	anySlotFreed := false
 	for !c.closing.Load() {
 		s, ok := c.receipts.Pop()
 		if !ok {
 			break
 		}
-		freedSlot = true
+		anySlotFreed = true
 		if s.Err != nil {
 			c.failLocked(s.Err, s.Receipt)
 			break
@@ -65,15 +65,15 @@ func (c *Conn) queueDueReceipts() {
 			s.AfterReceipt()
 		}
 	}
-	if freedSlot {
+	if anySlotFreed {
 		c.receipts.SpaceFreed.Broadcast()
 	}
 }
 
 // sendReceipt queues the RECEIPT of a frame that has already taken effect, if the client asked for one.
-func (c *Conn) sendReceipt(receipt string) {
-	if receipt == "" {
+func (c *Conn) sendReceipt(receiptID string) {
+	if receiptID == "" {
 		return
 	}
-	c.completeReceipt(c.reserveReceipt(receipt, 0, nil), nil)
+	c.completeReceipt(c.reserveReceipt(receiptID, 0, nil), nil)
 }

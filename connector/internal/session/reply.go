@@ -13,18 +13,20 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// privateDest identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
-type privateDest struct {
+// replyDestKey identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
+type replyDestKey struct {
 	pattern router.Pattern
 	channel string
 }
 
-func privateDestOf(route router.Route) privateDest { return privateDest{route.Pattern, route.Channel} }
+func replyDestKeyOf(route router.Route) replyDestKey {
+	return replyDestKey{route.Pattern, route.Channel}
+}
 
-// subscribePrivate subscribes to /reply, /temp-queue or /temp-topic. These destinations need no NATS subscription, so
+// subscribeReplyDest subscribes to /reply, /temp-queue or /temp-topic. These destinations need no NATS subscription, so
 // the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
 // replaces it.
-func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
+func (c *Conn) subscribeReplyDest(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.ScopeSubscribeReply); err != nil {
 		return err
 	}
@@ -33,7 +35,7 @@ func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 	} else if durable && s.route.Pattern == router.Reply {
 		return clienterr.Newf("header durable on SUBSCRIBE is not supported; a reply address ends with its connection")
 	}
-	if existingSub := c.privateSubs[privateDestOf(s.route)]; existingSub != nil {
+	if existingSub := c.replySubs[replyDestKeyOf(s.route)]; existingSub != nil {
 		if !existingSub.isImplicit {
 			return clienterr.Newf("destination %s is subscribed already on this connection", clienterr.Sanitize(s.destination))
 		}
@@ -41,18 +43,18 @@ func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 		c.mu.Lock()
 		existingSub.replacedBy = s
 		c.mu.Unlock()
-		if s.openedAddress = existingSub.openedAddress; s.openedAddress != nil {
-			s.openedAddress.Redirect(s.deliveryOptions(), s)
+		if s.openedReplyAddress = existingSub.openedReplyAddress; s.openedReplyAddress != nil {
+			s.openedReplyAddress.Redirect(s.deliveryOptions(), s)
 		}
 	}
-	c.addPrivateSub(s)
+	c.addReplySub(s)
 	c.registerSubscription(s)
-	c.sendReceipt(c.receiptOf(f))
+	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
-// isPrivateDestination reports whether an unparsed destination starts with /reply, /temp-queue or /temp-topic.
-func isPrivateDestination(destination []byte) bool {
+// isReplyDestination reports whether an unparsed destination starts with /reply, /temp-queue or /temp-topic.
+func isReplyDestination(destination []byte) bool {
 	prefix, _, hasChannel := bytes.Cut(bytes.TrimPrefix(bytes.Trim(destination, " "), []byte{'/'}), []byte{'/'})
 	return hasChannel && (string(prefix) == "reply" || string(prefix) == "temp-queue" || string(prefix) == "temp-topic")
 }
@@ -61,7 +63,7 @@ func isPrivateDestination(destination []byte) bool {
 // this connection, so it replaces them with an address that works on every node. Other destinations are not changed.
 func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	h := headers.ReplyTo(f)
-	if h == nil || !isPrivateDestination(h.Value) {
+	if h == nil || !isReplyDestination(h.Value) {
 		return nil
 	}
 	route, err := c.env.Router.Parse(string(h.Value), router.Send)
@@ -82,7 +84,7 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 // replySubscription returns the subscription that a reply-to header names. If a /temp-queue or /temp-topic has no
 // subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
 func (c *Conn) replySubscription(destination []byte, route router.Route) (*subscription, error) {
-	if s := c.privateSubs[privateDestOf(route)]; s != nil {
+	if s := c.replySubs[replyDestKeyOf(route)]; s != nil {
 		return s, nil
 	}
 	if route.Pattern == router.Reply {
@@ -110,29 +112,29 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 	}
 	s.initFramePrefix()
 	c.registerSubscription(s)
-	c.addPrivateSub(s)
+	c.addReplySub(s)
 	return s, nil
 }
 
-func (c *Conn) addPrivateSub(s *subscription) {
-	if c.privateSubs == nil {
-		c.privateSubs = make(map[privateDest]*subscription)
+func (c *Conn) addReplySub(s *subscription) {
+	if c.replySubs == nil {
+		c.replySubs = make(map[replyDestKey]*subscription)
 	}
-	c.privateSubs[privateDestOf(s.route)] = s
+	c.replySubs[replyDestKeyOf(s.route)] = s
 }
 
 // replyAddress returns the address at which other connections can reach this subscription to /reply, /temp-queue or
 // /temp-topic. It creates the address on first use.
 func (s *subscription) replyAddress() backend.ReplyAddress {
-	if s.openedAddress == nil {
-		s.openedAddress = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
+	if s.openedReplyAddress == nil {
+		s.openedReplyAddress = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
 	}
-	return s.openedAddress
+	return s.openedReplyAddress
 }
 
 // acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does
 // not apply to replies: if a reply exceeds limits.pending_bytes, the connection is closed.
-func (s *subscription) acceptReply(headersAndBody []byte, shared bool) bool {
+func (s *subscription) acceptReply(headersAndBody []byte, isBufferShared bool) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,13 +148,13 @@ func (s *subscription) acceptReply(headersAndBody []byte, shared bool) bool {
 		c.failSlowConsumer()
 		return false
 	}
-	s.queueMessage(headersAndBody, shared, "")
+	s.enqueueMessage(headersAndBody, isBufferShared, "")
 	return true
 }
 
-// sendPrivate handles a SEND to /reply, /temp-queue or /temp-topic. That is either the reply to an incoming request or
+// sendToReplyDest handles a SEND to /reply, /temp-queue or /temp-topic. That is either the reply to an incoming request or
 // a message to a reply address.
-func (c *Conn) sendPrivate(route router.Route, f *frame.Frame, done func(error)) error {
+func (c *Conn) sendToReplyDest(route router.Route, f *frame.Frame, done func(error)) error {
 	channel, err := c.replyChannelOf(route)
 	if err != nil {
 		return err
@@ -163,8 +165,8 @@ func (c *Conn) sendPrivate(route router.Route, f *frame.Frame, done func(error))
 	return c.sender.SendToReplyAddress(channel, f.Headers, f.Body, done)
 }
 
-// checkPrivateSend validates a SEND to /reply, /temp-queue or /temp-topic without sending it.
-func (c *Conn) checkPrivateSend(route router.Route) error {
+// checkSendToReplyDest validates a SEND to /reply, /temp-queue or /temp-topic without sending it.
+func (c *Conn) checkSendToReplyDest(route router.Route) error {
 	channel, err := c.replyChannelOf(route)
 	if err == nil && channel == "" {
 		_, _, err = c.findRequest(route)
@@ -178,10 +180,10 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	switch {
 	case route.Pattern == router.Reply && rpc.IsAddress(route.Channel):
 		return route.Channel, nil
-	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestChannelPrefix):
+	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestReplyToMarker):
 		return "", nil
 	}
-	if s := c.privateSubs[privateDestOf(route)]; s != nil && route.Pattern != router.Reply {
+	if s := c.replySubs[replyDestKeyOf(route)]; s != nil && route.Pattern != router.Reply {
 		return s.replyAddress().Channel(), nil
 	}
 	if route.Pattern == router.Reply {

@@ -12,9 +12,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxTimeoutHeader is the largest value accepted in a request's timeout header. It only prevents an overflow of
+// maxRequestTimeout is the largest value accepted in a request's timeout header. It only prevents an overflow of
 // time.Duration. A huge value is harmless, because the timeout is capped at rpc.timeout anyway.
-const maxTimeoutHeader = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
+const maxRequestTimeout = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
@@ -37,7 +37,7 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	if err != nil {
 		return opts, err
 	}
-	if !isPrivateDestination(replyTo) {
+	if !isReplyDestination(replyTo) {
 		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, "+
 			"not %s", clienterr.Sanitize(replyTo))
 	}
@@ -51,7 +51,7 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	if opts.sub, err = c.replySubscription(replyTo, route); err != nil {
 		return opts, err
 	}
-	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxTimeoutHeader); err != nil {
+	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxRequestTimeout); err != nil {
 		return opts, err
 	} else if ok {
 		opts.timeout = min(opts.timeout, timeout)

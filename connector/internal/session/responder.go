@@ -14,10 +14,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// requestChannelPrefix marks the reply-to header of a request that is delivered to a STOMP client. The header has the
+// requestReplyToMarker marks the reply-to header of a request that is delivered to a STOMP client. The header has the
 // form /reply/q<random>-<number>-<deadline>. The random part is 64 bits chosen per connection, the number identifies
 // the request, and the deadline is in Unix milliseconds. Only the connection that received the request can reply to it.
-const requestChannelPrefix = "q"
+const requestReplyToMarker = "q"
 
 // incomingRequest is a request that the client has received and not replied to yet.
 type incomingRequest struct {
@@ -35,13 +35,13 @@ func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
 		return err
 	}
 	if c.requestReplyToPrefix == "" {
-		c.requestReplyToPrefix = requestChannelPrefix + randomHex()[:16] + "-"
+		c.requestReplyToPrefix = requestReplyToMarker + randomHex()[:16] + "-"
 	}
-	receipt := c.receiptOf(f)
-	s.awaitsReceipt = receipt != ""
-	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	receiptID := c.receiptIDOf(f)
+	s.awaitsReceipt = receiptID != ""
+	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	c.registerSubscription(s)
-	s.responderService = c.env.Backend.Serve(s.route, s.deliveryOptions(), s, func(err error) { c.completeReceipt(slot, err) })
+	s.responderService = c.env.Backend.Serve(s.route, s.deliveryOptions(), s, func(err error) { c.completeReceipt(receiptSlot, err) })
 	return nil
 }
 
@@ -68,7 +68,7 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		s.applySlowConsumerPolicy()
 		return rpc.ResponderBusy
 	}
-	address := ""
+	replyTo := ""
 	if req.Reply != "" {
 		if !c.makeRoomForRequest() {
 			return rpc.ResponderBusy
@@ -78,16 +78,16 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		}
 		c.lastRequestNum++
 		c.incomingRequests[c.lastRequestNum] = incomingRequest{sub: s, replySubject: req.Reply, deadline: req.Deadline}
-		address = c.requestAddress(c.lastRequestNum, req.Deadline)
+		replyTo = c.replyToForRequest(c.lastRequestNum, req.Deadline)
 	}
 	if s.mode != ackAuto {
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.framesBeforeReceipt = req.Append(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), address)
+		s.framesBeforeReceipt = req.Append(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), replyTo)
 		return ""
 	}
-	c.outbox.Commit(frame.Message, 1, req.Append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), address))
+	c.outbox.Commit(frame.Message, 1, req.Append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), replyTo))
 	return ""
 }
 
@@ -107,11 +107,11 @@ func (c *Conn) makeRoomForRequest() bool {
 	return len(c.incomingRequests) < limit
 }
 
-// requestAddress returns the reply-to header for an incoming request.
-func (c *Conn) requestAddress(number uint64, deadline time.Time) string {
+// replyToForRequest returns the reply-to header for an incoming request.
+func (c *Conn) replyToForRequest(requestNum uint64, deadline time.Time) string {
 	b := append(make([]byte, 0, 64), "/reply/"...)
 	b = append(b, c.requestReplyToPrefix...)
-	b = strconv.AppendUint(b, number, 10)
+	b = strconv.AppendUint(b, requestNum, 10)
 	b = append(b, '-')
 	return string(strconv.AppendInt(b, deadline.UnixMilli(), 10))
 }
@@ -119,33 +119,33 @@ func (c *Conn) requestAddress(number uint64, deadline time.Time) string {
 // findRequest returns the number of the incoming request that a SEND to route replies to. The expired result is true if
 // the request is past its deadline, or was rejected because its subscription closed. A second reply to the same request
 // is an error, unless the request has expired.
-func (c *Conn) findRequest(route router.Route) (number uint64, expired bool, err error) {
-	errUnknown := clienterr.Newf("no request with the reply-to %q came to this connection", printableDestination(route))
+func (c *Conn) findRequest(route router.Route) (requestNum uint64, expired bool, err error) {
+	errUnknownRequest := clienterr.Newf("no request with the reply-to %q came to this connection", printableDestination(route))
 	suffix, ok := strings.CutPrefix(route.Channel, c.requestReplyToPrefix)
 	if !ok || c.requestReplyToPrefix == "" {
-		return 0, false, errUnknown
+		return 0, false, errUnknownRequest
 	}
 	numberText, deadlineText, _ := strings.Cut(suffix, "-")
-	number, err = strconv.ParseUint(numberText, 10, 64)
+	requestNum, err = strconv.ParseUint(numberText, 10, 64)
 	if err != nil {
-		return 0, false, errUnknown
+		return 0, false, errUnknownRequest
 	}
 	deadline, err := strconv.ParseInt(deadlineText, 10, 64)
 	if err != nil {
-		return 0, false, errUnknown
+		return 0, false, errUnknownRequest
 	}
 	c.mu.Lock()
-	r, isPending := c.incomingRequests[number]
-	wasIssued := number > 0 && number <= c.lastRequestNum
+	r, isPending := c.incomingRequests[requestNum]
+	wasIssued := requestNum > 0 && requestNum <= c.lastRequestNum
 	c.mu.Unlock()
 	now := time.Now()
 	switch {
 	case !wasIssued:
-		return 0, false, errUnknown
+		return 0, false, errUnknownRequest
 	case isPending && r.deadline.UnixMilli() == deadline:
-		return number, r.replySubject == "" || now.After(r.deadline), nil
+		return requestNum, r.replySubject == "" || now.After(r.deadline), nil
 	case now.UnixMilli() > deadline:
-		return number, true, nil
+		return requestNum, true, nil
 	}
 	return 0, false, clienterr.Newf("the request with the reply-to %q is answered already", printableDestination(route))
 }

@@ -21,7 +21,7 @@ const maxCachedRoutes = 256
 // it means that NATS has received it.
 func (c *Conn) handleSend(f *frame.Frame) error {
 	destination, _ := f.Lookup("destination")
-	if string(destination) == refreshDestination {
+	if string(destination) == tokenRefreshDestination {
 		return c.refreshToken(f)
 	}
 	var err error
@@ -31,7 +31,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 		err = c.sendToOneDestination(f)
 	}
 	if errors.Is(err, ErrHandled) {
-		c.sendReceipt(c.receiptOf(f))
+		c.sendReceipt(c.receiptIDOf(f))
 		return nil
 	}
 	return err
@@ -50,7 +50,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	if err := c.prepareHeaders(f, &route); err != nil {
 		return err
 	}
-	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
+	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 	if route.Pattern == router.Queues {
 		if s.Options, err = headers.SendOptions(f, c.userName); err != nil {
 			return err
@@ -59,26 +59,26 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	if tx, ok := f.Lookup("transaction"); ok {
 		return c.sendInTransaction(f, s, string(tx))
 	}
-	receipt := c.receiptOf(f)
+	receiptID := c.receiptIDOf(f)
 	if c.env.Backend.IsStored(route) {
 		if route.Pattern == router.Events {
 			s = c.storedTopicSend(route, f)
 		}
-		slot := c.reserveReceipt(receipt, bridge.Size(f.Headers, f.Body), nil)
+		receiptSlot := c.reserveReceipt(receiptID, bridge.Size(f.Headers, f.Body), nil)
 		start, timer := time.Now(), c.env.StoreTimers[route.Pattern]
 		c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
 			timer.Done(start, err)
-			c.completeReceipt(slot, err)
+			c.completeReceipt(receiptSlot, err)
 		}))
 		return nil
 	}
-	if receipt == "" {
+	if receiptID == "" {
 		return c.publish(route, f, nil)
 	}
-	slot := c.reserveReceipt(receipt, len(f.Body), nil)
-	complete := c.withSpanEnd(func(err error) { c.completeReceipt(slot, err) })
-	if err := c.publish(route, f, complete); err != nil {
-		complete(err)
+	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
+	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
+	if err := c.publish(route, f, completeSend); err != nil {
+		completeSend(err)
 		return errAlreadyFailed
 	}
 	return nil
@@ -87,7 +87,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 // publish sends a message to a topic, or sends a request or a reply. If it returns nil and done is not nil, done is
 // called when NATS has the message or the send has failed.
 func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) error {
-	c.needsFlush = true
+	c.needsNATSFlush = true
 	switch route.Pattern {
 	case router.Commands, router.Queries:
 		err := c.sendRequest(route, f)
@@ -96,29 +96,29 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 		}
 		return err
 	case router.Reply, router.TempQueue, router.TempTopic:
-		return c.sendPrivate(route, f, done)
+		return c.sendToReplyDest(route, f, done)
 	}
 	if done != nil && c.env.Backend.IsStored(route) {
 		c.env.Backend.SendQueue(c.storedTopicSend(route, f), done)
 		return nil
 	}
-	return c.sender.SendTopic(route, f.Headers, f.Body, c.origin(), done)
+	return c.sender.SendTopic(route, f.Headers, f.Body, c.senderConnID(), done)
 }
 
 // storedTopicSend builds the bridge.Send for a stored topic. It applies the send options, such as expiry, if their
 // headers are valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
 func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
-	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
+	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 	if options, err := headers.SendOptions(f, c.userName); err == nil {
 		s.Options = options
 	}
 	return s
 }
 
-// origin returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A no-local
+// senderConnID returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A no-local
 // subscription uses the tag to skip its own connection's messages. The host application uses it to identify the sender.
-func (c *Conn) origin() string {
-	if c.noLocalCount > 0 || c.transport != traffic.Local && c.env.HostSubscriptions.Load() > 0 {
+func (c *Conn) senderConnID() string {
+	if c.noLocalSubCount > 0 || c.transport != traffic.Local && c.env.HostSubscriptions.Load() > 0 {
 		return c.id
 	}
 	return ""
@@ -131,7 +131,7 @@ func (c *Conn) checkUnstoredSend(route router.Route, f *frame.Frame) error {
 		_, err := c.parseRequestOptions(f)
 		return err
 	case router.Reply, router.TempQueue, router.TempTopic:
-		return c.checkPrivateSend(route)
+		return c.checkSendToReplyDest(route)
 	}
 	return nil
 }

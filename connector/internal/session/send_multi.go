@@ -19,15 +19,15 @@ import (
 
 // sendComposite handles a SEND to a comma-separated list of destinations, which ActiveMQ calls a composite destination.
 func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
-	parts := bytes.Split(destination, []byte{','})
-	if len(parts) > exchange.MaxTargets {
-		return clienterr.Newf("a SEND names at most %d destinations (got %d)", exchange.MaxTargets, len(parts))
+	destinations := bytes.Split(destination, []byte{','})
+	if len(destinations) > exchange.MaxTargets {
+		return clienterr.Newf("a SEND names at most %d destinations (got %d)", exchange.MaxTargets, len(destinations))
 	}
 	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit {
 		return clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
-	targets := make([]exchange.Target, 0, len(parts))
-	for _, part := range parts {
+	targets := make([]exchange.Target, 0, len(destinations))
+	for _, part := range destinations {
 		part = bytes.Trim(part, " ")
 		if !bytes.Contains(part, []byte{'/'}) {
 			return clienterr.Newf("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>",
@@ -76,7 +76,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 		if err := c.prepareHeaders(f, &t.Route); err != nil {
 			return err
 		}
-		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
+		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 		if t.Route.Pattern == router.Queues {
 			var err error
 			if sends[i].Options, err = headers.SendOptions(f, c.userName); err != nil {
@@ -94,7 +94,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 			// so attach those exchanges only to the first of the buffered SENDs.
 			expansion.IntermediateExchanges = nil
 		}
-		c.sendReceipt(c.receiptOf(f))
+		c.sendReceipt(c.receiptIDOf(f))
 		return nil
 	}
 	return c.sendAll(f, sends)
@@ -137,7 +137,7 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 // sendAll sends one message to several destinations. The message is stored atomically in all queues and /store
 // destinations among them. The RECEIPT is sent when all destinations have the message.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
-	receipt := c.receiptOf(f)
+	receiptID := c.receiptIDOf(f)
 	var storedSends []bridge.Send
 	sends = slices.DeleteFunc(sends, func(s bridge.Send) bool {
 		isStored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
@@ -146,29 +146,29 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 		}
 		return isStored
 	})
-	slot := c.reserveReceipt(receipt, len(f.Body), nil)
+	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
 	// The RECEIPT is sent after operationCount calls of done. The initial 1 is for the call at the end of this
 	// function.
 	operationCount := 1
 	if len(storedSends) > 0 {
 		operationCount++
 	}
-	if receipt != "" {
+	if receiptID != "" {
 		operationCount += len(sends)
 	}
-	complete := c.withSpanEnd(func(err error) { c.completeReceipt(slot, err) })
-	done := stream.AfterAll(operationCount, complete)
+	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
+	done := stream.AfterAll(operationCount, completeSend)
 	if err := c.storeAll(f, storedSends, done); err != nil {
-		complete(err)
+		completeSend(err)
 		return errAlreadyFailed
 	}
 	for _, s := range sends {
 		onPublished := done
-		if receipt == "" {
+		if receiptID == "" {
 			onPublished = nil
 		}
 		if err := c.publish(s.Route, f, onPublished); err != nil {
-			complete(err)
+			completeSend(err)
 			return errAlreadyFailed
 		}
 	}

@@ -24,8 +24,8 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if string(destination) == refreshDestination {
-		return clienterr.Newf("destination %s takes a SEND with a new token, nothing comes from it", refreshDestination)
+	if string(destination) == tokenRefreshDestination {
+		return clienterr.Newf("destination %s takes a SEND with a new token, nothing comes from it", tokenRefreshDestination)
 	}
 	key, err := c.subscriptionKey(f, destination)
 	if err != nil {
@@ -84,7 +84,7 @@ func (c *Conn) subscribeByPattern(f *frame.Frame, s *subscription) error {
 	case router.Commands, router.Queries:
 		return c.subscribeResponder(f, s)
 	case router.Reply, router.TempQueue, router.TempTopic:
-		return c.subscribePrivate(f, s)
+		return c.subscribeReplyDest(f, s)
 	case router.User:
 		return c.subscribeUser(f, s)
 	}
@@ -177,31 +177,31 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	if err := s.parseSelector(f); err != nil {
 		return err
 	}
-	const conflictFormat = "headers x-group and %s on SUBSCRIBE exclude each other; " +
+	const headerConflictFormat = "headers x-group and %s on SUBSCRIBE exclude each other; " +
 		"what this member does not take no other would get"
 	switch {
 	case group != "" && s.noLocal:
-		return clienterr.Newf(conflictFormat, "no-local")
+		return clienterr.Newf(headerConflictFormat, "no-local")
 	case group != "" && s.selector != nil:
-		return clienterr.Newf(conflictFormat, "selector")
+		return clienterr.Newf(headerConflictFormat, "selector")
 	case group != "" && s.route.Filter != "":
 		return clienterr.Newf("header x-group and # elsewhere than at the end of a key exclude each other; " +
 			"what this member does not take no other would get")
 	}
-	receipt := c.receiptOf(f)
-	s.awaitsReceipt = receipt != ""
-	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
-	confirmed := make(chan struct{})
+	receiptID := c.receiptIDOf(f)
+	s.awaitsReceipt = receiptID != ""
+	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
+	subscribeConfirmed := make(chan struct{})
 	operationDone := stream.AfterAll(3, func(err error) {
-		c.completeReceipt(slot, err)
-		close(confirmed)
+		c.completeReceipt(receiptSlot, err)
+		close(subscribeConfirmed)
 	})
 	s.topicSub = c.env.Backend.SubscribeTopic(s.route, group, s.deliveryOptions(), s, operationDone)
-	c.subscribeParent(s, group, func() { operationDone(nil) })
+	c.subscribeParentTopic(s, group, func() { operationDone(nil) })
 	c.registerSubscription(s)
 	operationDone(nil)
-	if !s.precedesLaterSends() {
-		<-confirmed // Wait until NATS has confirmed the subscription. Otherwise it could miss this client's next SENDs.
+	if !s.reachesNATSBeforeLaterSends() {
+		<-subscribeConfirmed // Wait until NATS has confirmed the subscription. Otherwise it could miss this client's next SENDs.
 	}
 	return nil
 }
@@ -209,14 +209,14 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 // parseNoLocal parses the headers that exclude the connection's own messages from the subscription.
 func (s *subscription) parseNoLocal(f *frame.Frame) error {
 	for _, name := range []string{"no-local", "activemq.noLocal"} {
-		enabled, err := headers.Bool(f, name)
+		isNoLocal, err := headers.Bool(f, name)
 		if err != nil {
 			return err
 		}
-		s.noLocal = s.noLocal || enabled
+		s.noLocal = s.noLocal || isNoLocal
 	}
 	if s.noLocal {
-		s.conn.noLocalCount++
+		s.conn.noLocalSubCount++
 	}
 	return nil
 }
@@ -249,10 +249,10 @@ type pullOpener func(router.Route, message.DeliveryOptions, int, stream.AckTimeo
 
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
 func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
-	return func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
+	return func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
-		return c.env.Backend.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r)
+		return c.env.Backend.SubscribeQueue(route, deliveryOpts, prefetch, ackTimeoutPolicy, options, r)
 	}
 }
 
@@ -273,18 +273,18 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	}
 	s.acksToJetStream = true
 	s.pendingAcks = make(map[uint64]pendingAck)
-	receipt := c.receiptOf(f)
+	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = true
-	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
 	pull, err := openPull(s.route, s.deliveryOptions(), s.prefetch, policy, s)
 	if err != nil {
-		c.completeReceipt(slot, err)
+		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed
 	}
 	c.attachPull(s, pull)
 	c.registerSubscription(s)
-	c.completeReceipt(slot, nil)
+	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
 

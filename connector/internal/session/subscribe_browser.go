@@ -24,18 +24,18 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 		return err
 	}
 	s.awaitsReceipt = true
-	slot := c.reserveReceipt(c.receiptOf(f), 0, s.startDelivery)
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery)
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
 	pull, err := c.env.Backend.BrowseQueue(s.route, startSequence, end.Limit, s.deliveryOptions(), s)
 	if err != nil {
-		c.completeReceipt(slot, err)
+		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed
 	}
 	c.attachPull(s, pull)
 	c.registerSubscription(s)
-	c.completeReceipt(slot, nil)
+	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
 

@@ -49,13 +49,13 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
-	return c.subscribePull(f, s, func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
+	return c.subscribePull(f, s, func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(route, c.includeStoredParent(s), *id, start, deliveryOpts, prefetch, policy, r)
+		return c.env.Backend.SubscribeDurable(route, c.includeStoredParentTopic(s), *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r)
 	})
 }
 
@@ -86,22 +86,22 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 		}
 	}
 	s.awaitsReceipt = true
-	slot := c.reserveReceipt(c.receiptOf(f), 0, s.startDelivery)
-	filters := []string(nil)
-	if parentSubject := c.includeStoredParent(s); parentSubject != "" {
-		filters = []string{s.route.Subject, parentSubject}
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery)
+	filterSubjects := []string(nil)
+	if parentSubject := c.includeStoredParentTopic(s); parentSubject != "" {
+		filterSubjects = []string{s.route.Subject, parentSubject}
 	}
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.SubscribeOrdered(s.route, filters, *start, end, s.deliveryOptions(), s)
+	pull, err := c.env.Backend.SubscribeOrdered(s.route, filterSubjects, *start, end, s.deliveryOptions(), s)
 	if err != nil {
-		c.completeReceipt(slot, err)
+		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed
 	}
 	c.attachPull(s, pull)
 	c.registerSubscription(s)
-	c.completeReceipt(slot, nil)
+	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
 

@@ -46,16 +46,16 @@ func (s *subscription) acquireSubscriberSlot() error {
 		counts.byDestination = make(map[destinationKey]int)
 	}
 	counts.byDestination[key]++
-	s.hasSubscriberSlot = true
+	s.isCountedAsSubscriber = true
 	return nil
 }
 
 // releaseSubscriberSlot undoes acquireSubscriberSlot. It may be called more than once.
 func (s *subscription) releaseSubscriberSlot() {
-	if !s.hasSubscriberSlot {
+	if !s.isCountedAsSubscriber {
 		return
 	}
-	s.hasSubscriberSlot = false
+	s.isCountedAsSubscriber = false
 	counts, key := &s.conn.env.subscriberCounts, s.subscriberKey()
 	counts.mu.Lock()
 	defer counts.mu.Unlock()

@@ -61,28 +61,28 @@ type subscription struct {
 	ackWait         time.Duration
 	maxDeliveries   int    // the number of failures after which a message is dead-lettered
 	framePrefix     string // the encoded start of each MESSAGE frame, up to the number in its message id
-	ackPrefix       string // the encoded ack header without the message number; empty with ack:auto
+	ackHeaderPrefix string // the encoded ack header without the message number; empty with ack:auto
 	topicSub        backend.TopicSubscription
 	// A topic subscription to the wildcard "a.>" also receives the parent topic "a". wildcardParent is the extra NATS
 	// subscription for the parent. It is set only for live messages.
-	wildcardParent *parentSub
-	// parentRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise nil.
-	parentRoute      *router.Route
+	parentTopicSub *parentTopicSubscription
+	// parentTopicRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise nil.
+	parentTopicRoute *router.Route
 	responderService backend.Service // set for a subscription to /command or /query
 	key              string          // this subscription's key in Conn.subs
 	rawDestination   string          // the destination as the client wrote it
 
 	// Only the reader goroutine uses the fields in this group.
-	isImplicit        bool                 // created by a reply-to header, not by SUBSCRIBE
-	hasSubscriberSlot bool                 // the subscription counts against limits.subscribers
-	openedAddress     backend.ReplyAddress // where other connections send replies; see replyAddress
+	isImplicit            bool                 // created by a reply-to header, not by SUBSCRIBE
+	isCountedAsSubscriber bool                 // the subscription counts against limits.subscribers
+	openedReplyAddress    backend.ReplyAddress // where other connections send replies; see replyAddress
 
 	// Guarded by conn.mu.
 	pull                    backend.Pull
 	awaitsReceipt           bool   // the RECEIPT of the SUBSCRIBE has not been queued yet
 	framesBeforeReceipt     []byte // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
 	frameCountBeforeReceipt uint32
-	unreportedDrops         int    // dropped messages not yet reported to the Dropped hook
+	unreportedDropCount     int    // dropped messages not yet reported to the Dropped hook
 	droppedCount            uint64 // messages dropped by the slow-consumer policy
 	closed                  bool
 	// replacedBy is set when the client subscribes to a destination that a reply-to header had subscribed implicitly.
@@ -124,15 +124,15 @@ func (s *subscription) initFramePrefix() {
 	}
 	s.framePrefix = string(b) + "message-id:" + s.messageIDPrefix()
 	if s.mode != ackAuto {
-		s.ackPrefix = "\nack:" + s.messageIDPrefix()
+		s.ackHeaderPrefix = "\nack:" + s.messageIDPrefix()
 	}
 }
 
 // deliveryOptions returns the selector and the encoding options for the subscription's messages. If the client wrote
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
-	useDots := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
-	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDots: useDots, Selector: s.selector}
+	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
+	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDots: usesDotSeparator, Selector: s.selector}
 }
 
 // parseSelector parses the selector header of a topic subscription.
@@ -146,13 +146,13 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 
 // maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding OriginHeader.
 func (s *subscription) maxDeliveryHeadersSize() int {
-	return len(s.framePrefix) + len(s.ackPrefix) + 2*20 + 1
+	return len(s.framePrefix) + len(s.ackHeaderPrefix) + 2*20 + 1
 }
 
 // appendDeliveryHeaders assigns the next message number, and appends the start of a MESSAGE frame to dst: the command
 // and the subscription, message-id and ack headers. For the host application it also appends OriginHeader. The caller
 // holds conn.mu.
-func (s *subscription) appendDeliveryHeaders(dst []byte, origin string) []byte {
+func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []byte {
 	s.lastMsgNum++
 	s.conn.traffic.MessagesDelivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
@@ -160,12 +160,12 @@ func (s *subscription) appendDeliveryHeaders(dst []byte, origin string) []byte {
 	}
 	dst = append(dst, s.framePrefix...)
 	dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
-	if s.ackPrefix != "" {
-		dst = append(dst, s.ackPrefix...)
+	if s.ackHeaderPrefix != "" {
+		dst = append(dst, s.ackHeaderPrefix...)
 		dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
 	}
-	if origin != "" && s.conn.transport == traffic.Local {
-		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, OriginHeader, origin)
+	if senderConnID != "" && s.conn.transport == traffic.Local {
+		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, OriginHeader, senderConnID)
 		return dst
 	}
 	return append(dst, '\n')
@@ -180,14 +180,14 @@ func (s *subscription) recoverPanic() {
 }
 
 // DeliverTopic implements bridge.TopicReceiver.
-func (s *subscription) DeliverTopic(headersAndBody []byte, shared bool, origin string) (accepted bool) {
+func (s *subscription) DeliverTopic(headersAndBody []byte, isBufferShared bool, senderConnID string) (accepted bool) {
 	defer s.recoverPanic()
 	c := s.conn
-	if s.noLocal && origin == c.id {
+	if s.noLocal && senderConnID == c.id {
 		return true
 	}
-	queued, dropped, wakeWriter := s.acceptTopicMessage(headersAndBody, shared, origin)
-	if wakeWriter {
+	queued, dropped, shouldWakeWriter := s.acceptTopicMessage(headersAndBody, isBufferShared, senderConnID)
+	if shouldWakeWriter {
 		c.wakeWriter()
 	}
 	if queued {
@@ -198,7 +198,7 @@ func (s *subscription) DeliverTopic(headersAndBody []byte, shared bool, origin s
 
 // acceptTopicMessage queues a topic message or applies the slow-consumer policy. If wakeWriter is true, the caller must
 // wake the writer.
-func (s *subscription) acceptTopicMessage(headersAndBody []byte, shared bool, origin string) (queued, dropped, wakeWriter bool) {
+func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) (queued, dropped, shouldWakeWriter bool) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -214,7 +214,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, shared bool, or
 	}
 	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
 	wasEmpty := c.outbox.IsEmpty()
-	s.queueMessage(headersAndBody, shared, origin)
+	s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
 	return true, false, wasEmpty && !s.awaitsReceipt
 }
 
@@ -223,23 +223,23 @@ func (s *subscription) exceedsPendingLimit(size int) bool {
 	return s.conn.outbox.Pending()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
 }
 
-// queueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
+// enqueueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
 // framesBeforeReceipt instead. The caller holds conn.mu.
-func (s *subscription) queueMessage(headersAndBody []byte, shared bool, origin string) {
+func (s *subscription) enqueueMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) {
 	c := s.conn
 	if s.mode != ackAuto {
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, origin), headersAndBody...)
+		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, senderConnID), headersAndBody...)
 		return
 	}
 	size := s.maxDeliveryHeadersSize()
-	if !shared {
+	if !isBufferShared {
 		size += len(headersAndBody)
 	}
-	b := s.appendDeliveryHeaders(c.outbox.Buffer(size), origin)
-	if shared {
+	b := s.appendDeliveryHeaders(c.outbox.Buffer(size), senderConnID)
+	if isBufferShared {
 		c.outbox.Commit(frame.Message, 1, b)
 		c.outbox.AppendShared(headersAndBody)
 		return
@@ -263,7 +263,7 @@ func (s *subscription) applySlowConsumerPolicy() (closed bool) {
 
 // failSlowConsumer discards the outbox and closes the connection with a "slow consumer" ERROR. The caller holds c.mu.
 func (c *Conn) failSlowConsumer() {
-	c.audit.Warn("client.slow", "session", c.sessionID, "reason", "limits.pending_bytes")
+	c.auditLog.Warn("client.slow", "session", c.sessionID, "reason", "limits.pending_bytes")
 	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
 	c.failLocked(errSlowConsumer, "")
 }
@@ -327,10 +327,10 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}
-		d := s.removePending(n)
+		d := s.removePendingAck(n)
 		s.timedOutMsgNums = append(s.timedOutMsgNums, n)
 		if s.countFailure(d) {
-			s.deadLetter(d, redo.TimedOut, nil)
+			s.moveToDLQ(d, redo.TimedOut, nil)
 		} else {
 			expired = append(expired, d)
 		}
@@ -346,8 +346,8 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 	return stillUnacked, expired
 }
 
-// removePending removes message n from the unacked messages and returns its delivery. The caller holds conn.mu.
-func (s *subscription) removePending(n uint64) stream.Delivery {
+// removePendingAck removes message n from the unacked messages and returns its delivery. The caller holds conn.mu.
+func (s *subscription) removePendingAck(n uint64) stream.Delivery {
 	d := s.pendingAcks[n].delivery
 	delete(s.pendingAcks, n)
 	s.unackedCount--
@@ -392,14 +392,14 @@ func (s *subscription) stopDelivery() {
 
 // closeBackend ends the subscription in NATS and requeues its unacked messages. It waits for NATS.
 func (s *subscription) closeBackend() {
-	if s.openedAddress != nil {
-		s.openedAddress.Close()
+	if s.openedReplyAddress != nil {
+		s.openedReplyAddress.Close()
 	}
 	if s.topicSub != nil {
 		s.topicSub.Close()
 	}
-	if s.wildcardParent != nil {
-		s.wildcardParent.topicSub.Close()
+	if s.parentTopicSub != nil {
+		s.parentTopicSub.topicSub.Close()
 	}
 	if s.responderService != nil {
 		s.responderService.Close()
@@ -422,7 +422,7 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 		s.countDisconnect()
 	}
 	for n := range s.pendingAcks {
-		toRequeue = append(toRequeue, s.removePending(n))
+		toRequeue = append(toRequeue, s.removePendingAck(n))
 	}
 	// Add the ack:auto messages of s that were discarded before they were written. Requeuing them together with the
 	// unacked messages keeps all of them in queue order.
@@ -443,8 +443,8 @@ func (s *subscription) countDisconnect() {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
-	if s.conn.env.disconnectCounts.add(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), 1) >= s.conn.env.Queues.MaxReturns {
-		s.deadLetter(s.removePending(oldestMsgNum), redo.Returned, nil)
+	if s.conn.env.disconnectsPerMessage.add(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), 1) >= s.conn.env.Queues.MaxReturns {
+		s.moveToDLQ(s.removePendingAck(oldestMsgNum), redo.Returned, nil)
 	}
 }
 

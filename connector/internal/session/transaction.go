@@ -19,20 +19,20 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// txStepOverheadBytes is added to the size of each frame in a transaction, to account for its bookkeeping.
-const txStepOverheadBytes = 128
+// txOperationOverheadBytes is added to the size of each frame in a transaction, to account for its bookkeeping.
+const txOperationOverheadBytes = 128
 
 // maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
 const maxCommitIDSize = 128
 
 // transaction buffers frames until COMMIT. Its name is valid only on its connection.
 type transaction struct {
-	steps     []txStep
-	sizeBytes int
+	operations []txOperation
+	sizeBytes  int
 }
 
-// txStep is one frame of a transaction: a SEND, or else an ACK or NACK.
-type txStep struct {
+// txOperation is one frame of a transaction: a SEND, or else an ACK or NACK.
+type txOperation struct {
 	send         *bridge.Send
 	viaExchanges []exchange.Target // the exchanges that forwarded the SEND; COMMIT rechecks their permissions
 	ack          ackRequest
@@ -51,7 +51,7 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 		return clienterr.Newf("too many open transactions, limits.transactions is %d", limit)
 	}
 	c.transactions[string(name)] = &transaction{}
-	c.sendReceipt(c.receiptOf(f))
+	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
@@ -60,7 +60,7 @@ func (c *Conn) handleAbort(f *frame.Frame) error {
 	if _, err := c.removeTransaction(f); err != nil {
 		return err
 	}
-	c.sendReceipt(c.receiptOf(f))
+	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (c *Conn) removeTransaction(f *frame.Frame) (*transaction, error) {
 	}
 	delete(c.transactions, string(name))
 	c.txBytes -= t.sizeBytes
-	c.memory.AddTransactionBytes(-t.sizeBytes)
+	c.heldMemory.AddTransactionBytes(-t.sizeBytes)
 	return t, nil
 }
 
@@ -93,7 +93,7 @@ func (c *Conn) sendInTransaction(f *frame.Frame, s bridge.Send, name string) err
 	if err := c.bufferSend(f, s, name, nil); err != nil {
 		return err
 	}
-	c.sendReceipt(c.receiptOf(f))
+	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
@@ -102,9 +102,9 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.checkUnstoredSend(s.Route, f); err != nil {
 		return err
 	}
-	size := txStepOverheadBytes + bridge.Size(f.Headers, f.Body)
+	size := txOperationOverheadBytes + bridge.Size(f.Headers, f.Body)
 	for _, target := range viaExchanges {
-		size += txStepOverheadBytes + len(target.Destination)
+		size += txOperationOverheadBytes + len(target.Destination)
 	}
 	t, err := c.growTransaction(name, size)
 	if err != nil {
@@ -115,7 +115,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.env.Backend.CheckSize(s); err != nil {
 		return err
 	}
-	t.steps = append(t.steps, txStep{send: &s, viaExchanges: viaExchanges})
+	t.operations = append(t.operations, txOperation{send: &s, viaExchanges: viaExchanges})
 	return nil
 }
 
@@ -130,12 +130,12 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 			return ack.unknownMessageError()
 		}
 	}
-	t, err := c.growTransaction(name, txStepOverheadBytes)
+	t, err := c.growTransaction(name, txOperationOverheadBytes)
 	if err != nil {
 		return err
 	}
-	t.steps = append(t.steps, txStep{ack: ack})
-	c.sendReceipt(c.receiptOf(f))
+	t.operations = append(t.operations, txOperation{ack: ack})
+	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
@@ -146,7 +146,7 @@ func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 		return nil, err
 	}
 	limits := &c.env.Limits
-	if limit := limits.TransactionFrames; limit > 0 && len(t.steps) >= limit {
+	if limit := limits.TransactionFrames; limit > 0 && len(t.operations) >= limit {
 		return nil, clienterr.Newf("transaction %s is too long, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
 	}
 	if limit := int(limits.TransactionBytes); limit > 0 && c.txBytes+size > limit {
@@ -154,7 +154,7 @@ func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 	}
 	t.sizeBytes += size
 	c.txBytes += size
-	if !c.memory.AddTransactionBytes(size) {
+	if !c.heldMemory.AddTransactionBytes(size) {
 		return nil, clienterr.ErrMemoryLimit
 	}
 	return t, nil
@@ -164,7 +164,7 @@ func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 // applies them in order.
 //
 // A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
-// lists all steps and is stored first, so the commit can be completed after a crash.
+// lists all operations and is stored first, so the commit can be completed after a crash.
 func (c *Conn) handleCommit(f *frame.Frame) error {
 	id, err := c.commitID(f)
 	if err != nil {
@@ -182,19 +182,19 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 			return err
 		}
 		if committed {
-			c.ackRedelivered(t)
-			c.completeReceipt(c.reserveReceipt(c.receiptOf(f), t.sizeBytes, nil), stream.ErrDuplicate)
+			c.ackRedeliveredMessages(t)
+			c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil), stream.ErrDuplicate)
 			return nil
 		}
 	}
 	// Do not store the x-dedup-id of an empty transaction. Committing an empty transaction needs no permission, so any
 	// client could use it to fill the store with ids.
-	p, err := c.planCommit(t, id != "" && len(t.steps) > 0)
+	p, err := c.planCommit(t, id != "" && len(t.operations) > 0)
 	if err != nil {
 		return err
 	}
-	slot := c.reserveReceipt(c.receiptOf(f), t.sizeBytes, nil)
-	complete := func(err error) { c.completeReceipt(slot, err) }
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil)
+	complete := func(err error) { c.completeReceipt(receiptSlot, err) }
 	if len(p.unstoredSends) == 0 && !p.needsRedoRecord {
 		c.commitDirectly(p, complete)
 		return nil
@@ -231,18 +231,18 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	return nil
 }
 
-// ackRedelivered applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but the
+// ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but the
 // messages that it acks may have been redelivered since then.
-func (c *Conn) ackRedelivered(t *transaction) {
-	for _, step := range t.steps {
-		if step.send != nil || step.ack.isNack || step.ack.sub == nil {
+func (c *Conn) ackRedeliveredMessages(t *transaction) {
+	for _, op := range t.operations {
+		if op.send != nil || op.ack.isNack || op.ack.sub == nil {
 			continue
 		}
 		c.mu.Lock()
-		deliveries, err := c.removeUnacked(step.ack, nil)
+		deliveries, err := c.removeUnacked(op.ack, nil)
 		c.mu.Unlock()
 		if err == nil {
-			c.sendAcks(step.ack, deliveries)
+			c.sendAcks(op.ack, deliveries)
 		}
 	}
 }
@@ -261,9 +261,9 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 	return hex.EncodeToString(sum[:16]), nil
 }
 
-// commitPlan holds the validated steps of a transaction, grouped by how they are applied.
+// commitPlan holds the validated operations of a transaction, grouped by how they are applied.
 type commitPlan struct {
-	needsRedoRecord   bool          // the steps are first stored in a redo record, to make them atomic
+	needsRedoRecord   bool          // the operations are first stored in a redo record, to make them atomic
 	storedSends       []bridge.Send // SENDs to queues and /store; with a redo record, also those to stored topics
 	unstoredSends     []bridge.Send // SENDs to live topics and the like; published after storedSends succeed
 	acks              []ackRequest
@@ -271,37 +271,37 @@ type commitPlan struct {
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
-// planCommit groups and validates the steps of a transaction. It also removes the messages that the transaction acks
+// planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction acks
 // from their subscriptions' unacked messages.
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
-	var storedTopics []bridge.Send
-	for _, step := range t.steps {
-		if step.send == nil {
-			p.acks = append(p.acks, step.ack)
+	var storedTopicSends []bridge.Send
+	for _, op := range t.operations {
+		if op.send == nil {
+			p.acks = append(p.acks, op.ack)
 			continue
 		}
-		if err := c.reauthorizeSend(step); err != nil {
+		if err := c.reauthorizeSend(op); err != nil {
 			return p, err
 		}
 		switch {
-		case step.send.Route.Pattern == router.Queues || step.send.Route.Pattern == router.Store:
-			p.storedSends = append(p.storedSends, *step.send)
-		case c.env.Backend.IsStored(step.send.Route):
-			storedTopics = append(storedTopics, *step.send)
+		case op.send.Route.Pattern == router.Queues || op.send.Route.Pattern == router.Store:
+			p.storedSends = append(p.storedSends, *op.send)
+		case c.env.Backend.IsStored(op.send.Route):
+			storedTopicSends = append(storedTopicSends, *op.send)
 		default:
-			p.unstoredSends = append(p.unstoredSends, *step.send)
+			p.unstoredSends = append(p.unstoredSends, *op.send)
 		}
 	}
-	spansStreams := slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool {
+	spansMultipleStreams := slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool {
 		return !bridge.SameStream(s.Route, p.storedSends[0].Route)
 	})
-	p.needsRedoRecord = hasID || spansStreams || (len(p.storedSends) > 0 || len(storedTopics) > 0) && len(p.acks) > 0 ||
-		len(p.storedSends) > 0 && len(storedTopics) > 0
+	p.needsRedoRecord = hasID || spansMultipleStreams || (len(p.storedSends) > 0 || len(storedTopicSends) > 0) && len(p.acks) > 0 ||
+		len(p.storedSends) > 0 && len(storedTopicSends) > 0
 	if p.needsRedoRecord {
-		p.storedSends = append(p.storedSends, storedTopics...)
+		p.storedSends = append(p.storedSends, storedTopicSends...)
 	} else {
-		p.unstoredSends = append(p.unstoredSends, storedTopics...)
+		p.unstoredSends = append(p.unstoredSends, storedTopicSends...)
 	}
 	if p.needsRedoRecord && slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
 		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, " +
@@ -316,13 +316,13 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 }
 
 // reauthorizeSend checks the permissions of a buffered SEND again, because they may have changed.
-func (c *Conn) reauthorizeSend(step txStep) error {
-	for _, target := range step.viaExchanges {
+func (c *Conn) reauthorizeSend(sendOp txOperation) error {
+	for _, target := range sendOp.viaExchanges {
 		if err := c.authorizeWrite(&target.Route, []byte(target.Destination)); err != nil {
 			return err
 		}
 	}
-	return c.authorizeWrite(&step.send.Route, headers.Destination(step.send.Headers))
+	return c.authorizeWrite(&sendOp.send.Route, headers.Destination(sendOp.send.Headers))
 }
 
 // commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
@@ -332,14 +332,14 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	if id != "" {
 		tx.IDs = []string{id}
 	}
-	var nacks commitPlan
+	var nackPlan commitPlan
 	for i, ack := range p.acks {
 		if ack.isNack {
-			nacks.acks, nacks.deliveries = append(nacks.acks, ack), append(nacks.deliveries, p.deliveries[i])
+			nackPlan.acks, nackPlan.deliveries = append(nackPlan.acks, ack), append(nackPlan.deliveries, p.deliveries[i])
 			continue
 		}
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
-		c.env.failureCounts.forget(ack.sub, p.deliveries[i])
+		c.env.failuresPerMessage.forget(ack.sub, p.deliveries[i])
 	}
 	err := c.env.Backend.Commit(tx)
 	switch {
@@ -366,7 +366,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		c.wakePullsAfterAck(ack.sub)
 	}
 	done := make(chan error, 1)
-	c.sendPlannedAcks(nacks, p, func(err error) { done <- err })
+	c.sendPlannedAcks(nackPlan, p, func(err error) { done <- err })
 	return <-done
 }
 
@@ -440,7 +440,7 @@ func (c *Conn) sendPlannedAcks(remainingAcks, fullPlan commitPlan, done func(err
 		c.sendConfirmedAcks(ack, remainingAcks.deliveries[i], ackDone)
 	}
 	for i, ack := range fullPlan.acks {
-		ack.notifySettled(fullPlan.deliveries[i])
+		ack.notifyAckedOrNacked(fullPlan.deliveries[i])
 	}
 	ackDone(nil)
 }

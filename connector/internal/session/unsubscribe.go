@@ -33,8 +33,8 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 		return err
 	}
 	c.closeSubscription(s)
-	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
-	done := stream.AfterAll(2, func(error) { c.completeReceipt(slot, nil) })
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
+	done := stream.AfterAll(2, func(error) { c.completeReceipt(receiptSlot, nil) })
 	// Requeue the unacked messages on another goroutine. The requeue then runs at the same time as the Unsubscribed
 	// hook, and a slow hook cannot delay it.
 	c.runInBackground(func() {
@@ -99,21 +99,21 @@ func (c *Conn) rememberClosedSub(s *subscription) {
 	if s.mode == ackAuto || lastMsgNum == 0 {
 		return
 	}
-	if len(c.closedSubs) >= maxClosedSubs {
-		clear(c.closedSubs)
-		c.maxForgottenIndex = c.lastSubIndex
+	if len(c.lastMsgNumByClosedSub) >= maxClosedSubs {
+		clear(c.lastMsgNumByClosedSub)
+		c.maxForgottenSubIndex = c.lastSubIndex
 	}
-	c.closedSubs[s.index] = lastMsgNum
+	c.lastMsgNumByClosedSub[s.index] = lastMsgNum
 }
 
 // removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
 func (c *Conn) removeSubscription(s *subscription) {
 	c.unregisterSubscription(s)
 	if s.route.Pattern.IsPrivate() {
-		delete(c.privateSubs, privateDestOf(s.route))
+		delete(c.replySubs, replyDestKeyOf(s.route))
 	}
 	if s.noLocal {
-		c.noLocalCount--
+		c.noLocalSubCount--
 	}
 }
 
@@ -166,7 +166,7 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 			return err
 		}
 	}
-	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
 	c.runInBackground(func() {
 		var err error
 		if s != nil {
@@ -180,7 +180,7 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 		if errors.Is(err, bridge.ErrNoDurable) && s == nil {
 			err = clienterr.Newf("no durable subscription %s exists", clienterr.Sanitize(id.Name))
 		}
-		c.completeReceipt(slot, err)
+		c.completeReceipt(receiptSlot, err)
 	})
 	return nil
 }

@@ -24,11 +24,11 @@ func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) error {
 	if err := s.parseSelector(f); err != nil {
 		return err
 	}
-	receipt := c.receiptOf(f)
-	s.awaitsReceipt = receipt != ""
-	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	receiptID := c.receiptIDOf(f)
+	s.awaitsReceipt = receiptID != ""
+	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	c.registerSubscription(s)
-	c.completeReceipt(slot, nil)
+	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
 
@@ -40,26 +40,26 @@ func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
 	return route.ForUser(c.userName)
 }
 
-// recipient is a subscription that matches a message for a user.
-type recipient struct {
+// userRecipient is a subscription that matches a message for a user.
+type userRecipient struct {
 	sub          *subscription
 	deliveryOpts message.DeliveryOptions
 	viaTopic     bool // the subscription matches the topic that the message was sent to, rather than /user
 }
 
 // recipientsOf returns the connection's subscriptions that match m.
-func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
+func (c *Conn) recipientsOf(m *user.Message) (recipients []userRecipient) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.subs {
 		switch {
 		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
-			recipients = append(recipients, recipient{s, s.deliveryOptions().ForRoute(s.route), false})
+			recipients = append(recipients, userRecipient{s, s.deliveryOptions().ForRoute(s.route), false})
 		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
-			recipients = append(recipients, recipient{s, s.deliveryOptions().ForRoute(s.route), true})
-		case s.wildcardParent != nil && s.wildcardParent.route.Subject == m.Topic:
-			recipients = append(recipients, recipient{s, s.wildcardParent.deliveryOpts.ForRoute(s.wildcardParent.route), true})
+			recipients = append(recipients, userRecipient{s, s.deliveryOptions().ForRoute(s.route), true})
+		case s.parentTopicSub != nil && s.parentTopicSub.route.Subject == m.Topic:
+			recipients = append(recipients, userRecipient{s, s.parentTopicSub.deliveryOpts.ForRoute(s.parentTopicSub.route), true})
 		}
 	}
 	return recipients

@@ -10,32 +10,32 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// parentSub makes a subscription to the wildcard "a.>" also match the parent channel "a", as ActiveMQ and RabbitMQ do.
+// parentTopicSubscription makes a subscription to the wildcard "a.>" also match the parent channel "a", as ActiveMQ and RabbitMQ do.
 // In NATS, "a.>" does not match "a", so the parent needs a second NATS subscription. That subscription is created only
-// if the client may read "a" at the time of SUBSCRIBE. A parentSub is immutable once its subscription is registered.
-type parentSub struct {
+// if the client may read "a" at the time of SUBSCRIBE. A parentTopicSubscription is immutable once its subscription is registered.
+type parentTopicSubscription struct {
 	route        router.Route
 	deliveryOpts message.DeliveryOptions
 	topicSub     backend.TopicSubscription
 }
 
-// subscribeParent adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may read
+// subscribeParentTopic adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may read
 // "a". It calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. If NATS
 // refuses it, the subscription to "a.>" still works.
-func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
+func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
 		done()
 		return
 	}
-	p := &parentSub{route: route, deliveryOpts: s.deliveryOptions()}
+	p := &parentTopicSubscription{route: route, deliveryOpts: s.deliveryOptions()}
 	if _, _, isExchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !isExchange {
 		p.deliveryOpts.Destination = route.Prefix() + route.Channel
 		if !p.deliveryOpts.UseDots {
 			p.deliveryOpts.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
 		}
 	}
-	s.wildcardParent, s.parentRoute = p, &p.route
+	s.parentTopicSub, s.parentTopicRoute = p, &p.route
 	p.topicSub = c.env.Backend.SubscribeTopic(route, group, p.deliveryOpts, s, func(err error) {
 		if err != nil {
 			c.log.Debug("the channel above a wildcard tail is not heard", "channel", route.Channel, "err", err)
@@ -44,21 +44,21 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	})
 }
 
-// includeStoredParent adds the parent channel "a" to a subscription to the stored topics "a.>". It returns the parent's
+// includeStoredParentTopic adds the parent channel "a" to a subscription to the stored topics "a.>". It returns the parent's
 // NATS subject. The result is empty if the parent is in another stream or the client may not read it. If the client
 // later loses its permission for the parent, the connection is closed.
-func (c *Conn) includeStoredParent(s *subscription) string {
+func (c *Conn) includeStoredParentTopic(s *subscription) string {
 	route, ok := c.env.Router.ParentRoute(s.route)
-	sameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
-	if !ok || !sameStream || route.Subject == "" || !c.isAllowed(authz.Read, &route) {
+	isSameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
+	if !ok || !isSameStream || route.Subject == "" || !c.isAllowed(authz.Read, &route) {
 		return ""
 	}
-	s.parentRoute = &route
+	s.parentTopicRoute = &route
 	return route.Subject
 }
 
-// precedesLaterSends reports whether the subscription is certain to reach the NATS server before the client's later
+// reachesNATSBeforeLaterSends reports whether the subscription is certain to reach the NATS server before the client's later
 // SENDs. If so, the reader need not wait for NATS to confirm the subscription.
-func (s *subscription) precedesLaterSends() bool {
-	return s.topicSub.IsOrderedBeforeSends() && (s.wildcardParent == nil || s.wildcardParent.topicSub.IsOrderedBeforeSends())
+func (s *subscription) reachesNATSBeforeLaterSends() bool {
+	return s.topicSub.IsOrderedBeforeSends() && (s.parentTopicSub == nil || s.parentTopicSub.topicSub.IsOrderedBeforeSends())
 }

@@ -57,7 +57,7 @@ func (c *Conn) writeLoop() {
 // heart-beat instead (STOMP 1.2, Heart-beating). It returns false if that write failed.
 func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Time) bool {
 	if heartbeatInterval == 0 {
-		<-c.writerWake
+		<-c.writerWakeup
 		// Yield so that other goroutines can add more messages to the outbox. One write then carries many messages.
 		runtime.Gosched()
 		return true
@@ -65,7 +65,7 @@ func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Ti
 	timer := time.NewTimer(time.Until(lastWrite.Add(heartbeatInterval / 2)))
 	defer timer.Stop()
 	select {
-	case <-c.writerWake:
+	case <-c.writerWakeup:
 		// Yield so that other goroutines can add more messages to the outbox. One write then carries many messages.
 		runtime.Gosched()
 		return true
@@ -85,7 +85,7 @@ func (c *Conn) write(buffers net.Buffers) error {
 	var grace listen.DeadlineGrace
 	var deadlineExtension time.Duration
 	for {
-		deadline, err := c.stallGuard.Arm(c.netConn, deadlineExtension)
+		deadline, err := c.writeStallGuard.Arm(c.netConn, deadlineExtension)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (c *Conn) write(buffers net.Buffers) error {
 // any other error, it only discards the outbox. The reader can then still handle the client's last frames.
 func (c *Conn) handleWriteError(err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) && !c.closing.Load() {
-		c.abortStalled()
+		c.abortStalledConn()
 		return
 	}
 	c.mu.Lock()
@@ -117,8 +117,8 @@ func (c *Conn) handleWriteError(err error) {
 	c.mu.Unlock()
 }
 
-// abortStalled aborts the connection of a client that has stopped reading. Both the reader and the writer may call it.
-func (c *Conn) abortStalled() {
+// abortStalledConn aborts the connection of a client that has stopped reading. Both the reader and the writer may call it.
+func (c *Conn) abortStalledConn() {
 	c.mu.Lock()
 	isFirstCause, sessionID := c.closeErr == nil, c.loginInfo.sessionID
 	if isFirstCause {
@@ -129,7 +129,7 @@ func (c *Conn) abortStalled() {
 	// Do not log the client as slow during a shutdown. The write timeout is much shorter then, so even a healthy client
 	// may exceed it.
 	if isFirstCause && !c.env.Stopping.Load() {
-		c.audit.Warn("client.slow", "session", sessionID, "reason", "limits.write_stall")
+		c.auditLog.Warn("client.slow", "session", sessionID, "reason", "limits.write_stall")
 	}
 }
 

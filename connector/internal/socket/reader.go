@@ -36,9 +36,9 @@ type Reader struct {
 	FrameComplete bool          // a frame was completed since the last read
 	deadlineGrace listen.DeadlineGrace
 
-	mu          sync.Mutex
-	interrupted bool // guarded by mu
-	doneClosed  bool // guarded by mu
+	mu               sync.Mutex
+	interrupted      bool // guarded by mu
+	isDoneChanClosed bool // guarded by mu
 }
 
 var _ frame.MemoryLimiter = (*Reader)(nil)
@@ -82,7 +82,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 // shrink its buffer.
 func (r *Reader) readWithDeadline(p []byte) (int, error) {
 	for {
-		deadline, isShrinkDeadline, err := r.setDeadline()
+		deadline, isBufferShrinkDeadline, err := r.setDeadline()
 		if err != nil {
 			return 0, err
 		}
@@ -92,7 +92,7 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 		switch {
 		case n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || r.IsInterrupted():
 			return n, err
-		case isShrinkDeadline:
+		case isBufferShrinkDeadline:
 			return 0, frame.ErrIdle
 		case !r.extendDeadline(deadline):
 			return 0, err
@@ -115,7 +115,7 @@ func (r *Reader) extendDeadline(deadline time.Time) bool {
 
 // setDeadline sets the deadline for the next read. If isShrinkDeadline is true, that deadline is not a timeout. It only
 // signals that the decoder should shrink its buffer.
-func (r *Reader) setDeadline() (deadline time.Time, isShrinkDeadline bool, err error) {
+func (r *Reader) setDeadline() (deadline time.Time, isBufferShrinkDeadline bool, err error) {
 	now := time.Now()
 	isNewWait := r.waitingSince.IsZero()
 	if isNewWait {
@@ -125,16 +125,16 @@ func (r *Reader) setDeadline() (deadline time.Time, isShrinkDeadline bool, err e
 	if deadline.IsZero() && r.IdleTimeout > 0 {
 		deadline = r.waitingSince.Add(r.IdleTimeout)
 	}
-	shrinkAt := now.Add(bufferShrinkDelay)
-	if isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkAt.Before(deadline)) {
-		isShrinkDeadline, deadline = true, shrinkAt
+	shrinkBufferAt := now.Add(bufferShrinkDelay)
+	if isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkBufferAt.Before(deadline)) {
+		isBufferShrinkDeadline, deadline = true, shrinkBufferAt
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.interrupted {
 		return deadline, false, os.ErrDeadlineExceeded
 	}
-	return deadline, isShrinkDeadline, r.conn.SetReadDeadline(deadline)
+	return deadline, isBufferShrinkDeadline, r.conn.SetReadDeadline(deadline)
 }
 
 // Interrupt makes the current read and all later reads fail.
@@ -150,8 +150,8 @@ func (r *Reader) Interrupt() {
 func (r *Reader) MarkDone() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.doneClosed {
-		r.doneClosed = true
+	if !r.isDoneChanClosed {
+		r.isDoneChanClosed = true
 		close(r.Done)
 	}
 }

@@ -20,7 +20,7 @@ func (v *validator) checkAuth(a config.Auth) {
 	if secret := jwt.HMACSecret.Reveal(); secret != "" && len(secret) < minHMACSecretBytes {
 		v.addError("auth.jwt.hmac_secret", "", fmt.Sprintf("has %d octets, fewer than %d", len(secret), minHMACSecretBytes), "make one with: openssl rand -hex 32")
 	}
-	checkList(v, "auth.jwt.public_key_files", jwt.PublicKeyFiles, stringKey, func(path, file string) {
+	checkList(v, "auth.jwt.public_key_files", jwt.PublicKeyFiles, stringAsKey, func(path, file string) {
 		v.checkRequired(path, file, "name a PEM file")
 	})
 	v.checkJWKS(jwt.JWKS)
@@ -29,7 +29,7 @@ func (v *validator) checkAuth(a config.Auth) {
 	if len(jwt.ClientIDClaims) == 0 {
 		v.addError("auth.jwt.client_id_claims", "", "is empty", "list the claims that may name the client, such as sub")
 	}
-	checkList(v, "auth.jwt.client_id_claims", jwt.ClientIDClaims, stringKey, func(path, claim string) {
+	checkList(v, "auth.jwt.client_id_claims", jwt.ClientIDClaims, stringAsKey, func(path, claim string) {
 		v.checkRequired(path, claim, "name a claim")
 	})
 }

@@ -25,12 +25,12 @@ func (v *validator) checkDestinations(c Input) {
 	checkList(v, "destinations.bindings", d.Bindings, func(b config.Binding) string { return b.Destination }, func(path string, b config.Binding) {
 		v.checkBinding(path, b)
 	})
-	checkList(v, "destinations.stored_topics", d.StoredTopics, stringKey, func(path, pattern string) {
+	checkList(v, "destinations.stored_topics", d.StoredTopics, stringAsKey, func(path, pattern string) {
 		if route, ok := v.checkTopic(path, pattern); ok && route.LeadingWildcard {
 			v.addQuotedError(path, pattern, "begins with a wildcard, and NATS would keep everything", "name the topics to be kept, such as /topic/news/>")
 		}
 	})
-	checkList(v, "destinations.durable_topics", d.DurableTopics, stringKey, func(path, pattern string) { v.checkTopic(path, pattern) })
+	checkList(v, "destinations.durable_topics", d.DurableTopics, stringAsKey, func(path, pattern string) { v.checkTopic(path, pattern) })
 	if len(v.errs) > 0 {
 		return
 	}

@@ -23,7 +23,7 @@ func (v *validator) checkExchanges(c Input) {
 	}
 	checkList(v, "destinations.exchanges", c.Destinations.Exchanges, func(e config.Exchange) string { return e.Name }, func(path string, e config.Exchange) {
 		v.checkExchangeName(path+".name", e.Name)
-		if _, isHostExchange := c.HostExchanges[e.Name]; isHostExchange {
+		if _, isHostAppExchange := c.HostExchanges[e.Name]; isHostAppExchange {
 			v.addQuotedError(path+".name", e.Name, "is an exchange of the program already", "")
 		}
 		v.checkOneOf(path+".type", e.Type, "", "direct", "topic", "fanout", "distribution")
@@ -66,7 +66,7 @@ func (v *validator) checkExchangeBinding(path string, e config.Exchange, b confi
 	if len(b.To) == 0 {
 		v.addError(path+".to", "", "is empty", "name destinations such as /queue/orders")
 	}
-	checkList(v, path+".to", b.To, stringKey, func(targetPath, to string) {
+	checkList(v, path+".to", b.To, stringAsKey, func(targetPath, to string) {
 		if route, err := v.router.Parse(to, router.Send); err != nil {
 			v.addError(targetPath, "", err.Error(), "")
 		} else if !exchange.CanFanOut(route.Pattern) {

@@ -75,29 +75,29 @@ func (v *validator) checkQueues(c Input) {
 	}
 	checkNotBelow(v, "queues.dedup_window", q.DedupWindow, "nats.publish_timeout", c.NATS.PublishTimeout,
 		"a SEND that is retried must be known for as long")
-	checkList(v, "queues.declare", q.Declare, stringKey, v.checkQueueName)
-	checkList(v, "queues.auto_delete", q.AutoDelete, stringKey, v.checkQueuePattern)
+	checkList(v, "queues.declare", q.Declare, stringAsKey, v.checkQueueName)
+	checkList(v, "queues.auto_delete", q.AutoDelete, stringAsKey, v.checkQueuePattern)
 	v.checkExpires("queues.expires", q.Expires, "0 keeps queues")
 	checkList(v, "queues.settings", q.Settings, func(s config.QueueSetting) string { return s.Queue }, func(path string, s config.QueueSetting) {
 		v.checkQueuePattern(path+".queue", s.Queue)
 		if s.Exclusive && s.Prioritized {
 			v.addError(path+".prioritized", "", "cannot go with exclusive", "keep one of them")
 		}
-		const inheritHint = "0 keeps what queues says"
+		const inheritDefaultHint = "0 keeps what queues says"
 		if s.AckTimeout != 0 {
-			checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, inheritHint)
+			checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, inheritDefaultHint)
 		}
-		checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, inheritHint)
-		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritHint)
+		checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, inheritDefaultHint)
+		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritDefaultHint)
 		v.checkMaxAge(path+".max_age", s.MaxAge)
-		v.checkExpires(path+".expires", s.Expires, inheritHint)
+		v.checkExpires(path+".expires", s.Expires, inheritDefaultHint)
 	})
 }
 
 // checkExpires checks that a queue's expiry time is 0 or at least one second. The zeroHint explains what 0 means.
-func (v *validator) checkExpires(path string, expires time.Duration, zeroHint string) {
+func (v *validator) checkExpires(path string, expires time.Duration, hintForZeroValue string) {
 	if expires != 0 {
-		checkMin(v, path, expires, time.Second, zeroHint)
+		checkMin(v, path, expires, time.Second, hintForZeroValue)
 	}
 }
 
@@ -108,12 +108,12 @@ func (v *validator) checkStore(c Input) {
 
 // checkStreamSize checks that the size limit of a stream is 0 or large enough for the largest message body. The
 // zeroHint explains what 0 means.
-func (v *validator) checkStreamSize(path string, size, maxBody config.Size, zeroHint string) {
+func (v *validator) checkStreamSize(path string, size, maxBody config.Size, hintForZeroValue string) {
 	if size == 0 {
 		return
 	}
-	if checkMin(v, path, size, 0, zeroHint) {
-		checkNotBelow(v, path, size, "limits.body", maxBody, "one message must fit; "+zeroHint)
+	if checkMin(v, path, size, 0, hintForZeroValue) {
+		checkNotBelow(v, path, size, "limits.body", maxBody, "one message must fit; "+hintForZeroValue)
 	}
 }
 

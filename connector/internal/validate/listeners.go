@@ -95,7 +95,7 @@ func (v *validator) checkListeners(c Input) {
 	}
 	var endpoints []endpoint
 	for _, listener := range listeners {
-		checkList(v, "listeners."+listener.name+".proxy_protocol", listener.proxyNetworks, stringKey, func(entryPath, network string) {
+		checkList(v, "listeners."+listener.name+".proxy_protocol", listener.proxyNetworks, stringAsKey, func(entryPath, network string) {
 			if _, err := netip.ParsePrefix(network); err != nil {
 				v.addQuotedError(entryPath, network, "is no network", "write 10.0.0.0/8, or 192.0.2.7/32 for a single address")
 			}
@@ -169,7 +169,7 @@ func (v *validator) checkWebSocketListener(path string, l config.WSListener) {
 	if !isDisabled(l.Address) && len(l.Paths) == 0 {
 		v.addError(path+".paths", "", "is empty", "list at least one path, such as /stomp")
 	}
-	checkList(v, path+".paths", l.Paths, stringKey, v.checkURLPath)
+	checkList(v, path+".paths", l.Paths, stringAsKey, v.checkURLPath)
 	switch sockJSPath := path + ".sockjs"; {
 	case isDisabled(l.SockJS):
 	case strings.HasSuffix(l.SockJS, "/"):
@@ -182,7 +182,7 @@ func (v *validator) checkWebSocketListener(path string, l config.WSListener) {
 	if l.MaxFrame != 0 {
 		checkMin(v, path+".max_frame", l.MaxFrame, minWebSocketFrameSize, "or 0 for no limit")
 	}
-	checkList(v, path+".origins", l.Origins, stringKey, func(entryPath, origin string) {
+	checkList(v, path+".origins", l.Origins, stringAsKey, func(entryPath, origin string) {
 		u, err := url.Parse(origin)
 		if origin != "*" && (err != nil || u.Scheme == "" || u.Host == "" || u.Path != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil) {
 			v.addQuotedError(entryPath, origin, "is no origin", "write scheme://host or scheme://host:port, or * for any")

@@ -9,8 +9,8 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// maxDurabilityBytes is the maximum length of nats.durability, which is sent in the CONNECTED frame.
-const maxDurabilityBytes = 64
+// maxDurabilityTextBytes is the maximum length of nats.durability, which is sent in the CONNECTED frame.
+const maxDurabilityTextBytes = 64
 
 func (v *validator) checkNATS(c Input) {
 	n := c.NATS
@@ -79,16 +79,16 @@ func (v *validator) checkNATSCredentials(n config.NATS, urlHasCredentials bool) 
 		{"nats.user", n.User != ""},
 		{"nats.token", n.Token != ""},
 	}
-	firstMethodPath := ""
+	firstLoginMethodPath := ""
 	for _, method := range loginMethods {
 		switch {
 		case !method.isSet:
 		case !n.External():
 			v.addError(method.path, "", "has no effect: the embedded server needs no credentials", "set nats.url or nats.context, or remove it")
-		case firstMethodPath != "":
-			v.addError(method.path, "", "is a second way to log in beside "+firstMethodPath, "keep one of them")
+		case firstLoginMethodPath != "":
+			v.addError(method.path, "", "is a second way to log in beside "+firstLoginMethodPath, "keep one of them")
 		default:
-			firstMethodPath = method.path
+			firstLoginMethodPath = method.path
 		}
 	}
 	if n.Password != "" && n.User == "" {
@@ -104,7 +104,7 @@ func (v *validator) checkExternalDurability(n config.NATS) {
 	case n.Durability == "":
 	case !n.External():
 		v.addQuotedError("nats.durability", n.Durability, "describes an external NATS, and none is configured", "use nats.embedded.durability")
-	case len(n.Durability) > maxDurabilityBytes || strings.ContainsFunc(n.Durability, func(r rune) bool {
+	case len(n.Durability) > maxDurabilityTextBytes || strings.ContainsFunc(n.Durability, func(r rune) bool {
 		return r <= ' ' || r >= 0x7f || r == '\\'
 	}):
 		v.addQuotedError("nats.durability", n.Durability, "cannot be put into CONNECTED", "use up to 64 printable ASCII characters without blank and backslash")
@@ -117,11 +117,11 @@ func (v *validator) checkEmbeddedNATS(n config.NATS) {
 		v.checkRequired("nats.embedded.store_dir", e.StoreDir, "name a directory")
 	}
 	v.checkOneOf("nats.embedded.durability", e.Durability, config.DurabilityFsync, config.DurabilityOS, config.DurabilityMemory)
-	userName := func(nameAndPassword string) string {
+	userNameOf := func(nameAndPassword string) string {
 		name, _, _ := strings.Cut(nameAndPassword, ":")
 		return name
 	}
-	checkList(v, "nats.embedded.users", e.Users, userName, func(path, nameAndPassword string) {
+	checkList(v, "nats.embedded.users", e.Users, userNameOf, func(path, nameAndPassword string) {
 		name, password, _ := strings.Cut(nameAndPassword, ":")
 		// Do not quote an invalid entry in the error message, because it may contain a password.
 		if name == "" || password == "" || strings.ContainsAny(name, " \t\r\n") {
@@ -142,8 +142,8 @@ func (v *validator) checkEmbeddedListen(c Input) (endpoint, bool) {
 	if !ok || n.External() {
 		return endpoint{}, false
 	}
-	isProtected := len(n.Embedded.Users) > 0 || n.Embedded.ConfigFile != ""
-	if !isProtected && !c.AllowInsecure && !e.isLoopback() {
+	mayRequireLogin := len(n.Embedded.Users) > 0 || n.Embedded.ConfigFile != ""
+	if !mayRequireLogin && !c.AllowInsecure && !e.isLoopback() {
 		v.addQuotedError(path, n.Embedded.Listen, "can be reached from other machines, and nothing protects it",
 			"bind a loopback address, set nats.embedded.users or nats.embedded.config_file, or accept it with allow_insecure: true")
 	}

@@ -162,19 +162,19 @@ func checkWholeMillis(v *validator, path string, d time.Duration) {
 
 // checkList calls check with the path and value of each element of a list. An element with the same key as an earlier
 // element is recorded as a duplicate and not checked.
-func checkList[T any, K cmp.Ordered](v *validator, path string, list []T, key func(T) K, check func(path string, element T)) {
+func checkList[T any, K cmp.Ordered](v *validator, path string, list []T, keyOf func(T) K, checkElement func(path string, element T)) {
 	indexByKey := make(map[K]int, len(list))
 	for i, element := range list {
 		elementPath := fmt.Sprintf("%s[%d]", path, i)
-		k := key(element)
+		k := keyOf(element)
 		if earlierIndex, ok := indexByKey[k]; ok {
 			v.addError(elementPath, "", fmt.Sprintf("repeats %s[%d]", path, earlierIndex), "")
 			continue
 		}
 		indexByKey[k] = i
-		check(elementPath, element)
+		checkElement(elementPath, element)
 	}
 }
 
-// stringKey returns s. It is the key function of checkList for lists of strings.
-func stringKey(s string) string { return s }
+// stringAsKey returns s. It is the key function of checkList for lists of strings.
+func stringAsKey(s string) string { return s }

@@ -43,14 +43,14 @@ func (s *Server) initAuthentication() error {
 	cfg := resolve.AuthConfig(s.cfg.Auth)
 	cfg.Logger, cfg.OnUsersReload = s.log, s.sessions.RecheckUsers
 	var err error
-	s.env.Logins, err = auth.New(cfg)
-	s.env.LoginThrottle, s.env.Logs.AuthFailures = auth.NewLoginThrottle(), loglimit.New(1, s.logSuppressedAuthFailures)
+	s.env.AuthService, err = auth.New(cfg)
+	s.env.LoginThrottle, s.env.Logs.AuthFailureLimiter = auth.NewLoginThrottle(), loglimit.New(1, s.logSuppressedAuthFailures)
 	return err
 }
 
 // logSuppressedAuthFailures writes one audit record for a series of failed logins that the log limiter suppressed.
 func (s *Server) logSuppressedAuthFailures(summary loglimit.Summary) {
-	s.auditLog.Warn("client.auth_failed", "remote", summary.Remote(), "code", summary.Event, "repeated", summary.Count)
+	s.auditLog.Warn("client.auth_failed", "remote", summary.RemoteLogValue(), "code", summary.Event, "repeated", summary.SuppressedCount)
 }
 
 // Admin returns a handler for the read-only endpoints of the admin listener: /livez, /readyz, /metrics and the

@@ -116,7 +116,7 @@ func (c Config) Validate() error {
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
 		RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing,
-		HasLoginHook: c.Hooks.Login != nil, HostExchanges: c.hasRouteFuncByExchange(),
+		HasLoginHook: c.Hooks.Login != nil, HostAppExchanges: c.hasRouteFuncByExchange(),
 	})
 }
 

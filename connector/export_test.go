@@ -30,7 +30,7 @@ func (s *Server) SessionCount() int { return len(s.sessions.Conns()) }
 // messages or pending bytes.
 func (s *Server) TakeStarvedFlag() (wasStarved bool) {
 	for _, c := range s.sessions.Conns() {
-		wasStarved = c.TakeStarved() || wasStarved
+		wasStarved = c.ResetPullBlocked() || wasStarved
 	}
 	return wasStarved
 }

@@ -51,7 +51,7 @@ func (s *Server) dialPipeClient() (*pipeClient, error) {
 	clientOut, serverIn := net.Pipe()
 	clientIn, serverOut := net.Pipe()
 	client := &pipeClient{writePipe: clientOut, readPipe: clientIn, dec: frame.NewDecoder(clientIn, frame.Limits{})}
-	client.session = s.sessions.Admit(socket.NewHostConn(serverIn, serverOut), nil)
+	client.session = s.sessions.Admit(socket.NewInProcessConn(serverIn, serverOut), nil)
 	connectFrame := frame.Frame{Command: frame.Connect, Headers: []frame.Header{newHeader("accept-version", "1.2")}}
 	if err := client.roundTrip(&connectFrame, frame.Connected); err != nil {
 		client.close()

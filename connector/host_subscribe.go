@@ -71,9 +71,9 @@ func (s *Server) Subscribe(
 ) (*Subscription, error) {
 	sub := &Subscription{server: s, destination: destination, handler: handle, done: make(chan struct{})}
 	sub.ctx, sub.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	s.env.HostSubscriptions.Add(1)
+	s.env.InProcessSubscriptionCount.Add(1)
 	if err := sub.open(ctx, headers); err != nil {
-		s.env.HostSubscriptions.Add(-1)
+		s.env.InProcessSubscriptionCount.Add(-1)
 		sub.cancel()
 		return nil, fmt.Errorf("subscribing to %s: %w", destination, err)
 	}
@@ -84,7 +84,7 @@ func (s *Server) Subscribe(
 	}
 	s.mu.Unlock()
 	if isStopping {
-		s.env.HostSubscriptions.Add(-1)
+		s.env.InProcessSubscriptionCount.Add(-1)
 		sub.cancel()
 		sub.client.close()
 		return nil, ErrStopped
@@ -175,7 +175,7 @@ func (sub *Subscription) run() {
 	err := sub.server.mapShutdownError(sub.receiveLoop())
 	sub.client.close()
 	sub.cancel()
-	sub.server.env.HostSubscriptions.Add(-1)
+	sub.server.env.InProcessSubscriptionCount.Add(-1)
 	sub.server.mu.Lock()
 	delete(sub.server.subscriptions, sub)
 	sub.server.mu.Unlock()

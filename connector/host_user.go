@@ -39,7 +39,7 @@ func (s *Server) publishToRecipient(
 ) (deliveryCount int, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("publishing to %s of %s: %w", destination, recipient, s.mapShutdownError(clienterr.ForHost(err)))
+			err = fmt.Errorf("publishing to %s of %s: %w", destination, recipient, s.mapShutdownError(clienterr.ForHostApp(err)))
 		}
 	}()
 	switch {
@@ -58,7 +58,7 @@ func (s *Server) publishToRecipient(
 	if err != nil {
 		return 0, err
 	}
-	if maxBodyBytes := int(s.env.MaxBody.Load()); len(body) > maxBodyBytes {
+	if maxBodyBytes := int(s.env.MaxBodyBytes.Load()); len(body) > maxBodyBytes {
 		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBodyBytes, len(body))
 	}
 	m, err := s.userRelay.NewMessage(recipient, isSessionID, userRoute, topicSubject, f.Headers, body)

@@ -18,7 +18,7 @@ func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
 		Version:          s.cfg.Version,
 		Sample:           s.sampleMetrics,
-		ErrorReasons:     clienterr.Reasons,
+		ErrorReasons:     clienterr.AllReasons,
 		AuthFailureCodes: authFailureCodes,
 		Patterns:         []string{router.Events.String(), router.Queues.String(), router.Store.String()},
 		Registerer:       s.cfg.Registerer,
@@ -28,24 +28,24 @@ func (s *Server) newMetrics() *metrics.Metrics {
 // sampleMetrics collects the current values of the server's metrics for a scrape.
 func (s *Server) sampleMetrics() metrics.Sample {
 	m := s.sessions.Sample()
-	m.DroppedLines, m.Links = s.countDroppedLogRecords(), make(map[string]metrics.Link)
+	m.DroppedLogRecords, m.NATSConnsByRole = s.countDroppedLogRecords(), make(map[string]metrics.NATSConnState)
 	if s.env.Authorizer != nil {
 		policyStatus := s.env.Authorizer.Status()
-		m.Policy = metrics.Policy{Epoch: policyStatus.PolicyEpoch, Refused: policyStatus.FailedLoadCount, Rules: policyStatus.RuleCount}
+		m.Policy = metrics.Policy{AppliedCount: policyStatus.PolicyEpoch, RejectedCount: policyStatus.FailedLoadCount, RuleCount: policyStatus.RuleCount}
 	}
-	m.SettingsRefused = s.authSettingsLoadError() != nil
-	m.StoreAlarm = s.storeError() != nil
+	m.AuthReloadFailed = s.authSettingsLoadError() != nil
+	m.StoreUnavailable = s.storeError() != nil
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
-		m.Pulls, m.Expired, m.DeletedQueues = stats.Pulls, stats.Expired, stats.DeletedQueues
-		m.GroupDrops = stats.DroppedGroupMessages
-		m.DurableDrops = stats.DroppedDurableMessages
-		m.OutageDrops, m.Retries, m.LostStreams = stats.Drops, stats.Retries, stats.LostStreams
+		m.PullRequests, m.ExpiredMessages, m.DeletedQueues = stats.Pulls, stats.Expired, stats.DeletedQueues
+		m.GroupMessagesLost = stats.DroppedGroupMessages
+		m.DurableMessagesLost = stats.DroppedDurableMessages
+		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.Drops, stats.Retries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
-		m.Queues = s.adminService.QueueTotals()
-		m.NATSServer = s.broker.ServerVersion()
+		m.QueueTotals = s.adminService.QueueTotals()
+		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {
-			m.Links[role] = metrics.Link{Connected: c.IsConnected(), Reconnects: c.Stats().Reconnects}
+			m.NATSConnsByRole[role] = metrics.NATSConnState{Connected: c.IsConnected(), Reconnects: c.Stats().Reconnects}
 		}
 	}
 	return m

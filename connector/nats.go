@@ -127,7 +127,7 @@ func (s *Server) updateMaxBodySize() {
 	if maxPayload := s.broker.DataConn.MaxPayload(); s.broker.IsExternal() && maxPayload > 0 {
 		maxBodyBytes = min(maxBodyBytes, max(maxPayload-externalNATSHeaderBytes, maxPayload/2))
 	}
-	s.env.MaxBody.Store(maxBodyBytes)
+	s.env.MaxBodyBytes.Store(maxBodyBytes)
 }
 
 // retryWithBackoff calls try until it succeeds or ctx is done, with growing delays. It logs a warning with the given

@@ -46,7 +46,7 @@ func (s *Server) initAuthorization() error {
 // startAuthWatchers starts the goroutines that reload the policy, the users file and the key files when they change.
 // The goroutines run until ctx is done.
 func (s *Server) startAuthWatchers(ctx context.Context) {
-	s.wg.Go(func() { s.env.Logins.Run(ctx) })
+	s.wg.Go(func() { s.env.AuthService.Run(ctx) })
 	if s.cfg.Authz.KV {
 		s.wg.Go(func() { s.watchPolicyBucket(ctx) })
 	}
@@ -66,7 +66,7 @@ func (s *Server) startAuthWatchers(ctx context.Context) {
 // problems. Connections stay open, except that a client that has lost a permission it is using receives an ERROR frame
 // and is disconnected.
 func (s *Server) Reload() error {
-	err := errors.Join(s.reloadCertificates(), s.env.Logins.Reload())
+	err := errors.Join(s.reloadCertificates(), s.env.AuthService.Reload())
 	if s.policyFile != nil {
 		err = errors.Join(err, s.policyFile.Reload())
 	}
@@ -84,10 +84,10 @@ func (s *Server) authSettingsLoadError() error {
 	} else if s.cfg.Authz.KV && status.PolicyEpoch == 0 {
 		return errors.New("no policy yet in the NATS bucket " + broker.PolicyBucket)
 	}
-	if err := s.env.Logins.LoadError(); err != nil {
+	if err := s.env.AuthService.LoadError(); err != nil {
 		return fmt.Errorf("file of auth refused, what it said before stays: %w", summarizeError(err))
 	}
-	return s.env.Logins.Ready()
+	return s.env.AuthService.Ready()
 }
 
 // summarizeError shortens a multi-line error to its first line and a count of the remaining lines.

@@ -117,10 +117,10 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie, Version: cfg.Version,
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 
-		Hooks:          cfg.Hooks.toSessionHooks(),
-		RouteExchange:  s.callExchangeRouteFunc,
-		NewHandle:      func(c *session.Conn) any { return &Session{c} },
-		CheckAvailable: s.checkCanOpenSessions,
+		Hooks:            cfg.Hooks.toSessionHooks(),
+		RouteExchange:    s.callExchangeRouteFunc,
+		NewPublicSession: func(c *session.Conn) any { return &Session{c} },
+		CheckAvailable:   s.checkCanOpenSessions,
 
 		Logs: session.Logs{
 			Log: s.log, LogLimiter: loglimit.NewClientLimiter(s.log),
@@ -129,7 +129,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Metrics: s.newMetrics(),
 		Tracer:  newTracer(cfg.Tracing, cfg.Version),
 	}
-	env.MaxBody.Store(int64(cfg.Limits.Body))
+	env.MaxBodyBytes.Store(int64(cfg.Limits.Body))
 	for p := range env.StoreTimers {
 		env.StoreTimers[p] = env.Metrics.Timer(router.Pattern(p).String())
 	}
@@ -210,7 +210,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) waitForGoroutines() {
 	s.wg.Wait()
 	s.sessions.Wait()
-	s.env.Logs.AuthFailures.Stop()
+	s.env.Logs.AuthFailureLimiter.Stop()
 	s.env.Logs.LogLimiter.Stop()
 	s.env.Logs.AuditLimiter.Stop()
 }

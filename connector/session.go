@@ -40,10 +40,10 @@ func (s *Session) Transport() string { return s.conn.Transport().String() }
 
 // sessionOf returns the Session of a client connection. It returns nil if c is nil or belongs to the host application.
 func sessionOf(c *session.Conn) *Session {
-	if c == nil || c.Transport() == traffic.Local {
+	if c == nil || c.Transport() == traffic.InProcess {
 		return nil
 	}
-	return c.HostHandle().(*Session)
+	return c.PublicSession().(*Session)
 }
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
@@ -77,7 +77,7 @@ func (h Hooks) toSessionHooks() (sessionHooks session.Hooks) {
 		}
 	}
 	if h.Settled != nil {
-		sessionHooks.Settled = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
+		sessionHooks.AckedOrNacked = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
 			h.Settled(sessionOf(c), newConnectionSubscription(sub), messageID, ack)
 		}
 	}

@@ -2,8 +2,8 @@
 // handled in natstomp and are not forwarded to JetStream.
 package ackwindow
 
-// Size is the number of messages that a Window tracks.
-const Size = 1_024
+// MaxTrackedMessages is the number of messages that a Window tracks.
+const MaxTrackedMessages = 1_024
 
 // Window records which of the last Size messages of a subscription are unacked. It is used to detect a repeated ack and
 // to enforce the prefetch limit. Its users are subscriptions to live topics and non-durable subscriptions to stored
@@ -17,14 +17,14 @@ type Window struct {
 
 // locateBit returns the word of unackedBits and the bit in that word that represent message n.
 func (w *Window) locateBit(n uint64) (word *uint64, bit uint64) {
-	i := n % Size
+	i := n % MaxTrackedMessages
 	return &w.unackedBits[i/64], 1 << (i % 64)
 }
 
 // Add records message n as unacked. The window is a ring of Size bits, so message n replaces message n-Size.
 func (w *Window) Add(n uint64) {
 	if w.unackedBits == nil {
-		w.unackedBits = make([]uint64, Size/64)
+		w.unackedBits = make([]uint64, MaxTrackedMessages/64)
 	}
 	word, bit := w.locateBit(n)
 	if *word&bit == 0 {
@@ -36,7 +36,7 @@ func (w *Window) Add(n uint64) {
 // Ack marks message n as acked, and all earlier messages too if cumulative is set. newestMsgNum is the number of the
 // most recent message. Ack returns false if n had already been acked.
 func (w *Window) Ack(n, newestMsgNum uint64, cumulative bool) bool {
-	if newestMsgNum-n >= Size {
+	if newestMsgNum-n >= MaxTrackedMessages {
 		return true // The message is too old to be tracked, so accept the ack.
 	}
 	word, bit := w.locateBit(n)
@@ -44,7 +44,7 @@ func (w *Window) Ack(n, newestMsgNum uint64, cumulative bool) bool {
 		return false
 	}
 	w.markAcked(n)
-	for i := n; cumulative && i > 1 && newestMsgNum-(i-1) < Size; i-- {
+	for i := n; cumulative && i > 1 && newestMsgNum-(i-1) < MaxTrackedMessages; i-- {
 		w.markAcked(i - 1)
 	}
 	return true

@@ -24,8 +24,8 @@ import (
 // reasonInternal is the metrics label of internal errors. The client cannot fix them and must not see their details.
 const reasonInternal = "internal"
 
-// Reasons lists the values of the "reason" label in the metric that counts ERROR frames.
-var Reasons = []string{
+// AllReasons lists the values of the "reason" label in the metric that counts ERROR frames.
+var AllReasons = []string{
 	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked",
 	"connection_limit", "slow_consumer", "memory_limit", "queue_full", "store", "queue_limit", "stream_gone",
 	"publish_timeout", "too_large", "nats_unavailable", reasonInternal,
@@ -235,9 +235,9 @@ func fromLimitError(e *frame.LimitError) *Error {
 	return Newf("%s, limits.%s is %d%s", limitDescription, e.Name, e.Max, got)
 }
 
-// ForHost converts err into the error that the host application receives. That is normally the *Error that a client
+// ForHostApp converts err into the error that the host application receives. That is normally the *Error that a client
 // would see. An internal error is returned unchanged, so that the host application gets all its details.
-func ForHost(err error) error {
+func ForHostApp(err error) error {
 	if e := From(err); e.reason != reasonInternal {
 		return e
 	}

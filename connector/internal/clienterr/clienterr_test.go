@@ -60,7 +60,7 @@ func TestReasons(t *testing.T) {
 		}
 	}
 	for _, entry := range clientErrorsByCause {
-		if reason := Reason(entry.clientErr); !slices.Contains(Reasons, reason) {
+		if reason := Reason(entry.clientErr); !slices.Contains(AllReasons, reason) {
 			t.Errorf("%v: reason %s is missing from Reasons", entry.cause, reason)
 		}
 	}

@@ -5,37 +5,37 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// Scope identifies a situation in which some headers are unsupported. It is a command together with a kind of
+// HeaderScope identifies a situation in which some headers are unsupported. It is a command together with a kind of
 // destination, such as "SEND to a queue". Several scopes can apply to one frame.
-type Scope uint8
+type HeaderScope uint8
 
 // The scopes of SUBSCRIBE and SEND.
 const (
-	ScopeSubscribeAny           Scope = iota // SUBSCRIBE to any destination
-	ScopeSubscribeTopic                      // SUBSCRIBE to the live messages of a topic
-	ScopeSubscribeQueue                      // SUBSCRIBE to a queue, as consumer or browser
-	ScopeSubscribeQueueConsumer              // SUBSCRIBE to a queue, as consumer
-	ScopeSubscribeBrowser                    // SUBSCRIBE to a queue, with browser:true
-	ScopeSubscribeBoundQueue                 // SUBSCRIBE to a queue listed in destinations.bindings
-	ScopeSubscribeVirtualTopic               // SUBSCRIBE to the queue of an ActiveMQ virtual topic
-	ScopeSubscribeStored                     // SUBSCRIBE to the stored messages of a topic, durable or not
-	ScopeSubscribeReplay                     // non-durable SUBSCRIBE to the stored messages of a topic
-	ScopeSubscribeBoundConsumer              // SUBSCRIBE to a stored topic bound to a JetStream consumer
-	ScopeSubscribeResponder                  // SUBSCRIBE to /command or /query
-	ScopeSubscribeReply                      // SUBSCRIBE to /reply, /temp-queue or /temp-topic
-	ScopeSubscribeUser                       // SUBSCRIBE to /user
-	ScopeSendTopic                           // SEND to a topic, a user or a reply destination
-	ScopeSendTopicStore                      // SEND to /topic-store
-	ScopeSendQueue                           // SEND to a queue
-	ScopeSendBoundQueue                      // SEND to a queue listed in destinations.bindings
-	ScopeSendRequest                         // SEND to /command or /query
+	ScopeSubscribeAny           HeaderScope = iota // SUBSCRIBE to any destination
+	ScopeSubscribeTopic                            // SUBSCRIBE to the live messages of a topic
+	ScopeSubscribeQueue                            // SUBSCRIBE to a queue, as consumer or browser
+	ScopeSubscribeQueueConsumer                    // SUBSCRIBE to a queue, as consumer
+	ScopeSubscribeBrowser                          // SUBSCRIBE to a queue, with browser:true
+	ScopeSubscribeBoundQueue                       // SUBSCRIBE to a queue listed in destinations.bindings
+	ScopeSubscribeVirtualTopic                     // SUBSCRIBE to the queue of an ActiveMQ virtual topic
+	ScopeSubscribeStored                           // SUBSCRIBE to the stored messages of a topic, durable or not
+	ScopeSubscribeReplay                           // non-durable SUBSCRIBE to the stored messages of a topic
+	ScopeSubscribeBoundConsumer                    // SUBSCRIBE to a stored topic bound to a JetStream consumer
+	ScopeSubscribeResponder                        // SUBSCRIBE to /command or /query
+	ScopeSubscribeReply                            // SUBSCRIBE to /reply, /temp-queue or /temp-topic
+	ScopeSubscribeUser                             // SUBSCRIBE to /user
+	ScopeSendTopic                                 // SEND to a topic, a user or a reply destination
+	ScopeSendTopicStore                            // SEND to /topic-store
+	ScopeSendQueue                                 // SEND to a queue
+	ScopeSendBoundQueue                            // SEND to a queue listed in destinations.bindings
+	ScopeSendRequest                               // SEND to /command or /query
 	numScopes
 )
 
 // unsupportedHeaders lists the headers that natstomp rejects because it does not provide the feature they request. The
 // advice is appended to the text of the ERROR frame. See docs/headers.md.
 var unsupportedHeaders = []struct {
-	scope  Scope
+	scope  HeaderScope
 	names  []string
 	advice string
 }{
@@ -255,7 +255,7 @@ var adviceByScope = func() (index [numScopes]map[string]string) {
 
 // CheckSupported returns an error for the first header of f that is not supported in the scope. A header whose value
 // turns its feature off, such as x-delay:0, is accepted.
-func CheckSupported(f *frame.Frame, scope Scope) error {
+func CheckSupported(f *frame.Frame, scope HeaderScope) error {
 	for _, h := range f.Headers {
 		switch string(h.Name) {
 		// Nearly every SEND has these headers and they are always supported, so skip the map lookup.

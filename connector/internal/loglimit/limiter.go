@@ -29,21 +29,21 @@ type Limiter struct {
 
 // Summary describes the events of one source that were suppressed since the previous summary.
 type Summary struct {
-	// From is the source address, or its /64 network for IPv6. It is the zero Addr if the events had no address, or if
+	// SourceAddr is the source address, or its /64 network for IPv6. It is the zero Addr if the events had no address, or if
 	// the Limiter had too many sources to count each one separately.
-	From netip.Addr
+	SourceAddr netip.Addr
 	// Event is the name that was passed to Allow, such as a log message or the code of a failed login.
 	Event string
-	// Count is the number of suppressed events.
-	Count int
+	// SuppressedCount is the number of suppressed events.
+	SuppressedCount int
 }
 
-// Remote returns the source in the form used for the "remote" log attribute.
-func (s Summary) Remote() string {
-	if !s.From.IsValid() {
+// RemoteLogValue returns the source in the form used for the "remote" log attribute.
+func (s Summary) RemoteLogValue() string {
+	if !s.SourceAddr.IsValid() {
 		return "others"
 	}
-	return s.From.String()
+	return s.SourceAddr.String()
 }
 
 type counterKey struct {
@@ -115,7 +115,7 @@ func (l *Limiter) finishInterval(key counterKey) {
 	}
 	l.mu.Unlock()
 	if suppressedCount > 0 {
-		l.onSummary(Summary{From: key.source, Event: key.event, Count: suppressedCount})
+		l.onSummary(Summary{SourceAddr: key.source, Event: key.event, SuppressedCount: suppressedCount})
 	}
 	l.mu.Lock()
 	if !isFloodOver && !l.stopped {
@@ -134,7 +134,7 @@ func (l *Limiter) Stop() {
 	for key, c := range counters {
 		c.timer.Stop()
 		if c.suppressedCount > 0 {
-			l.onSummary(Summary{From: key.source, Event: key.event, Count: c.suppressedCount})
+			l.onSummary(Summary{SourceAddr: key.source, Event: key.event, SuppressedCount: c.suppressedCount})
 		}
 	}
 }

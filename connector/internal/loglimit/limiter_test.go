@@ -55,11 +55,11 @@ func TestOneSummaryPerMinute(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		expectSummaries(t, &recorder, "after 3 minutes", loglimit.Summary{From: sourceAddr, Event: "expired", Count: 10},
-			loglimit.Summary{From: sourceAddr, Event: "expired", Count: 10})
+		expectSummaries(t, &recorder, "after 3 minutes", loglimit.Summary{SourceAddr: sourceAddr, Event: "expired", SuppressedCount: 10},
+			loglimit.Summary{SourceAddr: sourceAddr, Event: "expired", SuppressedCount: 10})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		expectSummaries(t, &recorder, "after the last event", loglimit.Summary{From: sourceAddr, Event: "expired", Count: 10})
+		expectSummaries(t, &recorder, "after the last event", loglimit.Summary{SourceAddr: sourceAddr, Event: "expired", SuppressedCount: 10})
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		expectSummaries(t, &recorder, "silence")
@@ -120,7 +120,7 @@ func TestCountersAreBounded(t *testing.T) {
 			t.Errorf("%d events were allowed", allowedCount)
 		}
 		limiter.Stop()
-		expectSummaries(t, &recorder, "the others", loglimit.Summary{Event: "passcode", Count: sourceCount - allowedCount})
+		expectSummaries(t, &recorder, "the others", loglimit.Summary{Event: "passcode", SuppressedCount: sourceCount - allowedCount})
 		if !limiter.Allow(from, "passcode") {
 			t.Error("an event after Stop was suppressed")
 		}
@@ -150,11 +150,11 @@ func TestBurstIsRestoredAfterFlood(t *testing.T) {
 		runMinute("ordinary", burst, burst)
 		expectSummaries(t, &recorder, "ordinary")
 		runMinute("a flood", 100, burst)
-		expectSummaries(t, &recorder, "a flood", loglimit.Summary{From: from, Event: "x", Count: 100 - burst})
+		expectSummaries(t, &recorder, "a flood", loglimit.Summary{SourceAddr: from, Event: "x", SuppressedCount: 100 - burst})
 		runMinute("the flood goes on", 100, 0)
-		expectSummaries(t, &recorder, "the flood goes on", loglimit.Summary{From: from, Event: "x", Count: 100})
+		expectSummaries(t, &recorder, "the flood goes on", loglimit.Summary{SourceAddr: from, Event: "x", SuppressedCount: 100})
 		runMinute("it ends", burst-1, 0)
-		expectSummaries(t, &recorder, "it ends", loglimit.Summary{From: from, Event: "x", Count: burst - 1})
+		expectSummaries(t, &recorder, "it ends", loglimit.Summary{SourceAddr: from, Event: "x", SuppressedCount: burst - 1})
 		runMinute("ordinary again", burst, burst)
 		expectSummaries(t, &recorder, "ordinary again")
 		limiter.Stop()

@@ -28,7 +28,7 @@ type ClientLimiter struct{ limiter *Limiter }
 // NewClientLimiter returns a ClientLimiter that writes its summaries to log.
 func NewClientLimiter(log *slog.Logger) *ClientLimiter {
 	return &ClientLimiter{New(maxRecordsPerMinute, func(s Summary) {
-		log.Warn(s.Event, "remote", s.Remote(), "repeated", s.Count)
+		log.Warn(s.Event, "remote", s.RemoteLogValue(), "repeated", s.SuppressedCount)
 	})}
 }
 

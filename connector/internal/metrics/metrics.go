@@ -126,8 +126,8 @@ func (m *Metrics) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second})
 }
 
-// LoginRefused counts a refused login. It ignores a code that is not in Config.AuthFailureCodes.
-func (m *Metrics) LoginRefused(code string) {
+// CountAuthFailure counts a refused login. It ignores a code that is not in Config.AuthFailureCodes.
+func (m *Metrics) CountAuthFailure(code string) {
 	if c, ok := m.authFailuresByCode[code]; ok {
 		c.Inc()
 	}
@@ -140,8 +140,8 @@ func (m *Metrics) CountError(reason string) {
 	}
 }
 
-// ObserveConnection records the duration of a connection that has closed.
-func (m *Metrics) ObserveConnection(duration time.Duration) {
+// ObserveConnDuration records the duration of a connection that has closed.
+func (m *Metrics) ObserveConnDuration(duration time.Duration) {
 	m.connDurations.Observe(duration.Seconds())
 }
 
@@ -153,8 +153,8 @@ func (m *Metrics) Timer(pattern string) *Timer { return m.storeTimersByPattern[p
 // and one for failures, so that recording a message needs no label lookup.
 type Timer struct{ successDurations, failureDurations prometheus.Observer }
 
-// Done records a publish that began at start and has just finished with err.
-func (t *Timer) Done(start time.Time, err error) {
+// ObservePublish records a publish that began at start and has just finished with err.
+func (t *Timer) ObservePublish(start time.Time, err error) {
 	seconds := time.Since(start).Seconds()
 	if err != nil {
 		t.failureDurations.Observe(seconds)

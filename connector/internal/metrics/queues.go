@@ -9,23 +9,23 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Queues holds totals over all queues on NATS. Dead-letter queues count towards the fields Count, Bytes, MaxFillRatio
+// QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields Count, Bytes, MaxFillRatio
 // and DeadLetters, but not towards Messages and OldestStoredAt.
-type Queues struct {
-	// Count is the number of queues.
-	Count int
+type QueueTotals struct {
+	// QueueCount is the number of queues.
+	QueueCount int
 	// Messages is the number of messages in the queues, including unacked ones.
 	Messages uint64
-	// DeadLetters is the number of messages in dead-letter queues.
-	DeadLetters uint64
+	// DeadLetterCount is the number of messages in dead-letter queues.
+	DeadLetterCount uint64
 	// Bytes is the size of the queues on disk.
 	Bytes uint64
 	// OldestStoredAt is the time at which the oldest message was stored, or zero if there is none.
 	OldestStoredAt time.Time
 	// MaxFillRatio is the fill ratio of the fullest queue, from 0 to 1.
 	MaxFillRatio float64
-	// AbsentServers is the number of NATS servers that should hold queue replicas but do not respond.
-	AbsentServers int
+	// UnresponsiveServerCount is the number of NATS servers that should hold queue replicas but do not respond.
+	UnresponsiveServerCount int
 }
 
 // Queue holds the metrics of one queue.
@@ -34,8 +34,8 @@ type Queue struct {
 	Name string
 	// Messages is the number of messages in the queue. Unacked is how many of them STOMP clients hold.
 	Messages, Unacked uint64
-	// Consumers is the number of STOMP subscriptions on the queue.
-	Consumers int
+	// ConsumerCount is the number of STOMP subscriptions on the queue.
+	ConsumerCount int
 	// Bytes is the size of the queue on disk.
 	Bytes uint64
 	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
@@ -64,16 +64,16 @@ var (
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
-func (q *Queues) collect(emitGauge func(d *prometheus.Desc, value float64, labels ...string)) {
+func (q *QueueTotals) collect(emitGauge func(d *prometheus.Desc, value float64, labels ...string)) {
 	if q == nil {
 		return
 	}
-	emitGauge(queueCountDesc, float64(q.Count))
+	emitGauge(queueCountDesc, float64(q.QueueCount))
 	emitGauge(totalMessagesDesc, float64(q.Messages))
-	emitGauge(totalDeadLettersDesc, float64(q.DeadLetters))
+	emitGauge(totalDeadLettersDesc, float64(q.DeadLetterCount))
 	emitGauge(totalQueueBytesDesc, float64(q.Bytes))
 	emitGauge(oldestMessageAgeDesc, ageSeconds(q.OldestStoredAt))
-	emitGauge(unresponsiveServersDesc, float64(q.AbsentServers))
+	emitGauge(unresponsiveServersDesc, float64(q.UnresponsiveServerCount))
 	emitGauge(fullestQueueRatioDesc, q.MaxFillRatio)
 }
 
@@ -106,7 +106,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		emit(queueMessagesDesc, prometheus.GaugeValue, float64(q.Messages))
 		emit(queueUnackedDesc, prometheus.GaugeValue, float64(q.Unacked))
-		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.Consumers))
+		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.ConsumerCount))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
 		emit(queueStoredMessagesDesc, prometheus.CounterValue, float64(q.StoredCount))
@@ -114,9 +114,9 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// PerObject returns a handler that serves separate metrics for each queue that listQueues returns. The optional query
+// NewPerQueueHandler returns a handler that serves separate metrics for each queue that listQueues returns. The optional query
 // parameter "family" selects the kind of object. The only supported value is "queues".
-func PerObject(listQueues func(context.Context) ([]Queue, error)) http.Handler {
+func NewPerQueueHandler(listQueues func(context.Context) ([]Queue, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if family := r.URL.Query().Get("family"); family != "" && family != "queues" {
 			http.Error(w, "family is queues, or left out", http.StatusBadRequest)

@@ -13,74 +13,74 @@ type Sample struct {
 	FramesReceived, FramesSent map[string]uint64
 	// BytesReceived and BytesSent count STOMP bytes by transport, excluding TLS and WebSocket framing.
 	BytesReceived, BytesSent map[string]uint64
-	// Deliveries counts the messages passed to connections, by kind of destination.
-	Deliveries map[string]uint64
-	// Subscriptions is the number of open subscriptions, by kind of destination.
-	Subscriptions map[string]int
+	// DeliveriesByPattern counts the messages passed to connections, by kind of destination.
+	DeliveriesByPattern map[string]uint64
+	// SubscriptionsByPattern is the number of open subscriptions, by kind of destination.
+	SubscriptionsByPattern map[string]int
 	// PendingReceipts is the number of client frames that are waiting for NATS to confirm them.
 	PendingReceipts int
 	// PendingBytes is the number of bytes waiting to be written to sockets.
 	PendingBytes int
-	// Unacked is the number of delivered messages that clients have not acked.
-	Unacked int
-	// SlowConsumers counts the topic messages for which a connection's send buffer had no room. The key is the action
+	// UnackedMessages is the number of delivered messages that clients have not acked.
+	UnackedMessages int
+	// SlowConsumerEventsByAction counts the topic messages for which a connection's send buffer had no room. The key is the action
 	// taken: "close" for closing the connection, or "drop" for dropping the message.
-	SlowConsumers map[string]uint64
-	// MemoryPaused is true while publishers are paused because memory is low.
-	MemoryPaused bool
+	SlowConsumerEventsByAction map[string]uint64
+	// PublishersPaused is true while publishers are paused because memory is low.
+	PublishersPaused bool
 	// ConnsClosedForMemory counts the connections that were closed to free memory.
 	ConnsClosedForMemory uint64
-	// DroppedLines counts the log records that were dropped because the log output could not keep up.
-	DroppedLines uint64
-	// UnfinishedBytes is the size of partly received frames and open transactions. It is counted only if a memory limit
+	// DroppedLogRecords counts the log records that were dropped because the log output could not keep up.
+	DroppedLogRecords uint64
+	// FrameAndTxBytes is the size of partly received frames and open transactions. It is counted only if a memory limit
 	// is set.
-	UnfinishedBytes int
+	FrameAndTxBytes int
 	// Policy is the state of the authorization policy.
 	Policy Policy
-	// SettingsRefused is true if the latest policy or authentication file is invalid and the previous one is still in
+	// AuthReloadFailed is true if the latest policy or authentication file is invalid and the previous one is still in
 	// use.
-	SettingsRefused bool
-	// StoreAlarm is true if some or all queues cannot store messages.
-	StoreAlarm bool
-	// DeadLetters counts messages that went to a dead-letter queue, by reason.
-	DeadLetters map[string]uint64
+	AuthReloadFailed bool
+	// StoreUnavailable is true if some or all queues cannot store messages.
+	StoreUnavailable bool
+	// DeadLettersByReason counts messages that went to a dead-letter queue, by reason.
+	DeadLettersByReason map[string]uint64
 	// LateAcks counts ACKs and NACKs for messages that had already been redelivered to another consumer.
 	LateAcks uint64
-	// Expired counts queue messages that expired before they could be stored, or while the server was down.
-	Expired uint64
+	// ExpiredMessages counts queue messages that expired before they could be stored, or while the server was down.
+	ExpiredMessages uint64
 	// DeletedQueues counts the unused queues that this node deleted automatically.
 	DeletedQueues uint64
 	// DroppedReplies counts replies that could not be delivered, by reason.
 	DroppedReplies map[string]uint64
-	// Pulls counts pull requests to JetStream.
-	Pulls uint64
-	// OutageDrops counts SENDs that were dropped while NATS was unavailable. Only messages that are not stored and
+	// PullRequests counts pull requests to JetStream.
+	PullRequests uint64
+	// SendsDroppedInOutage counts SENDs that were dropped while NATS was unavailable. Only messages that are not stored and
 	// request no receipt are dropped.
-	OutageDrops uint64
-	// GroupDrops counts topic messages that were lost because they were in flight to a member of an x-group when that
+	SendsDroppedInOutage uint64
+	// GroupMessagesLost counts topic messages that were lost because they were in flight to a member of an x-group when that
 	// member unsubscribed. A message counts only if no other member could take it.
-	GroupDrops uint64
-	// DurableDrops counts stored topic messages that were deleted to stay within store.max_bytes, although a durable
+	GroupMessagesLost uint64
+	// DurableMessagesLost counts stored topic messages that were deleted to stay within store.max_bytes, although a durable
 	// subscription had not received them yet.
-	DurableDrops uint64
-	// Retries counts how often the publish of a message to JetStream was retried.
-	Retries uint64
+	DurableMessagesLost uint64
+	// PublishRetries counts how often the publish of a message to JetStream was retried.
+	PublishRetries uint64
 	// LostStreams counts the streams that were deleted from outside natstomp or lost their messages in a NATS restart.
 	LostStreams uint64
-	// Queues holds the totals over all queues, or nil if they are unknown.
-	Queues *Queues
-	// Links holds the state of each connection to NATS, keyed by the connection's role.
-	Links map[string]Link
-	// NATSServer is the version of the NATS server, or empty if it is unknown.
-	NATSServer string
+	// QueueTotals holds the totals over all queues, or nil if they are unknown.
+	QueueTotals *QueueTotals
+	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.
+	NATSConnsByRole map[string]NATSConnState
+	// NATSServerVersion is the version of the NATS server, or empty if it is unknown.
+	NATSServerVersion string
 }
 
 // Policy is the state of the authorization policy. It is zero if there is none.
 type Policy struct {
-	// Epoch counts the policies that were applied, and Refused those that were rejected.
-	Epoch, Refused uint64
-	// Rules is the number of rules in the current policy.
-	Rules int
+	// AppliedCount counts the policies that were applied, and Refused those that were rejected.
+	AppliedCount, RejectedCount uint64
+	// RuleCount is the number of rules in the current policy.
+	RuleCount int
 }
 
 // ConnLabels holds the labels by which open connections are counted.
@@ -91,8 +91,8 @@ type ConnLabels struct {
 	Version string
 }
 
-// Link is the state of a connection to NATS.
-type Link struct {
+// NATSConnState is the state of a connection to NATS.
+type NATSConnState struct {
 	// Connected is true while the connection is up.
 	Connected bool
 	// Reconnects counts successful reconnects.

@@ -100,7 +100,7 @@ func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, grou
 
 // Handler returns the handler of the admin API, the probes, the metrics and the web UI. It does no authentication.
 func (o *Operator) Handler() http.Handler {
-	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.PerObject(o.perQueueMetrics))
+	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.NewPerQueueHandler(o.perQueueMetrics))
 }
 
 // kickRequest asks a node to close a session. ID is the id of the connection. Text is the message of the ERROR frame

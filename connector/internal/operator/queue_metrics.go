@@ -34,15 +34,15 @@ const (
 // to use.
 type queueTotalsCache struct {
 	mu           sync.Mutex
-	totals       *metrics.Queues // guarded by mu; the result of the last successful scan
-	scannedAt    time.Time       // guarded by mu; when the last successful scan finished
-	scanDuration time.Duration   // guarded by mu; how long the last successful scan took
-	scanDone     chan struct{}   // guarded by mu; closed when the running scan finishes, nil if no scan is running
+	totals       *metrics.QueueTotals // guarded by mu; the result of the last successful scan
+	scannedAt    time.Time            // guarded by mu; when the last successful scan finished
+	scanDuration time.Duration        // guarded by mu; how long the last successful scan took
+	scanDone     chan struct{}        // guarded by mu; closed when the running scan finishes, nil if no scan is running
 }
 
 // QueueTotals returns the totals over all queues, or nil if there are no recent totals. If the cached totals are stale,
 // it starts a scan in the background and waits up to one second for the result. The caller must not modify the result.
-func (o *Operator) QueueTotals() *metrics.Queues {
+func (o *Operator) QueueTotals() *metrics.QueueTotals {
 	cache := &o.queueTotals
 	cache.mu.Lock()
 	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalToDurationRatio*cache.scanDuration, maxScanInterval) {
@@ -86,8 +86,8 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 
 // sumQueues computes the totals over queues. Messages in dead-letter queues are counted separately and do not affect
 // the time of the oldest message.
-func sumQueues(queues []monitor.Queue) *metrics.Queues {
-	totals := &metrics.Queues{Count: len(queues), AbsentServers: len(monitor.AbsentServers(queues))}
+func sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
+	totals := &metrics.QueueTotals{QueueCount: len(queues), UnresponsiveServerCount: len(monitor.AbsentServers(queues))}
 	for i := range queues {
 		q := &queues[i]
 		totals.Bytes += q.Bytes
@@ -95,7 +95,7 @@ func sumQueues(queues []monitor.Queue) *metrics.Queues {
 			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
 		}
 		if redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
-			totals.DeadLetters += q.Messages
+			totals.DeadLetterCount += q.Messages
 			continue
 		}
 		totals.Messages += q.Messages
@@ -129,7 +129,7 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 			Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, OldestStoredAt: q.Oldest, StoredCount: q.Stored, RemovedCount: q.Removed,
 		}
 		for _, usage := range usagePerNode {
-			series[i].Consumers += usage[q.Channel].Consumers
+			series[i].ConsumerCount += usage[q.Channel].Consumers
 			series[i].Unacked += uint64(usage[q.Channel].Unacked)
 		}
 	}

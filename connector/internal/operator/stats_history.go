@@ -68,13 +68,13 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 // block for up to natsPingTimeout.
 func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 	sample := admin.MetricsSample{
-		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: usedMemoryBytes(),
+		At: time.Now().UTC(), Unacked: m.UnackedMessages, PendingBytes: m.PendingBytes, MemoryBytes: usedMemoryBytes(),
 		MessagesIn: m.FramesReceived["SEND"], MessagesOut: m.FramesSent["MESSAGE"], ErrorFramesSent: m.FramesSent["ERROR"],
 	}
 	for _, n := range m.Connections {
 		sample.ConnectionCount += n
 	}
-	for _, n := range m.Subscriptions {
+	for _, n := range m.SubscriptionsByPattern {
 		sample.SubscriptionCount += n
 	}
 	for transport, n := range m.BytesReceived {

@@ -50,9 +50,9 @@ func freeChunk(buf []byte) {
 // Chunk is a contiguous run of bytes to write.
 type Chunk struct {
 	Data           []byte
-	Frames         traffic.SentFrames // the frames that start in this chunk
-	continuesFrame bool               // the chunk continues a frame that started in the previous chunk
-	isShared       bool               // several connections write the same Data, so it must not be modified
+	Frames         traffic.SentFrameCounts // the frames that start in this chunk
+	continuesFrame bool                    // the chunk continues a frame that started in the previous chunk
+	isShared       bool                    // several connections write the same Data, so it must not be modified
 }
 
 // AutoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
@@ -74,8 +74,8 @@ type Outbox[S any] struct {
 	Closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 }
 
-// Pending returns the number of bytes that have not been written yet.
-func (o *Outbox[S]) Pending() int { return int(o.bytesAppended - o.BytesWritten) }
+// PendingBytes returns the number of bytes that have not been written yet.
+func (o *Outbox[S]) PendingBytes() int { return int(o.bytesAppended - o.BytesWritten) }
 
 // IsEmpty reports whether the writer has taken all chunks.
 func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }
@@ -177,8 +177,8 @@ func (o *Outbox[S]) Abandon() []AutoAck[S] {
 	return unsentAutoAcks
 }
 
-// Totals returns the number of bytes and frames in a burst.
-func Totals(burst []Chunk) (size int, frames traffic.SentFrames) {
+// BurstTotals returns the number of bytes and frames in a burst.
+func BurstTotals(burst []Chunk) (size int, frames traffic.SentFrameCounts) {
 	for i := range burst {
 		size += len(burst[i].Data)
 		frames.Add(burst[i].Frames)

@@ -37,11 +37,11 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 		addedText.WriteString(text)
 	}
 	want := addedText.String()
-	if got := o.Pending(); got != len(want) {
+	if got := o.PendingBytes(); got != len(want) {
 		t.Errorf("pending is %d, want %d", got, len(want))
 	}
 	got := ""
-	for o.Pending() > 0 {
+	for o.PendingBytes() > 0 {
 		text, _ := o.flush()
 		got += text
 	}
@@ -64,8 +64,8 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 			t.Fatalf("burst %d has %d bytes, want %d", i, len(text), len(want))
 		}
 	}
-	if o.Pending() != 0 {
-		t.Errorf("%d bytes left", o.Pending())
+	if o.PendingBytes() != 0 {
+		t.Errorf("%d bytes left", o.PendingBytes())
 	}
 }
 
@@ -97,7 +97,7 @@ func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 	if writtenAutoAcks := o.MarkWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].Delivery.Sequence != 2 {
 		t.Errorf("written: got %v, want the first three", writtenAutoAcks)
 	}
-	if unsentAutoAcks := o.Discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].Delivery.Sequence != 3 || o.Pending() != 0 {
-		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.Pending())
+	if unsentAutoAcks := o.Discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].Delivery.Sequence != 3 || o.PendingBytes() != 0 {
+		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.PendingBytes())
 	}
 }

@@ -15,9 +15,9 @@ var (
 	ErrTooManyWaiters = errors.New("too many wait for memory")
 )
 
-// LargeSize is the size in bytes from which a reservation counts as large. The last eighth of a Budget is set aside for
+// LargeReservationBytes is the size in bytes from which a reservation counts as large. The last eighth of a Budget is set aside for
 // small reservations. Large reservations also wait while publishers are paused because memory is low.
-const LargeSize = 64 << 10
+const LargeReservationBytes = 64 << 10
 
 // Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
 // always reports 0 bytes taken.
@@ -59,7 +59,7 @@ func (b *Budget) Add(delta int) (overLimit bool) {
 	return b.reservedBytes > b.limitBytes
 }
 
-// Take reserves size bytes. It waits until there is room or cancel is closed. A reservation of LargeSize or more also
+// Take reserves size bytes. It waits until there is room or cancel is closed. A reservation of LargeReservationBytes or more also
 // waits for all earlier callers, and for the end of any pause of the publishers.
 func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if b == nil {
@@ -67,7 +67,7 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	}
 	w := &pendingReservation{size: size, waitingSince: time.Now(), granted: make(chan struct{})}
 	b.mu.Lock()
-	if maySkipQueue := size < LargeSize || b.allowLarge && len(b.waiters) == 0; maySkipQueue && b.missingBytesFor(w) <= 0 {
+	if maySkipQueue := size < LargeReservationBytes || b.allowLarge && len(b.waiters) == 0; maySkipQueue && b.missingBytesFor(w) <= 0 {
 		b.reservedBytes += size
 		b.mu.Unlock()
 		return nil
@@ -97,17 +97,17 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 // caller already holds a buffer, and together those buffers may use at most half of the Budget. The caller holds b.mu.
 //
 // The buffer sizes are estimated. A caller grows its buffer by doubling it, so it holds about as much as it requests.
-// The estimate is capped at LargeSize, because a caller requests a larger buffer in a single step.
+// The estimate is capped at LargeReservationBytes, because a caller requests a larger buffer in a single step.
 func (b *Budget) hasTooManyWaiters(size int) bool {
-	heldBytes := min(size, LargeSize)
+	heldBytes := min(size, LargeReservationBytes)
 	for _, w := range b.waiters {
-		heldBytes += min(w.size, LargeSize)
+		heldBytes += min(w.size, LargeReservationBytes)
 	}
 	return heldBytes > b.limitBytes/2
 }
 
-// Taken returns the number of reserved bytes.
-func (b *Budget) Taken() int {
+// ReservedBytes returns the number of reserved bytes.
+func (b *Budget) ReservedBytes() int {
 	if b == nil {
 		return 0
 	}
@@ -116,18 +116,18 @@ func (b *Budget) Taken() int {
 	return b.reservedBytes
 }
 
-// grantWaiters unblocks the waiting calls of Take for which there is now room. Reservations of LargeSize or more are
+// grantWaiters unblocks the waiting calls of Take for which there is now room. Reservations of LargeReservationBytes or more are
 // granted only if allowLarge is set, and only in the order of their arrival.
 func (b *Budget) grantWaiters(allowLarge bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.allowLarge = allowLarge
 	b.waiters = slices.DeleteFunc(b.waiters, func(w *pendingReservation) bool {
-		if w.size >= LargeSize && !allowLarge {
+		if w.size >= LargeReservationBytes && !allowLarge {
 			return false
 		}
 		if b.missingBytesFor(w) > 0 {
-			allowLarge = allowLarge && w.size < LargeSize
+			allowLarge = allowLarge && w.size < LargeReservationBytes
 			return false
 		}
 		b.reservedBytes += w.size
@@ -140,7 +140,7 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 // holds b.mu.
 func (b *Budget) missingBytesFor(w *pendingReservation) int {
 	limit := b.limitBytes
-	if w.size >= LargeSize {
+	if w.size >= LargeReservationBytes {
 		limit -= b.limitBytes / 8
 	}
 	return b.reservedBytes + w.size - limit

@@ -46,7 +46,7 @@ func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 		if !hasReturned(secondResult) || !hasReturned(thirdResult) {
 			t.Errorf("got %v, %v after there was room, want both", hasReturned(secondResult), hasReturned(thirdResult))
 		}
-		if got, want := f.budget.Taken(), 330*kib; got != want {
+		if got, want := f.budget.ReservedBytes(), 330*kib; got != want {
 			t.Errorf("got %d taken, want %d", got, want)
 		}
 	})
@@ -88,7 +88,7 @@ func TestTakeCanBeCanceled(t *testing.T) {
 			t.Errorf("got %v, want %v", err, pressure.ErrCanceled)
 		}
 		f.pollWithUsage(100)
-		if got := f.budget.Taken(); got != 0 {
+		if got := f.budget.ReservedBytes(); got != 0 {
 			t.Errorf("got %d taken, want none", got)
 		}
 	})
@@ -159,7 +159,7 @@ func TestReleaseIsRequestedOverLimit(t *testing.T) {
 
 func TestNilBudget(t *testing.T) {
 	var b *pressure.Budget
-	if b.Add(1<<40) || b.Take(1<<40, nil) != nil || b.Taken() != 0 {
+	if b.Add(1<<40) || b.Take(1<<40, nil) != nil || b.ReservedBytes() != 0 {
 		t.Error("a nil budget has a limit")
 	}
 }
@@ -182,7 +182,7 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(760)
-		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedAll {
+		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedLongPause {
 			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.lastReleaseMayCloseAny, f.shedSizes, f.shedReasons)
 		}
 		close(cancel)

@@ -43,26 +43,26 @@ type ShedReason uint8
 const (
 	// ShedIneffectivePause means that publishers have been paused for a second and memory is still short.
 	ShedIneffectivePause ShedReason = iota
-	// ShedUrgent means that memory use is close to the limit although publishers are paused.
-	ShedUrgent
-	// ShedAll means that publishers have been paused for so long that even active clients may be closed.
-	ShedAll
+	// ShedNearLimit means that memory use is close to the limit although publishers are paused.
+	ShedNearLimit
+	// ShedLongPause means that publishers have been paused for so long that even active clients may be closed.
+	ShedLongPause
 )
 
 // Config configures a Guard. All fields are required.
 type Config struct {
 	// Limit is the memory limit of the process, in bytes.
 	Limit uint64
-	// Unfinished is the budget for partly received frames and open transactions. The Guard unblocks the callers that
-	// wait for room in this budget. Callers that need LargeSize or more stay blocked while publishers are paused.
-	Unfinished *Budget
+	// FrameAndTxBudget is the budget for partly received frames and open transactions. The Guard unblocks the callers that
+	// wait for room in this budget. Callers that need LargeReservationBytes or more stay blocked while publishers are paused.
+	FrameAndTxBudget *Budget
 	// Shed frees about size bytes by closing clients. It picks clients that do not read their output, or that hold an
 	// incomplete frame or an open transaction. It returns the number of bytes freed. The Guard calls it from its own
 	// goroutine.
 	Shed func(size uint64, reason ShedReason) uint64
-	// Release is called when clients are waiting for room in the Unfinished budget. It frees about size bytes of that
+	// FreeBudget is called when clients are waiting for room in the Unfinished budget. It frees about size bytes of that
 	// budget by closing stalled clients. If overdue is set, the wait has lasted so long that any client may be closed.
-	Release func(size int, mayCloseAnyClient bool)
+	FreeBudget func(size int, mayCloseAnyClient bool)
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
 	OnPauseChange func(paused bool, usedBytes uint64)
@@ -206,11 +206,11 @@ func (g *Guard) poll(now time.Time) {
 	g.throttledBytes.Store(0)
 	g.applyThresholds(now, usedBytes)
 	g.grantThrottlePermit(now, usedBytes)
-	g.cfg.Unfinished.grantWaiters(!g.paused.Load())
-	bytesToRelease, shortageStart := g.cfg.Unfinished.bytesToRelease()
+	g.cfg.FrameAndTxBudget.grantWaiters(!g.paused.Load())
+	bytesToRelease, shortageStart := g.cfg.FrameAndTxBudget.bytesToRelease()
 	if waitDuration := now.Sub(laterTime(shortageStart, g.processResumedAt)); bytesToRelease > 0 && waitDuration >= shedStalledConnsDelay && now.Sub(g.lastBudgetReleaseAt) >= minShedInterval {
 		g.lastBudgetReleaseAt = now
-		g.cfg.Release(bytesToRelease, waitDuration >= shedSlowConnsDelay)
+		g.cfg.FreeBudget(bytesToRelease, waitDuration >= shedSlowConnsDelay)
 	}
 }
 
@@ -236,9 +236,9 @@ func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 		reason := ShedIneffectivePause
 		switch {
 		case now.Sub(laterTime(g.pausedAt, g.processResumedAt)) >= shedSlowConnsDelay:
-			reason = ShedAll
+			reason = ShedLongPause
 		case usedBytes >= g.thresholdBytes(shedMemoryRatio):
-			reason = ShedUrgent
+			reason = ShedNearLimit
 		}
 		if g.cfg.Shed(usedBytes-g.thresholdBytes(resumeMemoryRatio), reason) > 0 {
 			g.lastPauseOrShedAt, g.usedBytesAtShed, g.lastGC = now, usedBytes, time.Time{}

@@ -36,9 +36,9 @@ type fixture struct {
 func newFixture() *fixture {
 	f := &fixture{now: time.Now(), budget: pressure.NewBudget(400 << 10)}
 	f.Guard = pressure.New(pressure.Config{
-		Limit:      1000,
-		Unfinished: f.budget,
-		Release: func(size int, mayCloseAnyClient bool) {
+		Limit:            1000,
+		FrameAndTxBudget: f.budget,
+		FreeBudget: func(size int, mayCloseAnyClient bool) {
 			f.releaseSizes, f.lastReleaseMayCloseAny = append(f.releaseSizes, size), mayCloseAnyClient
 		},
 		Shed: func(size uint64, reason pressure.ShedReason) uint64 {
@@ -212,7 +212,7 @@ func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 	// Start without a runtime memory limit, even if GOMEMLIMIT is set, and restore the old limit afterwards.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit))
 	g := pressure.New(pressure.Config{
-		Limit: 1 << 30, Unfinished: pressure.NewBudget(1), Shed: func(uint64, pressure.ShedReason) uint64 { return 0 }, Release: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
+		Limit: 1 << 30, FrameAndTxBudget: pressure.NewBudget(1), Shed: func(uint64, pressure.ShedReason) uint64 { return 0 }, FreeBudget: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
 	})
 	g.Start()
 	if got, limit := debug.SetMemoryLimit(-1), int64(1<<30); got >= limit || got < limit/2 {
@@ -229,12 +229,12 @@ func TestShedReasonEscalates(t *testing.T) {
 	for range 240 { // 240 polls, 50 ms apart, take 12 s.
 		f.pollWithUsage(770)
 	}
-	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ShedIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ShedAll {
+	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ShedIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ShedLongPause {
 		t.Errorf("got %v, want ShedIneffectivePause first and ShedAll last", f.shedReasons)
 	}
 	f = newFixture()
 	f.pollWithUsage(800)
-	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.ShedUrgent {
+	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.ShedNearLimit {
 		t.Errorf("near the limit: got %v, want ShedUrgent", f.shedReasons)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// FrameOverhead is the size in bytes of a RECEIPT frame without its receipt id.
-const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
+// FrameOverheadBytes is the size in bytes of a RECEIPT frame without its receipt id.
+const FrameOverheadBytes = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 
 // Queue holds, in order, the client frames of one connection that are waiting to take effect. A RECEIPT is sent only
 // after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, the connection is closed when that
@@ -26,8 +26,8 @@ type Queue struct {
 
 // Slot represents one client frame in a Queue, from when it is read until its RECEIPT or ERROR is due.
 type Slot struct {
-	Receipt      string
-	Size         int
+	ReceiptID    string
+	FrameBytes   int
 	completed    bool
 	isDuplicate  bool // the message was not stored because it had been stored before
 	Err          error
@@ -51,7 +51,7 @@ func (q *Queue) Push(s Slot) uint64 {
 		q.slots, q.headIndex = q.slots[:n], 0
 	}
 	q.slots = append(q.slots, s)
-	q.PendingBytes += s.Size
+	q.PendingBytes += s.FrameBytes
 	return q.headSlotNumber + uint64(q.Len()) - 1
 }
 
@@ -76,14 +76,14 @@ func (q *Queue) Pop() (Slot, bool) {
 	q.slots[q.headIndex] = Slot{}
 	q.headIndex++
 	q.headSlotNumber++
-	q.PendingBytes -= s.Size
+	q.PendingBytes -= s.FrameBytes
 	return s, true
 }
 
 // AppendFrame appends the RECEIPT frame for s to dst.
 func AppendFrame(dst []byte, v frame.Version, s Slot) []byte {
 	dst = append(dst, "RECEIPT\n"...)
-	dst = frame.AppendHeader(dst, v, "receipt-id", s.Receipt)
+	dst = frame.AppendHeader(dst, v, "receipt-id", s.ReceiptID)
 	if s.isDuplicate {
 		dst = append(dst, "x-duplicate:true\n"...)
 	}

@@ -17,7 +17,7 @@ const shutdownGracePeriod = 5 * time.Second
 // Drain closes the connections of all clients gracefully and waits until they have ended or ctx is done. It returns how
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
-	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.Local })
+	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.InProcess })
 	// Stop fetching on all clients first. Otherwise the messages that one client requeues could be delivered to another
 	// client that is about to close.
 	haltPullsOf(clients)
@@ -51,7 +51,7 @@ func haltPullsOf(conns []*session.Conn) {
 // abortClients aborts all remaining connections except those of the host application.
 func (r *Registry) abortClients() {
 	for _, c := range r.Conns() {
-		if c.Transport() != traffic.Local {
+		if c.Transport() != traffic.InProcess {
 			c.Abort()
 		}
 	}
@@ -66,7 +66,7 @@ func (r *Registry) HaltPulls() { haltPullsOf(r.Conns()) }
 // caller sets Env.Stopping first.
 func (r *Registry) CloseAll(ctx context.Context, closeInProcessConns func()) error {
 	for _, c := range r.Conns() {
-		if c.Transport() != traffic.Local {
+		if c.Transport() != traffic.InProcess {
 			c.Shutdown()
 		}
 	}

@@ -27,25 +27,25 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	budget := pressure.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
 	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
 	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
-		Limit:      uint64(limit),
-		Unfinished: budget,
+		Limit:            uint64(limit),
+		FrameAndTxBudget: budget,
 		OnPauseChange: func(paused bool, usedBytes uint64) {
 			if paused {
 				for _, c := range r.Conns() {
 					c.RecordPauseStart()
 				}
 			}
-			log.logPauseChange(paused, usedBytes, budget.Taken())
+			log.logPauseChange(paused, usedBytes, budget.ReservedBytes())
 		},
 		Shed: func(targetBytes uint64, reason pressure.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
-			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ShedAll)
-			if freedBytes == 0 && reason == pressure.ShedAll {
+			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ShedLongPause)
+			if freedBytes == 0 && reason == pressure.ShedLongPause {
 				log.logMemoryExhausted()
 			}
 			return uint64(freedBytes)
 		},
-		Release: func(targetBytes int, mayCloseAnyClient bool) { r.closeMemoryHolders(targetBytes, mayCloseAnyClient) },
+		FreeBudget: func(targetBytes int, mayCloseAnyClient bool) { r.closeMemoryHolders(targetBytes, mayCloseAnyClient) },
 	}), budget
 	return r.env.MemoryGuard
 }
@@ -112,7 +112,7 @@ func (r *Registry) pickLargestConns(targetBytes int, sizeOf func(*session.Conn) 
 // are freed. It returns the number of bytes freed.
 func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReason) int {
 	now := time.Now()
-	stalledConns, freedBytes := r.pickLargestConns(targetBytes, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
+	stalledConns, freedBytes := r.pickLargestConns(targetBytes, func(c *session.Conn) int { return c.StalledOutboxBytes(now, reason) })
 	for _, c := range stalledConns {
 		c.CloseForMemory()
 	}
@@ -124,10 +124,10 @@ func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReas
 // transactions, and then with all others. It returns the number of bytes freed.
 func (r *Registry) closeMemoryHolders(targetBytes int, mayCloseAnyClient bool) (freedBytes int) {
 	now := time.Now()
-	sizeFuncs := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
+	sizeFuncs := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledInputBytes(now) }}
 	if mayCloseAnyClient {
 		sizeFuncs = append(sizeFuncs, func(c *session.Conn) int { return c.Memory().TransactionBytes() },
-			func(c *session.Conn) int { return c.Memory().Total() })
+			func(c *session.Conn) int { return c.Memory().TotalBytes() })
 	}
 	for _, sizeOf := range sizeFuncs {
 		if freedBytes >= targetBytes {

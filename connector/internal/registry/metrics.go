@@ -24,32 +24,32 @@ var rejectReasonNames = [numRejectReasons]string{"connection_limit", "connection
 // Sample returns the metrics of all connections, past and present.
 func (r *Registry) Sample() metrics.Sample {
 	m := metrics.Sample{
-		Connections:          make(map[metrics.ConnLabels]int),
-		AcceptedConns:        make(map[string]uint64),
-		RejectedConns:        make(map[string]uint64),
-		Subscriptions:        make(map[string]int),
-		SlowConsumers:        map[string]uint64{"close": 0, "drop": 0},
-		LateAcks:             r.env.Stats.LateAcks.Load(),
-		DeadLetters:          make(map[string]uint64),
-		MemoryPaused:         r.env.MemoryGuard.Paused(),
-		ConnsClosedForMemory: r.env.Stats.ClosedForMemory.Load(),
-		UnfinishedBytes:      r.env.MemoryBudget.Taken(),
+		Connections:                make(map[metrics.ConnLabels]int),
+		AcceptedConns:              make(map[string]uint64),
+		RejectedConns:              make(map[string]uint64),
+		SubscriptionsByPattern:     make(map[string]int),
+		SlowConsumerEventsByAction: map[string]uint64{"close": 0, "drop": 0},
+		LateAcks:                   r.env.Stats.LateAcks.Load(),
+		DeadLettersByReason:        make(map[string]uint64),
+		PublishersPaused:           r.env.MemoryGuard.Paused(),
+		ConnsClosedForMemory:       r.env.Stats.ConnsClosedForMemory.Load(),
+		FrameAndTxBytes:            r.env.MemoryBudget.ReservedBytes(),
 		DroppedReplies: map[string]uint64{
 			"late": 0, "no_address": 0, "unsubscribed": r.env.Stats.LostReplies.Load(),
 			"after_deadline": r.env.Stats.LateReplies.Load(),
 		},
 	}
 	for reason := range redo.NumReasons {
-		m.DeadLetters[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
+		m.DeadLettersByReason[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
 	}
-	m.SlowConsumers[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
+	m.SlowConsumerEventsByAction[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
 	for transport := range traffic.NumTransports {
-		for _, version := range []string{session.NoVersion, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
+		for _, version := range []string{session.NoVersionLabel, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
 			m.Connections[metrics.ConnLabels{Transport: transport.String(), Version: version}] = 0
 		}
 	}
 	for p := 1; p < traffic.NumPatterns; p++ {
-		m.Subscriptions[router.Pattern(p).String()] = 0
+		m.SubscriptionsByPattern[router.Pattern(p).String()] = 0
 	}
 	r.mu.Lock()
 	trafficTotals := r.closedConnTraffic

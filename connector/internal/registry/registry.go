@@ -43,7 +43,7 @@ type Registry struct {
 	connsTowardLimit    int // connections that count against limits.connections
 	inProcessConnCount  int // connections of the host application
 	acceptedByTransport [traffic.NumTransports]uint64
-	closedConnTraffic   traffic.Sums // the traffic of connections that have ended
+	closedConnTraffic   traffic.CounterTotals // the traffic of connections that have ended
 }
 
 var _ session.Owner = (*Registry)(nil)
@@ -95,7 +95,7 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 // closed at once. The caller holds r.mu.
 func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.Conn, rejectReason) {
 	// Connections of the host application do not count against limits.connections.
-	isInProcess := traffic.TransportOf(nc) == traffic.Local
+	isInProcess := traffic.TransportOf(nc) == traffic.InProcess
 	limit := r.env.Limits.Connections
 	overLimit := !isInProcess && limit > 0 && r.connsTowardLimit >= limit
 	switch {
@@ -120,16 +120,16 @@ func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.
 
 // removeConn removes a connection that has ended and adds its traffic to the totals.
 func (r *Registry) removeConn(c *session.Conn) {
-	r.ReleaseSlot(c)
+	r.ReleaseConnectionSlot(c)
 	r.mu.Lock()
 	e := r.conns[c]
 	delete(r.conns, c)
 	r.closedConnTraffic.Add(c.Traffic(), c.Transport())
-	if c.Transport() == traffic.Local {
+	if c.Transport() == traffic.InProcess {
 		r.inProcessConnCount--
 	}
 	r.mu.Unlock()
-	r.env.Metrics.ObserveConnection(c.Age())
+	r.env.Metrics.ObserveConnDuration(c.Age())
 	close(e.ended)
 }
 
@@ -176,7 +176,7 @@ func (r *Registry) Connections() []admin.Connection {
 // AcquireUserSlot implements session.Owner.
 func (r *Registry) AcquireUserSlot(c *session.Conn, user string) error {
 	limit := r.env.Limits.ConnectionsPerUser
-	if limit == 0 || user == "" || c.Transport() == traffic.Local {
+	if limit == 0 || user == "" || c.Transport() == traffic.InProcess {
 		return nil
 	}
 	r.mu.Lock()
@@ -204,7 +204,7 @@ func (r *Registry) ReleaseUserSlot(c *session.Conn) {
 }
 
 // ReleaseSlot implements session.Owner.
-func (r *Registry) ReleaseSlot(c *session.Conn) {
+func (r *Registry) ReleaseConnectionSlot(c *session.Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if e := r.conns[c]; e.countsTowardLimit {

@@ -32,7 +32,7 @@ const (
 //
 // The receipt parameter is the receipt header of the last frame that was read.
 func (c *Conn) teardown(receiptID string, cause error) {
-	if inProcessConn, ok := c.netConn.(*socket.HostConn); ok {
+	if inProcessConn, ok := c.netConn.(*socket.InProcessConn); ok {
 		inProcessConn.CloseRead()
 	}
 	c.mu.Lock()
@@ -76,7 +76,7 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	// could keep the user from reconnecting.
 	c.owner.ReleaseUserSlot(c)
 	c.notifyDisconnected(reason)
-	c.owner.ReleaseSlot(c)
+	c.owner.ReleaseConnectionSlot(c)
 	c.lingerClose(reason, peerGone)
 	_ = c.netConn.Close() // The session has ended, so an error from Close does not matter.
 	c.logClose(reason)
@@ -224,7 +224,7 @@ func (c *Conn) closeSocket() {
 // No ERROR is sent. Client libraries reconnect after a plain close, but they pass an ERROR on to the application.
 func (c *Conn) Shutdown() {
 	c.reader.Interrupt()
-	c.writeStallGuard.Shorten(c.netConn, shutdownWriteTimeout)
+	c.writeStallGuard.ShortenTimeout(c.netConn, shutdownWriteTimeout)
 }
 
 // Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames

@@ -80,7 +80,7 @@ func auditReason(cause error) string {
 
 // recordRefusal records the ERROR that the client received, for the admin API.
 func (c *Conn) recordRefusal(e *clienterr.Error) {
-	if e.Text == "" || c.transport == traffic.Local {
+	if e.Text == "" || c.transport == traffic.InProcess {
 		return
 	}
 	refusal := admin.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}

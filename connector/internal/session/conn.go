@@ -136,9 +136,9 @@ type Owner interface {
 	AcquireUserSlot(c *Conn, user string) error
 	// ReleaseUserSlot undoes AcquireUserSlot. It does nothing if c has no such slot.
 	ReleaseUserSlot(c *Conn)
-	// ReleaseSlot stops counting c against limits.connections. It is called when the session is over, although the
+	// ReleaseConnectionSlot stops counting c against limits.connections. It is called when the session is over, although the
 	// socket may still be open.
-	ReleaseSlot(c *Conn)
+	ReleaseConnectionSlot(c *Conn)
 	// Register makes c reachable by its id and by its user, which may be empty.
 	Register(c *Conn, user string)
 	// Unregister undoes Register.
@@ -168,11 +168,11 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request, o
 		sender:                env.Backend.NewSender(),
 		acceptedAt:            time.Now(),
 	}
-	c.handshake, c.publicSession = env.handshakeOf(upgradeRequest), env.NewHandle(c)
+	c.handshake, c.publicSession = env.handshakeOf(upgradeRequest), env.NewPublicSession(c)
 	c.receipts.SpaceFreed.L = &c.mu
 	c.writeStallGuard = socket.NewStallGuard(nc, env.Limits.WriteStall)
 	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
-	if c.transport == traffic.Local {
+	if c.transport == traffic.InProcess {
 		c.hooks = &noHooks
 	} else {
 		c.heldMemory.Budget = env.MemoryBudget
@@ -208,7 +208,7 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 	}()
 	var f frame.Frame
 	for {
-		if c.connected && int64(c.maxBodyBytes) != c.env.MaxBody.Load() {
+		if c.connected && int64(c.maxBodyBytes) != c.env.MaxBodyBytes.Load() {
 			c.applyFrameLimits()
 		}
 		err := c.decoder.Decode(&f)
@@ -316,7 +316,7 @@ func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }
 // applyFrameLimits gives the decoder the limits that apply after CONNECT.
 func (c *Conn) applyFrameLimits() {
 	l := &c.env.Limits
-	c.maxBodyBytes = int(c.env.MaxBody.Load())
+	c.maxBodyBytes = int(c.env.MaxBodyBytes.Load())
 	c.decoder.SetLimits(frame.Limits{
 		Headers: l.Headers, HeaderLine: int(l.HeaderLine), HeaderBytes: int(l.HeaderBytes), Body: c.maxBodyBytes,
 	})
@@ -349,7 +349,7 @@ func (e *Env) handshakeLimits() frame.Limits {
 	return frame.Limits{
 		Headers:    l.Headers,
 		HeaderLine: int(l.Passcode),
-		Body:       int(e.MaxBody.Load()),
+		Body:       int(e.MaxBodyBytes.Load()),
 		Frame:      int(l.FrameBeforeConnect),
 	}
 }

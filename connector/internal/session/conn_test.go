@@ -28,19 +28,19 @@ func (stubBackend) NewSender() backend.Sender { return nil }
 // stubOwner is the Owner for tests whose connection never completes CONNECT.
 type stubOwner struct{ Owner }
 
-func (stubOwner) ReleaseUserSlot(*Conn) {}
-func (stubOwner) ReleaseSlot(*Conn)     {}
+func (stubOwner) ReleaseUserSlot(*Conn)       {}
+func (stubOwner) ReleaseConnectionSlot(*Conn) {}
 
 // newTestEnv returns an environment with the default limits. It has no NATS and no authentication, so CONNECT panics.
 func newTestEnv() *Env {
 	log := slog.New(slog.DiscardHandler)
 	env := &Env{
 		Limits: config.DefaultLimits(), Backend: stubBackend{}, Logs: Logs{Log: log, Audit: log},
-		NewHandle: func(*Conn) any { return nil }, RecordRefusal: func(admin.Refusal) {},
+		NewPublicSession: func(*Conn) any { return nil }, RecordRefusal: func(admin.Refusal) {},
 	}
 	env.Metrics = metrics.New(metrics.Config{
 		Sample:       func() metrics.Sample { return metrics.Sample{} },
-		ErrorReasons: clienterr.Reasons, Patterns: []string{router.Queues.String()},
+		ErrorReasons: clienterr.AllReasons, Patterns: []string{router.Queues.String()},
 	})
 	return env
 }
@@ -102,7 +102,7 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
 		c.env.Limits.ConnectTimeout = 50 * time.Millisecond
-		c.reader.Deadline = time.Now().Add(c.env.Limits.ConnectTimeout)
+		c.reader.ConnectDeadline = time.Now().Add(c.env.Limits.ConnectTimeout)
 		// The write error can be ignored. If the write fails, the expected ERROR frame does not arrive and the test
 		// fails.
 		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }()
@@ -116,7 +116,7 @@ func TestPortProbeGetsNoErrorFrame(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
-		c.reader.Deadline = time.Now().Add(20 * time.Millisecond)
+		c.reader.ConnectDeadline = time.Now().Add(20 * time.Millisecond)
 		if got := serveAndReadAll(t, c, peer); got != "" {
 			t.Errorf("got %q", got)
 		}
@@ -167,7 +167,7 @@ func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
 		t.Error("the outbox is open after an ERROR")
 	}
 	c.completeReceipt(d, nil) // Completing a frame after the connection has failed has no effect.
-	if c.outbox.Pending() != 0 {
+	if c.outbox.PendingBytes() != 0 {
 		t.Error("bytes were queued after the ERROR")
 	}
 }

@@ -51,7 +51,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	limits := &c.env.Limits
 	c.decoder.SetVersion(version)
 	c.applyFrameLimits()
-	c.reader.Deadline = time.Time{}
+	c.reader.ConnectDeadline = time.Time{}
 	var serverHeartbeat, clientHeartbeat time.Duration // the heart-beat intervals in each direction
 	if version > frame.V10 {
 		serverHeartbeat = negotiateHeartbeat(requestedHeartbeat.In, limits.Heartbeat)
@@ -71,7 +71,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	}
 	c.loginInfo = loginDetails{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
-	if c.transport != traffic.Local {
+	if c.transport != traffic.InProcess {
 		c.owner.Register(c, c.userName)
 	}
 	c.notifyConnected()

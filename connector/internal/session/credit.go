@@ -22,7 +22,7 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 		return 0, 0
 	}
 	numSubs := max(len(c.pullSubs), 1)
-	maxBytes = int(limits.PendingBytes)/2 - c.outbox.Pending()
+	maxBytes = int(limits.PendingBytes)/2 - c.outbox.PendingBytes()
 	minBytes := minPullBytes
 	switch {
 	case s.acksToJetStream:

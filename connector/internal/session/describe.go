@@ -40,7 +40,7 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
 		Subscriptions: subs,
-		PendingBytes:  c.outbox.Pending(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
+		PendingBytes:  c.outbox.PendingBytes(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
 		FramesIn: traffic.Total(c.traffic.FramesReceived[:]), FramesOut: traffic.Total(c.traffic.FramesSent[:]),
 		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true
@@ -73,8 +73,8 @@ func (s *subscription) clientAssignedID() string {
 // ID returns the id of the connection, which is unique across all nodes.
 func (c *Conn) ID() string { return c.id }
 
-// HostHandle returns the value that Env.NewHandle created for this connection.
-func (c *Conn) HostHandle() any { return c.publicSession }
+// PublicSession returns the value that Env.NewHandle created for this connection.
+func (c *Conn) PublicSession() any { return c.publicSession }
 
 // RemoteAddr returns the address of the client.
 func (c *Conn) RemoteAddr() net.Addr { return c.netConn.RemoteAddr() }

@@ -19,7 +19,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	case isConnect:
 		return clienterr.Newf("second %s on one connection", f.Command)
 	}
-	if c.transport != traffic.Local {
+	if c.transport != traffic.InProcess {
 		if err := c.frameRate.countFrame(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ type Env struct {
 	Backend   backend.Backend
 
 	// Authentication and authorization.
-	Logins        *auth.Service
+	AuthService   *auth.Service
 	LoginThrottle *auth.LoginThrottle
 	Authorizer    *authz.Authorizer // nil if every client may do everything
 
@@ -46,8 +46,8 @@ type Env struct {
 	Hooks Hooks
 	// RouteExchange returns the destinations for a message that was sent to an exchange of the host application.
 	RouteExchange func(c *Conn, name string, m *Message) []string
-	// NewHandle creates the value that represents a connection to the host application.
-	NewHandle func(c *Conn) any
+	// NewPublicSession creates the value that represents a connection to the host application.
+	NewPublicSession func(c *Conn) any
 	// CheckAvailable returns nil if the server can accept a CONNECT, and otherwise the reason why it cannot.
 	CheckAvailable func() error
 	// RecordRefusal records an ERROR that a client received, for the admin API.
@@ -61,10 +61,10 @@ type Env struct {
 	StoreTimers [traffic.NumPatterns]*metrics.Timer
 
 	// State that the server changes while it runs.
-	Stopping          atomic.Bool  // the server has begun to shut down
-	Draining          atomic.Bool  // an operator has drained the node, so it accepts no clients
-	MaxBody           atomic.Int64 // the maximum body size in bytes: limits.body, or less if NATS requires it
-	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
+	Stopping                   atomic.Bool  // the server has begun to shut down
+	Draining                   atomic.Bool  // an operator has drained the node, so it accepts no clients
+	MaxBodyBytes               atomic.Int64 // the maximum body size in bytes: limits.body, or less if NATS requires it
+	InProcessSubscriptionCount atomic.Int32 // the number of subscriptions of the host application
 
 	// State that only this package and package registry use.
 	Stats              Stats
@@ -82,6 +82,6 @@ type Env struct {
 type Logs struct {
 	Log, Audit               *slog.Logger
 	LogLimiter, AuditLimiter *loglimit.ClientLimiter
-	// AuthFailures limits the audit records of failed logins.
-	AuthFailures *loglimit.Limiter
+	// AuthFailureLimiter limits the audit records of failed logins.
+	AuthFailureLimiter *loglimit.Limiter
 }

@@ -25,15 +25,15 @@ import (
 // Hooks are the callbacks of the host application. Each may be nil. Package connector fills them from its own Hooks,
 // whose comments say when each is called. The hooks of one connection never run concurrently.
 type Hooks struct {
-	Login        func(ctx context.Context, connectFrame *frame.Frame, nc net.Conn, upgradeRequest *http.Request) (*User, error)
-	Allow        func(ctx context.Context, c *Conn, a authz.Action, destination string) error
-	Send         func(ctx context.Context, c *Conn, m *Message) error
-	Connected    func(c *Conn)
-	Disconnected func(c *Conn, cause error)
-	Subscribed   func(c *Conn, sub admin.Subscription)
-	Unsubscribed func(c *Conn, sub admin.Subscription)
-	Settled      func(c *Conn, sub admin.Subscription, messageID string, isAck bool)
-	Dropped      func(c *Conn, sub admin.Subscription, droppedCount int)
+	Login         func(ctx context.Context, connectFrame *frame.Frame, nc net.Conn, upgradeRequest *http.Request) (*User, error)
+	Allow         func(ctx context.Context, c *Conn, a authz.Action, destination string) error
+	Send          func(ctx context.Context, c *Conn, m *Message) error
+	Connected     func(c *Conn)
+	Disconnected  func(c *Conn, cause error)
+	Subscribed    func(c *Conn, sub admin.Subscription)
+	Unsubscribed  func(c *Conn, sub admin.Subscription)
+	AckedOrNacked func(c *Conn, sub admin.Subscription, messageID string, isAck bool)
+	Dropped       func(c *Conn, sub admin.Subscription, droppedCount int)
 }
 
 // User is the identity of a client. It has the same fields as connector.User.
@@ -78,7 +78,7 @@ func (c *Conn) callHook(hookName string, call func() error) (err error) {
 		return nil
 	case errors.As(err, &clientErr) && clientErr != nil:
 		return clientErr
-	case c.env.Stopping.Load(), c.env.Draining.Load() && c.transport != traffic.Local:
+	case c.env.Stopping.Load(), c.env.Draining.Load() && c.transport != traffic.InProcess:
 		c.log.Debug("a hook failed while the server stops", "hook", hookName, "err", err)
 		// The hook probably failed because the shutdown canceled its context. ErrStopping closes the connection without
 		// an ERROR frame, so the client reconnects.
@@ -272,7 +272,7 @@ func disconnectCauseForHook(cause error) error {
 	case isPeerGone(cause):
 		return cause
 	}
-	return clienterr.ForHost(cause)
+	return clienterr.ForHostApp(cause)
 }
 
 // notifySubscribed calls the Subscribed hook. It skips an implicit subscription, which a reply-to header created
@@ -294,9 +294,9 @@ func (s *subscription) notifyUnsubscribed() {
 
 // notifyAckedOrNacked calls the Settled hook for an ACK or NACK. It skips an ack whose messages had already been requeued.
 func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
-	if hooks := a.sub.conn.hooks; hooks.Settled != nil && (len(deliveries) > 0 || !a.sub.acksToJetStream) {
+	if hooks := a.sub.conn.hooks; hooks.AckedOrNacked != nil && (len(deliveries) > 0 || !a.sub.acksToJetStream) {
 		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
-		a.sub.conn.notifyHook("Settled", func() { hooks.Settled(a.sub.conn, a.sub.snapshot(), id, !a.isNack) })
+		a.sub.conn.notifyHook("Settled", func() { hooks.AckedOrNacked(a.sub.conn, a.sub.snapshot(), id, !a.isNack) })
 	}
 }
 

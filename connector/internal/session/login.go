@@ -49,7 +49,7 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),
 	}
 	defer func() { c.handshake = webSocketHandshake{} }()
-	if c.transport == traffic.Local {
+	if c.transport == traffic.InProcess {
 		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}
 	if c.hooks.Login != nil {
@@ -57,7 +57,7 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
-	identity, err := c.env.Logins.Authenticate(ctx, credentials)
+	identity, err := c.env.AuthService.Authenticate(ctx, credentials)
 	if err == nil {
 		err = c.setIdentityAndRecheckUser(identity)
 	}
@@ -77,7 +77,7 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 		}
 		// Look the user up again, in case the users file was reloaded during the login. RecheckUser handles later
 		// reloads.
-		currentIdentity, err := c.env.Logins.Recheck(identity)
+		currentIdentity, err := c.env.AuthService.Recheck(identity)
 		if err != nil || slices.Equal(currentIdentity.Roles, identity.Roles) {
 			return err
 		}
@@ -87,7 +87,7 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 
 // setIdentity stores the identity and its permissions, and restarts the expiry timer.
 func (c *Conn) setIdentity(identity auth.Identity) error {
-	if c.env.Authorizer != nil && c.transport != traffic.Local {
+	if c.env.Authorizer != nil && c.transport != traffic.InProcess {
 		permissions, err := c.env.Authorizer.NewSession(identity.Name, identity.Roles)
 		if err != nil {
 			return err
@@ -126,8 +126,8 @@ func (c *Conn) rejectLogin(cause error) error {
 	if errors.As(cause, &refusedErr) {
 		code, reason = refusedErr.Code, refusedErr.Reason
 	}
-	c.env.Metrics.LoginRefused(code)
-	if c.env.Logs.AuthFailures.Allow(c.remoteIP(), code) {
+	c.env.Metrics.CountAuthFailure(code)
+	if c.env.Logs.AuthFailureLimiter.Allow(c.remoteIP(), code) {
 		c.auditLog.Warn("client.auth_failed", "session", c.sessionID, "code", code, "reason", clienterr.Printable(reason))
 	}
 	if delay := c.env.LoginThrottle.RecordFailure(c.remoteIP()); delay > 0 {
@@ -154,7 +154,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
-	newIdentity, err := c.env.Logins.Refresh(ctx, identity, string(f.Body))
+	newIdentity, err := c.env.AuthService.Refresh(ctx, identity, string(f.Body))
 	if err != nil {
 		return c.rejectLogin(err)
 	}

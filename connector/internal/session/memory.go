@@ -43,27 +43,27 @@ func (c *Conn) RecordPauseStart() {
 	c.mu.Lock()
 	c.bytesWrittenAtPause = c.outbox.BytesWritten
 	c.mu.Unlock()
-	c.UnreadBytes(now, pressure.ShedIneffectivePause)
-	c.StalledBytes(now)
+	c.StalledOutboxBytes(now, pressure.ShedIneffectivePause)
+	c.StalledInputBytes(now)
 }
 
-// UnreadBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
+// StalledOutboxBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
 //
-// With pressure.ShedAll, a slow client also counts as stopped. A client is slow if its outbox holds more bytes than it
+// With pressure.ShedLongPause, a slow client also counts as stopped. A client is slow if its outbox holds more bytes than it
 // has read since publishers were paused.
-func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
+func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pendingBytes := c.outbox.Pending()
+	pendingBytes := c.outbox.PendingBytes()
 	if pendingBytes < minOutboxBytesToClose {
 		return 0
 	}
 	isStalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.UnackedTCPBytes(c.netConn)), now) >= stallTimeout
 	switch reason {
-	case pressure.ShedUrgent:
+	case pressure.ShedNearLimit:
 		isStalled = isStalled || pendingBytes >= urgentBacklogBytes && c.pullSubCount.Load() == 0 &&
 			now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
-	case pressure.ShedAll:
+	case pressure.ShedLongPause:
 		isStalled = isStalled || c.outbox.BytesWritten-c.bytesWrittenAtPause < uint64(pendingBytes)
 	}
 	if !isStalled {
@@ -72,15 +72,15 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 	return pendingBytes
 }
 
-// StalledBytes returns the bytes held by the client's incomplete frame and open transactions. It returns 0 unless the
+// StalledInputBytes returns the bytes held by the client's incomplete frame and open transactions. It returns 0 unless the
 // client has made no progress for stallTimeout.
-func (c *Conn) StalledBytes(now time.Time) int {
+func (c *Conn) StalledInputBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.readStallTimer.observe(c.heldMemory.ProgressCount.Load(), now) < stallTimeout || !c.heldMemory.WaitingForClient.Load() {
 		return 0
 	}
-	return c.heldMemory.Total()
+	return c.heldMemory.TotalBytes()
 }
 
 // waitForMemory delays a SEND or a large COMMIT while publishers are paused because of memory_limit. It returns false
@@ -90,13 +90,13 @@ func (c *Conn) StalledBytes(now time.Time) int {
 // COMMIT is only slowed down, and a SEND in an open transaction is not delayed at all.
 func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
-	case c.transport == traffic.Local:
+	case c.transport == traffic.InProcess:
 		return true
-	case f.Command == frame.Commit && c.txBytes >= pressure.LargeSize:
+	case f.Command == frame.Commit && c.txBytes >= pressure.LargeReservationBytes:
 		return c.env.MemoryGuard.Throttle(c.txBytes, c.reader.Done)
 	case f.Command != frame.Send:
 		return true
-	case c.reader.BufferSize > pressure.LargeSize:
+	case c.reader.BufferSize > pressure.LargeReservationBytes:
 		c.heldMemory.ReleaseFrame()
 		return c.env.MemoryGuard.Throttle(len(f.Body), c.reader.Done)
 	case !c.env.MemoryGuard.Paused():
@@ -114,9 +114,9 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 
 // CloseForMemory aborts the connection of a client that does not read, to free the memory of its outbox.
 func (c *Conn) CloseForMemory() {
-	c.env.Stats.ClosedForMemory.Add(1)
+	c.env.Stats.ConnsClosedForMemory.Add(1)
 	c.mu.Lock()
-	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.Pending()
+	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.PendingBytes()
 	c.mu.Unlock()
 	c.auditLog.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
 	c.Abort()

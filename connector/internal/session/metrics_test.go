@@ -23,7 +23,7 @@ func BenchmarkCounting(b *testing.B) {
 	})
 	b.Run("delivery", func(b *testing.B) {
 		var t traffic.Counters
-		var frames traffic.SentFrames
+		var frames traffic.SentFrameCounts
 		for b.Loop() {
 			t.MessagesDelivered[router.Events].Add(1)
 			frames.Count(frame.Message, 1)
@@ -36,12 +36,12 @@ func BenchmarkCounting(b *testing.B) {
 			burst[i].Frames.Count(frame.Message, 25)
 		}
 		for b.Loop() {
-			t.CountWritten(outbox.Totals(burst))
+			t.CountWritten(outbox.BurstTotals(burst))
 		}
 	})
 	b.Run("stored send", func(b *testing.B) {
 		for b.Loop() {
-			timer.Done(time.Now(), nil)
+			timer.ObservePublish(time.Now(), nil)
 		}
 	})
 }
@@ -53,8 +53,8 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	burst := make([]outbox.Chunk, 2)
 	if n := testing.AllocsPerRun(100, func() {
 		counters.CountReceived(frame.Send)
-		counters.CountWritten(outbox.Totals(burst))
-		timer.Done(time.Now(), nil)
+		counters.CountWritten(outbox.BurstTotals(burst))
+		timer.ObservePublish(time.Now(), nil)
 		m.CountError("syntax")
 	}); n != 0 {
 		t.Errorf("got %v allocations, want none", n)

@@ -19,7 +19,7 @@ func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) u
 		(c.receipts.Len() >= limits.PublishWindow || c.receipts.PendingBytes+size > int(limits.PendingBytes)) {
 		c.receipts.SpaceFreed.Wait()
 	}
-	return c.receipts.Push(receipts.Slot{Receipt: receiptID, Size: size, AfterReceipt: afterReceipt})
+	return c.receipts.Push(receipts.Slot{ReceiptID: receiptID, FrameBytes: size, AfterReceipt: afterReceipt})
 }
 
 // waitForEarlierFrames blocks until all earlier frames of the client have taken effect. A SUBSCRIBE uses it to see the
@@ -54,12 +54,12 @@ func (c *Conn) queueDueReceipts() {
 		}
 		anySlotFreed = true
 		if s.Err != nil {
-			c.failLocked(s.Err, s.Receipt)
+			c.failLocked(s.Err, s.ReceiptID)
 			break
 		}
-		if s.Receipt != "" && !c.outbox.Closed {
+		if s.ReceiptID != "" && !c.outbox.Closed {
 			c.outbox.Commit(frame.Receipt, 1,
-				receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverhead+len(s.Receipt)), c.version, s))
+				receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverheadBytes+len(s.ReceiptID)), c.version, s))
 		}
 		if s.AfterReceipt != nil {
 			s.AfterReceipt()

@@ -93,7 +93,7 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 	}
 	// The host application sends all its messages over one shared connection. A reply to that connection could not be
 	// matched with the Publish call that asked for it, so a temporary reply-to destination is rejected.
-	if c.transport == traffic.Local {
+	if c.transport == traffic.InProcess {
 		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; "+
 			"name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
 	}

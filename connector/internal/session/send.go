@@ -67,7 +67,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		receiptSlot := c.reserveReceipt(receiptID, bridge.Size(f.Headers, f.Body), nil)
 		start, timer := time.Now(), c.env.StoreTimers[route.Pattern]
 		c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
-			timer.Done(start, err)
+			timer.ObservePublish(start, err)
 			c.completeReceipt(receiptSlot, err)
 		}))
 		return nil
@@ -118,7 +118,7 @@ func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 // senderConnID returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A no-local
 // subscription uses the tag to skip its own connection's messages. The host application uses it to identify the sender.
 func (c *Conn) senderConnID() string {
-	if c.noLocalSubCount > 0 || c.transport != traffic.Local && c.env.HostSubscriptions.Load() > 0 {
+	if c.noLocalSubCount > 0 || c.transport != traffic.InProcess && c.env.InProcessSubscriptionCount.Load() > 0 {
 		return c.id
 	}
 	return ""

@@ -47,7 +47,7 @@ func (s *subscription) FreeBytes() int {
 	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.Closed {
 		return 0
 	}
-	return max(int(c.env.Limits.PendingBytes)/2-c.outbox.Pending(), 0)
+	return max(int(c.env.Limits.PendingBytes)/2-c.outbox.PendingBytes(), 0)
 }
 
 // DeliverBrowsed implements browse.Receiver.

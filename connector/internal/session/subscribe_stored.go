@@ -108,7 +108,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 // subscribeVirtualTopic subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable
 // subscription to the topic, shared by all of the queue's subscribers.
 func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic router.Route) error {
-	for _, scope := range []headers.Scope{headers.ScopeSubscribeQueue, headers.ScopeSubscribeQueueConsumer, headers.ScopeSubscribeVirtualTopic} {
+	for _, scope := range []headers.HeaderScope{headers.ScopeSubscribeQueue, headers.ScopeSubscribeQueueConsumer, headers.ScopeSubscribeVirtualTopic} {
 		if err := headers.CheckSupported(f, scope); err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic rout
 // not ask for a limit, it returns 0, which means no limit. A client that never acks then still gets all messages.
 func (c *Conn) parseEphemeralPrefetch(f *frame.Frame) (int, error) {
 	n, _, err := headers.Prefetch(f)
-	return min(n, ackwindow.Size), err
+	return min(n, ackwindow.MaxTrackedMessages), err
 }
 
 // DeliverStored implements stream.OrderedReceiver.

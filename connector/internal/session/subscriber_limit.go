@@ -33,7 +33,7 @@ func (s *subscription) subscriberKey() destinationKey {
 // it.
 func (s *subscription) acquireSubscriberSlot() error {
 	limit := s.conn.env.Limits.Subscribers
-	if limit == 0 || s.conn.transport == traffic.Local || s.route.Pattern.IsPrivate() {
+	if limit == 0 || s.conn.transport == traffic.InProcess || s.route.Pattern.IsPrivate() {
 		return nil
 	}
 	counts, key := &s.conn.env.subscriberCounts, s.subscriberKey()

@@ -164,7 +164,7 @@ func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []
 		dst = append(dst, s.ackHeaderPrefix...)
 		dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
 	}
-	if senderConnID != "" && s.conn.transport == traffic.Local {
+	if senderConnID != "" && s.conn.transport == traffic.InProcess {
 		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, OriginHeader, senderConnID)
 		return dst
 	}
@@ -220,7 +220,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 
 // exceedsPendingLimit reports whether size more bytes would exceed limits.pending_bytes. The caller holds conn.mu.
 func (s *subscription) exceedsPendingLimit(size int) bool {
-	return s.conn.outbox.Pending()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
+	return s.conn.outbox.PendingBytes()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
 }
 
 // enqueueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to

@@ -85,7 +85,7 @@ func (c *Conn) write(buffers net.Buffers) error {
 	var grace listen.DeadlineGrace
 	var deadlineExtension time.Duration
 	for {
-		deadline, err := c.writeStallGuard.Arm(c.netConn, deadlineExtension)
+		deadline, err := c.writeStallGuard.SetNextDeadline(c.netConn, deadlineExtension)
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func (c *Conn) abortStalledConn() {
 // afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
 // deliveries in the batch and wakes the pull subscriptions.
 func (c *Conn) afterWrite(burst []outbox.Chunk, writtenAt time.Time) {
-	c.traffic.CountWritten(outbox.Totals(burst))
+	c.traffic.CountWritten(outbox.BurstTotals(burst))
 	c.mu.Lock()
 	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
 	for _, a := range autoAcks {

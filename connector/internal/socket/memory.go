@@ -32,8 +32,8 @@ func (m *Memory) incompleteFrameBytes() int { return int(m.frameBytes.Load()) }
 // TransactionBytes returns the size of the open transactions.
 func (m *Memory) TransactionBytes() int { return int(m.txBytes.Load()) }
 
-// Total returns the bytes held by the incomplete frame and the open transactions.
-func (m *Memory) Total() int { return m.incompleteFrameBytes() + m.TransactionBytes() }
+// TotalBytes returns the bytes held by the incomplete frame and the open transactions.
+func (m *Memory) TotalBytes() int { return m.incompleteFrameBytes() + m.TransactionBytes() }
 
 // recordRead records a read of n bytes. frameComplete reports whether a frame was completed since the previous read.
 func (m *Memory) recordRead(n int, frameComplete bool) {
@@ -69,10 +69,10 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 }
 
 // AddTransactionBytes adds delta, which may be negative, to the size of the open transactions. It returns false if the
-// memory budget is now exceeded. Transactions that total less than pressure.LargeSize bytes are always accepted.
+// memory budget is now exceeded. Transactions that total less than pressure.LargeReservationBytes bytes are always accepted.
 func (m *Memory) AddTransactionBytes(delta int) bool {
 	m.txBytes.Add(int64(delta))
-	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.LargeSize
+	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.LargeReservationBytes
 }
 
 // ReleaseFrame returns the frame's memory to the budget, once the frame is complete.
@@ -82,7 +82,7 @@ func (m *Memory) ReleaseFrame() {
 
 // ReleaseAll returns all of the connection's memory to the budget.
 func (m *Memory) ReleaseAll() {
-	m.Budget.Add(-m.Total())
+	m.Budget.Add(-m.TotalBytes())
 	m.frameBytes.Store(0)
 	m.txBytes.Store(0)
 }

@@ -29,12 +29,12 @@ type Reader struct {
 	Done    chan struct{} // closed when the connection stops reading
 
 	// Owned by the reader goroutine.
-	Deadline      time.Time     // the deadline for CONNECT; zero afterwards
-	IdleTimeout   time.Duration // the maximum time without input; 0 means no limit
-	BufferSize    int           // the size of the decoder's buffer in bytes
-	waitingSince  time.Time     // when the current wait for input began; zero if there is none
-	FrameComplete bool          // a frame was completed since the last read
-	deadlineGrace listen.DeadlineGrace
+	ConnectDeadline time.Time     // the deadline for CONNECT; zero afterwards
+	IdleTimeout     time.Duration // the maximum time without input; 0 means no limit
+	BufferSize      int           // the size of the decoder's buffer in bytes
+	waitingSince    time.Time     // when the current wait for input began; zero if there is none
+	FrameComplete   bool          // a frame was completed since the last read
+	deadlineGrace   listen.DeadlineGrace
 
 	mu               sync.Mutex
 	interrupted      bool // guarded by mu
@@ -46,7 +46,7 @@ var _ frame.MemoryLimiter = (*Reader)(nil)
 // NewReader returns a reader for nc. The reader adds the number of bytes read to bytesIn. It accounts for large frames
 // in the given Memory. The deadline is the time limit for CONNECT, and applies until the caller clears Reader.Deadline.
 func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline time.Time) Reader {
-	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, Deadline: deadline, Done: make(chan struct{})}
+	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, ConnectDeadline: deadline, Done: make(chan struct{})}
 }
 
 // Reserve implements frame.MemoryLimiter. It charges the decoder's buffer to the memory budget, and may wait for room.
@@ -56,7 +56,7 @@ func (r *Reader) Reserve(size, frameSize int) error {
 	switch {
 	case frameSize == 0:
 		frameSize = min(size, baseBufferSize+r.memory.incompleteFrameBytes())
-	case size <= pressure.LargeSize:
+	case size <= pressure.LargeReservationBytes:
 		frameSize = size
 	}
 	return r.memory.reserveFrame(frameSize-baseBufferSize, r.Done)
@@ -69,7 +69,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	r.waitingSince = time.Time{}
-	if r.Deadline.IsZero() {
+	if r.ConnectDeadline.IsZero() {
 		r.deadlineGrace = listen.DeadlineGrace{}
 	}
 	r.bytesIn.Add(uint64(n))
@@ -105,10 +105,10 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 func (r *Reader) extendDeadline(deadline time.Time) bool {
 	extension := r.deadlineGrace.Extension(deadline)
 	newDeadline := time.Now().Add(extension)
-	if r.Deadline.IsZero() {
+	if r.ConnectDeadline.IsZero() {
 		r.waitingSince = newDeadline.Add(-r.IdleTimeout)
 	} else {
-		r.Deadline = newDeadline
+		r.ConnectDeadline = newDeadline
 	}
 	return extension > 0
 }
@@ -121,7 +121,7 @@ func (r *Reader) setDeadline() (deadline time.Time, isBufferShrinkDeadline bool,
 	if isNewWait {
 		r.waitingSince = now
 	}
-	deadline = r.Deadline
+	deadline = r.ConnectDeadline
 	if deadline.IsZero() && r.IdleTimeout > 0 {
 		deadline = r.waitingSince.Add(r.IdleTimeout)
 	}

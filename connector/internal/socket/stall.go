@@ -24,9 +24,9 @@ func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
 	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc), timeout: timeout}
 }
 
-// Arm sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual timeout. Arm
+// SetNextDeadline sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual timeout. Arm
 // returns net.ErrClosed after Stop.
-func (g *StallGuard) Arm(nc net.Conn, timeoutOverride time.Duration) (deadline time.Time, err error) {
+func (g *StallGuard) SetNextDeadline(nc net.Conn, timeoutOverride time.Duration) (deadline time.Time, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.stopped {
@@ -39,8 +39,8 @@ func (g *StallGuard) Arm(nc net.Conn, timeoutOverride time.Duration) (deadline t
 	return deadline, nc.SetWriteDeadline(deadline)
 }
 
-// Shorten lowers the write timeout. The new timeout also applies to a write that is in progress.
-func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
+// ShortenTimeout lowers the write timeout. The new timeout also applies to a write that is in progress.
+func (g *StallGuard) ShortenTimeout(nc net.Conn, timeout time.Duration) {
 	if g.transportHasTimeout {
 		listen.ShortenStallTimeout(nc, timeout)
 		return

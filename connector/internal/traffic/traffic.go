@@ -21,14 +21,14 @@ const (
 	numServerCommands = numCommands - int(frame.Connected)
 )
 
-// SentFrames counts server frames by command. Index 0 is CONNECTED.
-type SentFrames [numServerCommands]uint32
+// SentFrameCounts counts server frames by command. Index 0 is CONNECTED.
+type SentFrameCounts [numServerCommands]uint32
 
 // Count adds n frames with command c.
-func (s *SentFrames) Count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
+func (s *SentFrameCounts) Count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
 
 // Add adds the counts of other to s.
-func (s *SentFrames) Add(other SentFrames) {
+func (s *SentFrameCounts) Add(other SentFrameCounts) {
 	for i, n := range other {
 		s[i] += n
 	}
@@ -53,7 +53,7 @@ func (t *Counters) CountReceived(c frame.Command) {
 }
 
 // CountWritten counts the bytes and frames that have been written to the socket.
-func (t *Counters) CountWritten(size int, frames SentFrames) {
+func (t *Counters) CountWritten(size int, frames SentFrameCounts) {
 	t.BytesOut.Add(uint64(size))
 	for i, n := range frames {
 		if n > 0 {
@@ -62,8 +62,8 @@ func (t *Counters) CountWritten(size int, frames SentFrames) {
 	}
 }
 
-// Sums is the total traffic of several connections. It is not safe for concurrent use.
-type Sums struct {
+// CounterTotals is the total traffic of several connections. It is not safe for concurrent use.
+type CounterTotals struct {
 	framesReceived    [numCommands]uint64
 	framesSent        [numCommands]uint64
 	messagesDelivered [NumPatterns]uint64
@@ -72,7 +72,7 @@ type Sums struct {
 }
 
 // Add adds the counters of one connection.
-func (s *Sums) Add(counters *Counters, transport Transport) {
+func (s *CounterTotals) Add(counters *Counters, transport Transport) {
 	for i := range counters.FramesReceived {
 		s.framesReceived[i] += counters.FramesReceived[i].Load()
 	}
@@ -104,7 +104,7 @@ const (
 	WS
 	WSS
 	SockJS
-	Local // an in-process connection of the host application
+	InProcess // an in-process connection of the host application
 	NumTransports
 )
 
@@ -122,8 +122,8 @@ func TransportOf(nc net.Conn) Transport {
 	switch nc := nc.(type) {
 	case *tls.Conn:
 		return TLS
-	case *socket.HostConn:
-		return Local
+	case *socket.InProcessConn:
+		return InProcess
 	case interface{ Secure() bool }:
 		if nc.Secure() {
 			return WSS
@@ -134,7 +134,7 @@ func TransportOf(nc net.Conn) Transport {
 }
 
 // CopyTo stores the sums in m, keyed by the names of the commands, patterns and transports.
-func (s *Sums) CopyTo(m *metrics.Sample) {
+func (s *CounterTotals) CopyTo(m *metrics.Sample) {
 	m.FramesReceived, m.FramesSent = make(map[string]uint64), make(map[string]uint64)
 	for c := range frame.Command(numCommands) {
 		if c < frame.Connected {
@@ -143,9 +143,9 @@ func (s *Sums) CopyTo(m *metrics.Sample) {
 			m.FramesSent[c.String()] = s.framesSent[c]
 		}
 	}
-	m.Deliveries = make(map[string]uint64)
+	m.DeliveriesByPattern = make(map[string]uint64)
 	for p := 1; p < NumPatterns; p++ {
-		m.Deliveries[router.Pattern(p).String()] = s.messagesDelivered[p]
+		m.DeliveriesByPattern[router.Pattern(p).String()] = s.messagesDelivered[p]
 	}
 	m.BytesReceived, m.BytesSent = make(map[string]uint64), make(map[string]uint64)
 	for transport := range NumTransports {

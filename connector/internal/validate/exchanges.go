@@ -14,16 +14,16 @@ import (
 // checkExchanges checks destinations.exchanges and the exchanges of the host application.
 func (v *validator) checkExchanges(c Input) {
 	errCountBefore := len(v.errs)
-	for _, name := range slices.Sorted(maps.Keys(c.HostExchanges)) {
+	for _, name := range slices.Sorted(maps.Keys(c.HostAppExchanges)) {
 		path := fmt.Sprintf("Exchanges[%q]", name)
 		v.checkExchangeName(path, name)
-		if !c.HostExchanges[name] {
+		if !c.HostAppExchanges[name] {
 			v.addError(path, "", "is nil", "give it a function, or leave it out")
 		}
 	}
 	checkList(v, "destinations.exchanges", c.Destinations.Exchanges, func(e config.Exchange) string { return e.Name }, func(path string, e config.Exchange) {
 		v.checkExchangeName(path+".name", e.Name)
-		if _, isHostAppExchange := c.HostExchanges[e.Name]; isHostAppExchange {
+		if _, isHostAppExchange := c.HostAppExchanges[e.Name]; isHostAppExchange {
 			v.addQuotedError(path+".name", e.Name, "is an exchange of the program already", "")
 		}
 		v.checkOneOf(path+".type", e.Type, "", "direct", "topic", "fanout", "distribution")
@@ -40,7 +40,7 @@ func (v *validator) checkExchanges(c Input) {
 	if len(v.errs) > errCountBefore {
 		return
 	}
-	if _, err := resolve.CompileExchanges(v.router, c.Destinations, c.HostExchanges); err != nil {
+	if _, err := resolve.CompileExchanges(v.router, c.Destinations, c.HostAppExchanges); err != nil {
 		v.addError("destinations.exchanges", "", err.Error(), "")
 	}
 }

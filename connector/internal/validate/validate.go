@@ -35,9 +35,9 @@ type Input struct {
 
 	// HasLoginHook reports whether the host application authenticates clients itself.
 	HasLoginHook bool
-	// HostExchanges has the name of each exchange that the host application defines. The value is false if the host
+	// HostAppExchanges has the name of each exchange that the host application defines. The value is false if the host
 	// application gave a nil function for that exchange.
-	HostExchanges map[string]bool
+	HostAppExchanges map[string]bool
 }
 
 // Check validates every setting in c and the rules between settings. It returns nil, or a config.FieldErrors with all

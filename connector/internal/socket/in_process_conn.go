@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// HostConn is the server's end of an in-process connection of the host application. The host application speaks STOMP
+// InProcessConn is the server's end of an in-process connection of the host application. The host application speaks STOMP
 // over it like any other client, so destinations, headers, acks and errors work the same way.
 //
-// A net.Pipe has no buffer, so both ends could deadlock while writing to each other. HostConn therefore uses one pipe
+// A net.Pipe has no buffer, so both ends could deadlock while writing to each other. InProcessConn therefore uses one pipe
 // for each direction. When the session stops reading, it closes the incoming pipe, which unblocks the host application.
-type HostConn struct {
+type InProcessConn struct {
 	net.Conn          // the pipe for writing to the host application
 	in       net.Conn // the pipe for reading from the host application
 }
 
-// NewHostConn returns a connection that reads from in and writes to out.
-func NewHostConn(in, out net.Conn) *HostConn { return &HostConn{Conn: out, in: in} }
+// NewInProcessConn returns a connection that reads from in and writes to out.
+func NewInProcessConn(in, out net.Conn) *InProcessConn { return &InProcessConn{Conn: out, in: in} }
 
 // Read implements net.Conn.
-func (c *HostConn) Read(p []byte) (int, error) {
+func (c *InProcessConn) Read(p []byte) (int, error) {
 	n, err := c.in.Read(p)
 	if errors.Is(err, io.ErrClosedPipe) {
 		err = net.ErrClosed
@@ -30,7 +30,7 @@ func (c *HostConn) Read(p []byte) (int, error) {
 }
 
 // SetReadDeadline implements net.Conn. It ignores a closed pipe, which the next Read reports.
-func (c *HostConn) SetReadDeadline(t time.Time) error {
+func (c *InProcessConn) SetReadDeadline(t time.Time) error {
 	if err := c.in.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
@@ -39,7 +39,7 @@ func (c *HostConn) SetReadDeadline(t time.Time) error {
 
 // SetWriteDeadline applies only a deadline in the past, which interrupts a write. Future deadlines are ignored, so that
 // the host application is not disconnected when one of its message handlers is slow.
-func (c *HostConn) SetWriteDeadline(t time.Time) error {
+func (c *InProcessConn) SetWriteDeadline(t time.Time) error {
 	if t.After(time.Now()) {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (c *HostConn) SetWriteDeadline(t time.Time) error {
 }
 
 // Close implements net.Conn.
-func (c *HostConn) Close() error { return errors.Join(c.in.Close(), c.Conn.Close()) }
+func (c *InProcessConn) Close() error { return errors.Join(c.in.Close(), c.Conn.Close()) }
 
 // CloseRead closes the incoming pipe. The host application's writes then fail, and it can read the final ERROR frame.
-func (c *HostConn) CloseRead() { _ = c.in.Close() } // Closing a pipe never fails.
+func (c *InProcessConn) CloseRead() { _ = c.in.Close() } // Closing a pipe never fails.

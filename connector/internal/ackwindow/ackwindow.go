@@ -5,9 +5,9 @@ package ackwindow
 // MaxTrackedMessages is the number of messages that a Window tracks.
 const MaxTrackedMessages = 1_024
 
-// Window records which of the last Size messages of a subscription are unacked. It is used to detect a repeated ack and
-// to enforce the prefetch limit. Its users are subscriptions to live topics and non-durable subscriptions to stored
-// topics, with ack:client or ack:client-individual.
+// Window records which of the last MaxTrackedMessages messages of a subscription are unacked. It is used to detect a
+// repeated ack and to enforce the prefetch limit. Its users are subscriptions to live topics and non-durable
+// subscriptions to stored topics, with ack:client or ack:client-individual.
 //
 // Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
 type Window struct {
@@ -21,7 +21,8 @@ func (w *Window) locateBit(n uint64) (word *uint64, bit uint64) {
 	return &w.unackedBits[i/64], 1 << (i % 64)
 }
 
-// Add records message n as unacked. The window is a ring of Size bits, so message n replaces message n-Size.
+// Add records message n as unacked. The window is a ring of MaxTrackedMessages bits, so message n replaces message
+// n-MaxTrackedMessages.
 func (w *Window) Add(n uint64) {
 	if w.unackedBits == nil {
 		w.unackedBits = make([]uint64, MaxTrackedMessages/64)

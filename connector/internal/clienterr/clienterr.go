@@ -47,13 +47,13 @@ type Error struct {
 	Text string
 	// headers are added to the standard headers of the ERROR frame.
 	headers []frame.Header
-	// reason is the metrics label of the error, one of Reasons. An empty string stands for the label "request".
+	// reason is the metrics label of the error, one of AllReasons. An empty string stands for the label "request".
 	reason string
 	// action and destination describe the operation that the policy denied. Only Denied sets them.
 	action, destination string
 }
 
-// New returns an error with the given text. The reason must be an element of Reasons.
+// New returns an error with the given text. The reason must be an element of AllReasons.
 func New(reason, text string) *Error { return &Error{Text: text, reason: reason} }
 
 // Newf returns an error for an invalid client request, with a formatted text. Its metrics label is "request".
@@ -78,7 +78,7 @@ func WithHeader(e *Error, name, value string) *Error {
 // Error returns e.Text.
 func (e *Error) Error() string { return e.Text }
 
-// Reason returns the element of Reasons under which e appears in the metrics and the audit log.
+// Reason returns the element of AllReasons under which e appears in the metrics and the audit log.
 func Reason(e *Error) string { return cmp.Or(e.reason, "request") }
 
 // IsInternal reports whether e represents an error whose details belong in the log, not in the ERROR frame.
@@ -87,8 +87,8 @@ func IsInternal(e *Error) bool { return e.reason == reasonInternal }
 // DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
 func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
 
-// clientErrorsByCause maps the sentinel errors of other packages to the errors that clients see. From uses the first entry that
-// matches with errors.Is, so the order matters.
+// clientErrorsByCause maps the sentinel errors of other packages to the errors that clients see. From uses the first
+// entry that matches with errors.Is, so the order matters.
 var clientErrorsByCause = []struct {
 	cause     error
 	clientErr *Error
@@ -272,7 +272,7 @@ func Sanitize[T ~string | ~[]byte](text T) string {
 	}, string(text[:min(len(text), maxLength)]))
 }
 
-// Encode returns the encoded ERROR frame for e. If receipt is not empty, it becomes the receipt-id header.
+// Encode returns the encoded ERROR frame for e. If receiptID is not empty, it becomes the receipt-id header.
 //
 // The content type includes a charset because a bare text/plain with a small content-length crashes the Node.js client
 // stompit 1.0.0.

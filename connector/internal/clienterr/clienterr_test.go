@@ -38,7 +38,8 @@ func TestErrorTexts(t *testing.T) {
 	}
 }
 
-// TestReasons checks the reason of each kind of error, and that every reason in clientErrorsByCause is listed in Reasons.
+// TestReasons checks the reason of each kind of error, and that every reason in clientErrorsByCause is listed in
+// AllReasons.
 func TestReasons(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

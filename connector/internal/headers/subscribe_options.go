@@ -75,7 +75,7 @@ func ConsumerPriority(f *frame.Frame, isQueuePrioritized bool) (int, error) {
 // DurableID returns the id of the durable subscription that f names, or nil if f names none. The name comes from one of
 // durableNameHeaders or, as in RabbitMQ, from the id header if f has durable:true.
 //
-// The identity parameter is the user who owns the subscription. The maxLength parameter limits the name in bytes; 0
+// The userName parameter is the user who owns the subscription. The maxNameBytes parameter limits the name in bytes; 0
 // means no limit.
 func DurableID(f *frame.Frame, userName string, maxNameBytes int) (*bridge.DurableID, error) {
 	isDurable, err := Bool(f, "durable")

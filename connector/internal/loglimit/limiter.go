@@ -29,8 +29,8 @@ type Limiter struct {
 
 // Summary describes the events of one source that were suppressed since the previous summary.
 type Summary struct {
-	// SourceAddr is the source address, or its /64 network for IPv6. It is the zero Addr if the events had no address, or if
-	// the Limiter had too many sources to count each one separately.
+	// SourceAddr is the source address, or its /64 network for IPv6. It is the zero Addr if the events had no address,
+	// or if the Limiter had too many sources to count each one separately.
 	SourceAddr netip.Addr
 	// Event is the name that was passed to Allow, such as a log message or the code of a failed login.
 	Event string

@@ -17,7 +17,8 @@ const (
 const (
 	// maxRecordsPerMinute is the number of records with the same message that one address may cause in a minute.
 	maxRecordsPerMinute = 30
-	// longSessionThreshold is how long a session must last for its disconnect to be logged regardless of the rate limit.
+	// longSessionThreshold is how long a session must last for its disconnect to be logged regardless of the rate
+	// limit.
 	longSessionThreshold = time.Minute
 )
 
@@ -54,8 +55,8 @@ type sessionLogState struct {
 
 // allow reports whether r should be written to the log.
 //
-// A session shorter than longSessionThreshold has its connect and disconnect records either both written or both suppressed.
-// The pair counts as one event against the limit, at the time of the disconnect.
+// A session shorter than longSessionThreshold has its connect and disconnect records either both written or both
+// suppressed. The pair counts as one event against the limit, at the time of the disconnect.
 func (s *sessionLogState) allow(r slog.Record) bool {
 	switch {
 	case r.Level < slog.LevelInfo: // Debug records are never limited.

@@ -21,7 +21,7 @@ type Config struct {
 	Sample func() Sample
 	// ErrorReasons lists the values that CountError accepts.
 	ErrorReasons []string
-	// AuthFailureCodes lists the values that LoginRefused accepts.
+	// AuthFailureCodes lists the values that CountAuthFailure accepts.
 	AuthFailureCodes []string
 	// Patterns lists the kinds of destination, such as "queue", for which the Timer method returns a Timer.
 	Patterns []string

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields Count, Bytes, MaxFillRatio
-// and DeadLetters, but not towards Messages and OldestStoredAt.
+// QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields QueueCount, Bytes,
+// MaxFillRatio and DeadLetterCount, but not towards Messages and OldestStoredAt.
 type QueueTotals struct {
 	// QueueCount is the number of queues.
 	QueueCount int
@@ -114,8 +114,8 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// NewPerQueueHandler returns a handler that serves separate metrics for each queue that listQueues returns. The optional query
-// parameter "family" selects the kind of object. The only supported value is "queues".
+// NewPerQueueHandler returns a handler that serves separate metrics for each queue that listQueues returns. The
+// optional query parameter "family" selects the kind of object. The only supported value is "queues".
 func NewPerQueueHandler(listQueues func(context.Context) ([]Queue, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if family := r.URL.Query().Get("family"); family != "" && family != "queues" {

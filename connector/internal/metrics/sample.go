@@ -23,8 +23,8 @@ type Sample struct {
 	PendingBytes int
 	// UnackedMessages is the number of delivered messages that clients have not acked.
 	UnackedMessages int
-	// SlowConsumerEventsByAction counts the topic messages for which a connection's send buffer had no room. The key is the action
-	// taken: "close" for closing the connection, or "drop" for dropping the message.
+	// SlowConsumerEventsByAction counts the topic messages for which a connection's send buffer had no room. The key is
+	// the action taken: "close" for closing the connection, or "drop" for dropping the message.
 	SlowConsumerEventsByAction map[string]uint64
 	// PublishersPaused is true while publishers are paused because memory is low.
 	PublishersPaused bool
@@ -54,14 +54,14 @@ type Sample struct {
 	DroppedReplies map[string]uint64
 	// PullRequests counts pull requests to JetStream.
 	PullRequests uint64
-	// SendsDroppedInOutage counts SENDs that were dropped while NATS was unavailable. Only messages that are not stored and
-	// request no receipt are dropped.
+	// SendsDroppedInOutage counts SENDs that were dropped while NATS was unavailable. Only messages that are not stored
+	// and request no receipt are dropped.
 	SendsDroppedInOutage uint64
-	// GroupMessagesLost counts topic messages that were lost because they were in flight to a member of an x-group when that
-	// member unsubscribed. A message counts only if no other member could take it.
+	// GroupMessagesLost counts topic messages that were lost because they were in flight to a member of an x-group when
+	// that member unsubscribed. A message counts only if no other member could take it.
 	GroupMessagesLost uint64
-	// DurableMessagesLost counts stored topic messages that were deleted to stay within store.max_bytes, although a durable
-	// subscription had not received them yet.
+	// DurableMessagesLost counts stored topic messages that were deleted to stay within store.max_bytes, although a
+	// durable subscription had not received them yet.
 	DurableMessagesLost uint64
 	// PublishRetries counts how often the publish of a message to JetStream was retried.
 	PublishRetries uint64
@@ -77,7 +77,7 @@ type Sample struct {
 
 // Policy is the state of the authorization policy. It is zero if there is none.
 type Policy struct {
-	// AppliedCount counts the policies that were applied, and Refused those that were rejected.
+	// AppliedCount counts the policies that were applied, and RejectedCount those that were rejected.
 	AppliedCount, RejectedCount uint64
 	// RuleCount is the number of rules in the current policy.
 	RuleCount int

@@ -141,8 +141,8 @@ func encodeJSON(v any) []byte {
 	return data
 }
 
-// requestFromAllNodes sends a request to all nodes, including this one, and decodes each response as a T. It also returns the
-// names of the nodes that sent no valid response.
+// requestFromAllNodes sends a request to all nodes, including this one, and decodes each response as a T. It also
+// returns the names of the nodes that sent no valid response.
 func requestFromAllNodes[T any](
 	ctx context.Context, o *Operator, requestName string, request []byte,
 ) (results []T, unresponsiveNodes []string, err error) {

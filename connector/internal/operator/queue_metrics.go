@@ -18,8 +18,8 @@ const (
 	queueScanTimeout = 30 * time.Second
 	// scrapeWaitTimeout is how long a metrics scrape waits for a running scan before it uses the previous totals.
 	scrapeWaitTimeout = time.Second
-	// scanIntervalToDurationRatio limits the load on NATS from fetching the state of all queues. After a scan that took time d,
-	// the result is reused for scanIntervalToDurationRatio*d, but at most for maxScanInterval.
+	// scanIntervalToDurationRatio limits the load on NATS from fetching the state of all queues. After a scan that took
+	// time d, the result is reused for scanIntervalToDurationRatio*d, but at most for maxScanInterval.
 	scanIntervalToDurationRatio = 20
 	// maxScanInterval caps the wait between two scans of all queues. Without the cap, one unusually slow scan, for
 	// example during the failure of a NATS server, would leave the metrics stale for minutes.

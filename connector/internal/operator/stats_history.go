@@ -91,8 +91,8 @@ func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 	return sample
 }
 
-// usedMemoryBytes returns the bytes that the Go runtime has obtained from the operating system and not released. This is the
-// quantity that memory_limit applies to.
+// usedMemoryBytes returns the bytes that the Go runtime has obtained from the operating system and not released. This
+// is the quantity that memory_limit applies to.
 func usedMemoryBytes() uint64 {
 	samples := [...]runtimemetrics.Sample{
 		{Name: "/memory/classes/total:bytes"},

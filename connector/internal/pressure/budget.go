@@ -15,8 +15,8 @@ var (
 	ErrTooManyWaiters = errors.New("too many wait for memory")
 )
 
-// LargeReservationBytes is the size in bytes from which a reservation counts as large. The last eighth of a Budget is set aside for
-// small reservations. Large reservations also wait while publishers are paused because memory is low.
+// LargeReservationBytes is the size in bytes from which a reservation counts as large. The last eighth of a Budget is
+// set aside for small reservations. Large reservations also wait while publishers are paused because memory is low.
 const LargeReservationBytes = 64 << 10
 
 // Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
@@ -59,8 +59,8 @@ func (b *Budget) Add(delta int) (overLimit bool) {
 	return b.reservedBytes > b.limitBytes
 }
 
-// Take reserves size bytes. It waits until there is room or cancel is closed. A reservation of LargeReservationBytes or more also
-// waits for all earlier callers, and for the end of any pause of the publishers.
+// Take reserves size bytes. It waits until there is room or cancel is closed. A reservation of LargeReservationBytes or
+// more also waits for all earlier callers, and for the end of any pause of the publishers.
 func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if b == nil {
 		return nil
@@ -116,8 +116,8 @@ func (b *Budget) ReservedBytes() int {
 	return b.reservedBytes
 }
 
-// grantWaiters unblocks the waiting calls of Take for which there is now room. Reservations of LargeReservationBytes or more are
-// granted only if allowLarge is set, and only in the order of their arrival.
+// grantWaiters unblocks the waiting calls of Take for which there is now room. Reservations of LargeReservationBytes or
+// more are granted only if allowLarge is set, and only in the order of their arrival.
 func (b *Budget) grantWaiters(allowLarge bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -136,8 +136,8 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 	})
 }
 
-// missingBytesFor returns how many bytes must be released before w fits. It is zero or negative if w fits now. The caller
-// holds b.mu.
+// missingBytesFor returns how many bytes must be released before w fits. It is zero or negative if w fits now. The
+// caller holds b.mu.
 func (b *Budget) missingBytesFor(w *pendingReservation) int {
 	limit := b.limitBytes
 	if w.size >= LargeReservationBytes {
@@ -146,8 +146,8 @@ func (b *Budget) missingBytesFor(w *pendingReservation) int {
 	return b.reservedBytes + w.size - limit
 }
 
-// bytesToRelease returns how many bytes must be released and when the shortage began. If usage exceeds the limit, size is the
-// excess. Otherwise size is the number of bytes that the first waiting caller still needs.
+// bytesToRelease returns how many bytes must be released and when the shortage began. If usage exceeds the limit, size
+// is the excess. Otherwise size is the number of bytes that the first waiting caller still needs.
 func (b *Budget) bytesToRelease() (size int, shortageStart time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -62,9 +62,9 @@ func TestLargeReservationIsImmediateIfItFits(t *testing.T) {
 		if !hasReturned(f.takeAsync(200*kib, cancel)) {
 			t.Error("a large reservation had to wait, though there was room")
 		}
-		secondTake, thirdTake := f.takeAsync(200*kib, cancel), f.takeAsync(70*kib, cancel)
-		if hasReturned(secondTake) || hasReturned(thirdTake) {
-			t.Errorf("got %v, %v, want neither: the first does not fit, and the second is queued behind it", hasReturned(secondTake), hasReturned(thirdTake))
+		secondResult, thirdResult := f.takeAsync(200*kib, cancel), f.takeAsync(70*kib, cancel)
+		if hasReturned(secondResult) || hasReturned(thirdResult) {
+			t.Errorf("got %v, %v, want neither: the first does not fit, and the second is queued behind it", hasReturned(secondResult), hasReturned(thirdResult))
 		}
 		f.budget.Add(-200 * kib)
 		f.pollWithUsage(100)

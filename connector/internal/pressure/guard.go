@@ -14,8 +14,8 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// minGCInterval is the minimum time between forced garbage collections.
 	minGCInterval = 250 * time.Millisecond
-	// If publishers have been paused for shedStalledConnsDelay and memory is still short, the Guard closes stalled connections.
-	// After shedSlowConnsDelay, it also closes connections that are only slow.
+	// If publishers have been paused for shedStalledConnsDelay and memory is still short, the Guard closes stalled
+	// connections. After shedSlowConnsDelay, it also closes connections that are only slow.
 	shedStalledConnsDelay, shedSlowConnsDelay = time.Second, 10 * time.Second
 	// copiesPerMessage is the number of copies of a message that NATS holds in memory while storing it.
 	copiesPerMessage = 3
@@ -23,8 +23,9 @@ const (
 	minShedInterval = 100 * time.Millisecond
 )
 
-// The thresholds of memory use, as fractions of the memory limit. The memory above shedMemoryRatio is a reserve. It covers
-// the executable, and the copies that NATS makes of the messages that are still in flight when publishers are paused.
+// The thresholds of memory use, as fractions of the memory limit. The memory above shedMemoryRatio is a reserve. It
+// covers the executable, and the copies that NATS makes of the messages that are still in flight when publishers are
+// paused.
 const (
 	resumeMemoryRatio = 0.65 // Paused publishers resume when memory use falls below this ratio.
 	// gcLimitRatio sets the Go runtime's soft memory limit. It is below pauseMemoryRatio, so that the runtime collects
@@ -53,15 +54,17 @@ const (
 type Config struct {
 	// Limit is the memory limit of the process, in bytes.
 	Limit uint64
-	// FrameAndTxBudget is the budget for partly received frames and open transactions. The Guard unblocks the callers that
-	// wait for room in this budget. Callers that need LargeReservationBytes or more stay blocked while publishers are paused.
+	// FrameAndTxBudget is the budget for partly received frames and open transactions. The Guard unblocks the callers
+	// that wait for room in this budget. Callers that need LargeReservationBytes or more stay blocked while publishers
+	// are paused.
 	FrameAndTxBudget *Budget
 	// Shed frees about size bytes by closing clients. It picks clients that do not read their output, or that hold an
 	// incomplete frame or an open transaction. It returns the number of bytes freed. The Guard calls it from its own
 	// goroutine.
 	Shed func(size uint64, reason ShedReason) uint64
-	// FreeBudget is called when clients are waiting for room in the Unfinished budget. It frees about size bytes of that
-	// budget by closing stalled clients. If overdue is set, the wait has lasted so long that any client may be closed.
+	// FreeBudget is called when clients are waiting for room in the FrameAndTxBudget. It frees about size bytes of that
+	// budget by closing stalled clients. If mayCloseAnyClient is set, the wait has lasted so long that any client may
+	// be closed.
 	FreeBudget func(size int, mayCloseAnyClient bool)
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
@@ -93,7 +96,7 @@ type Guard struct {
 	lastGC               time.Time     // start of the last forced garbage collection; zero makes the next one due at once
 	gcDone               chan struct{} // closed when the running garbage collection ends; nil if none is running
 	lastThrottlePermitAt time.Time     // when a Throttle call was last unblocked
-	lastBudgetReleaseAt  time.Time     // last call of Config.Release
+	lastBudgetReleaseAt  time.Time     // last call of Config.FreeBudget
 	// usedBytesAtShed is the memory in use when connections were last closed. It is reset to 0 once a garbage
 	// collection has freed their memory.
 	usedBytesAtShed uint64
@@ -171,11 +174,15 @@ func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	return true
 }
 
-// Throttle slows down a large message of size bytes when memory is short. It returns false if cancel is closed first.
+// Throttle blocks the caller briefly when memory is low, before the caller processes a large message of size bytes. It
+// returns true when the caller may continue, or false if cancel is closed first.
 //
-// A large message is already in memory, and only processing it frees that memory. So, unlike Wait, Throttle does not
-// block until the pause ends. It lets one call continue each time the Guard measures memory. Calls are also slowed down
-// before a pause, if the messages since the last measurement are large enough to cause one.
+// When memory use reaches pauseMemoryRatio of the limit, the Guard pauses publishers: their calls of Wait block until
+// memory use has fallen. A large message must not wait that long. It is already in memory, and only processing it frees
+// that memory. Throttle therefore lets the blocked callers continue one by one, at most one per memory measurement.
+//
+// Throttle also blocks while publishers are not paused, if the messages passed to it since the last measurement could
+// raise memory use to pauseMemoryRatio.
 func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 	if g == nil {
 		return true

@@ -22,8 +22,8 @@ type fixture struct {
 	budget                 *pressure.Budget
 	shedSizes              []uint64
 	shedReasons            []pressure.ShedReason
-	releaseSizes           []int // sizes passed to Release
-	lastReleaseMayCloseAny bool  // the overdue argument of the last call of Release
+	releaseSizes           []int // sizes passed to FreeBudget
+	lastReleaseMayCloseAny bool  // the mayCloseAnyClient argument of the last call of FreeBudget
 	pauseChanges           []bool
 
 	mu           sync.Mutex // guards the fields below
@@ -230,12 +230,12 @@ func TestShedReasonEscalates(t *testing.T) {
 		f.pollWithUsage(770)
 	}
 	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ShedIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ShedLongPause {
-		t.Errorf("got %v, want ShedIneffectivePause first and ShedAll last", f.shedReasons)
+		t.Errorf("got %v, want ShedIneffectivePause first and ShedLongPause last", f.shedReasons)
 	}
 	f = newFixture()
 	f.pollWithUsage(800)
 	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.ShedNearLimit {
-		t.Errorf("near the limit: got %v, want ShedUrgent", f.shedReasons)
+		t.Errorf("near the limit: got %v, want ShedNearLimit", f.shedReasons)
 	}
 }
 

@@ -61,9 +61,9 @@ func (r *Registry) abortClients() {
 // CloseAll, so that requeued messages do not go to another connection that is about to close.
 func (r *Registry) HaltPulls() { haltPullsOf(r.Conns()) }
 
-// CloseAll closes all client connections gracefully and calls closeHostConns to close those of the host application. It
-// then waits until all have ended. If ctx is done first, it aborts the remaining connections and returns an error. The
-// caller sets Env.Stopping first.
+// CloseAll closes all client connections gracefully and calls closeInProcessConns to close those of the host
+// application. It then waits until all have ended. If ctx is done first, it aborts the remaining connections and
+// returns an error. The caller sets Env.Stopping first.
 func (r *Registry) CloseAll(ctx context.Context, closeInProcessConns func()) error {
 	for _, c := range r.Conns() {
 		if c.Transport() != traffic.InProcess {
@@ -95,8 +95,8 @@ func (r *Registry) CloseAll(ctx context.Context, closeInProcessConns func()) err
 // Wait waits for the goroutines of all connections. Admit must not be called during or after Wait.
 func (r *Registry) Wait() { r.wg.Wait() }
 
-// Kick closes the connection with the given id. If text is not empty, the client first receives it in an ERROR frame.
-// Kick reports whether this node has the connection, and does not wait for the connection to end.
+// Kick closes the connection with the given id. If errorText is not empty, the client first receives it in an ERROR
+// frame. Kick reports whether this node has the connection, and does not wait for the connection to end.
 func (r *Registry) Kick(id, errorText string) bool {
 	for _, c := range r.Conns() {
 		if c.ID() == id {

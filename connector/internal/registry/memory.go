@@ -82,8 +82,8 @@ func (l *memoryPauseLogger) logMemoryExhausted() {
 	}
 }
 
-// pickLargestConns picks connections in descending order of sizeOf, until their sizes add up to targetBytes. It returns them
-// and their total size. It calls sizeOf for every connection, with r.mu held.
+// pickLargestConns picks connections in descending order of sizeOf, until their sizes add up to targetBytes. It returns
+// them and their total size. It calls sizeOf for every connection, with r.mu held.
 func (r *Registry) pickLargestConns(targetBytes int, sizeOf func(*session.Conn) int) (chosenConns []*session.Conn, totalBytes int) {
 	type candidate struct {
 		c    *session.Conn
@@ -120,8 +120,8 @@ func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReas
 }
 
 // closeMemoryHolders frees about targetBytes of incomplete frames and open transactions by closing connections with an
-// ERROR. It starts with clients that make no progress. If force is set, it continues with clients that have open
-// transactions, and then with all others. It returns the number of bytes freed.
+// ERROR. It starts with clients that make no progress. If mayCloseAnyClient is set, it continues with clients that have
+// open transactions, and then with all others. It returns the number of bytes freed.
 func (r *Registry) closeMemoryHolders(targetBytes int, mayCloseAnyClient bool) (freedBytes int) {
 	now := time.Now()
 	sizeFuncs := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledInputBytes(now) }}

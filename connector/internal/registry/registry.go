@@ -62,7 +62,7 @@ func New(env *session.Env) *Registry {
 	return &Registry{env: env, conns: make(map[*session.Conn]*connEntry), connCountByUser: make(map[string]int), index: newSessionIndex()}
 }
 
-// Admit starts a session for a new socket and returns its connection. upgrade is the HTTP request that opened a
+// Admit starts a session for a new socket and returns its connection. upgradeRequest is the HTTP request that opened a
 // WebSocket, or nil. A client above limits.connections still gets a session, which responds to CONNECT with an ERROR.
 // Admit closes the socket and returns nil if the server is stopping or too many clients are above the limit.
 func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Conn {
@@ -203,7 +203,7 @@ func (r *Registry) ReleaseUserSlot(c *session.Conn) {
 	}
 }
 
-// ReleaseSlot implements session.Owner.
+// ReleaseConnectionSlot implements session.Owner.
 func (r *Registry) ReleaseConnectionSlot(c *session.Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -60,7 +60,8 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	}
 	receiptSlot := c.reserveReceipt(receiptID, 0, nil)
 	done := func(err error) { c.completeReceipt(receiptSlot, err) }
-	// If there is a Settled hook, the RECEIPT waits for two events: JetStream confirms the ack, and the hook returns.
+	// If there is an AckedOrNacked hook, the RECEIPT waits for two events: JetStream confirms the ack, and the hook
+	// returns.
 	if c.hooks.AckedOrNacked != nil {
 		done = stream.AfterAll(2, done)
 		defer done(nil)

@@ -228,7 +228,7 @@ func (c *Conn) Shutdown() {
 }
 
 // Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames
-// and then an ERROR with text, unless text is empty. Kick does not wait.
+// and then an ERROR with errorText, unless errorText is empty. Kick does not wait.
 func (c *Conn) Kick(errorText string) {
 	c.mu.Lock()
 	sessionID := c.loginInfo.sessionID

@@ -40,7 +40,7 @@ type Conn struct {
 	log                 *slog.Logger
 	auditLog            *slog.Logger
 	hooks               *Hooks
-	publicSession       any  // represents this connection to the host application; see Env.NewHandle
+	publicSession       any  // the *connector.Session of this connection, created by Env.NewPublicSession
 	overConnectionLimit bool // the server was at limits.connections, so CONNECT gets an ERROR
 	writerWG            sync.WaitGroup
 	backgroundWG        sync.WaitGroup // the goroutines started by runInBackground
@@ -63,8 +63,8 @@ type Conn struct {
 	subs                  map[string]*subscription // keyed by subscription id; see subscriptionKey
 	subsByIndex           map[uint32]*subscription
 	lastMsgNumByClosedSub map[uint32]uint64 // maps the index of a closed subscription to its last message number
-	// maxForgottenSubIndex is set to lastSubIndex whenever closedSubs is full and gets cleared. A late ACK for a closed
-	// subscription up to this index can no longer be validated, so it is accepted.
+	// maxForgottenSubIndex is set to lastSubIndex whenever lastMsgNumByClosedSub is full and gets cleared. A late ACK
+	// for a closed subscription up to this index can no longer be validated, so it is accepted.
 	maxForgottenSubIndex uint32
 	lastSubIndex         uint32
 	noLocalSubCount      int // the number of subscriptions with no-local
@@ -73,8 +73,8 @@ type Conn struct {
 	replySubs            map[replyDestKey]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
 	routeCache           map[string]router.Route        // the parsed destinations of earlier SENDs
 	ackBuf               [1]stream.Delivery             // saves an allocation for an ACK of one message
-	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then flush
-	// the NATS connection.
+	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then
+	// flush the NATS connection.
 	needsNATSFlush bool
 	// requestReplyToPrefix starts the reply-to header of each /command or /query request that this client receives.
 	requestReplyToPrefix string
@@ -136,8 +136,8 @@ type Owner interface {
 	AcquireUserSlot(c *Conn, user string) error
 	// ReleaseUserSlot undoes AcquireUserSlot. It does nothing if c has no such slot.
 	ReleaseUserSlot(c *Conn)
-	// ReleaseConnectionSlot stops counting c against limits.connections. It is called when the session is over, although the
-	// socket may still be open.
+	// ReleaseConnectionSlot stops counting c against limits.connections. It is called when the session is over,
+	// although the socket may still be open.
 	ReleaseConnectionSlot(c *Conn)
 	// Register makes c reachable by its id and by its user, which may be empty.
 	Register(c *Conn, user string)
@@ -145,8 +145,8 @@ type Owner interface {
 	Unregister(c *Conn, user string)
 }
 
-// NewConn returns the connection for a new socket; Serve runs it. upgrade is the request that opened a WebSocket, or
-// nil. If overLimit is set, the server is at limits.connections, and CONNECT gets an ERROR.
+// NewConn returns the connection for a new socket; Serve runs it. upgradeRequest is the request that opened a
+// WebSocket, or nil. If overLimit is set, the server is at limits.connections, and CONNECT gets an ERROR.
 func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request, overLimit bool) *Conn {
 	c := &Conn{
 		env:                   env,

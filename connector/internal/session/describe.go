@@ -13,7 +13,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// loginDetails holds the login details that the admin API and the logs show. It is zero until CONNECT has been accepted.
+// loginDetails holds the login details that the admin API and the logs show. It is zero until CONNECT has been
+// accepted.
 type loginDetails struct {
 	sessionID, login string
 	connectedAt      time.Time
@@ -73,7 +74,8 @@ func (s *subscription) clientAssignedID() string {
 // ID returns the id of the connection, which is unique across all nodes.
 func (c *Conn) ID() string { return c.id }
 
-// PublicSession returns the value that Env.NewHandle created for this connection.
+// PublicSession returns the *connector.Session through which the host application's hooks see this connection. The
+// result has type any because this package cannot import package connector.
 func (c *Conn) PublicSession() any { return c.publicSession }
 
 // RemoteAddr returns the address of the client.

@@ -51,8 +51,8 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	return clienterr.Newf("%s is a server's frame", f.Command)
 }
 
-// checkIDHeaders validates the headers that hold ids, such as id, receipt and transaction. A value must not be longer than
-// limits.id. The server may echo the value, so the connection's STOMP version must also be able to encode it.
+// checkIDHeaders validates the headers that hold ids, such as id, receipt and transaction. A value must not be longer
+// than limits.id. The server may echo the value, so the connection's STOMP version must also be able to encode it.
 func (c *Conn) checkIDHeaders(f *frame.Frame) error {
 	limit := c.env.Limits.ID
 	for _, h := range f.Headers {

@@ -71,8 +71,8 @@ type Env struct {
 	MemoryGuard        *pressure.Guard  // nil unless memory_limit is set
 	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
 	failuresPerMessage failureCounter   // counts the NACKs and ack timeouts of each message
-	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was its
-	// oldest unacked message. A high count suggests that the message crashes its consumers.
+	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
+	// its oldest unacked message. A high count suggests that the message crashes its consumers.
 	disconnectsPerMessage failureCounter
 	unprefixedChannels    unprefixedChannels
 	subscriberCounts      subscriberCounts

@@ -262,7 +262,8 @@ func (c *Conn) notifyDisconnected(cause error) {
 	}
 }
 
-// disconnectCauseForHook converts the cause of a close into the error for the Disconnected hook. It is nil after DISCONNECT.
+// disconnectCauseForHook converts the cause of a close into the error for the Disconnected hook. It is nil after
+// DISCONNECT.
 func disconnectCauseForHook(cause error) error {
 	switch {
 	case errors.Is(cause, errDisconnect):
@@ -292,7 +293,8 @@ func (s *subscription) notifyUnsubscribed() {
 	}
 }
 
-// notifyAckedOrNacked calls the Settled hook for an ACK or NACK. It skips an ack whose messages had already been requeued.
+// notifyAckedOrNacked calls the AckedOrNacked hook for an ACK or NACK. It skips an ack whose messages had already been
+// requeued.
 func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
 	if hooks := a.sub.conn.hooks; hooks.AckedOrNacked != nil && (len(deliveries) > 0 || !a.sub.acksToJetStream) {
 		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)

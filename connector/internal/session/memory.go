@@ -49,8 +49,8 @@ func (c *Conn) RecordPauseStart() {
 
 // StalledOutboxBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
 //
-// With pressure.ShedLongPause, a slow client also counts as stopped. A client is slow if its outbox holds more bytes than it
-// has read since publishers were paused.
+// With pressure.ShedLongPause, a slow client also counts as stopped. A client is slow if its outbox holds more bytes
+// than it has read since publishers were paused.
 func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,8 +72,8 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int
 	return pendingBytes
 }
 
-// StalledInputBytes returns the bytes held by the client's incomplete frame and open transactions. It returns 0 unless the
-// client has made no progress for stallTimeout.
+// StalledInputBytes returns the bytes held by the client's incomplete frame and open transactions. It returns 0 unless
+// the client has made no progress for stallTimeout.
 func (c *Conn) StalledInputBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

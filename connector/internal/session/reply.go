@@ -152,8 +152,8 @@ func (s *subscription) acceptReply(headersAndBody []byte, isBufferShared bool) b
 	return true
 }
 
-// sendToReplyDest handles a SEND to /reply, /temp-queue or /temp-topic. That is either the reply to an incoming request or
-// a message to a reply address.
+// sendToReplyDest handles a SEND to /reply, /temp-queue or /temp-topic. That is either the reply to an incoming request
+// or a message to a reply address.
 func (c *Conn) sendToReplyDest(route router.Route, f *frame.Frame, done func(error)) error {
 	channel, err := c.replyChannelOf(route)
 	if err != nil {

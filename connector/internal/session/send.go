@@ -115,8 +115,9 @@ func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	return s
 }
 
-// senderConnID returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A no-local
-// subscription uses the tag to skip its own connection's messages. The host application uses it to identify the sender.
+// senderConnID returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A
+// no-local subscription uses the tag to skip its own connection's messages. The host application uses it to identify
+// the sender.
 func (c *Conn) senderConnID() string {
 	if c.noLocalSubCount > 0 || c.transport != traffic.InProcess && c.env.InProcessSubscriptionCount.Load() > 0 {
 		return c.id

@@ -63,10 +63,11 @@ type subscription struct {
 	framePrefix     string // the encoded start of each MESSAGE frame, up to the number in its message id
 	ackHeaderPrefix string // the encoded ack header without the message number; empty with ack:auto
 	topicSub        backend.TopicSubscription
-	// A topic subscription to the wildcard "a.>" also receives the parent topic "a". wildcardParent is the extra NATS
+	// A topic subscription to the wildcard "a.>" also receives the parent topic "a". parentTopicSub is the extra NATS
 	// subscription for the parent. It is set only for live messages.
 	parentTopicSub *parentTopicSubscription
-	// parentTopicRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise nil.
+	// parentTopicRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise
+	// nil.
 	parentTopicRoute *router.Route
 	responderService backend.Service // set for a subscription to /command or /query
 	key              string          // this subscription's key in Conn.subs
@@ -196,8 +197,8 @@ func (s *subscription) DeliverTopic(headersAndBody []byte, isBufferShared bool, 
 	return queued || dropped
 }
 
-// acceptTopicMessage queues a topic message or applies the slow-consumer policy. If wakeWriter is true, the caller must
-// wake the writer.
+// acceptTopicMessage queues a topic message or applies the slow-consumer policy. If shouldWakeWriter is true, the
+// caller must wake the writer.
 func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) (queued, dropped, shouldWakeWriter bool) {
 	c := s.conn
 	c.mu.Lock()

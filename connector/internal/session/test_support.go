@@ -7,7 +7,8 @@ import (
 // The methods in this file exist for the tests of package connector. Those tests run whole servers, and must observe
 // state that a client cannot see.
 
-// ResetPullBlocked reports whether the connection's limits have kept a subscription from fetching, and resets that flag.
+// ResetPullBlocked reports whether the connection's limits have kept a subscription from fetching, and resets that
+// flag.
 func (c *Conn) ResetPullBlocked() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -231,8 +231,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	return nil
 }
 
-// ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but the
-// messages that it acks may have been redelivered since then.
+// ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but
+// the messages that it acks may have been redelivered since then.
 func (c *Conn) ackRedeliveredMessages(t *transaction) {
 	for _, op := range t.operations {
 		if op.send != nil || op.ack.isNack || op.ack.sub == nil {
@@ -271,8 +271,8 @@ type commitPlan struct {
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
-// planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction acks
-// from their subscriptions' unacked messages.
+// planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction
+// acks from their subscriptions' unacked messages.
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopicSends []bridge.Send
@@ -432,7 +432,7 @@ func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	c.sendPlannedAcks(p, p, done)
 }
 
-// sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the Settled hook for every ack in
+// sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the AckedOrNacked hook for every ack in
 // fullPlan. The hooks run last, so that a slow hook does not delay the redelivery of a nacked message.
 func (c *Conn) sendPlannedAcks(remainingAcks, fullPlan commitPlan, done func(error)) {
 	ackDone := stream.AfterAll(len(remainingAcks.acks)+1, done)

@@ -12,7 +12,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxClosedSubs limits the size of Conn.closedSubs.
+// maxClosedSubs limits the size of Conn.lastMsgNumByClosedSub.
 const maxClosedSubs = 256
 
 // handleUnsubscribe handles UNSUBSCRIBE. It sends the RECEIPT after the last MESSAGE, and after it has requeued the

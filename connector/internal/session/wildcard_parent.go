@@ -10,18 +10,19 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// parentTopicSubscription makes a subscription to the wildcard "a.>" also match the parent channel "a", as ActiveMQ and RabbitMQ do.
-// In NATS, "a.>" does not match "a", so the parent needs a second NATS subscription. That subscription is created only
-// if the client may read "a" at the time of SUBSCRIBE. A parentTopicSubscription is immutable once its subscription is registered.
+// parentTopicSubscription makes a subscription to the wildcard "a.>" also match the parent channel "a", as ActiveMQ and
+// RabbitMQ do. In NATS, "a.>" does not match "a", so the parent needs a second NATS subscription. That subscription is
+// created only if the client may read "a" at the time of SUBSCRIBE. A parentTopicSubscription is immutable once its
+// subscription is registered.
 type parentTopicSubscription struct {
 	route        router.Route
 	deliveryOpts message.DeliveryOptions
 	topicSub     backend.TopicSubscription
 }
 
-// subscribeParentTopic adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may read
-// "a". It calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. If NATS
-// refuses it, the subscription to "a.>" still works.
+// subscribeParentTopic adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may
+// read "a". It calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. If
+// NATS refuses it, the subscription to "a.>" still works.
 func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
@@ -44,9 +45,9 @@ func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) 
 	})
 }
 
-// includeStoredParentTopic adds the parent channel "a" to a subscription to the stored topics "a.>". It returns the parent's
-// NATS subject. The result is empty if the parent is in another stream or the client may not read it. If the client
-// later loses its permission for the parent, the connection is closed.
+// includeStoredParentTopic adds the parent channel "a" to a subscription to the stored topics "a.>". It returns the
+// parent's NATS subject. The result is empty if the parent is in another stream or the client may not read it. If the
+// client later loses its permission for the parent, the connection is closed.
 func (c *Conn) includeStoredParentTopic(s *subscription) string {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	isSameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
@@ -57,8 +58,8 @@ func (c *Conn) includeStoredParentTopic(s *subscription) string {
 	return route.Subject
 }
 
-// reachesNATSBeforeLaterSends reports whether the subscription is certain to reach the NATS server before the client's later
-// SENDs. If so, the reader need not wait for NATS to confirm the subscription.
+// reachesNATSBeforeLaterSends reports whether the subscription is certain to reach the NATS server before the client's
+// later SENDs. If so, the reader need not wait for NATS to confirm the subscription.
 func (s *subscription) reachesNATSBeforeLaterSends() bool {
 	return s.topicSub.IsOrderedBeforeSends() && (s.parentTopicSub == nil || s.parentTopicSub.topicSub.IsOrderedBeforeSends())
 }

@@ -117,7 +117,8 @@ func (c *Conn) handleWriteError(err error) {
 	c.mu.Unlock()
 }
 
-// abortStalledConn aborts the connection of a client that has stopped reading. Both the reader and the writer may call it.
+// abortStalledConn aborts the connection of a client that has stopped reading. Both the reader and the writer may call
+// it.
 func (c *Conn) abortStalledConn() {
 	c.mu.Lock()
 	isFirstCause, sessionID := c.closeErr == nil, c.loginInfo.sessionID

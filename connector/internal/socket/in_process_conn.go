@@ -7,11 +7,12 @@ import (
 	"time"
 )
 
-// InProcessConn is the server's end of an in-process connection of the host application. The host application speaks STOMP
-// over it like any other client, so destinations, headers, acks and errors work the same way.
+// InProcessConn is the server's end of an in-process connection of the host application. The host application speaks
+// STOMP over it like any other client, so destinations, headers, acks and errors work the same way.
 //
-// A net.Pipe has no buffer, so both ends could deadlock while writing to each other. InProcessConn therefore uses one pipe
-// for each direction. When the session stops reading, it closes the incoming pipe, which unblocks the host application.
+// A net.Pipe has no buffer, so both ends could deadlock while writing to each other. InProcessConn therefore uses one
+// pipe for each direction. When the session stops reading, it closes the incoming pipe, which unblocks the host
+// application.
 type InProcessConn struct {
 	net.Conn          // the pipe for writing to the host application
 	in       net.Conn // the pipe for reading from the host application

@@ -69,7 +69,8 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 }
 
 // AddTransactionBytes adds delta, which may be negative, to the size of the open transactions. It returns false if the
-// memory budget is now exceeded. Transactions that total less than pressure.LargeReservationBytes bytes are always accepted.
+// memory budget is now exceeded. Transactions that total less than pressure.LargeReservationBytes bytes are always
+// accepted.
 func (m *Memory) AddTransactionBytes(delta int) bool {
 	m.txBytes.Add(int64(delta))
 	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.LargeReservationBytes

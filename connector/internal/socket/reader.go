@@ -44,7 +44,8 @@ type Reader struct {
 var _ frame.MemoryLimiter = (*Reader)(nil)
 
 // NewReader returns a reader for nc. The reader adds the number of bytes read to bytesIn. It accounts for large frames
-// in the given Memory. The deadline is the time limit for CONNECT, and applies until the caller clears Reader.Deadline.
+// in the given Memory. The deadline is the time limit for CONNECT, and applies until the caller clears
+// Reader.ConnectDeadline.
 func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline time.Time) Reader {
 	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, ConnectDeadline: deadline, Done: make(chan struct{})}
 }
@@ -113,8 +114,8 @@ func (r *Reader) extendDeadline(deadline time.Time) bool {
 	return extension > 0
 }
 
-// setDeadline sets the deadline for the next read. If isShrinkDeadline is true, that deadline is not a timeout. It only
-// signals that the decoder should shrink its buffer.
+// setDeadline sets the deadline for the next read. If isBufferShrinkDeadline is true, that deadline is not a timeout.
+// It only signals that the decoder should shrink its buffer.
 func (r *Reader) setDeadline() (deadline time.Time, isBufferShrinkDeadline bool, err error) {
 	now := time.Now()
 	isNewWait := r.waitingSince.IsZero()

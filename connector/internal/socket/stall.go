@@ -24,8 +24,8 @@ func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
 	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc), timeout: timeout}
 }
 
-// SetNextDeadline sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual timeout. Arm
-// returns net.ErrClosed after Stop.
+// SetNextDeadline sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual
+// timeout. SetNextDeadline returns net.ErrClosed after Stop.
 func (g *StallGuard) SetNextDeadline(nc net.Conn, timeoutOverride time.Duration) (deadline time.Time, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -94,7 +94,8 @@ func (v *validator) checkQueues(c Input) {
 	})
 }
 
-// checkExpires checks that a queue's expiry time is 0 or at least one second. The zeroHint explains what 0 means.
+// checkExpires checks that a queue's expiry time is 0 or at least one second. The hintForZeroValue explains what 0
+// means.
 func (v *validator) checkExpires(path string, expires time.Duration, hintForZeroValue string) {
 	if expires != 0 {
 		checkMin(v, path, expires, time.Second, hintForZeroValue)
@@ -107,7 +108,7 @@ func (v *validator) checkStore(c Input) {
 }
 
 // checkStreamSize checks that the size limit of a stream is 0 or large enough for the largest message body. The
-// zeroHint explains what 0 means.
+// hintForZeroValue explains what 0 means.
 func (v *validator) checkStreamSize(path string, size, maxBody config.Size, hintForZeroValue string) {
 	if size == 0 {
 		return

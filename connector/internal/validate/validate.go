@@ -160,8 +160,8 @@ func checkWholeMillis(v *validator, path string, d time.Duration) {
 	}
 }
 
-// checkList calls check with the path and value of each element of a list. An element with the same key as an earlier
-// element is recorded as a duplicate and not checked.
+// checkList calls checkElement with the path and value of each element of a list. An element with the same key as an
+// earlier element is recorded as a duplicate and not checked.
 func checkList[T any, K cmp.Ordered](v *validator, path string, list []T, keyOf func(T) K, checkElement func(path string, element T)) {
 	indexByKey := make(map[K]int, len(list))
 	for i, element := range list {

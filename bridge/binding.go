@@ -43,7 +43,7 @@ func (bs *bindingResolver) resolveStream(binding *router.Binding) (*stream.Strea
 
 func (bs *bindingResolver) findStream(binding *router.Binding) (*stream.Stream, error) {
 	st := stream.NewStream(bs.b.Streams, binding.Stream)
-	st.Bound = true
+	st.IsOperatorManaged = true
 	if binding.Stream == "" {
 		return st, nil
 	}

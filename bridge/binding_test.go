@@ -215,7 +215,7 @@ func TestBoundStreamDeleted(t *testing.T) {
 	if err := node.js.DeleteStream(t.Context(), "S"); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", consumer.lossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
+	if err := awaitResult(t, "NotifyFailure", consumer.lossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
 		t.Errorf("the reader got %v, want %v", err, stream.ErrBindingNotFound)
 	}
 	if err := node.send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {

@@ -95,12 +95,12 @@ func New(cfg Config) *Bridge {
 	cfg.DropCheckInterval = cmp.Or(cfg.DropCheckInterval, defaultDropCheckInterval)
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
 	b.Streams = stream.New(stream.Config{
-		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
+		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() },
 	})
 	b.topicFanout = newTopicFanout(b)
 	b.queues = newQueueManager(b)
-	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
+	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
 	b.storedTopics, b.clusterLockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
 	b.bindings = &bindingResolver{b: b}
@@ -167,10 +167,10 @@ type Stats struct {
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplies(), UndeliverableReplies: b.RPC.Undeliverable(),
+		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
 		DroppedGroupMessages: b.droppedGroupMessageCount.Load(), DroppedDurableMessages: b.droppedDurableMessageCount.Load(),
 	}
-	s.Expired += b.expiredOnSendCount.Load()
+	s.ExpiredMessages += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreamCount.Load()
 	return s
 }

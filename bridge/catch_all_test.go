@@ -54,7 +54,7 @@ func TestReconnectWithCatchAll(t *testing.T) {
 	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 	node.waitForPullsSent(1)
 	for i := range 3 {
-		pullCountBefore := node.Stats().Pulls
+		pullCountBefore := node.Stats().PullRequests
 		node.proxy.Disconnect()
 		node.waitDisconnected()
 		node.proxy.Restore()
@@ -126,7 +126,7 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	node.subscribeToAllSubjects()
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
 	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriorityConsumer)
-	pullCountBefore := node.Stats().Pulls
+	pullCountBefore := node.Stats().PullRequests
 	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, 64, defaultAckTimeoutPolicy, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
 	if err != nil {
 		t.Fatal(err)

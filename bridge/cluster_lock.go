@@ -46,7 +46,7 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 		return ctx.Err()
 	}
 	revision, err := kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
-	for (errors.Is(err, jetstream.ErrKeyExists) || stream.HasErrorCode(err, stream.CodeLastSequenceBusy)) && ctx.Err() == nil {
+	for (errors.Is(err, jetstream.ErrKeyExists) || stream.HasErrorCode(err, stream.CodeConflictingWriteInProgress)) && ctx.Err() == nil {
 		b.Streams.Sleep(lockRetryDelay)
 		revision, err = kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
 	}

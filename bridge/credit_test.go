@@ -90,7 +90,7 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 		return 2 * size
 	}}
 	start := time.Now()
-	reader.start(node.replay("/topic-store/ration", stream.Start{Kind: stream.StartFirst}, reader))
+	reader.start(node.replay("/topic-store/ration", stream.StartPosition{Kind: stream.StartFirst}, reader))
 	reader.expectBodies(t, bodies...)
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
 		t.Errorf("%d messages took %v", len(bodies), elapsed)

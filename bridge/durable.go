@@ -74,7 +74,7 @@ func (id DurableID) consumerName() string {
 //
 // If startPosition is nil, an existing subscription may have any start position, and a new subscription gets the
 // default position. See SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.Start, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
 	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, deliveryOpts.Selector.String())
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
 // checks that the existing consumer matches the request.
-func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.Start, selector string) (*stream.Consumer, error) {
+func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, selector string) (*stream.Consumer, error) {
 	st, err := b.streamForDurable(route, id, startPosition)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 
 // streamForDurable returns the stream that holds a durable subscription. For a new subscription, it returns the stream
 // in which to create the subscription.
-func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPosition *stream.Start) (*stream.Stream, error) {
+func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPosition *stream.StartPosition) (*stream.Stream, error) {
 	if route.Pattern == router.Events {
 		return b.storedTopics.streamForDurable(route, id, startPosition)
 	}
@@ -159,12 +159,12 @@ func consumerFilters(cfg jetstream.ConsumerConfig) []string {
 
 // createDurable creates the consumer of a durable subscription and records the non-empty entries of filterMetadata in
 // its metadata. If another node created the consumer first, createDurable returns that consumer.
-func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, startPosition *stream.Start, filterMetadata map[string]string) (jetstream.Consumer, error) {
+func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, startPosition *stream.StartPosition, filterMetadata map[string]string) (jetstream.Consumer, error) {
 	if err := b.checkDurableLimit(ctx, streamName); err != nil {
 		return nil, err
 	}
 	if startPosition == nil {
-		startPosition = &stream.Start{}
+		startPosition = &stream.StartPosition{}
 	}
 	cfg := baseConsumerConfig(id.consumerName())
 	cfg.Description = "natstomp durable subscription"
@@ -219,7 +219,7 @@ func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
 // destination or start position differs.
-func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.Start) error {
+func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.StartPosition) error {
 	switch {
 	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
 		return fmt.Errorf("consumer %s is another's", existingConfig.Durable)

@@ -37,12 +37,13 @@ func (node *testNode) deleteDurable(destination string, id bridge.DurableID) {
 	}
 }
 
-// expectDurableDeletedError gives the consumer credit again and checks that Lost is called with bridge.ErrNoDurable.
+// expectDurableDeletedError gives the consumer credit again and checks that NotifyFailure is called with
+// bridge.ErrNoDurable.
 func (c *lossReportingConsumer) expectDurableDeletedError(t *testing.T, s *stream.Subscription) {
 	t.Helper()
 	c.takeUnacked()
 	s.Wake()
-	if err := awaitResult(t, "Lost", c.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "NotifyFailure", c.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, startPosition *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
+func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) (*stream.Subscription, error) {
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
 	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, startPosition, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
 }
 
-func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, startPosition *stream.Start, c *fakeConsumer) *stream.Subscription {
+func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	sub, err := node.trySubscribeDurable(destination, id, startPosition, c)
 	if err != nil {
@@ -33,8 +33,8 @@ func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, 
 func (node *testNode) ackAll(c *fakeConsumer) {
 	node.t.Helper()
 	done := make(chan error, 1)
-	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
-	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
+	node.Streams.AckWithConfirmation(c.takeUnacked(), func(err error) { done <- err })
+	if err := awaitResult(node.t, "AckWithConfirmation", done); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -53,7 +53,7 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	startAtFirstMessage := &stream.Start{Kind: stream.StartFirst}
+	startAtFirstMessage := &stream.StartPosition{Kind: stream.StartFirst}
 	nodeA.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 
 	consumer := newFakeConsumer(10)
@@ -106,16 +106,16 @@ func TestDurableChangesAreRefused(t *testing.T) {
 	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
 	consumer := newFakeConsumer(1)
-	node.subscribeDurable("/topic-store/a", id, &stream.Start{Kind: stream.StartAge, Age: time.Hour}, consumer).Stop(consumer.takeUnacked)
+	node.subscribeDurable("/topic-store/a", id, &stream.StartPosition{Kind: stream.StartAge, Age: time.Hour}, consumer).Stop(consumer.takeUnacked)
 	for _, tt := range []struct {
 		destination string
-		start       *stream.Start
+		start       *stream.StartPosition
 		want        error
 	}{
 		{"/topic-store/a", nil, nil},
-		{"/topic-store/a", &stream.Start{Kind: stream.StartAge, Age: 60 * time.Minute}, nil},
-		{"/topic-store/a", &stream.Start{Kind: stream.StartAge, Age: time.Minute}, bridge.ErrDurableStartMismatch},
-		{"/topic-store/a", &stream.Start{}, bridge.ErrDurableStartMismatch},
+		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: 60 * time.Minute}, nil},
+		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: time.Minute}, bridge.ErrDurableStartMismatch},
+		{"/topic-store/a", &stream.StartPosition{}, bridge.ErrDurableStartMismatch},
 		{"/topic-store/b", nil, bridge.ErrDurableDestinationMismatch},
 		{"/topic-store/>", nil, bridge.ErrDurableDestinationMismatch},
 	} {
@@ -160,18 +160,18 @@ func TestDurableDelete(t *testing.T) {
 	if err := node.DeleteDurable(route, id); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", consumer.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "NotifyFailure", consumer.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }
 
-// lossReportingConsumer is a fakeConsumer that passes every call of Lost to its channel.
+// lossReportingConsumer is a fakeConsumer that passes every call of NotifyFailure to its channel.
 type lossReportingConsumer struct {
 	*fakeConsumer
 	lossErrors chan error
 }
 
-func (l *lossReportingConsumer) Lost(err error) { l.lossErrors <- err }
+func (l *lossReportingConsumer) NotifyFailure(err error) { l.lossErrors <- err }
 
 // TestRedeliveredAfterUncleanShutdown checks that messages stored before a start are flagged as redelivered only if the
 // previous shutdown was unclean.
@@ -258,8 +258,8 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	unacked := consumer.unacked
 	consumer.mu.Unlock()
 	ackResult := make(chan error, 1)
-	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { ackResult <- err })
-	if err := awaitResult(t, "ConfirmAck", ackResult); err != nil {
+	node.Streams.AckWithConfirmation([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { ackResult <- err })
+	if err := awaitResult(t, "AckWithConfirmation", ackResult); err != nil {
 		t.Fatal(err)
 	}
 

@@ -324,8 +324,8 @@ func (node *testNode) ackOldest(c *fakeConsumer) {
 	c.unacked = c.unacked[1:]
 	c.mu.Unlock()
 	done := make(chan error, 1)
-	node.Streams.ConfirmAck(oldestDelivery, func(err error) { done <- err })
-	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
+	node.Streams.AckWithConfirmation(oldestDelivery, func(err error) { done <- err })
+	if err := awaitResult(node.t, "AckWithConfirmation", done); err != nil {
 		node.t.Fatal(err)
 	}
 }

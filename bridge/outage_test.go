@@ -37,7 +37,7 @@ func TestPubAcksLost(t *testing.T) {
 	node.sendNumberedMessages("/queue/acks", 600, 700, results)
 	expectSuccesses(t, results, 699)
 	node.expectStoredInOrder(stream, 700)
-	if got := node.Stats().Retries; got < 499 {
+	if got := node.Stats().PublishRetries; got < 499 {
 		t.Errorf("%d retries, want at least 499", got)
 	}
 }
@@ -155,7 +155,7 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	if got, want := node.Stats().Drops, uint64(1); got != want {
+	if got, want := node.Stats().DroppedMessages, uint64(1); got != want {
 		t.Errorf("dropped: got %d, want %d", got, want)
 	}
 }
@@ -223,7 +223,7 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 	})
 }
 
-// TestAbandonFailsPendingSends checks that Abandon fails all SENDs that wait for NATS.
+// TestAbandonFailsPendingSends checks that AbortPendingOperations fails all SENDs that wait for NATS.
 func TestAbandonFailsPendingSends(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
@@ -235,7 +235,7 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 	if err := node.NewSender().SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
-	node.Streams.Abandon()
+	node.Streams.AbortPendingOperations()
 	for range 4 {
 		if err := awaitResult(t, "a pending SEND", results); !errors.Is(err, stream.ErrStopped) {
 			t.Errorf("got %v, want %v", err, stream.ErrStopped)
@@ -349,8 +349,8 @@ func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 	}
 	results := make(chan error, 2)
 	done := func(err error) { results <- err }
-	node.Streams.ConfirmNack([]stream.Delivery{{Reply: "nack"}}, func(stream.Delivery) time.Duration { return 0 }, done)
-	node.Streams.ConfirmAck([]stream.Delivery{{Reply: "ack"}}, done)
+	node.Streams.NackWithConfirmation([]stream.Delivery{{Reply: "nack"}}, func(stream.Delivery) time.Duration { return 0 }, done)
+	node.Streams.AckWithConfirmation([]stream.Delivery{{Reply: "ack"}}, done)
 	respond := func(m *nats.Msg, err error) {
 		t.Helper()
 		if err == nil {

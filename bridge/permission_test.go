@@ -16,7 +16,7 @@ import (
 // busyResponder rejects every request.
 type busyResponder struct{}
 
-func (busyResponder) DeliverRequest(*rpc.Incoming) string { return rpc.ResponderBusy }
+func (busyResponder) DeliverRequest(*rpc.IncomingRequest) string { return rpc.ResponderBusy }
 
 // TestDeniedSubscriptionsAreNotConfirmed checks that a subscription fails if natstomp's NATS user lacks the permission,
 // and that other subscriptions are unaffected.

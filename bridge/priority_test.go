@@ -14,7 +14,7 @@ import (
 )
 
 // withQueuePolicy configures all queues with the given sharing policy.
-func withQueuePolicy(p stream.Policy) func(*bridge.Config) {
+func withQueuePolicy(p stream.DispatchPolicy) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: p} }
 	}
@@ -24,7 +24,7 @@ func withQueuePolicy(p stream.Policy) func(*bridge.Config) {
 func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	pullCountBefore := node.Stats().Pulls
+	pullCountBefore := node.Stats().PullRequests
 	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, opts, c)
 	if err != nil {
 		node.t.Fatal(err)

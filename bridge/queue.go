@@ -83,12 +83,12 @@ func (qm *queueManager) newQueue(channel, subject string) *queue {
 		subject:  subject,
 		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
-	st.Ensure = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
-	st.IdleExpiry, st.SingleSubject = q.idleExpiry, true
+	st.EnsureExists = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
+	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
 	if settings := qm.b.cfg.Queues.Settings; settings != nil {
 		q.settings = settings(channel)
 	}
-	q.consumer.EnsuredWithStream, q.consumer.Policy = true, q.settings.Policy
+	q.consumer.IsRecreatedWithStream, q.consumer.Policy = true, q.settings.Policy
 	q.markUsed()
 	return q
 }
@@ -170,8 +170,8 @@ func (qm *queueManager) ensureExists(q *queue) error {
 	if q.isReady.Load() {
 		return nil
 	}
-	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
-	if err != nil && !q.stream.IsKnown() && q.stream.Window.MarkDeletedIfUnused() {
+	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.EnsureExists) })
+	if err != nil && !q.stream.IsKnownToExist() && q.stream.PublishWindow.MarkDeletedIfUnused() {
 		qm.unregister(q) // The queue was never created, so it must not count towards QueueConfig.MaxQueues.
 	}
 	return err
@@ -211,7 +211,7 @@ func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Dura
 		if err := qm.ensureExists(q); err != nil {
 			return nil, err
 		}
-		if !q.stream.Window.AddSubscription() {
+		if !q.stream.PublishWindow.AddSubscription() {
 			continue // The queue was deleted after the lookup, so look it up again.
 		}
 		if err = qm.announceQueueUse(q); err == nil {
@@ -236,7 +236,7 @@ func (qm *queueManager) announceQueueUse(q *queue) error {
 	if err := qm.b.cfg.Broker.ControlConn.FlushTimeout(stream.APITimeout); err != nil {
 		return err
 	}
-	return qm.b.Streams.Retry(q.stream.Ensure)
+	return qm.b.Streams.Retry(q.stream.EnsureExists)
 }
 
 // applyAutoDelete makes the queue expire after it has been unused for QueueSettings.AutoDeleteDelay, by storing that
@@ -265,7 +265,7 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 // other nodes that it uses the queue.
 func (qm *queueManager) removeSubscription(q *queue) {
 	q.markUsed()
-	if q.stream.Window.RemoveSubscription(); !q.stream.Window.IsUnused() {
+	if q.stream.PublishWindow.RemoveSubscription(); !q.stream.PublishWindow.IsUnused() {
 		return
 	}
 	_, err := qm.usageTracker.updateUsageSubscription(q)

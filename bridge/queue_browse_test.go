@@ -41,7 +41,7 @@ func (b *fakeBrowser) DeliverBrowsed(frameTail []byte) bool {
 	return true
 }
 
-func (b *fakeBrowser) Lost(err error) { b.lossErrors <- err }
+func (b *fakeBrowser) NotifyFailure(err error) { b.lossErrors <- err }
 
 func (b *fakeBrowser) addFreeBytes(size int) {
 	b.mu.Lock()
@@ -104,8 +104,8 @@ func TestBrowse(t *testing.T) {
 			}
 			unacked := consumer.takeUnacked()
 			ackResult := make(chan error, 1)
-			node.Streams.ConfirmAck(unacked[:10], func(err error) { ackResult <- err })
-			if err := awaitResult(t, "ConfirmAck", ackResult); err != nil {
+			node.Streams.AckWithConfirmation(unacked[:10], func(err error) { ackResult <- err })
+			if err := awaitResult(t, "AckWithConfirmation", ackResult); err != nil {
 				t.Fatal(err)
 			}
 			browser := newFakeBrowser(1 << 20)
@@ -129,8 +129,8 @@ func TestBrowse(t *testing.T) {
 				t.Errorf("%d messages left, want %d", got, messageCount-10)
 			}
 			done := make(chan error, 1)
-			node.Streams.ConfirmAck(unacked[10:], func(err error) { done <- err })
-			if err := awaitResult(t, "ConfirmAck", done); err != nil {
+			node.Streams.AckWithConfirmation(unacked[10:], func(err error) { done <- err })
+			if err := awaitResult(t, "AckWithConfirmation", done); err != nil {
 				t.Fatal(err)
 			}
 		})

@@ -51,7 +51,7 @@ type QueueSettings struct {
 	// MaxAge is how long the queue retains a message. 0 means forever.
 	MaxAge time.Duration
 	// Policy determines how subscriptions share the queue.
-	Policy stream.Policy
+	Policy stream.DispatchPolicy
 	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
 	IdleExpiry time.Duration
 	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
@@ -92,7 +92,7 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.MaxBytes, q.settings.MaxAge)
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
-	c.Subjects = []string{q.subject, q.stream.MarkerSubject(">")}
+	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
 	if expiryMillis := q.requestedExpiryMillis.Load(); expiryMillis > 0 {
 		c.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)

@@ -26,14 +26,14 @@ func (qm *queueManager) createQueue(ctx context.Context, q *queue) error {
 			err = qm.adoptExistingStream(ctx, q, info)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			err = stream.ErrDeleting
+			err = stream.ErrStreamBeingDeleted
 		}
 		switch {
 		case err == nil:
 			q.stream.MarkExists(info)
 			q.isReady.Store(true)
 			return nil
-		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:
+		case !errors.Is(err, stream.ErrStreamBeingDeleted) || ctx.Err() != nil:
 			return fmt.Errorf("making stream %s: %w", q.stream.Name, err)
 		}
 		qm.b.Streams.Sleep(deletionPollInterval)
@@ -42,7 +42,7 @@ func (qm *queueManager) createQueue(ctx context.Context, q *queue) error {
 
 // createStream returns the queue's stream, and creates it if it does not exist.
 func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
-	info, err := q.stream.Recheck(ctx)
+	info, err := q.stream.RefreshInfo(ctx)
 	if info != nil || err != nil {
 		return info, err
 	}
@@ -52,7 +52,7 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	if qm.usageTracker.isOtherNodeDeleting(q.channel) {
 		// Another node is deleting the queue, so the caller must try again later. If a stream is created while
 		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
-		return nil, stream.ErrDeleting
+		return nil, stream.ErrStreamBeingDeleted
 	}
 	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
@@ -85,7 +85,7 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	if want := qm.b.cfg.Broker.Replicas(); existingConfig.Replicas < want {
 		qm.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.stream.Name, "replicas", existingConfig.Replicas, "new", want)
 	}
-	return qm.b.enableStreamFeatures(ctx, existingConfig, q.subject, q.stream.MarkerSubject(">"))
+	return qm.b.enableStreamFeatures(ctx, existingConfig, q.subject, q.stream.DedupMarkerSubject(">"))
 }
 
 // enableStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects. All nodes ask
@@ -119,10 +119,10 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 		}
 		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, maxDeliveredSeq))
 		if errors.Is(err, jetstream.ErrConsumerExists) ||
-			stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted, stream.CodeStreamClosed) {
+			stream.HasErrorCode(err, stream.CodeUnfilteredConsumerExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted, stream.CodeStreamClosed) {
 			// Another node is deleting the queue, or has created the consumer first. In both cases,
-			// ErrDeleting makes the caller try again.
-			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
+			// ErrStreamBeingDeleted makes the caller try again.
+			return fmt.Errorf("%w: %w", stream.ErrStreamBeingDeleted, err)
 		}
 	}
 	if err != nil {

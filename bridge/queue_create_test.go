@@ -209,11 +209,11 @@ func TestConfirmedAckDuringOutage(t *testing.T) {
 	unacked := consumer.takeUnacked()
 	results := make(chan error, 2)
 	node.proxy.DropResponses()
-	node.Streams.ConfirmAck(unacked[:1], func(err error) { results <- err })
+	node.Streams.AckWithConfirmation(unacked[:1], func(err error) { results <- err })
 	node.waitForStoredCount(bridge.QueueStream("confirm"), 1)
 	node.proxy.Disconnect()
 	node.waitDisconnected()
-	node.Streams.ConfirmAck(unacked[1:], func(err error) { results <- err })
+	node.Streams.AckWithConfirmation(unacked[1:], func(err error) { results <- err })
 	node.proxy.Restore()
 	expectSuccesses(t, results, 2)
 	node.waitForStoredCount(bridge.QueueStream("confirm"), 0)
@@ -249,7 +249,7 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 			t.Errorf("got %q %q, want %d", headerText, body, i)
 		}
 		results := make(chan error, 1)
-		node.Streams.ConfirmAck(consumer.takeUnacked(), func(err error) { results <- err })
+		node.Streams.AckWithConfirmation(consumer.takeUnacked(), func(err error) { results <- err })
 		expectSuccesses(t, results, 1)
 		sub.Wake()
 	}

@@ -92,14 +92,14 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	if err := node.send("/queue/behind", "now"); err != nil {
 		t.Fatal(err)
 	}
-	pullCountBefore := node.Stats().Pulls
+	pullCountBefore := node.Stats().PullRequests
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/behind", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	if _, body := consumer.nextMessage(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
-	if pullCount := node.Stats().Pulls - pullCountBefore; pullCount > uint64(delayedCount/50) {
+	if pullCount := node.Stats().PullRequests - pullCountBefore; pullCount > uint64(delayedCount/50) {
 		t.Errorf("%d requests for %d messages", pullCount, delayedCount)
 	}
 }
@@ -203,7 +203,7 @@ func TestMessageExpiry(t *testing.T) {
 			t.Errorf("SEND %d: %v", i, err)
 		}
 	}
-	if got := node.Stats().Expired; got != 4 {
+	if got := node.Stats().ExpiredMessages; got != 4 {
 		t.Errorf("expired: got %d, want 4", got)
 	}
 	if node.queueExists("dead") {

@@ -59,7 +59,7 @@ func (q *queue) idleExpiry() time.Duration {
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
 	idleExpiry := q.idleExpiry()
-	if idleExpiry == 0 || !q.stream.Window.IsUnused() {
+	if idleExpiry == 0 || !q.stream.PublishWindow.IsUnused() {
 		return false
 	}
 	q.mu.Lock()
@@ -107,7 +107,7 @@ func (qm *queueManager) announceUsedQueues(tickNumber int) {
 	for _, q := range qm.knownQueues() {
 		idleExpiry := q.idleExpiry()
 		ticksPerUsageNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryCheckInterval), 1)
-		if idleExpiry > 0 && tickNumber%ticksPerUsageNotice == 0 && !q.stream.Window.IsUnused() {
+		if idleExpiry > 0 && tickNumber%ticksPerUsageNotice == 0 && !q.stream.PublishWindow.IsUnused() {
 			// The error can be ignored. Publishing fails when NATS is unavailable, and without NATS no other node can
 			// delete the queue.
 			_ = qm.usageTracker.publishNotice(noticeQueueUsed, q.channel)
@@ -126,7 +126,7 @@ func (qm *queueManager) evictQueue(channel string) bool {
 		return false
 	}
 	hasConcurrentDeletion := qm.activeDeletionCount.Load() > 0
-	evictionCandidates := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
+	evictionCandidates := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.PublishWindow.IsUnused() })
 	slices.SortFunc(evictionCandidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
 	start := time.Now()
 	for _, q := range evictionCandidates {
@@ -158,19 +158,19 @@ func (q *queue) lastUseTime() time.Time {
 // queue is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
 //
 // SENDs and SUBSCRIBEs that arrive on any node during the deletion wait for it to finish, and then recreate the queue.
-// On this node, q.stream.Window blocks them. On other nodes, the lock taken by lockForDeletion blocks them.
+// On this node, q.stream.PublishWindow blocks them. On other nodes, the lock taken by lockForDeletion blocks them.
 func (qm *queueManager) deleteUnusedQueue(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	err := qm.checkDeletable(q, onlyIfEmpty, expectedExpiry)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		if !q.stream.Window.MarkDeletedIfUnused() {
+		if !q.stream.PublishWindow.MarkDeletedIfUnused() {
 			return ErrInUse // The stream is missing, but a local user of the queue will recreate it.
 		}
 		qm.unregister(q)
 		return nil
 	case err != nil:
 		return err
-	case !q.stream.Window.CloseIfUnused():
+	case !q.stream.PublishWindow.CloseIfUnused():
 		return ErrInUse
 	}
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
@@ -178,7 +178,7 @@ func (qm *queueManager) deleteUnusedQueue(q *queue, onlyIfEmpty bool, expectedEx
 	qm.activeDeletionCount.Add(1)
 	defer qm.activeDeletionCount.Add(-1)
 	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
-	q.stream.Window.Open()
+	q.stream.PublishWindow.Open()
 	// Releasing the deletion lock is slow. It is done last, so that it does not delay this node's blocked SENDs.
 	if unlock != nil {
 		unlock()
@@ -187,10 +187,10 @@ func (qm *queueManager) deleteUnusedQueue(q *queue, onlyIfEmpty bool, expectedEx
 }
 
 // lockAndDelete takes the queue's deletion lock and deletes the queue if it is still unused. The caller must first
-// block this node's SENDs to the queue by calling Window.CloseIfUnused. If the returned unlock function is not nil, the
-// caller must call it.
+// block this node's SENDs to the queue by calling PublishWindow.CloseIfUnused. If the returned unlock function is not
+// nil, the caller must call it.
 func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool) (unlock func(), err error) {
-	if !q.stream.Window.Drain(deletionTimeout) {
+	if !q.stream.PublishWindow.Drain(deletionTimeout) {
 		return nil, ErrInUse
 	}
 	unlock, err = qm.lockForDeletion(ctx, q)
@@ -289,13 +289,13 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 	_, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: deletionLockTTL, MemoryStorage: true,
 	})
-	if stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeStreamClosed) {
+	if stream.HasErrorCode(err, stream.CodeUnfilteredConsumerExists, stream.CodeFilterNotUnique, stream.CodeStreamClosed) {
 		return nil, ErrInUse // Another node has started to use or delete the queue.
 	}
 	unlock = func() {
 		err := qm.b.Streams.Retry(func(ctx context.Context) error { return qm.b.cfg.Broker.JS.DeleteConsumer(ctx, q.stream.Name, name) })
 		if err == nil {
-			err = qm.b.Streams.Retry(q.stream.Ensure)
+			err = qm.b.Streams.Retry(q.stream.EnsureExists)
 		}
 		if err != nil {
 			qm.b.log.Debug("a queue is in use again later", "stream", q.stream.Name, "err", err)
@@ -320,19 +320,19 @@ func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) erro
 		return ErrInUse
 	}
 	configWithoutSubject := info.Config
-	configWithoutSubject.Subjects = []string{q.stream.MarkerSubject(">")}
+	configWithoutSubject.Subjects = []string{q.stream.DedupMarkerSubject(">")}
 	if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, configWithoutSubject); err != nil {
 		return err
 	}
 	qm.b.Streams.Sleep(subjectRemovalDelay)
 	response, err := qm.b.cfg.Broker.DataConn.RequestMsgWithContext(ctx, &nats.Msg{
-		Subject: q.stream.MarkerSubject("empty"),
+		Subject: q.stream.DedupMarkerSubject("empty"),
 		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})
 	if err == nil {
 		err = stream.ParsePubAck(response)
 	}
-	if stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeLastSequenceBusy) {
+	if stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeConflictingWriteInProgress) {
 		return ErrInUse
 	}
 	return err
@@ -390,7 +390,7 @@ func (qm *queueManager) handleDeletionByOtherNode(channel string) {
 		return
 	}
 	q.stream.ExpectDeletion()
-	if q.stream.Window.MarkDeletedIfUnused() {
+	if q.stream.PublishWindow.MarkDeletedIfUnused() {
 		qm.unregister(q)
 		return
 	}

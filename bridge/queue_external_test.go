@@ -159,10 +159,10 @@ func TestDedupDuringOutage(t *testing.T) {
 	}
 	node.proxy.DropResponses()
 	node.SendQueue(node.newSend("/queue/ids", "a", dedupOptions("a")), func(err error) { results <- err })
-	retriesBefore := node.Stats().Retries
+	retriesBefore := node.Stats().PublishRetries
 	node.proxy.Disconnect()
 	node.proxy.Restore()
-	if err := awaitResult(t, "SendQueue", results); !errors.Is(err, stream.ErrDuplicate) || node.Stats().Retries == retriesBefore {
+	if err := awaitResult(t, "SendQueue", results); !errors.Is(err, stream.ErrDuplicate) || node.Stats().PublishRetries == retriesBefore {
 		t.Errorf("a duplicate that was retried: got %v, want %v", err, stream.ErrDuplicate)
 	}
 	sendBatch := func(ids ...string) {
@@ -267,7 +267,7 @@ func TestUnfinishedDeletionNoticeExpires(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.Streams.FlushControl(); err != nil {
+	if err := node.Streams.FlushControlConn(); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.send("/queue/silent", "x"); err != nil {

@@ -24,7 +24,7 @@ func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams
 	if err := qm.usageTracker.start(); err != nil {
 		return err
 	}
-	qm.b.Streams.Launch(qm.usageTracker.respondToUsageRequests)
+	qm.b.Streams.StartGoroutine(qm.usageTracker.respondToUsageRequests)
 	if !qm.b.cfg.Broker.IsExternal() {
 		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
@@ -98,7 +98,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 		return nil, false // The stream has a queue's metadata, but not that queue's stream name.
 	}
 	q := qm.newQueue(channel, route.Subject)
-	q.stream.SetCreated(info)
+	q.stream.SetCreationTime(info)
 	q.loadExpiry(streamConfig.Metadata)
 	if q.lastUsedAt = info.Created; info.State.LastTime.After(info.Created) {
 		q.lastUsedAt = info.State.LastTime
@@ -146,16 +146,16 @@ func (b *Bridge) InitExternal(ctx context.Context) error {
 	if err := b.queues.discoverQueues(ctx); err != nil {
 		return err
 	}
-	b.Streams.TrustCurrentLink()
+	b.Streams.TrustDeliveryCountsUntilReconnect()
 	return b.storedTopics.applyConfiguredTopics(ctx, false)
 }
 
 // discoverQueues registers the queues that exist on NATS. It does not modify them.
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
-	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
+	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
 	for _, info := range streams {
 		if q := qm.findKnownQueue(info.Config.Metadata[channelMetadataKey]); q != nil {
-			if q.stream.IsKnown() && q.stream.Name == info.Config.Name {
+			if q.stream.IsKnownToExist() && q.stream.Name == info.Config.Name {
 				q.loadExpiry(info.Config.Metadata) // Another node may have changed the stream's idle expiry.
 			}
 			continue

@@ -61,7 +61,7 @@ func (c *fakeConsumer) CheckAckTimeouts(time.Time) (stillHeld, expiredDeliveries
 	return nil, nil
 }
 
-func (c *fakeConsumer) Lost(err error) {
+func (c *fakeConsumer) NotifyFailure(err error) {
 	select {
 	case c.lossErrors <- err:
 	default: // Drop this error, because an earlier error is still unread.
@@ -381,8 +381,8 @@ func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 			t.Errorf("delivery %d: redelivered is %t, want %t", deliveryCount, got, want)
 		}
 		done := make(chan error, 1)
-		node.Streams.ConfirmNack(consumer.takeUnacked(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
-		if err := awaitResult(t, "ConfirmNack", done); err != nil {
+		node.Streams.NackWithConfirmation(consumer.takeUnacked(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
+		if err := awaitResult(t, "NackWithConfirmation", done); err != nil {
 			t.Fatal(err)
 		}
 		sub.Wake()
@@ -404,8 +404,8 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 		consumer.nextMessage(t)
 	}
 	done := make(chan error, 1)
-	node.Streams.ConfirmAck(consumer.takeUnacked(), func(err error) { done <- err })
-	if err := awaitResult(t, "ConfirmAck", done); err != nil {
+	node.Streams.AckWithConfirmation(consumer.takeUnacked(), func(err error) { done <- err })
+	if err := awaitResult(t, "AckWithConfirmation", done); err != nil {
 		t.Fatal(err)
 	}
 	stream, err := node.js.Stream(t.Context(), bridge.QueueStream("acks"))

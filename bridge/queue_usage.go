@@ -140,7 +140,7 @@ func (u *queueUsageTracker) stop() {
 func (u *queueUsageTracker) updateUsageSubscription(q *queue) (didSubscribe bool, err error) {
 	for {
 		u.mu.Lock()
-		isQueueUnused := q.stream.Window.IsUnused()
+		isQueueUnused := q.stream.PublishWindow.IsUnused()
 		sub := u.usageSubs[q]
 		if isQueueUnused {
 			delete(u.usageSubs, q)
@@ -204,5 +204,5 @@ func (u *queueUsageTracker) publishNoticeAndFlush(noticeKind, channel string) er
 	if err := u.publishNotice(noticeKind, channel); err != nil {
 		return err
 	}
-	return u.b.Streams.FlushControl()
+	return u.b.Streams.FlushControlConn()
 }

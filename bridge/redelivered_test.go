@@ -26,7 +26,7 @@ func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
 	node.t.Helper()
 	consumer := newFakeConsumer(10)
 	consumer.close()
-	pullCountBefore := node.Stats().Pulls
+	pullCountBefore := node.Stats().PullRequests
 	sub := node.subscribe(queue, consumer)
 	node.waitForPullsSent(pullCountBefore + 1)
 	return func() { sub.Stop(consumer.takeUnacked) }
@@ -35,8 +35,8 @@ func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
 // waitForPullsSent waits until the bridge has sent n pulls in total and the server has received them.
 func (node *testNode) waitForPullsSent(n uint64) {
 	node.t.Helper()
-	poll.True(node.t, "a pull is open", func() bool { return node.Stats().Pulls >= n })
-	if err := node.Streams.FlushControl(); err != nil {
+	poll.True(node.t, "a pull is open", func() bool { return node.Stats().PullRequests >= n })
+	if err := node.Streams.FlushControlConn(); err != nil {
 		node.t.Fatal(err)
 	}
 }

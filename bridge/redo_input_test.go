@@ -27,7 +27,7 @@ const redoStreamName = "natstomp_redo"
 // afterwards.
 func (node *testNode) commitAndKeepRedoRecord(tx redo.Transaction) {
 	node.t.Helper()
-	tx.HeldSince = time.Now()
+	tx.OldestDeliveryAt = time.Now()
 	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
 		node.t.Fatal(err)
 	}
@@ -71,9 +71,9 @@ func (node *testNode) queueLength(channel string) uint64 {
 func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 	node.t.Helper()
 	d.Reply = strings.Replace(d.Reply, "$JS.ACK.", "$JS.ACK.elsewhere.none.", 1)
-	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), Timeout: time.Millisecond})
+	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), ApplyTimeout: time.Millisecond})
 	node.t.Cleanup(r.Stop)
-	if err := r.Commit(redo.Transaction{Sends: sends, Acks: []stream.Delivery{d}, HeldSince: time.Now()}); err != nil {
+	if err := r.Commit(redo.Transaction{Sends: sends, Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()}); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -85,11 +85,11 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
-			return node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, HeldSince: time.Now()})
+			return node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()})
 		},
 		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
-			node.newRedoLog(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
+			node.newRedoLog(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
 			return awaitResult(node.t, "MoveToDLQ", done)
 		},
 	} {
@@ -153,7 +153,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	}
 	unacked := c.takeUnacked()
 	unacked[0].Redelivered = true
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, HeldSince: time.Now()}); err != nil || node.queueLength("out") != 1 {
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, OldestDeliveryAt: time.Now()}); err != nil || node.queueLength("out") != 1 {
 		t.Errorf("got %v and %d outputs, want one", err, node.queueLength("out"))
 	}
 }
@@ -165,7 +165,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
-	sub := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
 	var bodies []string
 	for i := range 90 {
 		bodies = append(bodies, strings.Repeat("x", i+1))
@@ -195,7 +195,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
-	sub := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	acksOfSecondMessage := c.takeUnacked()[1:]
@@ -213,7 +213,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	}
 	acksOfSecondMessage[0].Redelivered = true
 	r := node.restartRedoLog()
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 	}
 }
@@ -247,11 +247,11 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStreamName, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
-	// Commit must fail with ErrStoreUnavailable. If it has written a redo record, the error must also wrap ErrInDoubt.
-	// Commit writes no record if the background disk sync has already failed.
-	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, redo.ErrInDoubt) {
-		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStoreUnavailable)
+	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now()})
+	// Commit must fail with ErrStoreUnavailable. If it has written a redo record, the error must also wrap
+	// ErrCommitInDoubt. Commit writes no record if the background disk sync has already failed.
+	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, redo.ErrCommitInDoubt) {
+		t.Errorf("got %v, want %v for %v", err, redo.ErrCommitInDoubt, broker.ErrStoreUnavailable)
 	}
 	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStoreUnavailable) || node.queueLength("in") != 1 {
 		t.Errorf("recovering the records: got %v and %d inputs left, want %v and 1", err, node.queueLength("in"), broker.ErrStoreUnavailable)
@@ -283,7 +283,7 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	transactionWithID := func(id string) redo.Transaction {
-		return redo.Transaction{IDs: []string{id}, IDRetention: time.Hour, Sends: node.newSingleSend("/queue/out")}
+		return redo.Transaction{DedupIDs: []string{id}, DedupIDRetention: time.Hour, Sends: node.newSingleSend("/queue/out")}
 	}
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
 		node.commitAndKeepRedoRecord(transactionWithID(id))

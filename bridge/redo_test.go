@@ -22,7 +22,7 @@ import (
 
 // newRedoLog returns a redo.Log that is not started, so it never removes records by itself.
 func (node *testNode) newRedoLog(log *logBuffer) *redo.Log {
-	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: poll.Timeout})
+	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), ApplyTimeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
 	return r
 }
@@ -55,7 +55,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	node := newNodeOnServer(t, srv, nil)
 	node.mustSend("/queue/dlq/x", "1")
 	node.broker = inProcessBroker(t, slowPullConn{provider: srv})
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 1 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != 1 {
 		t.Errorf("got %+v, %v, want 1 moved", result, err)
 	}
 }
@@ -66,7 +66,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for name, policy := range map[string]stream.Policy{"shared": stream.Shared, "exclusive": stream.Exclusive, "prioritized": stream.Prioritized} {
+	for name, policy := range map[string]stream.DispatchPolicy{"shared": stream.Shared, "exclusive": stream.Exclusive, "prioritized": stream.Prioritized} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node := newTestNode(t, func(cfg *bridge.Config) {
@@ -79,7 +79,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetterCount {
+			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != deadLetterCount {
 				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetterCount)
 			}
 		})
@@ -104,7 +104,7 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
 		t.Fatal(err)
 	}
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 3 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != 3 {
 		t.Errorf("got %+v, %v, want 3 moved", result, err)
 	}
 }
@@ -116,7 +116,7 @@ func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
 	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
-	if err := node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{IDs: []string{"mine"}, IDRetention: time.Hour, Sends: sends}); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{DedupIDs: []string{"mine"}, DedupIDRetention: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
 	redoLogStream, err := node.js.Stream(t.Context(), "natstomp_redo")
@@ -152,7 +152,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)
-	node.newRedoLog(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
+	node.newRedoLog(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], SourceRoute: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
 	if err := awaitResult(t, "MoveToDLQ", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}

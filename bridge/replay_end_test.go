@@ -26,21 +26,21 @@ func (r *fakeReader) expectEndOfReplay(t *testing.T, s *stream.OrderedReader) {
 func TestReplayEnds(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	endAtSnapshot := stream.End{AtSnapshot: true, Destination: "shown"}
-	startAtFirstMessage := stream.Start{Kind: stream.StartFirst}
+	endAtSnapshot := stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
+	startAtFirstMessage := stream.StartPosition{Kind: stream.StartFirst}
 	for i, tt := range []struct {
 		channel string
-		start   stream.Start
-		end     stream.End
+		start   stream.StartPosition
+		end     stream.StopCondition
 		want    []string
 	}{
 		{"a", startAtFirstMessage, endAtSnapshot, numberedBodies(0, 100)},
-		{"a", startAtFirstMessage, stream.End{Limit: 7, Destination: "shown"}, numberedBodies(0, 7)},
-		{"b", startAtFirstMessage, stream.End{AtSnapshot: true, Limit: 7, Destination: "shown"}, []string{"b"}},
+		{"a", startAtFirstMessage, stream.StopCondition{MaxMessages: 7, Destination: "shown"}, numberedBodies(0, 7)},
+		{"b", startAtFirstMessage, stream.StopCondition{AfterExistingMessages: true, MaxMessages: 7, Destination: "shown"}, []string{"b"}},
 		{"c", startAtFirstMessage, endAtSnapshot, nil},
-		{"a", stream.Start{}, endAtSnapshot, nil},
-		{"*", stream.Start{Kind: stream.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
-		{"*", stream.Start{}, stream.End{Limit: 1, Destination: "shown"}, []string{"later"}},
+		{"a", stream.StartPosition{}, endAtSnapshot, nil},
+		{"*", stream.StartPosition{Kind: stream.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
+		{"*", stream.StartPosition{}, stream.StopCondition{MaxMessages: 1, Destination: "shown"}, []string{"later"}},
 	} {
 		topic := fmt.Sprintf("/topic-store/end%d/", i)
 		node.mustSend(topic+"a", numberedBodies(0, 100)...)
@@ -63,7 +63,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/gone", numberedBodies(0, 5)...)
 	reader := newFakeReader(2)
-	sub := node.replayUntil("/topic-store/gone", stream.Start{Kind: stream.StartFirst}, stream.End{AtSnapshot: true, Destination: "shown"}, reader)
+	sub := node.replayUntil("/topic-store/gone", stream.StartPosition{Kind: stream.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
 	reader.expectBodies(t, "0", "1")
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {

@@ -51,7 +51,7 @@ func (r *fakeReader) DeliverStored(frameTail []byte) bool {
 	return true
 }
 
-func (r *fakeReader) Lost(err error) { r.lossErrors <- err }
+func (r *fakeReader) NotifyFailure(err error) { r.lossErrors <- err }
 
 func (r *fakeReader) addCredit(messages int) {
 	r.mu.Lock()
@@ -88,12 +88,12 @@ func (r *fakeReader) expectNoMore(t *testing.T) {
 	}
 }
 
-func (node *testNode) replay(destination string, startPosition stream.Start, r stream.OrderedReceiver) *stream.OrderedReader {
+func (node *testNode) replay(destination string, startPosition stream.StartPosition, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
-	return node.replayUntil(destination, startPosition, stream.End{}, r)
+	return node.replayUntil(destination, startPosition, stream.StopCondition{}, r)
 }
 
-func (node *testNode) replayUntil(destination string, startPosition stream.Start, endPosition stream.End, r stream.OrderedReceiver) *stream.OrderedReader {
+func (node *testNode) replayUntil(destination string, startPosition stream.StartPosition, endPosition stream.StopCondition, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	route := node.route(destination, router.Subscribe)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12}
@@ -196,7 +196,7 @@ func TestStoreDropsOldest(t *testing.T) {
 		node.mustSend("/topic-store/a", fmt.Sprint(i, strings.Repeat(" x", 200)))
 	}
 	reader := newFakeReader(100)
-	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	_, firstBody := reader.nextMessage(t)
 	if strings.HasPrefix(firstBody, "0 ") {
 		t.Error("the oldest message was not dropped")
@@ -248,7 +248,7 @@ func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numberedBodies(0, 300)...)
 	reader := newFakeReader(100)
-	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, numberedBodies(0, 50)...)
 	node.deleteOrderedConsumers()
 	reader.expectBodies(t, numberedBodies(50, 100)...)
@@ -270,7 +270,7 @@ func TestStoppingReplayDeletesConsumer(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numberedBodies(0, 10)...)
 	reader := newFakeReader(10)
-	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, numberedBodies(0, 10)...)
 	if got := len(node.storeConsumerNames()); got != 1 {
 		t.Fatalf("consumers: got %d, want 1", got)
@@ -288,7 +288,7 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 	node.mustSend("/topic-store/a", "old")
 	for i := range 50 {
 		reader := newFakeReader(10)
-		sub := node.replay("/topic-store/a", stream.Start{}, reader)
+		sub := node.replay("/topic-store/a", stream.StartPosition{}, reader)
 		if i%2 == 1 {
 			node.waitForPullOnStoreStream()
 			node.deleteOrderedConsumers()
@@ -313,7 +313,7 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 	}
 	for tensBeforeLoss := range 4 {
 		reader := newFakeReader(10 * tensBeforeLoss)
-		sub := node.replay("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, reader)
+		sub := node.replay("/topic-store/c/*", stream.StartPosition{Kind: stream.StartLastPerChannel}, reader)
 		bodySuffixesByChannel := map[string]string{}
 		receiveMessages := func(n int) {
 			for range n {
@@ -363,7 +363,7 @@ func TestDeletedStoreIsRecreated(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", "w", "x")
 	reader := newFakeReader(10)
-	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, "w", "x")
 	node.waitForPullOnStoreStream()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
@@ -383,7 +383,7 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 	node := newExternalNode(t, srv, withTopicStore)
 	node.mustSend("/topic-store/a", "v", "w")
 	reader := newFakeReader(10)
-	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, "v", "w")
 	node.proxy.Disconnect()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
@@ -400,7 +400,7 @@ func TestReplayWaitsForCredit(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 	reader := newFakeReader(5)
-	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, numberedBodies(0, 5)...)
 	poll.True(t, "the consumer has no open pull", func() bool {
 		names := node.storeConsumerNames()

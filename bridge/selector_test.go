@@ -113,7 +113,7 @@ func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.StartPosition{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.

@@ -103,7 +103,7 @@ func (s *Send) natsMessage(st *stream.Stream, subject string, now time.Time) *na
 	if s.Options.Delay > 0 {
 		delete(m.Header, "x-delay")
 		delete(m.Header, "AMQ_SCHEDULED_DELAY")
-		message.SetHeader(m, message.DueHeader, strconv.FormatInt(now.Add(s.Options.Delay+time.Millisecond-1).UnixMilli(), 10))
+		message.SetHeader(m, message.DueTimeHeader, strconv.FormatInt(now.Add(s.Options.Delay+time.Millisecond-1).UnixMilli(), 10))
 	}
 	if expiresAt := s.Options.expiresAt(now); expiresAt > 0 {
 		message.SetHeader(m, message.ExpiresHeader, strconv.FormatInt(expiresAt, 10))
@@ -138,7 +138,7 @@ func (s *Send) msgID() string {
 // size.
 func (b *Bridge) CheckSize(s Send) error {
 	needsStorage := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-	return b.Streams.CheckMessage(message.ToNATSHeader(s.Headers), len(s.Body), needsStorage)
+	return b.Streams.CheckMessageSize(message.ToNATSHeader(s.Headers), len(s.Body), needsStorage)
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -250,7 +250,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 	for i := range sends {
 		if i > 0 {
 			if _, subject, err = b.resolveStreamAndSubject(sends[i].Route); err != nil {
-				st.Window.Release(len(sends)+extraMessageCount, size)
+				st.PublishWindow.Release(len(sends)+extraMessageCount, size)
 				done(err)
 				return nil, nil, 0
 			}
@@ -266,7 +266,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 func (b *Bridge) reservePublishCapacity(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
 	for {
 		st, subject, err := b.resolveStreamAndSubject(route)
-		if err != nil || st.Window.Acquire(messageCount, size) {
+		if err != nil || st.PublishWindow.Acquire(messageCount, size) {
 			return st, subject, err
 		}
 	}

@@ -27,13 +27,13 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	result := make(chan error, 1)
 	route := node.route("/topic-store/a", router.Subscribe)
 	go func() {
-		_, err := node.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.DeliveryOptions{}, newFakeReader(1))
+		_, err := node.SubscribeOrdered(route, nil, stream.StartPosition{}, stream.StopCondition{}, message.DeliveryOptions{}, newFakeReader(1))
 		result <- err
 	}()
 	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	node.Streams.Abandon()
+	node.Streams.AbortPendingOperations()
 	expectFinishesQuickly(t, "interrupting the SUBSCRIBE", func() {
 		if awaitResult(t, "SUBSCRIBE", result) == nil {
 			t.Error("the SUBSCRIBE succeeded")

@@ -135,10 +135,10 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
-	t.b.Streams.Launch(t.watchDroppedMessages)
+	t.b.Streams.StartGoroutine(t.watchDroppedMessages)
 	t.topicsChangedSub, err = t.b.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) {
 		if t.isIndexRefreshPending.CompareAndSwap(false, true) {
-			t.b.Streams.Launch(t.refreshSubjectIndex)
+			t.b.Streams.StartGoroutine(t.refreshSubjectIndex)
 		}
 	})
 	if err != nil || t.b.cfg.Broker.IsExternal() {
@@ -377,7 +377,7 @@ func (t *storedTopics) refreshSubjectIndex() {
 	if err == nil && t.subjectIndex.Load().hasMissingSubjects {
 		var st *stream.Stream
 		if st, err = t.configuredTopicsStream.open(); err == nil {
-			err = t.b.Streams.Retry(st.Ensure)
+			err = t.b.Streams.Retry(st.EnsureExists)
 		}
 	}
 	if err != nil {
@@ -396,7 +396,7 @@ func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 
 // streamForDurable returns the stream that holds a durable subscription on a topic. For a new subscription, it returns
 // the stream in which to create the subscription.
-func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *stream.Start) (*stream.Stream, error) {
+func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *stream.StartPosition) (*stream.Stream, error) {
 	name, _, err := t.b.findDurable(route, id)
 	switch {
 	case err == nil:
@@ -461,7 +461,7 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) err
 // schedulePruneSubjects runs pruneSubjects in the background, unless a run is already pending.
 func (t *storedTopics) schedulePruneSubjects() {
 	if t.isSubjectPrunePending.CompareAndSwap(false, true) {
-		t.b.Streams.Launch(t.pruneSubjects)
+		t.b.Streams.StartGoroutine(t.pruneSubjects)
 	}
 }
 

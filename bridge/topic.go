@@ -250,7 +250,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 	if t.hasLeadingWildcard && t.fanout.b.cfg.Router.IsReserved(m.Subject) || len(m.Header[republishedHeader]) > 0 {
 		return
 	}
-	t.fanout.b.RPC.ExposeReply(m)
+	t.fanout.b.RPC.SetReplyToHeader(m)
 	senderConnID := ""
 	if o := m.Header[originHeader]; len(o) > 0 {
 		senderConnID = o[0]
@@ -305,9 +305,9 @@ func (t *topic) encodeFrameTail(opts *message.DeliveryOptions, m *nats.Msg, isBu
 		return nil
 	}
 	if isBufferShared {
-		return message.AppendTail(make([]byte, 0, len(m.Data)+1024), opts.Version, destination, m, nil)
+		return message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), opts.Version, destination, m, nil)
 	}
-	t.encodeBuffer = message.AppendTail(t.encodeBuffer[:0], opts.Version, destination, m, nil)
+	t.encodeBuffer = message.AppendFrameTail(t.encodeBuffer[:0], opts.Version, destination, m, nil)
 	return t.encodeBuffer
 }
 
@@ -362,9 +362,9 @@ func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []by
 	return s.Send(topicMessage(route, headers, body, senderConnID), done)
 }
 
-// SendToReplyAddress publishes a message to a reply address, which any node may have issued. It returns rpc.ErrAddress
-// if the address is forged. If the address has been closed, the issuing node drops the message and counts it in
-// Stats.UndeliverableReplies.
+// SendToReplyAddress publishes a message to a reply address, which any node may have issued. It returns
+// rpc.ErrInvalidReplyAddress if the address is forged. If the address has been closed, the issuing node drops the
+// message and counts it in Stats.UndeliverableReplies.
 func (s *Sender) SendToReplyAddress(replyAddress string, headers []frame.Header, body []byte, done func(error)) error {
 	m, err := s.b.RPC.NewAddressMessage(replyAddress, headers, body)
 	switch {

@@ -69,7 +69,7 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 // SubscribeOrdered replays the route's channels in order, from startPosition to endPosition. If filters is not empty,
 // those subjects of the route's stream are replayed instead. The call blocks until JetStream has created the consumer,
 // so r receives every message stored after the call returns. The caller must call Stop on the result.
-func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition stream.Start, endPosition stream.End, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
+func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition stream.StartPosition, endPosition stream.StopCondition, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 			st.EnableResend(markAsRepublished)
 		}
 		var wasOpenedBefore atomic.Bool
-		st.Ensure = func(ctx context.Context) error {
+		st.EnsureExists = func(ctx context.Context) error {
 			err := st.CreateIfMissing(ctx, s.config(st), s.adoptExistingStream)
 			if err != nil || !s.hasDynamicSubjects || !wasOpenedBefore.Swap(true) {
 				return err
@@ -125,7 +125,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 			// topics. Add those subjects again, so that pending SENDs can be stored.
 			return s.b.storedTopics.restoreSubjects(ctx, s)
 		}
-		return st, s.b.Streams.Retry(st.Ensure)
+		return st, s.b.Streams.Retry(st.EnsureExists)
 	})
 }
 
@@ -135,7 +135,7 @@ func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
 	c.Subjects = []string{s.permanentSubject}
 	if !s.hasDynamicSubjects {
-		c.Subjects = append(c.Subjects, st.MarkerSubject(">"))
+		c.Subjects = append(c.Subjects, st.DedupMarkerSubject(">"))
 	}
 	return c
 }

@@ -37,10 +37,10 @@ func (s *Server) sampleMetrics() metrics.Sample {
 	m.StoreUnavailable = s.storeError() != nil
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
-		m.PullRequests, m.ExpiredMessages, m.DeletedQueues = stats.Pulls, stats.Expired, stats.DeletedQueues
+		m.PullRequests, m.ExpiredMessages, m.DeletedQueues = stats.PullRequests, stats.ExpiredMessages, stats.DeletedQueues
 		m.GroupMessagesLost = stats.DroppedGroupMessages
 		m.DurableMessagesLost = stats.DroppedDurableMessages
-		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.Drops, stats.Retries, stats.LostStreams
+		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.QueueTotals = s.adminService.QueueTotals()
 		m.NATSServerVersion = s.broker.ServerVersion()

@@ -117,7 +117,7 @@ func (s *Server) startNATSAbortTimer() *time.Timer {
 	if s.broker.CheckReady() != nil {
 		delay = 0
 	}
-	return time.AfterFunc(delay, s.bridge.Streams.Abandon)
+	return time.AfterFunc(delay, s.bridge.Streams.AbortPendingOperations)
 }
 
 // updateMaxBodySize sets the maximum size of a message body to limits.body. It uses a lower value if such a body and
@@ -213,7 +213,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	})
 	s.redoLog = redo.New(redo.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
-		CleanStart: watermarks.WasCleanShutdown, Timeout: s.cfg.NATS.PublishTimeout,
+		LastShutdownWasClean: watermarks.WasCleanShutdown, ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
 	s.nodeGroup = nodes.New(b.ControlConn, s.log, s.adminService.NodeHandlers())
@@ -222,7 +222,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		err = s.bridge.Start(ctx)
 	}
 	s.userRelay = user.New(user.Config{
-		Conn: b.DataConn, Router: s.env.Router, Logger: s.log, AddReplyToHeader: s.bridge.RPC.ExposeReply,
+		Conn: b.DataConn, Router: s.env.Router, Logger: s.log, AddReplyToHeader: s.bridge.RPC.SetReplyToHeader,
 		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
 	})
 	if err == nil {

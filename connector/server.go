@@ -194,7 +194,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if !s.broker.IsExternal() {
 		s.bridge.Streams.SetServerClosing()
 	}
-	stopAbortOnCancel := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
+	stopAbortOnCancel := context.AfterFunc(ctx, s.bridge.Streams.AbortPendingOperations)
 	err := s.closeSessions(ctx)
 	stopAbortOnCancel()
 	s.closeListeners()

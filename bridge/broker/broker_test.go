@@ -239,7 +239,7 @@ func TestDurability(t *testing.T) {
 		if got := b.Storage(); got != want {
 			t.Errorf("%s: storage %s, want %s", durability, got, want)
 		}
-		if isInMemory, _ := fsync.InMemory(cfg.Embedded.StoreDir); isInMemory {
+		if isInMemory, _ := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); isInMemory {
 			durability = config.DurabilityMemory
 		}
 		if got := b.Durability(); got != durability {

@@ -223,7 +223,7 @@ func (l *serverLogAdapter) Errorf(format string, v ...any) {
 	for _, value := range v {
 		var pathErr *fs.PathError
 		if err, ok := value.(error); ok && syncer != nil && errors.As(err, &pathErr) && pathErr.Op == "sync" {
-			syncer.Fail(err)
+			syncer.RecordFailure(err)
 		}
 	}
 	l.write(slog.LevelError, format, v)

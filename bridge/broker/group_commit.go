@@ -36,7 +36,7 @@ func (b *Broker) inspectStore() error {
 		b.streamsToRepair = fsync.StreamsWithData(jetStreamDir(b.storeDir))
 	}
 	var err error
-	b.isStoreInRAM, err = fsync.InMemory(b.storeDir)
+	b.isStoreInRAM, err = fsync.IsOnRAMFileSystem(b.storeDir)
 	return err
 }
 
@@ -53,7 +53,7 @@ func (b *Broker) startSyncer(log *serverLogAdapter) (err error) {
 	return nil
 }
 
-// lookupStreamKind implements fsync.LookupFunc.
+// lookupStreamKind implements fsync.StreamLookupFunc.
 func (b *Broker) lookupStreamKind(name string) (fsync.StreamKind, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), b.cfg.PublishTimeout)
 	defer cancel()
@@ -85,7 +85,7 @@ func (b *Broker) holdPubAckUntilSynced(m *nats.Msg, releasePubAck func(error)) {
 		releasePubAck(errUnknownPubAck)
 		return
 	}
-	b.syncer.Wait(string(name), releasePubAck)
+	b.syncer.NotifyWhenSynced(string(name), releasePubAck)
 }
 
 // pubAckPrefix is how nats-server starts every successful PubAck.
@@ -143,7 +143,7 @@ func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
 		return nil
 	}
 	done := make(chan error, 1)
-	b.syncer.Wait(stream, func(err error) { done <- err })
+	b.syncer.NotifyWhenSynced(stream, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return toStoreError(err)

@@ -64,8 +64,8 @@ func TestFailedSyncIsReported(t *testing.T) {
 					cancel()
 				}
 			})
-			if !errors.Is(reportedErr, fsync.ErrFailed) {
-				t.Errorf("the state of the store: got %v, want %v", reportedErr, fsync.ErrFailed)
+			if !errors.Is(reportedErr, fsync.ErrSyncFailed) {
+				t.Errorf("the state of the store: got %v, want %v", reportedErr, fsync.ErrSyncFailed)
 			}
 			if err := b.ReserveDiskSpace(1); !errors.Is(err, broker.ErrStoreUnavailable) {
 				t.Errorf("reserving disk space: got %v, want %v", err, broker.ErrStoreUnavailable)
@@ -106,7 +106,7 @@ func TestStoreInMemory(t *testing.T) {
 		t.Skip("/dev/shm is not available")
 	}
 	defer os.RemoveAll(dir)
-	if isInMemory, err := fsync.InMemory(dir); err != nil || !isInMemory {
+	if isInMemory, err := fsync.IsOnRAMFileSystem(dir); err != nil || !isInMemory {
 		t.Skipf("%s is not in memory: %v", dir, err)
 	}
 	cfg.Embedded.StoreDir = dir

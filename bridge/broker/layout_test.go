@@ -23,7 +23,7 @@ import (
 func fsyncConfig(t *testing.T) broker.Config {
 	t.Helper()
 	cfg := diskConfig(t, config.DurabilityFsync)
-	if inMemory, _ := fsync.InMemory(cfg.Embedded.StoreDir); inMemory || !fsync.Supported {
+	if inMemory, _ := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); inMemory || !fsync.SupportedOnThisOS {
 		t.Skipf("natstomp does not sync %s", cfg.Embedded.StoreDir)
 	}
 	return cfg
@@ -188,6 +188,6 @@ func TestPubAckFormats(t *testing.T) {
 	}
 	makeSyncsFail(t, cfg)
 	for _, pubAck := range validPubAcks {
-		checkPubAckResult("S", pubAck, fsync.ErrFailed)
+		checkPubAckResult("S", pubAck, fsync.ErrSyncFailed)
 	}
 }

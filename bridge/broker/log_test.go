@@ -25,10 +25,10 @@ func TestServerSyncErrorFailsSyncer(t *testing.T) {
 		t.Errorf("a full disk: got %v, want no sync error", err)
 	}
 	log.Errorf("Critical write error: %v", &fs.PathError{Op: "sync", Path: "1.blk", Err: syscall.EIO})
-	if err := s.Err(); !errors.Is(err, fsync.ErrFailed) {
-		t.Errorf("got %v, want %v", err, fsync.ErrFailed)
+	if err := s.Err(); !errors.Is(err, fsync.ErrSyncFailed) {
+		t.Errorf("got %v, want %v", err, fsync.ErrSyncFailed)
 	}
-	if err := s.Stop(); !errors.Is(err, fsync.ErrFailed) {
-		t.Errorf("Stop: got %v, want %v", err, fsync.ErrFailed)
+	if err := s.Stop(); !errors.Is(err, fsync.ErrSyncFailed) {
+		t.Errorf("Stop: got %v, want %v", err, fsync.ErrSyncFailed)
 	}
 }

@@ -38,7 +38,7 @@ func configureSync(opts *server.Options, durability string, o Options) (useSynce
 		// SyncAlways, the server syncs neither the metadata of streams and consumers nor compacted block files. A power
 		// cut could then lose far more than the last second of messages.
 		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
-	case !fsync.Supported:
+	case !fsync.SupportedOnThisOS:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second
 	default:
 		opts.SyncAlways, opts.SyncInterval = false, compactionInterval

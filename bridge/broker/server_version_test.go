@@ -44,7 +44,7 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 		version, durability         string
 		wantWarning, wantSyncAlways bool
 	}{
-		{verifiedServerVersion + ".99", config.DurabilityFsync, false, !fsync.Supported},
+		{verifiedServerVersion + ".99", config.DurabilityFsync, false, !fsync.SupportedOnThisOS},
 		{verifiedServerVersion + "0.0", config.DurabilityFsync, true, true},
 		{"3.0.0", config.DurabilityOS, true, true},
 		{"3.0.0", config.DurabilityMemory, true, false},

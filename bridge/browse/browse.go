@@ -33,8 +33,8 @@ type Receiver interface {
 	// DeliverBrowsed must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
 	// no more messages.
 	DeliverBrowsed(frameTail []byte) bool
-	// Lost reports the error that ended browsing early.
-	Lost(err error)
+	// NotifyFailure reports the error that ended browsing early.
+	NotifyFailure(err error)
 }
 
 // Reader delivers the messages of a queue, or of other subjects in a stream, to one Receiver without consuming them. It
@@ -75,7 +75,7 @@ type Config struct {
 // empty. The caller must call Stop.
 func Start(cfg Config) (*Reader, error) {
 	r := &Reader{Config: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
-	if !cfg.Client.Launch(r.run) {
+	if !cfg.Client.StartGoroutine(r.run) {
 		return nil, stream.ErrStopped
 	}
 	return r, nil
@@ -118,7 +118,7 @@ func (r *Reader) Stop(func() []stream.Delivery) {
 func (r *Reader) run() {
 	defer close(r.done)
 	if err := r.browse(); err != nil && !errors.Is(err, stream.ErrStopped) {
-		r.Receiver.Lost(fmt.Errorf("browsing %s: %w", r.Stream, err))
+		r.Receiver.NotifyFailure(fmt.Errorf("browsing %s: %w", r.Stream, err))
 	}
 }
 
@@ -174,7 +174,7 @@ func (r *Reader) waitForReceiverSpace() error {
 // readPage delivers the next batch of messages, and reports whether more messages may follow. Only a limited number of
 // readers on a node may fetch stored messages at the same time, so readPage first waits for its turn.
 func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
-	releaseReadPermit := r.Client.AwaitTurn(r.stop)
+	releaseReadPermit := r.Client.AwaitBacklogTurn(r.stop)
 	if releaseReadPermit == nil {
 		return true, stream.ErrStopped
 	}
@@ -226,12 +226,12 @@ func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) erro
 func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
-	if expiresAtMillis := meta.Expires(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
+	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
 		return true // Skip the expired message, which JetStream is about to remove.
 	}
-	if due := message.DueTime(m.Header); due > now {
-		meta.Due = due
+	if due := message.DueTimeMillis(m.Header); due > now {
+		meta.DueAtMillis = due
 	}
 	r.numDelivered++
-	return r.Receiver.DeliverBrowsed(message.AppendTail(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination, m, &meta))
+	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination, m, &meta))
 }

@@ -58,7 +58,7 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 		if seq > r.lastSeq {
 			return false, nil
 		}
-		if err := r.handleMessage(&nats.Msg{Subject: message.LastHeader(m.Header, "Nats-Subject"), Header: m.Header, Data: m.Data}, seq, storedAt); err != nil {
+		if err := r.handleMessage(&nats.Msg{Subject: message.LastHeaderValue(m.Header, "Nats-Subject"), Header: m.Header, Data: m.Data}, seq, storedAt); err != nil {
 			return false, err
 		}
 	}
@@ -68,10 +68,10 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 // parseSequenceAndTime returns the stream sequence and storage time of a message in a Direct Get response. It returns
 // false for the status message that ends the batch.
 func parseSequenceAndTime(m *nats.Msg) (seq uint64, storedAt time.Time, ok bool) {
-	seq, err := strconv.ParseUint(message.LastHeader(m.Header, "Nats-Sequence"), 10, 64)
+	seq, err := strconv.ParseUint(message.LastHeaderValue(m.Header, "Nats-Sequence"), 10, 64)
 	if err != nil {
 		return 0, storedAt, false
 	}
-	storedAt, err = time.Parse(time.RFC3339Nano, message.LastHeader(m.Header, "Nats-Time-Stamp"))
+	storedAt, err = time.Parse(time.RFC3339Nano, message.LastHeaderValue(m.Header, "Nats-Time-Stamp"))
 	return seq, storedAt, err == nil
 }

@@ -12,7 +12,7 @@ type DeliveryInfo struct {
 	Sequence         uint64    // stream sequence
 	ConsumerSequence uint64    // position among the consumer's deliveries
 	DeliveryCount    uint64    // deliveries of this message, including this one
-	Pending          uint64    // messages that the consumer has not delivered yet
+	NumPending       uint64    // messages that the consumer has not delivered yet
 	StoredAt         time.Time // when the stream stored the message
 }
 
@@ -34,7 +34,7 @@ func ParseAckSubject(ackSubject string) (info DeliveryInfo, ok bool) {
 	info.Stream, rest, _ = strings.Cut(rest, ".")
 	info.Consumer, rest, _ = strings.Cut(rest, ".")
 	var storedAtNanos uint64
-	for _, field := range [...]*uint64{&info.DeliveryCount, &info.Sequence, &info.ConsumerSequence, &storedAtNanos, &info.Pending} {
+	for _, field := range [...]*uint64{&info.DeliveryCount, &info.Sequence, &info.ConsumerSequence, &storedAtNanos, &info.NumPending} {
 		if *field, rest, ok = cutNumber(rest); !ok {
 			return DeliveryInfo{}, false
 		}

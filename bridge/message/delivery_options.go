@@ -21,8 +21,8 @@ type DeliveryOptions struct {
 	Destination string
 	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
 	Selector *selector.Selector
-	// UseDots separates the tokens of a derived destination with dots instead of slashes.
-	UseDots bool
+	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
+	UseDotSeparator bool
 
 	// route is the subscription's route. It is set only if a message's destination must be derived from its subject, or
 	// if the subject must be checked against the route's filter.
@@ -44,7 +44,7 @@ func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (stri
 	if o.Destination != "" && o.route.Filter == "" {
 		return o.Destination, true
 	}
-	destination, ok := r.DeliveryDestination(o.route, subject, o.UseDots)
+	destination, ok := r.DeliveryDestination(o.route, subject, o.UseDotSeparator)
 	return cmp.Or(o.Destination, destination), ok
 }
 
@@ -82,7 +82,7 @@ func (sm *selectorMessage) Header(name string) (string, bool) {
 		if name == "timestamp" {
 			return strconv.FormatInt(sm.meta.Timestamp, 10), true
 		}
-		if expiresAtMillis := sm.meta.Expires(sm.msg.Header); name == ExpiresHeader && expiresAtMillis > 0 {
+		if expiresAtMillis := sm.meta.ExpiresAtMillis(sm.msg.Header); name == ExpiresHeader && expiresAtMillis > 0 {
 			return strconv.FormatInt(expiresAtMillis, 10), true
 		}
 	}

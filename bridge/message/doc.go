@@ -3,8 +3,8 @@
 // For a SEND, [ToNATSHeader] turns the STOMP headers into NATS headers. Headers that NATS would alter or
 // act on are form-encoded into a single header, so every STOMP header survives the round trip.
 //
-// For a delivery, [AppendTail] encodes the tail of a MESSAGE frame: everything from the destination header to the end
-// of the frame. The tail does not depend on the subscription, so one encoding can serve many clients. The session
+// For a delivery, [AppendFrameTail] encodes the tail of a MESSAGE frame: everything from the destination header to the
+// end of the frame. The tail does not depend on the subscription, so one encoding can serve many clients. The session
 // writes the command and the message-id, subscription and ack headers in front of it. A [DeliveryOptions] holds a
 // subscription's selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
 //

@@ -17,14 +17,14 @@ type Metadata struct {
 	DeliveryCount uint64 // 0 if deliveries are not counted
 	Sequence      uint64 // stream sequence
 	Timestamp     int64  // time of storage, in milliseconds since the Unix epoch
-	Due           int64  // when a delayed message becomes deliverable, in Unix milliseconds; 0 omits x-due
+	DueAtMillis   int64  // when a delayed message becomes deliverable, in Unix milliseconds; 0 omits x-due
 }
 
-// Expires returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the message has no
-// TTL. It uses the sender's expires header if there is one. That header is more precise than the JetStream TTL, which
-// is rounded up to whole seconds.
-func (meta *Metadata) Expires(h nats.Header) int64 {
-	ttlEndMillis := meta.TTLEnd(h)
+// ExpiresAtMillis returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the
+// message has no TTL. It uses the sender's expires header if there is one. That header is more precise than the
+// JetStream TTL, which is rounded up to whole seconds.
+func (meta *Metadata) ExpiresAtMillis(h nats.Header) int64 {
+	ttlEndMillis := meta.TTLEndMillis(h)
 	if values := h[ExpiresHeader]; ttlEndMillis > 0 && len(values) > 0 {
 		if expiresAtMillis, err := strconv.ParseInt(values[0], 10, 64); err == nil && expiresAtMillis > 0 {
 			return expiresAtMillis
@@ -33,9 +33,9 @@ func (meta *Metadata) Expires(h nats.Header) int64 {
 	return ttlEndMillis
 }
 
-// TTLEnd returns the time at which the JetStream TTL of a stored message runs out, in milliseconds since the Unix
+// TTLEndMillis returns the time at which the JetStream TTL of a stored message runs out, in milliseconds since the Unix
 // epoch. It returns 0 if the message has no TTL.
-func (meta *Metadata) TTLEnd(h nats.Header) int64 {
+func (meta *Metadata) TTLEndMillis(h nats.Header) int64 {
 	ttl := h[nats.MsgTTLHdr]
 	if len(ttl) == 0 {
 		return 0
@@ -55,17 +55,17 @@ func (meta *Metadata) TTLEnd(h nats.Header) int64 {
 // Smaller messages are copied for each subscriber.
 const MinSharedBodySize = 16 << 10
 
-// AppendTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header, the
-// message's own headers, content-length, the empty line, the body and the frame terminator. meta is nil for a message
-// that does not come from a stream.
-func AppendTail(dst []byte, v frame.Version, destination string, m *nats.Msg, meta *Metadata) []byte {
+// AppendFrameTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header,
+// the message's own headers, content-length, the empty line, the body and the frame terminator. meta is nil for a
+// message that does not come from a stream.
+func AppendFrameTail(dst []byte, v frame.Version, destination string, m *nats.Msg, meta *Metadata) []byte {
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	if len(m.Header) > 0 {
-		dst = appendHeaders(dst, v, m.Header, overriddenHeaders{timestamp: meta != nil, expires: meta != nil && meta.Expires(m.Header) > 0, due: meta != nil && meta.Due > 0})
+		dst = appendHeaders(dst, v, m.Header, overriddenHeaders{timestamp: meta != nil, expires: meta != nil && meta.ExpiresAtMillis(m.Header) > 0, due: meta != nil && meta.DueAtMillis > 0})
 	}
 	if meta != nil {
 		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, m.Header)
-		if expiresAtMillis := meta.Expires(m.Header); expiresAtMillis > 0 {
+		if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 {
 			dst = append(append(dst, ExpiresHeader...), ':')
 			dst = append(strconv.AppendInt(dst, expiresAtMillis, 10), '\n')
 		}
@@ -100,9 +100,9 @@ func (meta *Metadata) appendHeaders(dst []byte) []byte {
 	dst = strconv.AppendUint(dst, meta.Sequence, 10)
 	dst = append(dst, "\ntimestamp:"...)
 	dst = strconv.AppendInt(dst, max(meta.Timestamp, 0), 10)
-	if meta.Due > 0 {
+	if meta.DueAtMillis > 0 {
 		dst = append(append(append(dst, '\n'), stompDueHeader...), ':')
-		dst = strconv.AppendInt(dst, meta.Due, 10)
+		dst = strconv.AppendInt(dst, meta.DueAtMillis, 10)
 	}
 	return append(dst, '\n')
 }

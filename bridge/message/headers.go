@@ -28,17 +28,17 @@ const ExpiresHeader = "expires"
 const OriginHeader = "Nats-Stomp-Origin"
 
 const (
-	// DueHeader is the NATS header that holds the earliest delivery time of a delayed message, in milliseconds since
-	// the Unix epoch.
-	DueHeader = "Nats-Stomp-Due"
-	// stompDueHeader is the STOMP header that shows the value of DueHeader to a client that browses a queue.
+	// DueTimeHeader is the NATS header that holds the earliest delivery time of a delayed message, in milliseconds
+	// since the Unix epoch.
+	DueTimeHeader = "Nats-Stomp-Due"
+	// stompDueHeader is the STOMP header that shows the value of DueTimeHeader to a client that browses a queue.
 	stompDueHeader = "x-due"
 )
 
-// DueTime returns the earliest delivery time of a delayed message, in milliseconds since the Unix epoch. It returns 0
-// if the message is not delayed.
-func DueTime(h nats.Header) int64 {
-	due := h[DueHeader]
+// DueTimeMillis returns the earliest delivery time of a delayed message, in milliseconds since the Unix epoch. It
+// returns 0 if the message is not delayed.
+func DueTimeMillis(h nats.Header) int64 {
+	due := h[DueTimeHeader]
 	if len(due) == 0 {
 		return 0
 	}
@@ -130,9 +130,9 @@ func isStatusHeader(name string, value []byte) bool {
 	return true
 }
 
-// LastHeader returns the last value of the named header, or "" if there is none. Use it for headers that the NATS
+// LastHeaderValue returns the last value of the named header, or "" if there is none. Use it for headers that the NATS
 // server adds: the server's value comes after any value that the publisher set under the same name.
-func LastHeader(h nats.Header, name string) string {
+func LastHeaderValue(h nats.Header, name string) string {
 	values := h[name]
 	if len(values) == 0 {
 		return ""

@@ -51,7 +51,7 @@ func (lb *natsLoopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
 	if err != nil {
 		lb.t.Fatal(err)
 	}
-	encoded := message.AppendTail([]byte("MESSAGE\n"), v, "/topic/x", m, nil)
+	encoded := message.AppendFrameTail([]byte("MESSAGE\n"), v, "/topic/x", m, nil)
 	d := frame.NewDecoder(bytes.NewReader(encoded), frame.Limits{})
 	d.SetVersion(v)
 	var f frame.Frame
@@ -205,7 +205,7 @@ func TestParseAckSubject(t *testing.T) {
 		}
 		got := nats.MsgMetadata{
 			Sequence:     nats.SequencePair{Consumer: info.ConsumerSequence, Stream: info.Sequence},
-			NumDelivered: info.DeliveryCount, NumPending: info.Pending, Timestamp: info.StoredAt, Consumer: info.Consumer,
+			NumDelivered: info.DeliveryCount, NumPending: info.NumPending, Timestamp: info.StoredAt, Consumer: info.Consumer,
 		}
 		want := *meta
 		want.Stream, want.Domain = "", ""

@@ -44,7 +44,7 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 		t.Fatal(err)
 	}
 	return monitor.New(monitor.Config{
-		Broker: b, Router: r, Subjects: "stomp.queue.>", Stream: streamName, Bound: []router.Route{boundRoute},
+		Broker: b, Router: r, QueueSubjectWildcard: "stomp.queue.>", StreamNameFor: streamName, BoundQueueRoutes: []router.Route{boundRoute},
 	}), r, b.JS
 }
 
@@ -108,7 +108,7 @@ func TestQueues(t *testing.T) {
 	}
 	got := ""
 	for _, q := range list {
-		got += fmt.Sprintf("%s %d %v %v %d\n", q.Channel, q.Messages, !q.Oldest.IsZero(), q.Bound, q.MaxBytes)
+		got += fmt.Sprintf("%s %d %v %v %d\n", q.Channel, q.MessageCount, !q.OldestMessageAt.IsZero(), q.IsOperatorManaged, q.MaxBytes)
 	}
 	if want := "a.b 3 true false 1048576\nempty 0 false false 1048576\nmarked 0 false false 1048576\none 1 true false 1048576\norders 2 false true 0\n"; got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
@@ -122,7 +122,7 @@ func TestRates(t *testing.T) {
 	m, r, js := startMonitor(t)
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 10)
-	if list, err := m.Queues(t.Context()); err != nil || list[0].InRate != 0 || list[0].OutRate != 0 {
+	if list, err := m.Queues(t.Context()); err != nil || list[0].StoredPerSecond != 0 || list[0].RemovedPerSecond != 0 {
 		t.Errorf("got %+v, %v, want rates of zero", list, err)
 	}
 	start := time.Now()
@@ -140,8 +140,8 @@ func TestRates(t *testing.T) {
 	}
 	// The exact measurement interval is unknown, so the test accepts a range of rates. The interval is at least 250 ms
 	// and at most the time since the first call of Queues.
-	minRate, outToInRatio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].OutRate/list[0].InRate
-	if list[0].InRate < minRate || list[0].InRate > 20/0.25 || outToInRatio < 1.49 || outToInRatio > 1.51 {
+	minRate, outToInRatio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].RemovedPerSecond/list[0].StoredPerSecond
+	if list[0].StoredPerSecond < minRate || list[0].StoredPerSecond > 20/0.25 || outToInRatio < 1.49 || outToInRatio > 1.51 {
 		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])
 	}
 	if err := js.DeleteStream(t.Context(), "Q_busy"); err != nil {
@@ -152,7 +152,7 @@ func TestRates(t *testing.T) {
 	}
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 1)
-	if list, err = m.Queues(t.Context()); err != nil || list[0].InRate <= 0 || list[0].OutRate != 0 {
+	if list, err = m.Queues(t.Context()); err != nil || list[0].StoredPerSecond <= 0 || list[0].RemovedPerSecond != 0 {
 		t.Errorf("after recreating the queue: got %+v, %v", list, err)
 	}
 }

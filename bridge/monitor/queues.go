@@ -19,18 +19,18 @@ import (
 // ErrNoQueue is returned when a queue does not exist.
 var ErrNoQueue = errors.New("there is no such queue")
 
-// Config holds the dependencies of a Monitor. All fields except Bound are required.
+// Config holds the dependencies of a Monitor. All fields except BoundQueueRoutes are required.
 type Config struct {
 	// Broker provides the connection to NATS.
 	Broker *broker.Broker
 	// Router maps subjects to channels.
 	Router *router.Router
-	// Subjects is a wildcard subject that matches the subjects of all queues.
-	Subjects string
-	// Stream returns the name of the stream that stores a channel's queue.
-	Stream func(channel string) string
-	// Bound lists the queues that are bound to consumers of streams that the operator manages.
-	Bound []router.Route
+	// QueueSubjectWildcard is a wildcard subject that matches the subjects of all queues.
+	QueueSubjectWildcard string
+	// StreamNameFor returns the name of the stream that stores a channel's queue.
+	StreamNameFor func(channel string) string
+	// BoundQueueRoutes lists the queues that are bound to consumers of streams that the operator manages.
+	BoundQueueRoutes []router.Route
 }
 
 // Queue is the state of a queue in JetStream.
@@ -39,22 +39,23 @@ type Queue struct {
 	Channel string
 	// Stream stores the queue's messages, and Consumer is the durable consumer that delivers them.
 	Stream, Consumer string
-	// Bound is true if the stream and the consumer are managed outside natstomp and configured in
+	// IsOperatorManaged is true if the stream and the consumer are managed outside natstomp and configured in
 	// destinations.bindings.
-	Bound bool
-	// Messages is the number of messages in the queue, including unacked messages. Bytes is their size in the store.
-	// Bytes is 0 for a bound queue, whose stream may be shared.
-	Messages, Bytes uint64
-	// Oldest is when the oldest message was stored. It is zero for an empty or bound queue.
-	Oldest time.Time
+	IsOperatorManaged bool
+	// MessageCount is the number of messages in the queue, including unacked messages. Bytes is their size in the
+	// store. Bytes is 0 for a bound queue, whose stream may be shared.
+	MessageCount, Bytes uint64
+	// OldestMessageAt is when the oldest message was stored. It is zero for an empty or bound queue.
+	OldestMessageAt time.Time
 	// Created is when the queue's stream was created. For a bound queue, it is when the consumer was created.
 	Created time.Time
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxBytes uint64
-	// Stored counts the messages added since Created. Removed counts those that were acked, expired or purged.
-	Stored, Removed uint64
-	// InRate and OutRate are the messages stored and removed per second.
-	InRate, OutRate float64
+	// TotalStoredCount counts the messages added since Created. TotalRemovedCount counts those that were acked, expired
+	// or purged.
+	TotalStoredCount, TotalRemovedCount uint64
+	// StoredPerSecond and RemovedPerSecond are the messages stored and removed per second.
+	StoredPerSecond, RemovedPerSecond float64
 
 	subject      string
 	subjectCount uint64 // number of distinct subjects in the stream
@@ -114,10 +115,10 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 	for i := range queues {
 		q := &queues[i]
 		baselineQueue := baseline.queues[q.Stream+" "+q.Consumer]
-		if !baselineQueue.Created.Equal(q.Created) || baselineQueue.Stored > q.Stored || baselineQueue.Removed > q.Removed {
+		if !baselineQueue.Created.Equal(q.Created) || baselineQueue.TotalStoredCount > q.TotalStoredCount || baselineQueue.TotalRemovedCount > q.TotalRemovedCount {
 			baselineQueue = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
 		}
-		q.InRate, q.OutRate = float64(q.Stored-baselineQueue.Stored)/elapsedSeconds, float64(q.Removed-baselineQueue.Removed)/elapsedSeconds
+		q.StoredPerSecond, q.RemovedPerSecond = float64(q.TotalStoredCount-baselineQueue.TotalStoredCount)/elapsedSeconds, float64(q.TotalRemovedCount-baselineQueue.TotalRemovedCount)/elapsedSeconds
 	}
 	return queues, nil
 }
@@ -164,7 +165,7 @@ func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
 	if err := m.excludeInternalMessages(ctx, queues); err != nil {
 		return nil, err
 	}
-	for _, route := range m.cfg.Bound {
+	for _, route := range m.cfg.BoundQueueRoutes {
 		q, err := m.fetchBoundQueue(ctx, route)
 		switch {
 		case err == nil:
@@ -181,17 +182,17 @@ func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
 func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 	for _, subject := range info.Config.Subjects {
 		channel, ok := m.cfg.Router.Channel(router.Queues, subject)
-		if !ok || m.cfg.Stream(channel) != info.Config.Name {
+		if !ok || m.cfg.StreamNameFor(channel) != info.Config.Name {
 			continue
 		}
 		s := &info.State
 		q := Queue{
 			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created,
-			Messages: s.Msgs, Bytes: s.Bytes, MaxBytes: uint64(max(info.Config.MaxBytes, 0)),
-			subject: subject, Stored: s.LastSeq, Removed: s.LastSeq - s.Msgs, subjectCount: s.NumSubjects, cluster: info.Cluster,
+			MessageCount: s.Msgs, Bytes: s.Bytes, MaxBytes: uint64(max(info.Config.MaxBytes, 0)),
+			subject: subject, TotalStoredCount: s.LastSeq, TotalRemovedCount: s.LastSeq - s.Msgs, subjectCount: s.NumSubjects, cluster: info.Cluster,
 		}
 		if s.Msgs > 0 {
-			q.Oldest = s.FirstTime
+			q.OldestMessageAt = s.FirstTime
 		}
 		return q, true
 	}
@@ -205,7 +206,7 @@ func (m *Monitor) excludeInternalMessages(ctx context.Context, queues []Queue) e
 	apiCallGroup, ctx := errgroup.WithContext(ctx)
 	apiCallGroup.SetLimit(maxConcurrentAPICalls)
 	for i := range queues {
-		if q := &queues[i]; q.Messages == 1 || q.subjectCount > 1 {
+		if q := &queues[i]; q.MessageCount == 1 || q.subjectCount > 1 {
 			apiCallGroup.Go(func() error { return m.countQueueMessages(ctx, q) })
 		}
 	}
@@ -221,8 +222,8 @@ func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // A deleted stream counts as empty.
 		return fmt.Errorf("counting the messages of stream %s: %w", q.Stream, err)
 	}
-	if q.Messages = info.State.Subjects[q.subject]; q.Messages == 0 {
-		q.Bytes, q.Oldest = 0, time.Time{}
+	if q.MessageCount = info.State.Subjects[q.subject]; q.MessageCount == 0 {
+		q.Bytes, q.OldestMessageAt = 0, time.Time{}
 	}
 	return nil
 }
@@ -235,16 +236,16 @@ func (m *Monitor) fetchBoundQueue(ctx context.Context, route router.Route) (Queu
 		return Queue{}, err
 	}
 	info := c.CachedInfo()
-	q := Queue{Channel: route.Channel, Stream: binding.Stream, Consumer: binding.Consumer, Bound: true, Created: info.Created}
-	q.Messages = info.NumPending + uint64(max(info.NumAckPending, 0))
-	q.Removed = info.AckFloor.Consumer
-	q.Stored = q.Removed + q.Messages
+	q := Queue{Channel: route.Channel, Stream: binding.Stream, Consumer: binding.Consumer, IsOperatorManaged: true, Created: info.Created}
+	q.MessageCount = info.NumPending + uint64(max(info.NumAckPending, 0))
+	q.TotalRemovedCount = info.AckFloor.Consumer
+	q.TotalStoredCount = q.TotalRemovedCount + q.MessageCount
 	return q, nil
 }
 
 // CheckExists returns ErrNoQueue if the route's queue does not exist. The queue must not be a bound queue.
 func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
-	_, err := m.cfg.Broker.JS.Stream(ctx, m.cfg.Stream(route.Channel))
+	_, err := m.cfg.Broker.JS.Stream(ctx, m.cfg.StreamNameFor(route.Channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return ErrNoQueue
 	}
@@ -254,7 +255,7 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 // Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
 // bound queue. If it does not exist, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
-	streamName := m.cfg.Stream(route.Channel)
+	streamName := m.cfg.StreamNameFor(route.Channel)
 	purgedCount, err := m.cfg.Broker.PurgeSubject(ctx, streamName, route.Subject)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = ErrNoQueue

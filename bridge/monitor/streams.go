@@ -33,7 +33,7 @@ func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamI
 	var unresponsiveStreams []string
 	for {
 		var page streamListPage
-		err := m.cfg.Broker.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(streams)}, &page)
+		err := m.cfg.Broker.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.QueueSubjectWildcard, "offset": len(streams)}, &page)
 		switch {
 		case err != nil && len(unresponsiveStreams) > 0:
 			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(unresponsiveStreams[:min(len(unresponsiveStreams), maxStreamNamesInError)], ", "), err)

@@ -27,7 +27,7 @@ func (l *Log) prepareDestinations(sends []bridge.Send) error {
 		s := &sends[i]
 		err := l.cfg.Bridge.CheckDelay(s)
 		if err == nil {
-			err = l.cfg.Bridge.Streams.CheckMessage(s.NATSHeaders(), len(s.Body), true)
+			err = l.cfg.Bridge.Streams.CheckMessageSize(s.NATSHeaders(), len(s.Body), true)
 		}
 		if _, isQueueCounted := bytesByQueue[s.Route.Channel]; !isQueueCounted && err == nil && s.Route.Pattern == router.Queues {
 			err = l.cfg.Bridge.EnsureQueue(s.Route, true)
@@ -71,7 +71,7 @@ func (l *Log) apply(ctx context.Context, rec *redoRecord, isRecovery bool) ([]de
 		}
 		ackResult <- err
 	} else {
-		l.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { ackResult <- err })
+		l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) { ackResult <- err })
 	}
 	dedupMarkers, err := l.storeMessages(ctx, rec, isRecovery)
 	return dedupMarkers, errors.Join(err, awaitResults(ctx, ackResult, 1))
@@ -98,7 +98,7 @@ func (l *Log) storeMessages(ctx context.Context, rec *redoRecord, isRecovery boo
 	for _, batch := range batches {
 		targetStream := l.cfg.Bridge.SendOnce(rec.id, dedupMarkerTTL, batch, rec.createdAt, func(err error) { done <- err })
 		if targetStream != nil {
-			dedupMarkers = append(dedupMarkers, dedupMarkerLocation{targetStream.Name, targetStream.MarkerSubject(rec.id)})
+			dedupMarkers = append(dedupMarkers, dedupMarkerLocation{targetStream.Name, targetStream.DedupMarkerSubject(rec.id)})
 		}
 	}
 	if err := awaitResults(ctx, done, len(batches)); err != nil {
@@ -107,7 +107,7 @@ func (l *Log) storeMessages(ctx context.Context, rec *redoRecord, isRecovery boo
 	if len(topicSends) == 0 {
 		return dedupMarkers, nil
 	}
-	return append(dedupMarkers, dedupMarkerLocation{redoStreamName, l.recordStream.MarkerSubject(topicsSentMarkerPrefix + rec.id)}), l.sendTopicMessages(ctx, rec.id, topicSends, isRecovery)
+	return append(dedupMarkers, dedupMarkerLocation{redoStreamName, l.recordStream.DedupMarkerSubject(topicsSentMarkerPrefix + rec.id)}), l.sendTopicMessages(ctx, rec.id, topicSends, isRecovery)
 }
 
 // isOlderThanStreamMaxAge reports whether a transaction is older than the max_age of the stream that batch goes to.
@@ -128,7 +128,7 @@ func (l *Log) isOlderThanStreamMaxAge(ctx context.Context, rec *redoRecord, batc
 
 // topicsSentMarkerPrefix is the ID prefix of topic markers. A topic marker is an empty message in the redo stream,
 // which records that a transaction's topic messages were sent. The prefix keeps these IDs from colliding with the
-// deduplication IDs in Transaction.IDs.
+// deduplication IDs in Transaction.DedupIDs.
 const topicsSentMarkerPrefix = "topics."
 
 // sendTopicMessages publishes a transaction's messages to stored topics. It then writes a marker message to the redo
@@ -148,7 +148,7 @@ func (l *Log) sendTopicMessages(ctx context.Context, id string, sends []bridge.S
 	if err := awaitResults(ctx, done, len(sends)); err != nil {
 		return err
 	}
-	l.recordStream.Window.Acquire(1, 0)
+	l.recordStream.PublishWindow.Acquire(1, 0)
 	l.recordStream.PublishOnce([]string{topicsSentMarkerPrefix + id}, dedupMarkerTTL, 0, func(err error) { done <- err })
 	return awaitResults(ctx, done, 1)
 }

@@ -24,32 +24,32 @@ const (
 
 var errTooManyDeadLetters = errors.New("too many dead letters at once")
 
-// Reason is the reason why a message is moved to a dead-letter queue.
-type Reason uint8
+// DeadLetterReason is the reason why a message is moved to a dead-letter queue.
+type DeadLetterReason uint8
 
 // The reasons for dead-lettering.
 const (
-	Nacked   Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
-	Rejected               // A client nacked the message with requeue:false.
-	TimedOut               // The ack timeout expired, and the message has reached queues.max_deliveries.
-	// Returned means that clients lost their connection too often while they held the message. A lost connection counts
-	// only against its oldest unacked message. The limit is queues.max_returns.
-	Returned
+	ReasonNacked     DeadLetterReason = iota // Clients nacked the message until it reached queues.max_deliveries.
+	ReasonRejected                           // A client nacked the message with requeue:false.
+	ReasonAckTimeout                         // The ack timeout expired, and the message reached queues.max_deliveries.
+	// ReasonTooManyDisconnects means that clients lost their connection too often while they held the message. A lost
+	// connection counts only against its oldest unacked message. The limit is queues.max_returns.
+	ReasonTooManyDisconnects
 	NumReasons // The number of reasons.
 )
 
 // String returns the value of the x-dead-letter-reason header.
-func (r Reason) String() string {
+func (r DeadLetterReason) String() string {
 	return [NumReasons]string{"nack", "requeue", "timeout", "returned"}[r]
 }
 
 // DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
 type DeadLetter struct {
 	stream.Delivery
-	// From is the destination of the subscription that received the message.
-	From router.Route
+	// SourceRoute is the destination of the subscription that received the message.
+	SourceRoute router.Route
 	// Reason is recorded in the headers of the dead letter.
-	Reason Reason
+	Reason DeadLetterReason
 	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
 	// still ack or nack the message.
 	Done func(error)
@@ -110,9 +110,9 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		return
 	}
-	tx := Transaction{HeldSince: time.Now()}
+	tx := Transaction{OldestDeliveryAt: time.Now()}
 	var preparedDeadLetters []DeadLetter
-	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	streams := make(streamCache)
 	for _, deadLetter := range batch {
 		send, err := l.prepareDeadLetter(ctx, deadLetter, streams)
@@ -120,7 +120,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		case err == nil:
 			tx.Sends = append(tx.Sends, send)
 		case errors.Is(err, jetstream.ErrMsgNotFound):
-			l.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", deadLetter.From.Channel, "sequence", deadLetter.Sequence)
+			l.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
 		default:
 			deadLetter.Done(fmt.Errorf("reading a dead letter: %w", err))
 			continue
@@ -132,7 +132,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		return
 	}
 	err := l.Commit(tx)
-	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrInDoubt) {
+	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrCommitInDoubt) {
 		// Move each dead letter in its own transaction, so that a failing message does not hold back the others.
 		for i := range preparedDeadLetters {
 			l.moveDeadLetterBatch(preparedDeadLetters[i : i+1])
@@ -155,15 +155,15 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	if err != nil {
 		return send, err
 	}
-	channel := deadLetter.From.Channel
-	if deadLetter.From.Wildcard {
-		if channel, ok = l.cfg.Router.Channel(deadLetter.From.Pattern, m.Subject); !ok {
+	channel := deadLetter.SourceRoute.Channel
+	if deadLetter.SourceRoute.Wildcard {
+		if channel, ok = l.cfg.Router.Channel(deadLetter.SourceRoute.Pattern, m.Subject); !ok {
 			return send, fmt.Errorf("no destination has the subject of message %d of %s", info.Sequence, info.Stream)
 		}
 	}
 	if send.Route, err = l.cfg.Router.Parse("/queue/"+bridge.DeadLetterPrefix+channel, router.Send); err != nil {
 		return send, err
 	}
-	send.StoredHeaders, send.Body = message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), deadLetter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
+	send.StoredHeaders, send.Body = message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), deadLetter.SourceRoute.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
 	return send, l.cfg.Bridge.EnsureQueue(send.Route, true)
 }

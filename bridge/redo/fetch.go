@@ -51,7 +51,7 @@ func (f *consumerFetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 			case ok:
 				msgs = append(msgs, m)
 				if info.Config.PriorityPolicy == jetstream.PriorityPolicyPinned {
-					f.pinID = message.LastHeader(m.Header, "Nats-Pin-Id")
+					f.pinID = message.LastHeaderValue(m.Header, "Nats-Pin-Id")
 				}
 			case status == "404" || status == "408": // No more messages are available to this pull.
 				return msgs, nil

@@ -41,8 +41,8 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {
-	case time.Since(tx.HeldSince) >= stream.AckWait-recoveryDelay:
-	case l.isRecoveryCaughtUpSince(tx.HeldSince):
+	case time.Since(tx.OldestDeliveryAt) >= stream.AckWait-recoveryDelay:
+	case l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
 		return nil
 	default:
 		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })

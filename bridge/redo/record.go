@@ -52,19 +52,19 @@ func (l *Log) writeRecord(rec *redoRecord) error {
 	if err != nil {
 		return err
 	}
-	if !l.recordStream.IsKnown() {
-		if err := l.cfg.Bridge.Streams.Retry(l.recordStream.Ensure); err != nil {
+	if !l.recordStream.IsKnownToExist() {
+		if err := l.cfg.Bridge.Streams.Retry(l.recordStream.EnsureExists); err != nil {
 			return err
 		}
 	}
 	done := make(chan error, 1)
-	if len(rec.IDs) == 0 {
-		l.recordStream.Window.Acquire(len(msgs), size)
+	if len(rec.DedupIDs) == 0 {
+		l.recordStream.PublishWindow.Acquire(len(msgs), size)
 		l.recordStream.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
 		return <-done
 	}
-	l.recordStream.Window.Acquire(len(msgs)+len(rec.IDs), size)
-	l.recordStream.PublishOnce(rec.IDs, rec.IDRetention, size, func(err error) { done <- err }, msgs...)
+	l.recordStream.PublishWindow.Acquire(len(msgs)+len(rec.DedupIDs), size)
+	l.recordStream.PublishOnce(rec.DedupIDs, rec.DedupIDRetention, size, func(err error) { done <- err }, msgs...)
 	err = <-done
 	if errors.Is(err, stream.ErrDuplicate) && l.isRecordStored(rec) {
 		// The duplicate is this very record: an earlier attempt stored it, but the PubAck was lost. The transaction is
@@ -75,9 +75,9 @@ func (l *Log) writeRecord(rec *redoRecord) error {
 }
 
 // WasCommitted reports whether a transaction with the given deduplication ID has been committed. It returns false once
-// the ID has expired (see Transaction.IDRetention).
+// the ID has expired (see Transaction.DedupIDRetention).
 func (l *Log) WasCommitted(id string) (bool, error) {
-	return l.hasMessageOnSubject(l.recordStream.MarkerSubject(id))
+	return l.hasMessageOnSubject(l.recordStream.DedupMarkerSubject(id))
 }
 
 func (l *Log) isRecordStored(rec *redoRecord) bool {

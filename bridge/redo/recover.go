@@ -60,7 +60,7 @@ func (l *Log) runRecovery() {
 		if tickCount%int(recoveryDelay/cleanupInterval) != 0 {
 			continue
 		}
-		ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
+		ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 		if err := l.recoverOrphanRecords(ctx, recoveryDelay); err != nil {
 			l.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
 		} else {
@@ -250,16 +250,16 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 		return nil
 	}
 	var streamNames []string
-	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
+	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
 	for info := range streamLister.Info() {
 		if info.Config.Name != redoStreamName && info.State.NumSubjects > 0 && info.State.Msgs > 0 {
 			streamNames = append(streamNames, info.Config.Name)
 		}
 	}
 	for _, name := range streamNames {
-		if err := l.purgeSubject(name, stream.MarkerWildcard); err != nil {
+		if err := l.purgeSubject(name, stream.DedupMarkerWildcard); err != nil {
 			return err
 		}
 	}
-	return errors.Join(streamLister.Err(), l.purgeSubject(redoStreamName, l.recordStream.MarkerSubject(topicsSentMarkerPrefix+">")))
+	return errors.Join(streamLister.Err(), l.purgeSubject(redoStreamName, l.recordStream.DedupMarkerSubject(topicsSentMarkerPrefix+">")))
 }

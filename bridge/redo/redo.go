@@ -31,9 +31,9 @@ const (
 )
 
 var (
-	// ErrInDoubt means that NATS or the disk did not confirm the write of a redo record. The transaction will either be
-	// applied completely later or not at all.
-	ErrInDoubt = errors.New("it is not known whether the transaction is decided")
+	// ErrCommitInDoubt means that NATS or the disk did not confirm the write of a redo record. The transaction will
+	// either be applied completely later or not at all.
+	ErrCommitInDoubt = errors.New("it is not known whether the transaction is decided")
 	// ErrAlreadyAcked means that a message that the transaction acks has already been consumed elsewhere.
 	ErrAlreadyAcked = errors.New("a message is settled already")
 	// ErrTooManyIDs means that the redo stream has no room for more deduplication IDs. Transactions that have IDs are
@@ -41,7 +41,7 @@ var (
 	ErrTooManyIDs = errors.New("too many ids of transactions are remembered")
 )
 
-// Config configures a Log. All fields are required except CleanStart.
+// Config configures a Log. All fields are required except LastShutdownWasClean.
 type Config struct {
 	// Broker provides the NATS connections.
 	Broker *broker.Broker
@@ -51,11 +51,11 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors and reports of recovered transactions.
 	Logger *slog.Logger
-	// CleanStart is true if the previous process shut down cleanly.
-	CleanStart bool
-	// Timeout is how long Commit tries to apply a committed transaction. After that, the background recovery takes
+	// LastShutdownWasClean is true if the previous process shut down cleanly.
+	LastShutdownWasClean bool
+	// ApplyTimeout is how long Commit tries to apply a committed transaction. After that, the background recovery takes
 	// over.
-	Timeout time.Duration
+	ApplyTimeout time.Duration
 }
 
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
@@ -83,23 +83,23 @@ type Log struct {
 
 // Transaction is a set of publishes and acks that take effect together or not at all.
 type Transaction struct {
-	// IDs are optional deduplication IDs. For the duration of IDRetention, any other transaction that has one of them
-	// is rejected.
-	IDs         []string
-	IDRetention time.Duration
+	// DedupIDs are optional deduplication IDs. For the duration of DedupIDRetention, any other transaction that has one
+	// of them is rejected.
+	DedupIDs         []string
+	DedupIDRetention time.Duration
 	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not
 	// supported.
 	Sends []bridge.Send
-	// Acks are the deliveries to acknowledge, and HeldSince is when the client received the oldest of them.
-	Acks      []stream.Delivery
-	HeldSince time.Time
+	// Acks are the deliveries to acknowledge, and OldestDeliveryAt is when the client received the oldest of them.
+	Acks             []stream.Delivery
+	OldestDeliveryAt time.Time
 }
 
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Log {
 	l := &Log{cfg: cfg, recordsInProgress: make(map[string]bool), orphanRecords: make(map[string]*orphanRecord)}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
-	l.recordStream.Ensure = l.ensureStream
+	l.recordStream.EnsureExists = l.ensureStream
 	l.lifetimeCtx, l.cancelLifetime = context.WithCancel(context.Background())
 	return l
 }
@@ -112,7 +112,7 @@ func (l *Log) Start(ctx context.Context) error {
 			return err
 		}
 		l.recordRecoveryScan(0)
-		if !l.cfg.CleanStart {
+		if !l.cfg.LastShutdownWasClean {
 			if err := l.purgeStaleDedupMarkers(ctx); err != nil {
 				return err
 			}
@@ -144,7 +144,7 @@ func (l *Log) Stop() {
 // ensureStream creates the record stream if it does not exist.
 func (l *Log) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
-		Name: redoStreamName, Description: "natstomp transactions over several queues", Subjects: []string{recordSubjectPrefix + ">", l.recordStream.MarkerSubject(">")},
+		Name: redoStreamName, Description: "natstomp transactions over several queues", Subjects: []string{recordSubjectPrefix + ">", l.recordStream.DedupMarkerSubject(">")},
 		Storage: l.cfg.Broker.Storage(), Replicas: l.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
 		// AllowDirect stays off, because a direct read could go to a replica that lacks the latest records.
 		AllowMsgTTL: true, AllowAtomicPublish: true,
@@ -156,14 +156,14 @@ func (l *Log) ensureStream(ctx context.Context) error {
 }
 
 // Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
-// is committed but cannot be applied within Config.Timeout, Commit returns nil and recovery applies it later.
+// is committed but cannot be applied within Config.ApplyTimeout, Commit returns nil and recovery applies it later.
 //
 // Commit returns stream.ErrDuplicate if a transaction with one of the same IDs was committed before, and
-// ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than ErrInDoubt, the
-// transaction has had no effect and never will.
+// ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than
+// ErrCommitInDoubt, the transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
 	rec := &redoRecord{id: rand.Text(), createdAt: time.Now(), Transaction: tx}
-	if len(tx.IDs) > 0 && l.streamOverHalfFull.Load() {
+	if len(tx.DedupIDs) > 0 && l.streamOverHalfFull.Load() {
 		return ErrTooManyIDs
 	}
 	if err := l.prepareDestinations(tx.Sends); err != nil {
@@ -176,11 +176,11 @@ func (l *Log) Commit(tx Transaction) error {
 	if err := l.writeRecord(rec); err != nil {
 		l.unmarkRecordInProgress(rec.id)
 		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStoreUnavailable) {
-			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
+			err = fmt.Errorf("%w: %w", ErrCommitInDoubt, err)
 		}
 		return err
 	}
-	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	defer cancel()
 	dedupMarkers, err := l.apply(ctx, rec, false)
 	if err == nil {
@@ -190,7 +190,7 @@ func (l *Log) Commit(tx Transaction) error {
 	l.unmarkRecordInProgress(rec.id)
 	l.cfg.Logger.Warn("a transaction is decided and will be finished later", "id", rec.id, "err", err)
 	if l.cfg.Bridge.Streams.Lifetime().Err() != nil {
-		return fmt.Errorf("%w: %w", ErrInDoubt, stream.ErrStopped)
+		return fmt.Errorf("%w: %w", ErrCommitInDoubt, stream.ErrStopped)
 	}
 	return nil
 }

@@ -35,13 +35,13 @@ func DLQChannel(queue router.Route) string {
 
 // RedriveResult is the outcome of a call to Redrive.
 type RedriveResult struct {
-	// Moved is the number of messages that were moved back to their queues.
-	Moved int
-	// Skipped is the number of messages that were left in the dead-letter queue because they came from a topic or a
-	// bound queue. Sending them there again would deliver them a second time to the other subscribers.
-	Skipped int
-	// More is true if the context ended before all messages were examined.
-	More bool
+	// MovedCount is the number of messages that were moved back to their queues.
+	MovedCount int
+	// SkippedCount is the number of messages that were left in the dead-letter queue because they came from a topic or
+	// a bound queue. Sending them there again would deliver them a second time to the other subscribers.
+	SkippedCount int
+	// HasMoreMessages is true if the context ended before all messages were examined.
+	HasMoreMessages bool
 }
 
 // Redrive moves the messages of the dead-letter queue with the given channel back to their original queues. They keep
@@ -66,7 +66,7 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 		return result, fmt.Errorf("looking at dead letters: %w", err)
 	}
 	defer func() {
-		result.Skipped = len(rd.skippedDeliveries)
+		result.SkippedCount = len(rd.skippedDeliveries)
 		err = errors.Join(err, rd.close())
 	}()
 	dlqState := rd.dlq.CachedInfo().State
@@ -75,11 +75,11 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 	// again, and the loop would otherwise never end.
 	for remainingCount := int(dlqState.Msgs); remainingCount > 0; {
 		if ctx.Err() != nil {
-			result.More = result.Moved > 0
+			result.HasMoreMessages = result.MovedCount > 0
 			break
 		}
 		fetchedCount, movedCount, err := rd.redriveBatch(min(remainingCount, maxDeadLetterBatchMessages, max(maxDeadLetterBatchBytes/averageMessageBytes, 1)))
-		result.Moved += movedCount
+		result.MovedCount += movedCount
 		if err != nil || fetchedCount == 0 {
 			return result, err
 		}
@@ -109,7 +109,7 @@ func (rd *redriver) close() error {
 // redriveBatch fetches up to maxMessages dead letters and moves those that came from a queue. It returns how many it
 // fetched and how many it moved.
 func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int, err error) {
-	tx := Transaction{IDRetention: redriveDedupIDRetention, HeldSince: time.Now()}
+	tx := Transaction{DedupIDRetention: redriveDedupIDRetention, OldestDeliveryAt: time.Now()}
 	deadLetters, err := rd.fetch(maxMessages)
 	for _, deadLetter := range deadLetters {
 		info, _ := message.ParseAckSubject(deadLetter.Reply)
@@ -120,7 +120,7 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int,
 			rd.skippedDeliveries = append(rd.skippedDeliveries, d)
 			continue
 		}
-		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
+		tx.DedupIDs = append(tx.DedupIDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
 		tx.Sends = append(tx.Sends, bridge.Send{Route: originRoute, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data})
 	}
@@ -145,7 +145,7 @@ func (l *Log) commitRedrive(tx Transaction) (movedCount int, err error) {
 	switch {
 	case err == nil:
 		return len(tx.Acks), nil
-	case errors.Is(err, ErrInDoubt):
+	case errors.Is(err, ErrCommitInDoubt):
 		// The transaction may have been committed, so the messages must not be requeued. If it was not committed,
 		// JetStream redelivers them after the ack wait.
 		return 0, err
@@ -155,7 +155,7 @@ func (l *Log) commitRedrive(tx Transaction) (movedCount int, err error) {
 		return 0, nil
 	}
 	for i := range tx.Acks {
-		singleMessageTx := Transaction{IDs: tx.IDs[i : i+1], IDRetention: tx.IDRetention, Acks: tx.Acks[i : i+1], HeldSince: tx.HeldSince, Sends: tx.Sends[i : i+1]}
+		singleMessageTx := Transaction{DedupIDs: tx.DedupIDs[i : i+1], DedupIDRetention: tx.DedupIDRetention, Acks: tx.Acks[i : i+1], OldestDeliveryAt: tx.OldestDeliveryAt, Sends: tx.Sends[i : i+1]}
 		n, err := l.commitRedrive(singleMessageTx)
 		if movedCount += n; err != nil {
 			return movedCount, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks[i+1:]))

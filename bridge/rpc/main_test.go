@@ -56,7 +56,7 @@ func newTestNode(t testing.TB) *testNode {
 func startNode(t testing.TB, b *broker.Broker, r *router.Router) *testNode {
 	t.Helper()
 	node := &testNode{t: t, broker: b, nc: b.WildcardConn.Conn, js: b.JS, router: r}
-	node.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), Timeout: 30 * time.Second})
+	node.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), MaxReplyTimeout: 30 * time.Second})
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}

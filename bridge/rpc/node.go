@@ -18,8 +18,8 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors.
 	Logger *slog.Logger
-	// Timeout is the maximum time that a STOMP responder may take to reply.
-	Timeout time.Duration
+	// MaxReplyTimeout is the maximum time that a STOMP responder may take to reply.
+	MaxReplyTimeout time.Duration
 }
 
 // Node manages the requests, responders and reply addresses of one natstomp process. Its methods are safe for
@@ -68,9 +68,9 @@ func (n *Node) Stop() {
 	n.replyAddresses.stop()
 }
 
-// LateReplies returns the number of replies that arrived when their request was no longer pending.
-func (n *Node) LateReplies() uint64 { return n.requests.lateReplyCount.Load() }
+// LateReplyCount returns the number of replies that arrived when their request was no longer pending.
+func (n *Node) LateReplyCount() uint64 { return n.requests.lateReplyCount.Load() }
 
-// Undeliverable returns the number of messages that were dropped because their reply address on this node was closed,
-// expired or invalid.
-func (n *Node) Undeliverable() uint64 { return n.replyAddresses.undeliverableCount.Load() }
+// UndeliverableCount returns the number of messages that were dropped because their reply address on this node was
+// closed, expired or invalid.
+func (n *Node) UndeliverableCount() uint64 { return n.replyAddresses.undeliverableCount.Load() }

@@ -46,8 +46,8 @@ const (
 	timestampSize = 8
 )
 
-// ErrAddress is returned for a destination that is not a reply address issued by any node.
-var ErrAddress = errors.New("no reply address")
+// ErrInvalidReplyAddress is returned for a destination that is not a reply address issued by any node.
+var ErrInvalidReplyAddress = errors.New("no reply address")
 
 // Receiver receives the messages sent to a reply address.
 type Receiver interface {
@@ -117,10 +117,10 @@ func isBase64URL(s string) bool {
 
 // NewAddressMessage returns the NATS message for a SEND to a reply address of any node. If the address has expired, the
 // message has an empty subject and must not be published. If the address is malformed or forged, the error is
-// ErrAddress.
+// ErrInvalidReplyAddress.
 func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []byte) (nats.Msg, error) {
 	if !IsAddress(channel) {
-		return nats.Msg{}, ErrAddress
+		return nats.Msg{}, ErrInvalidReplyAddress
 	}
 	subject := replySubjectPrefix + channel
 	if name, isIssuedByThisNode := strings.CutPrefix(channel, n.replyAddresses.nodeID+"."); isIssuedByThisNode && name[0] == encryptedSubjectAddressTag {
@@ -248,12 +248,12 @@ func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte)
 		a.undeliverableCount.Add(1)
 		return buf
 	}
-	a.n.ExposeReply(m)
+	a.n.SetReplyToHeader(m)
 	if len(m.Data) >= message.MinSharedBodySize {
-		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil), true, "")
+		target.receiver.DeliverTopic(message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil), true, "")
 		return buf
 	}
-	buf = message.AppendTail(buf[:0], target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil)
+	buf = message.AppendFrameTail(buf[:0], target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil)
 	target.receiver.DeliverTopic(buf, false, "")
 	return buf
 }
@@ -282,16 +282,17 @@ func (a *replyAddressTable) encryptSubject(subject string, now time.Time) string
 	return string(encryptedSubjectAddressTag) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
 }
 
-// decryptSubject returns the NATS subject that is encrypted in the name of a reply address. It returns ErrAddress if
-// the name is forged. If the name has expired, it counts the message as undeliverable and returns "".
+// decryptSubject returns the NATS subject that is encrypted in the name of a reply address. It returns
+// ErrInvalidReplyAddress if the name is forged. If the name has expired, it counts the message as undeliverable and
+// returns "".
 func (a *replyAddressTable) decryptSubject(addressName string) (string, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(addressName[1:])
 	if err != nil {
-		return "", ErrAddress
+		return "", ErrInvalidReplyAddress
 	}
 	plaintext, err := a.aead.Open(nil, nil, raw, nil)
 	if err != nil || len(plaintext) < timestampSize {
-		return "", ErrAddress
+		return "", ErrInvalidReplyAddress
 	}
 	createdAt := time.UnixMilli(int64(binary.BigEndian.Uint64(plaintext)))
 	if time.Since(createdAt) > encryptedAddressTTL {
@@ -314,9 +315,9 @@ func (n *Node) canReplyTo(subject string) bool {
 	return !n.cfg.Router.IsReserved(subject)
 }
 
-// ExposeReply lets STOMP clients reply to the NATS message m. It sets the reply-to header to a /reply destination that
-// leads to m's reply subject.
-func (n *Node) ExposeReply(m *nats.Msg) {
+// SetReplyToHeader lets STOMP clients reply to the NATS message m. It sets the reply-to header to a /reply destination
+// that leads to m's reply subject.
+func (n *Node) SetReplyToHeader(m *nats.Msg) {
 	if m.Reply == "" || !n.canReplyTo(m.Reply) {
 		return
 	}

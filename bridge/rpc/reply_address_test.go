@@ -38,7 +38,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 	}
 	address.Close()
 	otherNode.sendToAddress(address.String(), "after close")
-	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), uint64(1) })
+	poll.Equal(t, "undeliverable", func() (got, want any) { return node.UndeliverableCount(), uint64(1) })
 	if len(receiver.messages) > 0 {
 		t.Errorf("got %q after the address was closed", <-receiver.messages)
 	}
@@ -48,7 +48,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 // reply subject.
 func (node *testNode) addressForNativeRequest(replySubject string) string {
 	m := &nats.Msg{Subject: "asked", Reply: replySubject}
-	node.ExposeReply(m)
+	node.SetReplyToHeader(m)
 	return m.Header.Get("reply-to")
 }
 
@@ -89,14 +89,14 @@ func TestForgedSeals(t *testing.T) {
 		if channel[i] == 'A' {
 			forgedAddress[i] = 'B'
 		}
-		if _, err := node.NewAddressMessage(string(forgedAddress), nil, nil); !errors.Is(err, rpc.ErrAddress) {
-			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
+		if _, err := node.NewAddressMessage(string(forgedAddress), nil, nil); !errors.Is(err, rpc.ErrInvalidReplyAddress) {
+			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrInvalidReplyAddress)
 		}
 		// The other node cannot decrypt the address, so it accepts the message. The issuing node must then drop it.
 		otherNode.sendToAddress(string(forgedAddress), "")
 		forwardedCount++
 	}
-	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwardedCount })
+	poll.Equal(t, "undeliverable", func() (got, want any) { return node.UndeliverableCount(), forwardedCount })
 	if m, err := sub.NextMsg(50 * time.Millisecond); err == nil {
 		t.Errorf("got %v on the inbox, want nothing", m)
 	}
@@ -107,7 +107,7 @@ func TestExpiredSealedAddressIsDropped(t *testing.T) {
 	node := newTestNode(t)
 	sub := node.subscribe("_INBOX.native.old")
 	node.sendToAddress(node.EncryptedReplyAddress("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
-	if got := node.Undeliverable(); got != 1 {
+	if got := node.UndeliverableCount(); got != 1 {
 		t.Errorf("undeliverable: got %d, want 1", got)
 	}
 	node.sendToAddress(node.EncryptedReplyAddress("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")

@@ -36,14 +36,14 @@ func newResponseRecorder(t *testing.T) *responseRecorder {
 
 // sendRequest sends a request with the given number as its correlation id. Call checkResponses to wait for the
 // response.
-func (a *responseRecorder) sendRequest(node *testNode, requestNumber int, destination string, timeout time.Duration) *rpc.Pending {
+func (a *responseRecorder) sendRequest(node *testNode, requestNumber int, destination string, timeout time.Duration) *rpc.PendingRequest {
 	a.pendingRequests.Add(1)
 	id := fmt.Sprint(requestNumber)
 	p, err := node.Request(rpc.Request{
-		Route: node.parseRoute(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
+		Route: node.parseRoute(destination, router.Send), Body: []byte(id), Timeout: timeout, CorrelationID: &id,
 		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/a"},
 		Done: func(response rpc.Response) {
-			response.Tail = append([]byte(nil), response.Tail...)
+			response.FrameTail = append([]byte(nil), response.FrameTail...)
 			a.mu.Lock()
 			a.responses[requestNumber] = append(a.responses[requestNumber], response)
 			isFirstResponse := len(a.responses[requestNumber]) == 1
@@ -76,7 +76,7 @@ func (a *responseRecorder) checkResponses(node *testNode, wantCount int) {
 		a.t.Errorf("got responses to %d requests, want %d", len(a.responses), wantCount)
 	}
 	for number, list := range a.responses {
-		frameText := string(list[0].Tail)
+		frameText := string(list[0].FrameTail)
 		if len(list) != 1 || !strings.Contains(frameText, fmt.Sprintf("correlation-id:%d\n", number)) {
 			a.t.Errorf("request %d: got %d responses, the first %q, want one with its correlation-id", number, len(list), frameText)
 		}
@@ -122,7 +122,7 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 	node.startResponder("stomp.query.race", func(m *nats.Msg) {
 		replyCount := 1 + rand.N(2)
 		totalReplyCount.Add(int64(replyCount))
-		replyTimers.Add(replyCount) // Add before replying, because the first reply lets the test call timers.Wait.
+		replyTimers.Add(replyCount) // Add first, because the first reply lets the test call Wait.
 		for range replyCount {
 			time.AfterFunc(rand.N(6*time.Millisecond), func() {
 				defer replyTimers.Done()
@@ -154,7 +154,7 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "late replies", func() (got, want any) {
-		return node.LateReplies(), uint64(totalReplyCount.Load()) - uint64(outcomes[rpc.Replied])
+		return node.LateReplyCount(), uint64(totalReplyCount.Load()) - uint64(outcomes[rpc.Replied])
 	})
 }
 
@@ -188,7 +188,7 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 	for i := range requests {
 		id := fmt.Sprint(i)
 		p, err := node.Request(rpc.Request{
-			Route: node.parseRoute("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
+			Route: node.parseRoute("/query/echo", router.Send), Timeout: time.Minute, CorrelationID: &id,
 			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/a"},
 			Done:            func(rpc.Response) { completedCount.Add(1) },
 		})
@@ -200,7 +200,7 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 		}
 	}
 	poll.Equal(t, "open requests", func() (got, want any) { return node.PendingRequestCount(), 0 })
-	poll.Equal(t, "replies", func() (got, want any) { return uint64(completedCount.Load()) + node.LateReplies(), uint64(requests) })
+	poll.Equal(t, "replies", func() (got, want any) { return uint64(completedCount.Load()) + node.LateReplyCount(), uint64(requests) })
 	if n := completedCount.Load(); n < requests/2 {
 		t.Errorf("completed: got %d, want at least the %d that were not cancelled", n, requests/2)
 	}
@@ -230,12 +230,12 @@ func TestInboxIsNotGuessed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	poll.Equal(t, "guesses counted", func() (got, want any) { return node.LateReplies(), uint64(guessCount) })
+	poll.Equal(t, "guesses counted", func() (got, want any) { return node.LateReplyCount(), uint64(guessCount) })
 	if err := lastRequest.Load().Respond([]byte("true")); err != nil {
 		t.Fatal(err)
 	}
 	recorder.checkResponses(node, 1)
-	if text := string(recorder.responses[0][0].Tail); !strings.Contains(text, "\n\ntrue\x00") {
+	if text := string(recorder.responses[0][0].FrameTail); !strings.Contains(text, "\n\ntrue\x00") {
 		t.Errorf("got the response %q, want the real reply", text)
 	}
 }
@@ -264,7 +264,7 @@ func TestRequestWithoutNATS(t *testing.T) {
 	node.broker.DataConn.Close()
 	recorder.sendRequest(node, 1, "/command/x", time.Minute)
 	recorder.checkResponses(node, 1)
-	if text := string(recorder.responses[1][0].Tail); !strings.Contains(text, "x-error:no responder\nx-executed:false\n") {
+	if text := string(recorder.responses[1][0].FrameTail); !strings.Contains(text, "x-error:no responder\nx-executed:false\n") {
 		t.Errorf("got the response %q, want no responder", text)
 	}
 }

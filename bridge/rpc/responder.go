@@ -31,23 +31,23 @@ type Responder interface {
 	// DeliverRequest offers a request to the responder. The responder accepts it by returning "", and must then reply
 	// once or call Node.Reject. Otherwise it returns the reason for rejecting the request. DeliverRequest must not
 	// block, and req is valid only during the call.
-	DeliverRequest(req *Incoming) (rejectReason string)
+	DeliverRequest(req *IncomingRequest) (rejectReason string)
 }
 
-// Incoming is a request for a STOMP responder.
-type Incoming struct {
-	// Reply is the subject for the reply. It is empty if the sender expects no reply.
-	Reply string
+// IncomingRequest is a request for a STOMP responder.
+type IncomingRequest struct {
+	// ReplySubject is the subject for the reply. It is empty if the sender expects no reply.
+	ReplySubject string
 	// Deadline is when the requester stops waiting. The setting rpc.timeout limits the deadline, and is also the
-	// default if the requester's timeout is unknown. Deadline is zero if Reply is empty.
+	// default if the requester's timeout is unknown. Deadline is zero if ReplySubject is empty.
 	Deadline time.Time
 
 	deliveryOpts message.DeliveryOptions
 	msg          *nats.Msg
 }
 
-// Size returns the approximate number of bytes that Append appends.
-func (req *Incoming) Size() int {
+// Size returns the approximate number of bytes that AppendFrameTail appends.
+func (req *IncomingRequest) Size() int {
 	size := len(req.msg.Data) + addedHeadersBytes + len(req.deliveryOpts.Destination)
 	for name, values := range req.msg.Header {
 		if len(values) > 0 {
@@ -60,14 +60,14 @@ func (req *Incoming) Size() int {
 // addedHeadersBytes is the approximate size in bytes of the headers that natstomp adds to a request's MESSAGE frame.
 const addedHeadersBytes = 192
 
-// Append appends the part of the MESSAGE frame that starts with the destination header. replyAddress becomes the
-// reply-to header, unless Reply is empty.
-func (req *Incoming) Append(dst []byte, replyAddress string) []byte {
-	if req.Reply != "" {
+// AppendFrameTail appends the part of the MESSAGE frame that starts with the destination header. replyAddress becomes
+// the reply-to header, unless ReplySubject is empty.
+func (req *IncomingRequest) AppendFrameTail(dst []byte, replyAddress string) []byte {
+	if req.ReplySubject != "" {
 		message.SetHeader(req.msg, "reply-to", replyAddress)
 	}
 	dst = req.AppendHeaders(dst)
-	if req.Reply != "" {
+	if req.ReplySubject != "" {
 		dst = append(dst, "x-deadline:"...)
 		dst = strconv.AppendInt(dst, req.Deadline.UnixMilli(), 10)
 		dst = append(dst, '\n')
@@ -76,13 +76,13 @@ func (req *Incoming) Append(dst []byte, replyAddress string) []byte {
 }
 
 // AppendHeaders appends the destination header and the request's own headers.
-func (req *Incoming) AppendHeaders(dst []byte) []byte {
+func (req *IncomingRequest) AppendHeaders(dst []byte) []byte {
 	dst = frame.AppendHeader(dst, req.deliveryOpts.Version, "destination", req.deliveryOpts.Destination)
 	return message.AppendHeaders(dst, req.deliveryOpts.Version, req.msg.Header)
 }
 
-// Service is one responder's subscription in the queue group of its subject.
-type Service struct {
+// ResponderSubscription is one responder's subscription in the queue group of its subject.
+type ResponderSubscription struct {
 	n            *Node
 	deliveryOpts message.DeliveryOptions
 	responder    Responder
@@ -92,32 +92,32 @@ type Service struct {
 // Serve adds r to the responders of the route's subject. It does not block. onReady is called once, with nil when the
 // server has registered the subscription or with an error if that failed. onReady must not block. Requests may reach r
 // before onReady is called.
-func (n *Node) Serve(route router.Route, deliveryOpts message.DeliveryOptions, r Responder, onReady func(error)) *Service {
-	s := &Service{n: n, deliveryOpts: deliveryOpts, responder: r}
+func (n *Node) Serve(route router.Route, deliveryOpts message.DeliveryOptions, r Responder, onReady func(error)) *ResponderSubscription {
+	s := &ResponderSubscription{n: n, deliveryOpts: deliveryOpts, responder: r}
 	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderQueueGroup, s.dispatch, onReady)
 	return s
 }
 
 // Close unsubscribes the responder without blocking. Requests in flight are still delivered to the responder, which
 // rejects them.
-func (s *Service) Close() {
+func (s *ResponderSubscription) Close() {
 	if s.sub != nil {
 		_ = s.sub.Drain() // Fails only if the connection is closed, which ends the subscription too.
 	}
 }
 
 // dispatch passes a request to the responder. It runs on the subscription's goroutine, one request at a time.
-func (s *Service) dispatch(m *nats.Msg) {
-	req := Incoming{deliveryOpts: s.deliveryOpts, msg: m}
+func (s *ResponderSubscription) dispatch(m *nats.Msg) {
+	req := IncomingRequest{deliveryOpts: s.deliveryOpts, msg: m}
 	if s.n.canReplyTo(m.Reply) {
 		timeout, ok := timeoutFromReplySubject(m.Reply)
-		if !ok || timeout > s.n.cfg.Timeout {
-			timeout = s.n.cfg.Timeout
+		if !ok || timeout > s.n.cfg.MaxReplyTimeout {
+			timeout = s.n.cfg.MaxReplyTimeout
 		}
-		req.Reply, req.Deadline = m.Reply, time.Now().Add(timeout)
+		req.ReplySubject, req.Deadline = m.Reply, time.Now().Add(timeout)
 	}
-	if reason := s.responder.DeliverRequest(&req); reason != "" && req.Reply != "" {
-		if err := s.n.Reject(req.Reply, reason); err != nil {
+	if reason := s.responder.DeliverRequest(&req); reason != "" && req.ReplySubject != "" {
+		if err := s.n.Reject(req.ReplySubject, reason); err != nil {
 			s.n.cfg.Logger.Debug("refusing a request failed", "err", err)
 		}
 	}

@@ -27,16 +27,16 @@ type fakeResponder struct {
 	acceptedCount int
 }
 
-func (r *fakeResponder) DeliverRequest(req *rpc.Incoming) string {
+func (r *fakeResponder) DeliverRequest(req *rpc.IncomingRequest) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.rejectReason != "" {
 		return r.rejectReason
 	}
 	r.acceptedCount++
-	r.requests = append(r.requests, string(req.Append(nil, "/reply/token")))
-	if req.Reply != "" {
-		m := rpc.NewMessage(req.Reply, nil, []byte("answer"))
+	r.requests = append(r.requests, string(req.AppendFrameTail(nil, "/reply/token")))
+	if req.ReplySubject != "" {
+		m := rpc.NewMessage(req.ReplySubject, nil, []byte("answer"))
 		if err := r.node.broker.DataConn.PublishMsg(&m); err != nil {
 			r.node.t.Error(err)
 		}
@@ -61,7 +61,7 @@ func (r *fakeResponder) lastRequest(t *testing.T) string {
 }
 
 // startFakeResponder starts a responder and waits until the server has registered it.
-func (node *testNode) startFakeResponder(destination string) (*fakeResponder, *rpc.Service) {
+func (node *testNode) startFakeResponder(destination string) (*fakeResponder, *rpc.ResponderSubscription) {
 	node.t.Helper()
 	r := &fakeResponder{node: node}
 	ready := make(chan error, 1)
@@ -99,7 +99,7 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 		if got.Before(startedAt.Add(tt.want-time.Millisecond)) || got.After(finishedAt.Add(tt.want)) {
 			t.Errorf("timeout %v: x-deadline is %v from now, want %v", tt.timeout, got.Sub(startedAt), tt.want)
 		}
-		if text := string(recorder.responses[i][0].Tail); !strings.HasSuffix(text, "\n\nanswer\x00\n") {
+		if text := string(recorder.responses[i][0].FrameTail); !strings.HasSuffix(text, "\n\nanswer\x00\n") {
 			t.Errorf("got the response %q", text)
 		}
 	}

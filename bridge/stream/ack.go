@@ -53,9 +53,9 @@ type Delivery struct {
 // returns an error, the message will be redelivered.
 func (c *Client) Ack(d Delivery) error { return c.sendAck(d.Reply, ackPayload) }
 
-// ConfirmAck acknowledges deliveries and calls done when each ack has been confirmed by JetStream or has failed. done
-// receives the joined errors and must not block.
-func (c *Client) ConfirmAck(deliveries []Delivery, done func(error)) {
+// AckWithConfirmation acknowledges deliveries and calls done when each ack has been confirmed by JetStream or has
+// failed. done receives the joined errors and must not block.
+func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 	c.sendConfirmedAcks(deliveries, func(Delivery) []byte { return ackPayload }, done)
 }
 
@@ -69,8 +69,9 @@ func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	return c.sendAck(d.Reply, immediateNakPayload)
 }
 
-// ConfirmNack is like ConfirmAck, but rejects the deliveries. delay returns the redelivery delay for each of them.
-func (c *Client) ConfirmNack(deliveries []Delivery, delay func(Delivery) time.Duration, done func(error)) {
+// NackWithConfirmation is like AckWithConfirmation, but rejects the deliveries. delay returns the redelivery delay for
+// each of them.
+func (c *Client) NackWithConfirmation(deliveries []Delivery, delay func(Delivery) time.Duration, done func(error)) {
 	c.sendConfirmedAcks(deliveries, func(d Delivery) []byte { return nakPayload(delay(d)) }, done)
 }
 
@@ -103,7 +104,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	}
 	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
 	done := make(chan error, 1)
-	c.ConfirmNack(deliveries[numSentWithoutConfirmation:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
+	c.NackWithConfirmation(deliveries[numSentWithoutConfirmation:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -143,13 +144,13 @@ func (c *Client) sendAck(ackSubject string, payload []byte) error {
 
 // bufferedAck is an ack or nack that waits for NATS to reconnect.
 type bufferedAck struct {
-	resend.Entry
+	resend.RetryState
 	ackSubject string
 	payload    []byte
 	queuedAt   time.Time
 }
 
-// Transmit implements resend.Item.
+// Transmit implements resend.Resendable.
 func (a *bufferedAck) Transmit(attempt int, _ uint64) {
 	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
 		// Drop a nack that was buffered for longer than AckWait. JetStream may have redelivered the message to another
@@ -161,7 +162,7 @@ func (a *bufferedAck) Transmit(attempt int, _ uint64) {
 	a.ReportResult(attempt, err, isDisconnected(err))
 }
 
-// Complete implements resend.Item.
+// Complete implements resend.Resendable.
 func (a *bufferedAck) Complete(error) {}
 
 // sendConfirmedAcks sends an ack or nack for each delivery as a request. It calls done when each request has been
@@ -174,7 +175,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 		done(nil)
 		return
 	}
-	reportResult := AfterAll(len(deliveries), done)
+	reportResult := CallAfterNResults(len(deliveries), done)
 	isExternalServer := c.cfg.Broker.IsExternal()
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
@@ -183,13 +184,13 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), serverIsExternal: isExternalServer})
+		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), serverIsExternal: isExternalServer})
 	}
 }
 
-// AfterAll returns a function that must be called n times, from any goroutines. The last call passes the joined errors
-// of all calls to done.
-func AfterAll(n int, done func(error)) func(error) {
+// CallAfterNResults returns a function that must be called n times, from any goroutines. The last call passes the
+// joined errors of all calls to done.
+func CallAfterNResults(n int, done func(error)) func(error) {
 	var mu sync.Mutex // Guards n and errs.
 	var errs []error
 	return func(err error) {
@@ -208,14 +209,14 @@ func AfterAll(n int, done func(error)) func(error) {
 
 // confirmedAck is an ack or nack that is sent as a request, so that JetStream confirms it.
 type confirmedAck struct {
-	resend.Entry
+	resend.RetryState
 	done             func(error)
 	ackSubject       string
 	payload          []byte
 	serverIsExternal bool // if true, temporary errors are retried
 }
 
-// Transmit implements resend.Item.
+// Transmit implements resend.Resendable.
 func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 	a.Conn().RequestAsync(&nats.Msg{Subject: a.ackSubject, Data: a.payload}, func(m *nats.Msg, err error) {
 		mayRetry := a.serverIsExternal
@@ -231,7 +232,7 @@ func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 	})
 }
 
-// Complete implements resend.Item.
+// Complete implements resend.Resendable.
 func (a *confirmedAck) Complete(err error) { a.done(err) }
 
 // nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval.
@@ -257,7 +258,7 @@ func (b *nackBatcher) add(delivery Delivery, redeliverAt time.Time) {
 	b.unsentNacks = append(b.unsentNacks, delayedNack{delivery.Reply, redeliverAt})
 	isFirstInBatch := len(b.unsentNacks) == 1
 	b.mu.Unlock()
-	if isFirstInBatch && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
+	if isFirstInBatch && !b.client.StartGoroutine(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
 		b.flush()
 	}
 }

@@ -24,27 +24,27 @@ var (
 	ErrDenied = broker.ErrDenied
 )
 
-// ErrDeleting means that a stream is being deleted or has just been deleted. The operation can be retried.
-var ErrDeleting = errors.New("the stream is being deleted")
+// ErrStreamBeingDeleted means that a stream is being deleted or has just been deleted. The operation can be retried.
+var ErrStreamBeingDeleted = errors.New("the stream is being deleted")
 
 // Error codes of the JetStream API and of PubAcks.
 const (
-	codeNoSuitableServers    = 10005 // no cluster server can host the stream; one may come back later
-	codeNotLeader            = 10009
-	codeWrongStream          = 10060 // the subject belongs to a stream other than the expected one
-	CodeSubjectOverlap       = 10065 // another stream already has the subject
-	CodeWrongLastSequence    = 10071 // the expected last sequence did not match; PublishOnce found a duplicate
-	CodeStreamClosed         = 10096 // the stream was closed during the request, usually because it is being deleted
-	CodeUnfilteredExists     = 10099 // the work queue already has an unfiltered consumer
-	CodeFilterNotUnique      = 10100 // the work queue already has a consumer for these subjects
-	codeRollupFailed         = 10111 // the message has an invalid Nats-Rollup header
-	CodeConsumerDeleted      = 10149 // the consumer is being deleted
-	codeMessageIDBeingStored = 10158 // a message with the same ID is being stored
-	CodeLastSequenceBusy     = 10164 // a write that conflicts with the expected sequence is in progress
-	codeTTLDisabled          = 10166 // the stream does not allow per-message TTLs
-	codeBatchesDisabled      = 10174 // the stream does not allow atomic batches
-	codeBatchIncomplete      = 10176 // part of the atomic batch did not reach the stream
-	codeBatchHasDuplicate    = 10201 // a message in the atomic batch was already stored
+	codeNoSuitableServers          = 10005 // no cluster server can host the stream; one may come back later
+	codeNotLeader                  = 10009
+	codeWrongStream                = 10060 // the subject belongs to a stream other than the expected one
+	CodeSubjectOverlap             = 10065 // another stream already has the subject
+	CodeWrongLastSequence          = 10071 // the expected last sequence did not match; PublishOnce found a duplicate
+	CodeStreamClosed               = 10096 // the stream closed during the request, usually because it is being deleted
+	CodeUnfilteredConsumerExists   = 10099 // the work queue already has an unfiltered consumer
+	CodeFilterNotUnique            = 10100 // the work queue already has a consumer for these subjects
+	codeRollupFailed               = 10111 // the message has an invalid Nats-Rollup header
+	CodeConsumerDeleted            = 10149 // the consumer is being deleted
+	codeMessageIDBeingStored       = 10158 // a message with the same ID is being stored
+	CodeConflictingWriteInProgress = 10164 // a write that conflicts with the expected sequence is in progress
+	codeTTLDisabled                = 10166 // the stream does not allow per-message TTLs
+	codeBatchesDisabled            = 10174 // the stream does not allow atomic batches
+	codeBatchIncomplete            = 10176 // part of the atomic batch did not reach the stream
+	codeBatchHasDuplicate          = 10201 // a message in the atomic batch was already stored
 )
 
 const (
@@ -129,7 +129,7 @@ func isRetryableAPIError(err error) bool {
 	if errors.Is(err, ErrNoStorage) {
 		return false
 	}
-	if isDisconnected(err) || errors.Is(err, ErrDeleting) || errors.Is(err, ErrTimeout) || errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
+	if isDisconnected(err) || errors.Is(err, ErrStreamBeingDeleted) || errors.Is(err, ErrTimeout) || errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrConnectionClosed) ||
 		// ErrReconnectBufExceeded means that the connection had just broken and the request was not sent.
 		errors.Is(err, nats.ErrReconnectBufExceeded) ||
@@ -167,7 +167,7 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 // configuration, CreateIfMissing calls onConflict, which can update the stream or return an error. If onConflict is
 // nil, the existing stream is used unchanged.
 func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfig, onConflict func(context.Context, jetstream.StreamConfig) error) error {
-	info, err := st.Recheck(ctx)
+	info, err := st.RefreshInfo(ctx)
 	if info == nil && err == nil {
 		if _, err = st.client.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			if err = nil; onConflict != nil {
@@ -180,7 +180,7 @@ func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfi
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		// The stream is being deleted, or another node is still creating it. In both cases the caller can retry.
-		err = ErrDeleting
+		err = ErrStreamBeingDeleted
 	}
 	if err != nil {
 		return fmt.Errorf("making stream %s: %w", st.Name, WrapStorageError(err))

@@ -8,7 +8,7 @@ import (
 
 const (
 	// MaxPageMessages is the number of messages in a page. A subscription that works through a large backlog reads one
-	// page at a time, and then lets other such subscriptions take a turn. See Client.AwaitTurn.
+	// page at a time, and then lets other such subscriptions take a turn. See Client.AwaitBacklogTurn.
 	MaxPageMessages = 64
 	// MaxPageBytes is the most bytes that a reader of a backlog may read before it lets other readers take a turn.
 	MaxPageBytes = 256 << 10
@@ -41,13 +41,13 @@ func newBacklogReadLimiter(isExternalServer bool) backlogReadLimiter {
 	return make(backlogReadLimiter, maxReaders)
 }
 
-// AwaitTurn blocks until it is the caller's turn to read from a large backlog. A turn allows at most MaxPageMessages
-// messages and MaxPageBytes bytes. The caller must call endTurn once when it has read them. AwaitTurn returns nil if
-// stop is closed first.
+// AwaitBacklogTurn blocks until it is the caller's turn to read from a large backlog. A turn allows at most
+// MaxPageMessages messages and MaxPageBytes bytes. The caller must call endTurn once when it has read them.
+// AwaitBacklogTurn returns nil if stop is closed first.
 //
 // To leave time for live messages, the next reader starts only after a pause. The pause is as long as the previous
 // turn, up to maxDelayBetweenBacklogTurns.
-func (b backlogReadLimiter) AwaitTurn(stop <-chan struct{}) (endTurn func()) {
+func (b backlogReadLimiter) AwaitBacklogTurn(stop <-chan struct{}) (endTurn func()) {
 	select {
 	case b <- struct{}{}:
 	case <-stop:
@@ -75,8 +75,8 @@ func (p *pullLoop) limitPullToBacklogPage(maxMessages, messageCredit, byteCredit
 		p.backlogPageRequested = true
 		return min(messageCredit, maxMessages), min(byteCredit, MaxPageBytes)
 	case !p.backlogTurnRequested:
-		p.backlogTurnRequested = p.client.Launch(func() {
-			if endTurn := p.client.AwaitTurn(p.stop); endTurn != nil {
+		p.backlogTurnRequested = p.client.StartGoroutine(func() {
+			if endTurn := p.client.AwaitBacklogTurn(p.stop); endTurn != nil {
 				select {
 				case p.grantedBacklogTurns <- endTurn:
 				case <-p.done:

@@ -25,8 +25,8 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors and debug messages.
 	Logger *slog.Logger
-	// Audit receives an event whenever stored messages are lost.
-	Audit *slog.Logger
+	// AuditLogger receives an event whenever stored messages are lost.
+	AuditLogger *slog.Logger
 	// PublishTimeout is how long a message may wait for NATS to confirm it, including retries.
 	PublishTimeout time.Duration
 	// AfterOutage is called after the control connection has reconnected. Calls do not overlap, and may block.
@@ -34,16 +34,16 @@ type Config struct {
 }
 
 // Client holds the state that all streams of a node share: the NATS connections, the resend scheduler, buffered acks,
-// node-wide limits and counters. It also owns the package's goroutines, which are started with Launch and awaited by
-// Stop. Its methods are safe for concurrent use.
+// node-wide limits and counters. It also owns the package's goroutines, which are started with StartGoroutine and
+// awaited by Stop. Its methods are safe for concurrent use.
 type Client struct {
 	cfg       Config
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
 
-	// connGenerationAtStartup is the value of the control connection's reconnect counter when TrustCurrentLink was
-	// called at startup. JetStream's delivery counts are trusted until the next reconnect, which may mean that the
-	// server has restarted and lost them.
+	// connGenerationAtStartup is the value of the control connection's reconnect counter when
+	// TrustDeliveryCountsUntilReconnect was called at startup. JetStream's delivery counts are trusted until the next
+	// reconnect, which may mean that the server has restarted and lost them.
 	connGenerationAtStartup atomic.Uint64
 	scheduler               *resend.Scheduler // drives the retries and timeouts of all senders
 	streams                 sync.Map          // the streams known to exist, as *Stream by name
@@ -77,11 +77,11 @@ type Client struct {
 
 	// Lifecycle.
 	stop              chan struct{}
-	lifetimeCtx       context.Context // canceled by Abandon or Stop
+	lifetimeCtx       context.Context // canceled by AbortPendingOperations or Stop
 	cancelLifetime    context.CancelFunc
 	wg                sync.WaitGroup
 	mu                sync.Mutex
-	stopped           bool            // guarded by mu; Launch starts no more goroutines
+	stopped           bool            // guarded by mu; StartGoroutine starts no more goroutines
 	untilReconnectCtx context.Context // guarded by mu; canceled when the control connection reconnects
 	cancelOnReconnect context.CancelFunc
 }
@@ -107,7 +107,7 @@ func New(cfg Config) *Client {
 }
 
 // Start starts the goroutine that resends unconfirmed messages and enforces their timeouts.
-func (c *Client) Start() { c.Launch(func() { c.scheduler.Run(c.stop, c.handleReconnect) }) }
+func (c *Client) Start() { c.StartGoroutine(func() { c.scheduler.Run(c.stop, c.handleReconnect) }) }
 
 // Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have
 // been stopped first.
@@ -122,9 +122,9 @@ func (c *Client) Stop() {
 	c.wg.Wait()
 }
 
-// Abandon makes all operations that wait for NATS fail with ErrStopped. It lets a shutdown proceed while NATS is
-// unavailable.
-func (c *Client) Abandon() {
+// AbortPendingOperations makes all operations that wait for NATS fail with ErrStopped. It lets a shutdown proceed while
+// NATS is unavailable.
+func (c *Client) AbortPendingOperations() {
 	c.cancelLifetime()
 	c.abortPendingRequests()
 	c.scheduler.Wake()
@@ -140,10 +140,10 @@ func (c *Client) abortPendingRequests() {
 // requeued with nacks that JetStream saves to disk, so that they are redelivered right after the restart.
 func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 
-// TrustCurrentLink is called at startup, after the node has discovered the existing streams. From then until the
-// control connection breaks, the Client trusts JetStream's delivery counts. For a stream that is first used during that
-// time, a message is flagged as redelivered only if its delivery count is above 1.
-func (c *Client) TrustCurrentLink() {
+// TrustDeliveryCountsUntilReconnect is called at startup, after the node has discovered the existing streams. From then
+// until the control connection breaks, the Client trusts JetStream's delivery counts. For a stream that is first used
+// during that time, a message is flagged as redelivered only if its delivery count is above 1.
+func (c *Client) TrustDeliveryCountsUntilReconnect() {
 	c.connGenerationAtStartup.Store(c.cfg.Broker.ControlConn.ReconnectGeneration())
 }
 
@@ -160,8 +160,9 @@ func (c *Client) NotifyReconnect(isControlConn bool) {
 	c.scheduler.Wake()
 }
 
-// Launch runs f in a goroutine that Stop waits for. It returns false, and does not run f, if the Client has stopped.
-func (c *Client) Launch(f func()) bool {
+// StartGoroutine runs f in a goroutine that Stop waits for. It returns false, and does not run f, if the Client has
+// stopped.
+func (c *Client) StartGoroutine(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopped {
@@ -171,15 +172,15 @@ func (c *Client) Launch(f func()) bool {
 	return true
 }
 
-// Lifetime returns a context that is canceled by Abandon or Stop.
+// Lifetime returns a context that is canceled by AbortPendingOperations or Stop.
 func (c *Client) Lifetime() context.Context { return c.lifetimeCtx }
 
-// WithTimeout returns a context that is canceled after d, or earlier by Abandon or Stop.
+// WithTimeout returns a context that is canceled after d, or earlier by AbortPendingOperations or Stop.
 func (c *Client) WithTimeout(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.lifetimeCtx, d)
 }
 
-// Sleep waits for d. It returns early if Abandon or Stop is called.
+// Sleep waits for d. It returns early if AbortPendingOperations or Stop is called.
 func (c *Client) Sleep(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -206,11 +207,11 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 	}
 }
 
-// isStopping reports whether Abandon or Stop has been called.
+// isStopping reports whether AbortPendingOperations or Stop has been called.
 func (c *Client) isStopping() bool { return c.lifetimeCtx.Err() != nil }
 
-// FlushControl waits until the server has processed everything that was sent on the control connection.
-func (c *Client) FlushControl() error { return c.cfg.Broker.ControlConn.FlushTimeout(flushTimeout) }
+// FlushControlConn waits until the server has processed everything that was sent on the control connection.
+func (c *Client) FlushControlConn() error { return c.cfg.Broker.ControlConn.FlushTimeout(flushTimeout) }
 
 // HasSubscribers reports whether any NATS client is subscribed to subject. It sends an empty request and checks for a
 // No Responders status; it does not wait for a subscriber to reply.
@@ -222,7 +223,7 @@ func (c *Client) HasSubscribers(subject string) (bool, error) {
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	if err = c.cfg.Broker.ControlConn.PublishRequest(subject, sub.Subject, nil); err == nil {
 		// If the subject has no subscriber, the server's No Responders status arrives before this flush completes.
-		err = c.FlushControl()
+		err = c.FlushControlConn()
 	}
 	if err != nil {
 		return false, err
@@ -249,7 +250,7 @@ func (c *Client) handleReconnect() {
 	if c.unhandledReconnectCount.Add(1) > 1 {
 		return // The goroutine that is still running AfterOutage will run it again for this reconnect.
 	}
-	c.Launch(func() {
+	c.StartGoroutine(func() {
 		for numReconnects := c.unhandledReconnectCount.Load(); numReconnects > 0; numReconnects = c.unhandledReconnectCount.Add(-numReconnects) {
 			c.cfg.AfterOutage()
 		}
@@ -258,19 +259,20 @@ func (c *Client) handleReconnect() {
 
 // Stats holds the counters of a Client since its creation.
 type Stats struct {
-	// Pulls counts the pull requests sent to JetStream.
-	Pulls uint64
-	// Expired counts the messages that JetStream delivered after their TTL had run out, and that were discarded.
-	Expired uint64
-	// Retries counts the retransmissions of messages and batches to be stored.
-	Retries uint64
+	// PullRequests counts the pull requests sent to JetStream.
+	PullRequests uint64
+	// ExpiredMessages counts the messages that JetStream delivered after their TTL had run out, and that were
+	// discarded.
+	ExpiredMessages uint64
+	// PublishRetries counts the retransmissions of messages and batches to be stored.
+	PublishRetries uint64
 	// LostStreams counts the streams that were deleted from outside natstomp or that lost messages in a server restart.
 	LostStreams uint64
-	// Drops counts the messages that a CorePublisher dropped because NATS was unavailable.
-	Drops uint64
+	// DroppedMessages counts the messages that a CorePublisher dropped because NATS was unavailable.
+	DroppedMessages uint64
 }
 
 // Stats returns the current values of the counters.
 func (c *Client) Stats() Stats {
-	return Stats{Pulls: c.pullRequestCount.Load(), Expired: c.expiredMessageCount.Load(), Retries: c.publishRetryCount.Load(), LostStreams: c.lostStreamCount.Load(), Drops: c.droppedMessageCount.Load()}
+	return Stats{PullRequests: c.pullRequestCount.Load(), ExpiredMessages: c.expiredMessageCount.Load(), PublishRetries: c.publishRetryCount.Load(), LostStreams: c.lostStreamCount.Load(), DroppedMessages: c.droppedMessageCount.Load()}
 }

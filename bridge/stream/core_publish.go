@@ -30,7 +30,7 @@ func (p *CorePublisher) Flush(done func(error)) { p.sendConfirmed(nil, done) }
 // must not block. During an outage the message waits for up to the publish timeout. If the connection breaks while the
 // message is in flight, the message is sent again.
 //
-// If done is nil and NATS is unavailable, Send drops the message, counts it in Stats.Drops and returns nil.
+// If done is nil and NATS is unavailable, Send drops the message, counts it in Stats.DroppedMessages and returns nil.
 func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	if done != nil {
 		// Take the address of a copy. Taking the address of m would allocate m on the heap in every call, even when
@@ -49,18 +49,18 @@ func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 }
 
 func (p *CorePublisher) sendConfirmed(m *nats.Msg, done func(error)) {
-	p.sender.Send(&pendingCorePublish{Entry: resend.Entry{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
+	p.sender.Send(&pendingCorePublish{RetryState: resend.RetryState{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
 }
 
 // pendingCorePublish is a message that is published over core NATS, where there is no PubAck. It counts as confirmed
 // once a later flush of the connection succeeds.
 type pendingCorePublish struct {
-	resend.Entry
+	resend.RetryState
 	msg  *nats.Msg // nil for a Flush, which only confirms earlier messages
 	done func(error)
 }
 
-// Transmit implements resend.Item.
+// Transmit implements resend.Resendable.
 func (m *pendingCorePublish) Transmit(attempt int, connGeneration uint64) {
 	sentAt := time.Now()
 	if m.msg != nil {
@@ -77,5 +77,5 @@ func (m *pendingCorePublish) Transmit(attempt int, connGeneration uint64) {
 	})
 }
 
-// Complete implements resend.Item.
+// Complete implements resend.Resendable.
 func (m *pendingCorePublish) Complete(err error) { m.done(err) }

@@ -19,7 +19,7 @@ const duplicateRetryDelay = 20 * time.Millisecond
 // JetStream does not say which one. dropDuplicates therefore checks each ID with the server, and submits the batch
 // again without the duplicates. It blocks, and runs in its own goroutine.
 func (b *publishBatch) dropDuplicates() {
-	c, wasSentBefore := b.stream.client, b.wasRetransmitted || b.Tries() > 1
+	c, wasSentBefore := b.stream.client, b.wasRetransmitted || b.AttemptCount() > 1
 	unstoredMsgs, err := c.withoutDuplicates(b.msgs)
 	switch {
 	case err == nil && len(unstoredMsgs) == 0 && !wasSentBefore:
@@ -42,9 +42,9 @@ func (b *publishBatch) dropDuplicates() {
 		b.finish(err)
 		return
 	}
-	b.stream.Window.Release(len(b.msgs)-len(unstoredMsgs), 0)
+	b.stream.PublishWindow.Release(len(b.msgs)-len(unstoredMsgs), 0)
 	retryBatch := publishBatch{
-		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, reservedBytes: b.reservedBytes,
+		RetryState: resend.RetryState{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, reservedBytes: b.reservedBytes,
 		hasDedupMarker: b.hasDedupMarker, wasRetransmitted: wasSentBefore, streamSeqBeforeSend: b.streamSeqBeforeSend, done: b.done,
 	}
 	retryBatch.submit()

@@ -33,8 +33,8 @@ type OrderedReceiver interface {
 	// DeliverStored must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
 	// no more messages.
 	DeliverStored(frameTail []byte) bool
-	// Lost reports that the subscription has failed permanently. It is called at most once.
-	Lost(err error)
+	// NotifyFailure reports that the subscription has failed permanently. It is called at most once.
+	NotifyFailure(err error)
 }
 
 // OrderedReader delivers the messages of a stream to one receiver, in order and without gaps. It serves the
@@ -47,8 +47,8 @@ type OrderedReader struct {
 	pullLoop
 	deliveryOpts      message.DeliveryOptions
 	receiver          OrderedReceiver
-	startPosition     Start
-	stopCondition     End
+	startPosition     StartPosition
+	stopCondition     StopCondition
 	filterSubjects    []string
 	ctx               context.Context // canceled by Halt, which aborts a pending API call
 	cancel            context.CancelFunc
@@ -76,7 +76,7 @@ type OrderedReader struct {
 // Read starts an OrderedReader for the subjects in filterSubjects, from startPosition until stopCondition is met. It
 // blocks until JetStream has created the consumer, so the reader sees every message that is stored after Read returns.
 // The caller must call Stop.
-func (st *Stream) Read(filterSubjects []string, startPosition Start, stopCondition End, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
+func (st *Stream) Read(filterSubjects []string, startPosition StartPosition, stopCondition StopCondition, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
 	o := &OrderedReader{
 		deliveryOpts: deliveryOpts, receiver: r, startPosition: startPosition, stopCondition: stopCondition, filterSubjects: filterSubjects,
 	}
@@ -87,7 +87,7 @@ func (st *Stream) Read(filterSubjects []string, startPosition Start, stopConditi
 		return nil, fmt.Errorf("reading %s: %w", st.Name, err)
 	}
 	st.subscribers.Store(o, nil)
-	st.client.Launch(o.run)
+	st.client.StartGoroutine(o.run)
 	return o, nil
 }
 
@@ -130,9 +130,9 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	o.countDelivery(m)
 	o.consumerSeq++
-	o.isReadingBacklog = o.isReadingBacklog && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
+	o.isReadingBacklog = o.isReadingBacklog && info.NumPending > 0 && info.StoredAt.Before(o.subscribedAt)
 	switch {
-	case o.stopCondition.AtSnapshot && info.Sequence > o.lastSeqAtStart:
+	case o.stopCondition.AfterExistingMessages && info.Sequence > o.lastSeqAtStart:
 		o.deliverEndAndHalt()
 		return
 	case info.Sequence < o.nextSeq || o.startPosition.Kind == StartTime && info.StoredAt.Before(o.startPosition.Time):
@@ -147,7 +147,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	if o.deliver(m, info) {
 		o.nextSeq = info.Sequence + 1
-		if o.stopCondition.AtSnapshot && info.Pending == 0 || o.stopCondition.Limit > 0 && o.numDelivered >= o.stopCondition.Limit {
+		if o.stopCondition.AfterExistingMessages && info.NumPending == 0 || o.stopCondition.MaxMessages > 0 && o.numDelivered >= o.stopCondition.MaxMessages {
 			o.deliverEndAndHalt()
 		}
 	}
@@ -170,7 +170,7 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		o.recreateConsumer()
 		return false
 	}
-	o.encodeBuf = message.AppendTail(o.encodeBuf[:0], o.deliveryOpts.Version, destination, m, &meta)
+	o.encodeBuf = message.AppendFrameTail(o.encodeBuf[:0], o.deliveryOpts.Version, destination, m, &meta)
 	ok = o.receiver.DeliverStored(o.encodeBuf)
 	o.numDelivered++
 	if cap(o.encodeBuf) > message.MinSharedBodySize {
@@ -196,8 +196,8 @@ func (o *OrderedReader) pullCredit() (messageCredit, byteCredit int) {
 		return 0, 0
 	}
 	messageCredit, byteCredit = o.creditAllowingForSkips(o.receiver)
-	if o.stopCondition.Limit > 0 && o.deliveryOpts.Selector == nil {
-		messageCredit = min(messageCredit, o.stopCondition.Limit-o.numDelivered-o.outstandingMessages)
+	if o.stopCondition.MaxMessages > 0 && o.deliveryOpts.Selector == nil {
+		messageCredit = min(messageCredit, o.stopCondition.MaxMessages-o.numDelivered-o.outstandingMessages)
 	}
 	if !o.isReadingBacklog {
 		return messageCredit, byteCredit
@@ -207,7 +207,7 @@ func (o *OrderedReader) pullCredit() (messageCredit, byteCredit int) {
 
 // reportFailure implements subscriber.
 func (o *OrderedReader) reportFailure(err error) {
-	o.reportFailureOnce.Do(func() { o.receiver.Lost(err) })
+	o.reportFailureOnce.Do(func() { o.receiver.NotifyFailure(err) })
 }
 
 // hasMissedDelivery reports whether a message was lost on its way from the server. m is an idle heartbeat, which
@@ -223,7 +223,7 @@ func (o *OrderedReader) tick(time.Time) {
 		o.recreateConsumer()
 		return
 	}
-	if o.stopCondition.AtSnapshot && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq {
+	if o.stopCondition.AfterExistingMessages && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq {
 		o.noMessagesLeft = o.isConsumerDrained()
 	}
 	o.consumerSeqAtLastTick = o.consumerSeq
@@ -286,7 +286,7 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	}
 	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
 	if o.hasStartPosition && !o.isResumingLastPerChannel {
-		Start{Kind: StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
+		StartPosition{Kind: StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
 	} else {
 		o.startPosition.Apply(&cfg)
 	}
@@ -308,8 +308,8 @@ func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Con
 	info := consumer.CachedInfo()
 	o.nextSeq = max(info.Delivered.Stream+1, o.startPosition.Sequence)
 	o.subscribedAt, o.isReadingBacklog = info.Created, info.NumPending > MaxPageMessages
-	o.noMessagesLeft = o.stopCondition.AtSnapshot && info.NumPending == 0
-	if o.startPosition.Kind == StartLastPerChannel || o.stopCondition.AtSnapshot {
+	o.noMessagesLeft = o.stopCondition.AfterExistingMessages && info.NumPending == 0
+	if o.startPosition.Kind == StartLastPerChannel || o.stopCondition.AfterExistingMessages {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err
@@ -320,12 +320,12 @@ func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Con
 	return nil
 }
 
-// End specifies where an OrderedReader stops. With the zero value it never stops.
-type End struct {
-	// AtSnapshot stops the reader after the messages that were stored when it started.
-	AtSnapshot bool
-	// Limit is the maximum number of messages to deliver. Zero means no limit.
-	Limit int
+// StopCondition specifies where an OrderedReader stops. With the zero value it never stops.
+type StopCondition struct {
+	// AfterExistingMessages stops the reader after the messages that were stored when it started.
+	AfterExistingMessages bool
+	// MaxMessages is the maximum number of messages to deliver. Zero means no limit.
+	MaxMessages int
 	// Destination is the destination header of the MESSAGE frame that marks the end.
 	Destination string
 }

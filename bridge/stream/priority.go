@@ -26,12 +26,12 @@ const (
 	maxPriority = 9
 )
 
-// Policy determines how a consumer's messages are distributed among its subscriptions.
-type Policy uint8
+// DispatchPolicy determines how a consumer's messages are distributed among its subscriptions.
+type DispatchPolicy uint8
 
 const (
 	// Shared delivers each message to any one subscription that has credit.
-	Shared Policy = iota
+	Shared DispatchPolicy = iota
 	// Exclusive delivers all messages to one active subscription until that subscription ends.
 	Exclusive
 	// Prioritized delivers a message to a subscription only if no subscription with a higher priority has credit.
@@ -39,7 +39,7 @@ const (
 )
 
 // Apply sets the fields of cfg that implement the policy.
-func (p Policy) Apply(cfg *jetstream.ConsumerConfig) {
+func (p DispatchPolicy) Apply(cfg *jetstream.ConsumerConfig) {
 	switch p {
 	case Exclusive:
 		cfg.PriorityPolicy, cfg.PriorityGroups, cfg.PinnedTTL = jetstream.PriorityPolicyPinned, []string{priorityGroup}, pinTTL

@@ -78,5 +78,5 @@ func isRetryablePublishError(err error) bool {
 		return err != nil
 	}
 	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeMessageIDBeingStored, codeBatchIncomplete, CodeLastSequenceBusy))
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeMessageIDBeingStored, codeBatchIncomplete, CodeConflictingWriteInProgress))
 }

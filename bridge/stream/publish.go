@@ -41,9 +41,9 @@ const (
 	// dedupMarkerSubjectPrefix is the subject prefix of markers. A marker is an empty message that records that a batch
 	// has been stored; see PublishOnce.
 	dedupMarkerSubjectPrefix = "_natstomp.once."
-	// MarkerWildcard matches the subjects of the deduplication markers that PublishOnce writes, in all streams. Only
-	// natstomp's own streams have such subjects, so MarkerWildcard can also be used to list those streams.
-	MarkerWildcard = dedupMarkerSubjectPrefix + ">"
+	// DedupMarkerWildcard matches the subjects of the deduplication markers that PublishOnce writes, in all streams.
+	// Only natstomp's own streams have such subjects, so DedupMarkerWildcard can also be used to list those streams.
+	DedupMarkerWildcard = dedupMarkerSubjectPrefix + ">"
 	// maxBatchesInFlight limits the atomic batches in flight to one stream. JetStream's own limit is 50.
 	maxBatchesInFlight = 16
 	// clientMessageIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
@@ -62,15 +62,15 @@ const (
 // message gets a Nats-Expected-Stream header, so that no other stream stores it.
 func (st *Stream) NewMessage(subject string, headers nats.Header, body []byte) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Header: headers, Data: body}
-	if st.Bound && st.Name != "" {
+	if st.IsOperatorManaged && st.Name != "" {
 		message.SetHeader(m, nats.ExpectedStreamHdr, st.Name)
 	}
 	return m
 }
 
-// MarkerSubject returns the subject of the deduplication marker that PublishOnce writes for the given ID. The ID ">"
-// gives a wildcard that matches all markers of the stream.
-func (st *Stream) MarkerSubject(id string) string {
+// DedupMarkerSubject returns the subject of the deduplication marker that PublishOnce writes for the given ID. The ID
+// ">" gives a wildcard that matches all markers of the stream.
+func (st *Stream) DedupMarkerSubject(id string) string {
 	return dedupMarkerSubjectPrefix + st.Name + "." + id
 }
 
@@ -90,9 +90,9 @@ func SetID(m *nats.Msg, id string) {
 	message.SetHeader(m, jetstream.MsgIDHeader, clientMessageIDPrefix+id)
 }
 
-// CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size.
+// CheckMessageSize returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size.
 // isForStream is true if the message goes to a JetStream stream.
-func (c *Client) CheckMessage(h nats.Header, bodyBytes int, isForStream bool) error {
+func (c *Client) CheckMessageSize(h nats.Header, bodyBytes int, isForStream bool) error {
 	headerBytes := headerSize(h)
 	if isForStream && headerBytes > maxStoredHeaderBytes {
 		return fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, headerBytes)
@@ -118,13 +118,13 @@ func headerSize(h nats.Header) int {
 }
 
 // publishBatch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It
-// counts against the stream's limit on publishes in flight (see Window) until finish is called.
+// counts against the stream's limit on publishes in flight (see PublishWindow) until finish is called.
 type publishBatch struct {
-	resend.Entry
+	resend.RetryState
 	stream                *Stream
 	msgs                  []*nats.Msg
 	singleMsgBackingArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
-	reservedBytes         int          // bytes reserved with Window.Acquire
+	reservedBytes         int          // bytes reserved with PublishWindow.Acquire
 	hasDedupMarker        bool         // PublishOnce deduplicates the batch, so it needs no message IDs
 	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
 	// dropDuplicates has replaced with this one.
@@ -141,12 +141,12 @@ type publishBatch struct {
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and reservedBytes bytes from
-// st.Window; Publish releases them.
+// st.PublishWindow; Publish releases them.
 //
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.
 func (st *Stream) Publish(timeoutStart time.Time, reservedBytes int, done func(error), msgs ...*nats.Msg) {
-	b := &publishBatch{Entry: resend.Entry{Deadline: timeoutStart.Add(st.client.cfg.PublishTimeout)}, stream: st, reservedBytes: reservedBytes, done: done}
+	b := &publishBatch{RetryState: resend.RetryState{Deadline: timeoutStart.Add(st.client.cfg.PublishTimeout)}, stream: st, reservedBytes: reservedBytes, done: done}
 	b.msgs = append(b.singleMsgBackingArray[:0], msgs...)
 	b.submit()
 }
@@ -155,8 +155,8 @@ func (st *Stream) Publish(timeoutStart time.Time, reservedBytes int, done func(e
 // marker, which is an empty message, to the atomic batch. While a marker exists, JetStream rejects any other batch with
 // the same ID, and done receives ErrDuplicate. Markers expire after dedupMarkerTTL, rounded down to whole seconds.
 //
-// dedupIDs must be distinct and not empty, and the caller must have acquired space in st.Window for the markers too.
-// The publish timeout starts now.
+// dedupIDs must be distinct and not empty, and the caller must have acquired space in st.PublishWindow for the markers
+// too. The publish timeout starts now.
 func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, reservedBytes int, done func(error), msgs ...*nats.Msg) {
 	onResult := func(err error) {
 		if HasErrorCode(err, CodeWrongLastSequence) {
@@ -167,12 +167,12 @@ func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, r
 	msgs = slices.Clip(msgs)
 	for _, id := range dedupIDs {
 		msgs = append(msgs, &nats.Msg{
-			Subject: st.MarkerSubject(id),
+			Subject: st.DedupMarkerSubject(id),
 			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(dedupMarkerTTL / time.Second))}},
 		})
 	}
 	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
-	(&publishBatch{Entry: resend.Entry{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()
+	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()
 }
 
 // submit checks the headers, assigns message IDs if needed and passes the batch to the stream's sender. It blocks while
@@ -197,7 +197,7 @@ func (b *publishBatch) submit() {
 	b.stream.sender.Send(b)
 }
 
-// Transmit implements resend.Item. It publishes the batch and decides from the PubAck whether to retry.
+// Transmit implements resend.Resendable. It publishes the batch and decides from the PubAck whether to retry.
 func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 	st, msgs := b.stream, b.msgs
 	if attempt > 1 {
@@ -217,7 +217,7 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		shouldRetry := isRetryablePublishError(err)
 		switch {
 		case !st.sender.Idempotent:
-			shouldRetry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
+			shouldRetry = st.EnsureExists != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
 		// JetStream reports a duplicate for a batch that was sent more than once. If the duplicate's sequence is higher
@@ -230,15 +230,15 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 	})
 }
 
-// Complete implements resend.Item.
+// Complete implements resend.Resendable.
 func (b *publishBatch) Complete(err error) {
 	if len(b.msgs) > 1 {
 		<-b.stream.batchSemaphore
 	}
-	if HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.Launch(b.dropDuplicates) {
+	if HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.StartGoroutine(b.dropDuplicates) {
 		return
 	}
-	if errors.Is(err, ErrNoStream) && b.stream.Ensure == nil {
+	if errors.Is(err, ErrNoStream) && b.stream.EnsureExists == nil {
 		b.stream.verifyExistsAsync()
 		err = b.stream.notFoundError()
 	}
@@ -247,7 +247,7 @@ func (b *publishBatch) Complete(err error) {
 
 // finish releases the batch's share of the limit on publishes in flight, and reports the result to the publisher.
 func (b *publishBatch) finish(err error) {
-	b.stream.Window.Release(len(b.msgs), b.reservedBytes)
+	b.stream.PublishWindow.Release(len(b.msgs), b.reservedBytes)
 	if err != nil && !errors.Is(err, ErrDuplicate) {
 		err = fmt.Errorf("storing in %s: %w", b.stream.Name, err)
 	}
@@ -258,7 +258,7 @@ func (b *publishBatch) finish(err error) {
 // does not modify msgs.
 func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 	c, expectedStream := st.client, ""
-	if st.SingleSubject {
+	if st.HasSingleSubject {
 		expectedStream = st.Name
 	}
 	if len(msgs) == 1 {

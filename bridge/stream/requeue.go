@@ -42,7 +42,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 		s.OnStopped()
 	}
 	if s.hasOpenPull() {
-		s.client.Launch(s.requeueDeliveriesAfterStop)
+		s.client.StartGoroutine(s.requeueDeliveriesAfterStop)
 	}
 }
 
@@ -137,7 +137,7 @@ func (s *Subscription) cancelPulls() error {
 	// Unsubscribe with Drain, which keeps receiving until the server has processed the request. A plain Unsubscribe
 	// would drop the messages in flight, and they would stay unacked until the ack wait expires.
 	s.closeInboxes((*nats.Subscription).Drain)
-	if err := s.client.FlushControl(); err != nil {
+	if err := s.client.FlushControlConn(); err != nil {
 		return err
 	}
 	s.receiveBufferedMessages()

@@ -21,8 +21,8 @@ const (
 	StartAge                             // The first message that is no older than Age when the subscription starts.
 )
 
-// Start is the position at which a subscription to stored topics begins. The zero value is StartNew.
-type Start struct {
+// StartPosition is the position at which a subscription to stored topics begins. The zero value is StartNew.
+type StartPosition struct {
 	Kind StartKind
 	// Sequence is the stream sequence for StartSequence, as shown in the x-seq header.
 	Sequence uint64
@@ -33,7 +33,7 @@ type Start struct {
 }
 
 // String returns the position in the syntax of the x-start header. Equal positions give equal strings.
-func (s Start) String() string {
+func (s StartPosition) String() string {
 	switch s.Kind {
 	case StartFirst:
 		return "first"
@@ -52,7 +52,7 @@ func (s Start) String() string {
 }
 
 // Apply sets the deliver policy of cfg to the start position.
-func (s Start) Apply(cfg *jetstream.ConsumerConfig) {
+func (s StartPosition) Apply(cfg *jetstream.ConsumerConfig) {
 	switch s.Kind {
 	case StartNew:
 		cfg.DeliverPolicy = jetstream.DeliverNewPolicy

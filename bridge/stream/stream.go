@@ -35,25 +35,27 @@ const (
 //
 // The stream on the server can be deleted or replaced at any time, which a Stream detects by comparing creation times.
 // When a publish gets no response or a pull fails, the Stream checks the server. If a stream that natstomp owns is
-// missing, the Stream recreates it with Ensure, reports the lost messages, and resumes its publishes and subscriptions.
+// missing, the Stream recreates it with EnsureExists, reports the lost messages, and resumes its publishes and
+// subscriptions.
 //
 // Set the exported fields before first use. After that, the methods are safe for concurrent use.
 type Stream struct {
 	client *Client
 	Name   string // name of the JetStream stream; empty if only the subject is known
-	// Bound is true if the stream is managed outside natstomp and a destination is bound to it in the configuration.
-	// Messages published through this handle must not be stored in any other stream.
-	Bound          bool
-	Watermark      Watermark
-	Window         *Window
-	batchSemaphore chan struct{} // semaphore for atomic batches in flight
-	sender         resend.Sender
-	// SingleSubject is true if all messages of the stream have the same subject, as in a queue. A publish then ignores
-	// PubAcks that name another stream. Such a PubAck comes from a subscriber to the subject that has stored the
-	// message elsewhere.
-	SingleSubject bool
-	// Ensure creates the stream and its consumers if they are missing. It is nil if natstomp does not own the stream.
-	Ensure func(context.Context) error
+	// IsOperatorManaged is true if the stream is managed outside natstomp and a destination is bound to it in the
+	// configuration. Messages published through this handle must not be stored in any other stream.
+	IsOperatorManaged bool
+	Watermark         Watermark
+	PublishWindow     *PublishWindow
+	batchSemaphore    chan struct{} // semaphore for atomic batches in flight
+	sender            resend.Sender
+	// HasSingleSubject is true if all messages of the stream have the same subject, as in a queue. A publish then
+	// ignores PubAcks that name another stream. Such a PubAck comes from a subscriber to the subject that has stored
+	// the message elsewhere.
+	HasSingleSubject bool
+	// EnsureExists creates the stream and its consumers if they are missing. It is nil if natstomp does not own the
+	// stream.
+	EnsureExists func(context.Context) error
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
@@ -90,12 +92,12 @@ type subscriber interface {
 	reportFailure(err error)
 }
 
-// NewStream returns a handle for the named stream. It does not contact NATS; call Ensure or MarkExists next.
+// NewStream returns a handle for the named stream. It does not contact NATS; call EnsureExists or MarkExists next.
 func NewStream(c *Client, name string) *Stream {
 	st := &Stream{
 		client:         c,
 		Name:           name,
-		Window:         newWindow(maxMessagesInFlightPerStream, maxBytesInFlightPerStream),
+		PublishWindow:  newWindow(maxMessagesInFlightPerStream, maxBytesInFlightPerStream),
 		batchSemaphore: make(chan struct{}, maxBatchesInFlight),
 	}
 	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
@@ -119,12 +121,12 @@ func (st *Stream) EnableResend(copyForResend func(*nats.Msg) *nats.Msg) {
 	st.copyForResend, st.sender.Idempotent, st.sender.ResponseTimeout = copyForResend, true, topicResendTimeout
 }
 
-// IsKnown reports whether the stream existed when this node last checked.
-func (st *Stream) IsKnown() bool { return st.createdAtNanos.Load() != 0 }
+// IsKnownToExist reports whether the stream existed when this node last checked.
+func (st *Stream) IsKnownToExist() bool { return st.createdAtNanos.Load() != 0 }
 
-// SetCreated records the stream's creation time from info. Unlike MarkExists, it does not register the stream with the
-// Client.
-func (st *Stream) SetCreated(info *jetstream.StreamInfo) {
+// SetCreationTime records the stream's creation time from info. Unlike MarkExists, it does not register the stream with
+// the Client.
+func (st *Stream) SetCreationTime(info *jetstream.StreamInfo) {
 	st.createdAtNanos.Store(info.Created.UnixNano())
 }
 
@@ -139,7 +141,7 @@ func (st *Stream) ExpectDeletion() {
 // subscriptions. Callers must look the stream up again.
 func (st *Stream) SetDeleted() {
 	st.client.streams.CompareAndDelete(st.Name, st) // Keep the entry if a newer Stream has taken over the name.
-	st.Window.markStreamDeleted()
+	st.PublishWindow.markStreamDeleted()
 }
 
 // forEachSubscriber calls f for every subscription that reads from the stream.
@@ -153,10 +155,10 @@ func (st *Stream) forEachSubscriber(f func(subscriber)) {
 // Resubscribe makes all subscriptions abandon their open pulls and pull again.
 func (st *Stream) Resubscribe() { st.forEachSubscriber(subscriber.resubscribe) }
 
-// Recheck asks the server for the current info of a stream that this node has found before. It returns nil, nil if the
-// stream was never found or no longer exists. If one of natstomp's own streams was deleted from outside, Recheck also
-// reports the data loss.
-func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
+// RefreshInfo asks the server for the current info of a stream that this node has found before. It returns nil, nil if
+// the stream was never found or no longer exists. If one of natstomp's own streams was deleted from outside,
+// RefreshInfo also reports the data loss.
+func (st *Stream) RefreshInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 	createdAtNanos := st.createdAtNanos.Load()
 	if createdAtNanos == 0 {
 		return nil, nil
@@ -172,7 +174,7 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return info, err
 	}
-	if st.Ensure != nil {
+	if st.EnsureExists != nil {
 		// Report the missing stream as data loss, unless natstomp itself deleted it. Nodes announce their deletions,
 		// and deletedAtNanos is the time of the last announcement. This node may have missed an announcement while it
 		// was disconnected. After a reconnect, a stream with an idle expiry is therefore assumed to have expired.
@@ -187,7 +189,7 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 func (c *Client) reportDataLoss(streamName, logMessage string) {
 	c.lostStreamCount.Add(1)
 	c.log.Warn(logMessage, "stream", streamName)
-	c.cfg.Audit.Warn("stream.lost", "stream", streamName)
+	c.cfg.AuditLogger.Warn("stream.lost", "stream", streamName)
 }
 
 // resetSequenceTracking forgets the sequence numbers recorded for a deleted stream, because a recreated stream starts
@@ -236,7 +238,7 @@ func (st *Stream) recordAckedSeq(sequence uint64) {
 		return
 	}
 	createdAtNanos := st.createdAtNanos.Load()
-	st.client.Launch(func() {
+	st.client.StartGoroutine(func() {
 		ctx, cancel := st.client.WithTimeout(existenceCheckTimeout)
 		defer cancel()
 		if info, err := st.client.StreamInfo(ctx, st.Name); err == nil && info.Created.UnixNano() == createdAtNanos {
@@ -252,7 +254,7 @@ func (st *Stream) verifyExistsAsync() {
 	if st.Name == "" || !st.existenceCheckRunning.CompareAndSwap(false, true) {
 		return
 	}
-	st.client.Launch(func() {
+	st.client.StartGoroutine(func() {
 		defer st.forEachSubscriber(subscriber.Wake)
 		defer st.existenceCheckRunning.Store(false)
 		err := st.verifyExists()
@@ -274,10 +276,10 @@ func (st *Stream) verifyExistsAsync() {
 func (st *Stream) verifyExists() error {
 	ctx, cancel := st.client.WithTimeout(max(2*existenceCheckTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
-	if st.Ensure != nil {
-		return st.Ensure(ctx)
+	if st.EnsureExists != nil {
+		return st.EnsureExists(ctx)
 	}
-	info, err := st.Recheck(ctx)
+	info, err := st.RefreshInfo(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -292,7 +294,7 @@ func (st *Stream) verifyExists() error {
 
 // notFoundError returns the error to report when the stream does not exist.
 func (st *Stream) notFoundError() error {
-	if st.Bound {
+	if st.IsOperatorManaged {
 		return ErrBindingNotFound
 	}
 	return ErrNoStream
@@ -310,17 +312,17 @@ func (st *Stream) SetSubjects(subjects []string) {
 	st.subjects = subjects
 	st.mu.Unlock()
 	if changed {
-		st.sender.SuspectLoss()
+		st.sender.MarkSendsPossiblyLost()
 	}
 	conn, corePublisher := st.client.cfg.Broker.DataConn, st.client.NewCorePublisher()
-	publishesToRemovedSubjects := st.sender.Remove(func(item resend.Item) bool {
+	publishesToRemovedSubjects := st.sender.Remove(func(item resend.Resendable) bool {
 		subject := item.(*publishBatch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
 	})
 	for _, item := range publishesToRemovedSubjects {
 		b := item.(*publishBatch)
 		sendOverCoreNATS := func() {
-			corePublisher.sender.Send(&pendingCorePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
+			corePublisher.sender.Send(&pendingCorePublish{RetryState: resend.RetryState{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
 		}
 		if connGeneration := conn.ReconnectGeneration(); b.WasInFlight() && b.connGenerationAtSend.Load() == connGeneration+1 {
 			conn.ConfirmPublishAsync(connGeneration, func(err error) {

@@ -37,13 +37,13 @@ type Consumer struct {
 	maxPullMessages, maxPullBytes int
 	maxPullExpiry                 time.Duration
 
-	ackWait            time.Duration // JetStream redelivers a message after this time without an ack or progress report
-	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
-	Policy             Policy        // how messages are distributed among the subscriptions
+	ackWait            time.Duration  // JetStream redelivers a message after this time without an ack or progress report
+	errConsumerGone    error          // reported to subscriptions if the consumer no longer exists
+	Policy             DispatchPolicy // how messages are distributed among the subscriptions
 	messageSizeTracker sizeTracker
-	// EnsuredWithStream is true if Source.Ensure recreates the consumer along with the stream. Checking the stream is
-	// then enough to know that the consumer exists.
-	EnsuredWithStream bool
+	// IsRecreatedWithStream is true if Source.EnsureExists recreates the consumer along with the stream. Checking the
+	// stream is then enough to know that the consumer exists.
+	IsRecreatedWithStream bool
 
 	// The following fields are set only for durable subscriptions.
 	Created     time.Time // creation time; if not zero, it is used to detect that the consumer was replaced
@@ -69,7 +69,7 @@ func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errCons
 // or replaced.
 func (c *Consumer) verifyExists() error {
 	client := c.Source.client
-	if err := c.Source.verifyExists(); err != nil || c.EnsuredWithStream {
+	if err := c.Source.verifyExists(); err != nil || c.IsRecreatedWithStream {
 		return err
 	}
 	ctx, cancel := client.WithTimeout(existenceCheckTimeout)
@@ -124,8 +124,8 @@ type Receiver interface {
 	// holding the messages in stillHeld. The messages in timedOut have exceeded their ack timeout, and the receiver
 	// stops tracking them.
 	CheckAckTimeouts(now time.Time) (stillHeld, timedOut []Delivery)
-	// Lost reports that the subscription has failed permanently. It is called at most once.
-	Lost(err error)
+	// NotifyFailure reports that the subscription has failed permanently. It is called at most once.
+	NotifyFailure(err error)
 }
 
 // Subscription pulls the messages of a queue or a durable subscription for one Receiver.
@@ -192,7 +192,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 		return nil, err
 	}
 	c.Source.subscribers.Store(s, nil)
-	if !s.client.Launch(s.run) {
+	if !s.client.StartGoroutine(s.run) {
 		c.Source.subscribers.Delete(s)
 		return nil, ErrStopped
 	}
@@ -240,7 +240,7 @@ func (s *Subscription) handleLostPulls() {
 
 // reportFailure implements subscriber.
 func (s *Subscription) reportFailure(err error) {
-	s.reportFailureOnce.Do(func() { s.receiver.Lost(err) })
+	s.reportFailureOnce.Do(func() { s.receiver.NotifyFailure(err) })
 }
 
 // verifyConsumerAsync checks in the background whether the consumer still exists after a pull has failed. Pulling is
@@ -250,7 +250,7 @@ func (s *Subscription) verifyConsumerAsync() {
 	if !s.consumerCheckRunning.CompareAndSwap(false, true) {
 		return
 	}
-	s.client.Launch(func() {
+	s.client.StartGoroutine(func() {
 		defer s.Wake()
 		defer s.consumerCheckRunning.Store(false)
 		// The consumer counts as deleted only after two checks have failed to find it, because a server that has just
@@ -311,9 +311,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		return
 	}
 	s.countDelivery(m)
-	s.hasBacklog = info.Pending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
+	s.hasBacklog = info.NumPending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
 	if s.consumer.Policy == Exclusive {
-		if pinID := message.LastHeader(m.Header, pinIDHeader); pinID != s.pinID {
+		if pinID := message.LastHeaderValue(m.Header, pinIDHeader); pinID != s.pinID {
 			s.setPinID(pinID)
 		}
 	}
@@ -326,7 +326,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		s.verifyConsumerAsync()
 		return
 	}
-	if dueAtMillis := message.DueTime(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
+	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
 		s.consecutiveSkippedMessages++
 		s.client.delayedNacks.add(d, time.UnixMilli(dueAtMillis))
 		return
@@ -341,7 +341,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		}
 		return
 	}
-	s.encodeBuf = message.AppendTail(s.encodeBuf[:0], s.DeliveryOptions.Version, destination, m, &meta)
+	s.encodeBuf = message.AppendFrameTail(s.encodeBuf[:0], s.DeliveryOptions.Version, destination, m, &meta)
 	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
 		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
@@ -353,14 +353,15 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 }
 
-// detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in Stats.Expired.
-// The check is needed because JetStream can deliver expired messages shortly after the server has started. With an
-// external server the result is always false, because that server's clock may differ from this node's.
+// detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in
+// Stats.ExpiredMessages. The check is needed because JetStream can deliver expired messages shortly after the server
+// has started. With an external server the result is always false, because that server's clock may differ from this
+// node's.
 func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata) bool {
 	if s.client.cfg.Broker.IsExternal() {
 		return false
 	}
-	ttlEndMillis := meta.TTLEnd(m.Header)
+	ttlEndMillis := meta.TTLEndMillis(m.Header)
 	if ttlEndMillis == 0 || ttlEndMillis > time.Now().UnixMilli() {
 		return false
 	}
@@ -379,7 +380,7 @@ func (s *Subscription) tick(now time.Time) {
 		// When a consumer is deleted, JetStream notifies only the clients that have a pull request open. This durable
 		// subscription may have none, so it checks periodically that its consumer still exists.
 		if s.outstandingMessages == 0 && !s.consumer.Created.IsZero() {
-			s.client.Launch(func() { s.checkConsumerExists(2) })
+			s.client.StartGoroutine(func() { s.checkConsumerExists(2) })
 		}
 	}
 	s.refreshExclusivePin()
@@ -395,5 +396,5 @@ func (s *Subscription) tick(now time.Time) {
 
 // newDelivery returns the Delivery with which m can be acked or nacked.
 func newDelivery(m *nats.Msg, info message.DeliveryInfo) Delivery {
-	return Delivery{Reply: m.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(m.Data), Origin: message.LastHeader(m.Header, message.OriginHeader)}
+	return Delivery{Reply: m.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(m.Data), Origin: message.LastHeaderValue(m.Header, message.OriginHeader)}
 }

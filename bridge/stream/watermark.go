@@ -72,13 +72,13 @@ func (st *Stream) refreshWatermarkAsync() {
 	if !st.watermarkRefreshRunning.CompareAndSwap(false, true) {
 		return
 	}
-	st.client.Launch(func() {
+	st.client.StartGoroutine(func() {
 		defer st.forEachSubscriber(subscriber.Wake)
 		defer st.watermarkRefreshRunning.Store(false)
 		connGeneration := st.client.cfg.Broker.ControlConn.ReconnectGeneration()
 		ctx, cancel := st.client.WithTimeout(existenceCheckTimeout)
 		defer cancel()
-		info, err := st.Recheck(ctx)
+		info, err := st.RefreshInfo(ctx)
 		if info == nil && err == nil {
 			err = st.verifyExists()
 		}

@@ -13,13 +13,13 @@ const (
 	maxBytesInFlightPerStream    = 32 << 20
 )
 
-// Window limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It also
-// counts the node's subscriptions to the stream. Its methods are safe for concurrent use.
+// PublishWindow limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It
+// also counts the node's subscriptions to the stream. Its methods are safe for concurrent use.
 //
-// A Window also makes it safe to delete a stream. First, CloseIfUnused blocks new publishers and subscribers, and Drain
-// waits for the publishes in flight. If the stream is kept after all, Open lets the blocked callers continue. If it is
-// deleted, their calls return false and they must look the stream up again.
-type Window struct {
+// A PublishWindow also makes it safe to delete a stream. First, CloseIfUnused blocks new publishers and subscribers,
+// and Drain waits for the publishes in flight. If the stream is kept after all, Open lets the blocked callers continue.
+// If it is deleted, their calls return false and they must look the stream up again.
+type PublishWindow struct {
 	maxMessages, maxBytes int
 
 	mu                              sync.Mutex
@@ -30,8 +30,8 @@ type Window struct {
 	streamDeleted                   bool // guarded by mu; natstomp has deleted the stream
 }
 
-func newWindow(maxMessages, maxBytes int) *Window {
-	w := &Window{maxMessages: maxMessages, maxBytes: maxBytes}
+func newWindow(maxMessages, maxBytes int) *PublishWindow {
+	w := &PublishWindow{maxMessages: maxMessages, maxBytes: maxBytes}
 	w.stateChanged.L = &w.mu
 	return w
 }
@@ -39,7 +39,7 @@ func newWindow(maxMessages, maxBytes int) *Window {
 // Acquire reserves room for a publish of the given size, and returns false if the stream was deleted. It blocks while
 // too much is in flight, or while natstomp is deciding whether to delete the stream. If no publish is in flight, any
 // size is accepted. Each publish releases its room within the publish timeout.
-func (w *Window) Acquire(messageCount, byteCount int) bool {
+func (w *PublishWindow) Acquire(messageCount, byteCount int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !w.streamDeleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messageCount > w.maxMessages || w.bytesInFlight+byteCount > w.maxBytes)) {
@@ -54,7 +54,7 @@ func (w *Window) Acquire(messageCount, byteCount int) bool {
 }
 
 // Release frees space that was reserved with Acquire.
-func (w *Window) Release(messageCount, byteCount int) {
+func (w *PublishWindow) Release(messageCount, byteCount int) {
 	w.mu.Lock()
 	w.messagesInFlight -= messageCount
 	w.bytesInFlight -= byteCount
@@ -64,7 +64,7 @@ func (w *Window) Release(messageCount, byteCount int) {
 
 // AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
 // deleted.
-func (w *Window) AddSubscription() bool {
+func (w *PublishWindow) AddSubscription() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.closed && !w.streamDeleted {
@@ -78,14 +78,14 @@ func (w *Window) AddSubscription() bool {
 }
 
 // RemoveSubscription undoes AddSubscription.
-func (w *Window) RemoveSubscription() {
+func (w *PublishWindow) RemoveSubscription() {
 	w.mu.Lock()
 	w.numSubscriptions--
 	w.mu.Unlock()
 }
 
 // IsUnused reports whether this node has no subscription to the stream.
-func (w *Window) IsUnused() bool {
+func (w *PublishWindow) IsUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.numSubscriptions == 0
@@ -93,7 +93,7 @@ func (w *Window) IsUnused() bool {
 
 // CloseIfUnused blocks new publishers and subscribers, and reports whether it did so. It fails if the stream has
 // subscriptions on this node, or if the window is already closed or marked as deleted.
-func (w *Window) CloseIfUnused() bool {
+func (w *PublishWindow) CloseIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.streamDeleted || w.numSubscriptions > 0 {
@@ -104,7 +104,7 @@ func (w *Window) CloseIfUnused() bool {
 }
 
 // Drain waits until no messages are in flight. It returns false if that takes longer than timeout.
-func (w *Window) Drain(timeout time.Duration) bool {
+func (w *PublishWindow) Drain(timeout time.Duration) bool {
 	timedOut := false
 	timer := time.AfterFunc(timeout, func() {
 		w.mu.Lock()
@@ -122,7 +122,7 @@ func (w *Window) Drain(timeout time.Duration) bool {
 }
 
 // Open undoes CloseIfUnused, so that blocked publishers and subscribers continue.
-func (w *Window) Open() {
+func (w *PublishWindow) Open() {
 	w.mu.Lock()
 	w.closed = false
 	w.mu.Unlock()
@@ -130,7 +130,7 @@ func (w *Window) Open() {
 }
 
 // markStreamDeleted makes all current and future calls of Acquire and AddSubscription return false.
-func (w *Window) markStreamDeleted() {
+func (w *PublishWindow) markStreamDeleted() {
 	w.mu.Lock()
 	w.streamDeleted = true
 	w.mu.Unlock()
@@ -139,7 +139,7 @@ func (w *Window) markStreamDeleted() {
 
 // MarkDeletedIfUnused marks the stream as deleted if it has no subscriptions and no messages in flight, and reports
 // whether it did so. It also returns false while the window is closed by CloseIfUnused.
-func (w *Window) MarkDeletedIfUnused() bool {
+func (w *PublishWindow) MarkDeletedIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.numSubscriptions > 0 || w.messagesInFlight > 0 {

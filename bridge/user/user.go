@@ -179,7 +179,7 @@ func (m *Message) EncodeFrameTail(opts message.DeliveryOptions, isTopicSubscript
 		if !ok {
 			return nil, false
 		}
-		m.cachedOpts, m.cachedFrameTail = opts, message.AppendTail(nil, opts.Version, destination, &m.msg, nil)
+		m.cachedOpts, m.cachedFrameTail = opts, message.AppendFrameTail(nil, opts.Version, destination, &m.msg, nil)
 	}
 	return m.cachedFrameTail, len(m.msg.Data) >= message.MinSharedBodySize
 }

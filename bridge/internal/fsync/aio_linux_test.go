@@ -40,8 +40,8 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 }
 
 // TestRoundOverManyStreams checks that one round of syncs writes several streams to disk before it runs the callbacks
-// passed to Wait. Three streams have data appended to their newest block file, one has new block files, and one is
-// unchanged.
+// passed to NotifyWhenSynced. Three streams have data appended to their newest block file, one has new block files, and
+// one is unchanged.
 func TestRoundOverManyStreams(t *testing.T) {
 	t.Parallel()
 	js, store := startServer(t)
@@ -69,7 +69,7 @@ func TestRoundOverManyStreams(t *testing.T) {
 	publish(t, js, streamNames[1], 1000, 10_000)
 	var notifiedStreams []string
 	for _, name := range streamNames {
-		s.Wait(name, func(err error) {
+		s.NotifyWhenSynced(name, func(err error) {
 			notifiedStreams = append(notifiedStreams, name)
 			if files := s.unsyncedFiles(t, name); err != nil || len(files) > 0 {
 				t.Errorf("%s: got error %v and unsynced files %v", name, err, files)

@@ -132,7 +132,7 @@ func (d *trackedDir) syncFile(name string) error {
 
 // SyncDir syncs the entries of a directory. It is a no-op on Windows, which does not need it.
 func SyncDir(path string) error {
-	if !Supported {
+	if !SupportedOnThisOS {
 		return nil
 	}
 	return withFile(path, func(f *os.File) error {

@@ -2,7 +2,7 @@
 // itself, but then it syncs every message and every ack separately. With this package JetStream only writes, and all
 // publishers that wait for the same stream share one sync:
 //
-//	PubAck → Syncer.Wait → fdatasync of the changed message blocks → RECEIPTs
+//	PubAck → Syncer.NotifyWhenSynced → fdatasync of the changed message blocks → RECEIPTs
 //
 // A [Syncer] also syncs all other changes once a second. JetStream does not otherwise sync the configuration of streams
 // and consumers, so a power cut could remove them entirely.

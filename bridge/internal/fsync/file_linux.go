@@ -24,8 +24,8 @@ func syncData(path string) error {
 	})
 }
 
-// InMemory reports whether dir is on a RAM file system, where syncing cannot make files durable.
-func InMemory(dir string) (bool, error) {
+// IsOnRAMFileSystem reports whether dir is on a RAM file system, where syncing cannot make files durable.
+func IsOnRAMFileSystem(dir string) (bool, error) {
 	fsType, err := fileSystemType(dir)
 	return fsType == unix.TMPFS_MAGIC || fsType == unix.RAMFS_MAGIC, err
 }

@@ -23,8 +23,8 @@ func (*asyncSyncer) awaitSyncs() ([]int, error) { return nil, nil }
 
 func (*asyncSyncer) close() {}
 
-// InMemory reports whether a directory is on a RAM file system. On this platform it always returns false.
-func InMemory(string) (bool, error) { return false, nil }
+// IsOnRAMFileSystem reports whether a directory is on a RAM file system. On this platform it always returns false.
+func IsOnRAMFileSystem(string) (bool, error) { return false, nil }
 
 // DropPageCache is a no-op on this platform. Only Linux is known to keep serving unwritten pages from its cache
 // after a failed fsync.

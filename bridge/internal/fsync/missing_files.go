@@ -20,7 +20,7 @@ const (
 // them. No data was synced. Either the server uses another file layout, or the files were moved or removed.
 var ErrFilesNotFound = errors.New("the files of the stream were not found, so they cannot be synced")
 
-// StreamKind is the result of a [LookupFunc].
+// StreamKind is the result of a [StreamLookupFunc].
 type StreamKind int
 
 const (
@@ -32,14 +32,14 @@ const (
 	NoStream
 )
 
-// LookupFunc asks the server whether a stream exists and how it is stored. The Syncer calls it, possibly concurrently,
-// when it cannot find a stream's files. The files may be missing because a purge is running. The function must
-// therefore request the stream's state, which the server returns only after the purge has finished.
-type LookupFunc func(streamName string) (StreamKind, error)
+// StreamLookupFunc asks the server whether a stream exists and how it is stored. The Syncer calls it, possibly
+// concurrently, when it cannot find a stream's files. The files may be missing because a purge is running. The function
+// must therefore request the stream's state, which the server returns only after the purge has finished.
+type StreamLookupFunc func(streamName string) (StreamKind, error)
 
-// syncAwaitedStream syncs a stream for which callers of Wait are waiting. If the stream's files are missing, it asks
-// the server about the stream. A memory stream or a deleted stream needs no sync. For a file stream the sync is tried
-// again, because purging or recreating a stream removes its files only briefly.
+// syncAwaitedStream syncs a stream for which callers of NotifyWhenSynced are waiting. If the stream's files are
+// missing, it asks the server about the stream. A memory stream or a deleted stream needs no sync. For a file stream
+// the sync is tried again, because purging or recreating a stream removes its files only briefly.
 func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 	for range maxSyncAttempts {
 		if err := s.sync(st, false); !errors.Is(err, ErrFilesNotFound) {

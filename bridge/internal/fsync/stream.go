@@ -16,7 +16,7 @@ type trackedStream struct {
 	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
 	// file systems such as ext4, which do not have this problem.
 	compactionGuard     *compactionGuard
-	lastRequestedSyncAt time.Time // guarded by Syncer.mu; when the stream was last synced for a caller of Wait
+	lastRequestedSyncAt time.Time // guarded by Syncer.mu; time of the last sync for NotifyWhenSynced
 
 	// assumeInMemoryUntil caches the server's response that this is a memory stream, which has no files to sync. Until
 	// this time, the server is not asked again. Only syncAwaitedStream uses the field, so it needs no lock.

@@ -19,9 +19,9 @@ const (
 	// backgroundSyncInterval is how often the Syncer syncs the streams for which no caller is waiting.
 	backgroundSyncInterval = time.Second
 	// minIdleForBackgroundSync keeps the background sync away from busy streams, where it would delay the publishers
-	// that wait for a sync. A stream is skipped if it was synced for a caller of Wait within this time.
+	// that wait for a sync. A stream is skipped if it was synced for a caller of NotifyWhenSynced within this time.
 	minIdleForBackgroundSync = backgroundSyncInterval / 10
-	// maxParallelSyncs is how many streams are synced at the same time for callers of Wait.
+	// maxParallelSyncs is how many streams are synced at the same time for callers of NotifyWhenSynced.
 	maxParallelSyncs = 64
 	// maxBackgroundSyncs is how many streams the background sync handles at a time.
 	maxBackgroundSyncs = 4
@@ -41,28 +41,28 @@ const (
 	globalAccountStreamsDir = "$G/streams/"
 )
 
-// Supported reports whether a Syncer can be used on this platform. On Windows, JetStream could not replace a file while
-// the Syncer has it open.
-const Supported = runtime.GOOS != "windows"
+// SupportedOnThisOS reports whether a Syncer can be used on this platform. On Windows, JetStream could not replace a
+// file while the Syncer has it open.
+const SupportedOnThisOS = runtime.GOOS != "windows"
 
 var (
-	// ErrFailed means that a sync has failed. The error is permanent: the kernel reports a failure only once and may
-	// discard the data, so a later successful sync does not prove that the data was written. Only a restart, after
+	// ErrSyncFailed means that a sync has failed. The error is permanent: the kernel reports a failure only once and
+	// may discard the data, so a later successful sync does not prove that the data was written. Only a restart, after
 	// DropPageCache, shows which data is on disk.
-	ErrFailed = errors.New("the disk did not take what was written")
+	ErrSyncFailed = errors.New("the disk did not take what was written")
 	// ErrStopped is returned after the Syncer has been stopped.
 	ErrStopped = errors.New("stopped")
 )
 
-// Syncer syncs the streams of a JetStream store to disk. It groups the calls of Wait into rounds. A round syncs each
-// requested stream once, however many callers are waiting for it. A Syncer is safe for concurrent use.
+// Syncer syncs the streams of a JetStream store to disk. It groups the calls of NotifyWhenSynced into rounds. A round
+// syncs each requested stream once, however many callers are waiting for it. A Syncer is safe for concurrent use.
 type Syncer struct {
 	dir string
 	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
 	// file systems such as ext4, which do not have this problem.
 	compactionGuard    *compactionGuard
 	expectsMorePubAcks func() bool
-	lookupStream       LookupFunc
+	lookupStream       StreamLookupFunc
 	firstErr           atomic.Pointer[error]
 	asyncSyncer        asyncSyncer // only used by the runGroupCommits goroutine, so it needs no lock
 
@@ -79,7 +79,7 @@ type Syncer struct {
 // New starts a Syncer for dir, the existing "jetstream" directory of a server. expectsMorePubAcks reports whether more
 // PubAcks are about to arrive, in which case the next sync is delayed briefly. lookup is called for a stream whose
 // files are missing. The caller must call Stop after the server has stopped.
-func New(dir string, expectsMorePubAcks func() bool, lookup LookupFunc) (*Syncer, error) {
+func New(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) (*Syncer, error) {
 	syncsDataBeforeRename, err := hasOrderedRenames(dir)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func New(dir string, expectsMorePubAcks func() bool, lookup LookupFunc) (*Syncer
 	return startSyncer(dir, expectsMorePubAcks, lookup, syncsDataBeforeRename), nil
 }
 
-func startSyncer(dir string, expectsMorePubAcks func() bool, lookup LookupFunc, syncsDataBeforeRename bool) *Syncer {
+func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc, syncsDataBeforeRename bool) *Syncer {
 	s := &Syncer{
 		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
@@ -107,7 +107,7 @@ func startSyncer(dir string, expectsMorePubAcks func() bool, lookup LookupFunc, 
 	return s
 }
 
-// Err returns nil until a sync fails. From then on it returns an error that wraps ErrFailed.
+// Err returns nil until a sync fails. From then on it returns an error that wraps ErrSyncFailed.
 func (s *Syncer) Err() error {
 	if err := s.firstErr.Load(); err != nil {
 		return *err
@@ -115,21 +115,21 @@ func (s *Syncer) Err() error {
 	return nil
 }
 
-// Fail records that a sync of the store has failed. Call it when the NATS server reports that one of its own syncs has
-// failed. The kernel reports a write error only to the first caller of fsync, so the Syncer would not see that error
-// itself.
-func (s *Syncer) Fail(err error) {
-	err = fmt.Errorf("%w: %w", ErrFailed, err)
+// RecordFailure records that a sync of the store has failed. Call it when the NATS server reports that one of its own
+// syncs has failed. The kernel reports a write error only to the first caller of fsync, so the Syncer would not see
+// that error itself.
+func (s *Syncer) RecordFailure(err error) {
+	err = fmt.Errorf("%w: %w", ErrSyncFailed, err)
 	s.firstErr.CompareAndSwap(nil, &err)
 }
 
-// Wait calls done when the named stream is on disk. That includes all messages that JetStream acknowledged before this
-// call, and the configuration of the stream and its consumers. An error means that some of this data may not be on
-// disk. A call during a round of syncs is served by the next round. done must not block.
+// NotifyWhenSynced calls done when the named stream is on disk. That includes all messages that JetStream acknowledged
+// before this call, and the configuration of the stream and its consumers. An error means that some of this data may
+// not be on disk. A call during a round of syncs is served by the next round. done must not block.
 //
 // For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing, done gets
 // ErrFilesNotFound.
-func (s *Syncer) Wait(name string, done func(error)) {
+func (s *Syncer) NotifyWhenSynced(name string, done func(error)) {
 	s.mu.Lock()
 	if s.stopped {
 		s.mu.Unlock()
@@ -157,7 +157,8 @@ func (s *Syncer) trackStream(relativePath string) *trackedStream {
 	return st
 }
 
-// runGroupCommits runs a round of syncs whenever callers of Wait are waiting, and a final round when the Syncer stops.
+// runGroupCommits runs a round of syncs whenever callers of NotifyWhenSynced are waiting, and a final round when the
+// Syncer stops.
 func (s *Syncer) runGroupCommits() {
 	defer s.asyncSyncer.close()
 	var delay time.Duration
@@ -248,7 +249,7 @@ func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*tr
 	}
 	syncedIndexes, err := s.asyncSyncer.awaitSyncs()
 	if err != nil {
-		s.Fail(err)
+		s.RecordFailure(err)
 	}
 	for _, i := range syncedIndexes {
 		st := changedStreams[i]
@@ -297,7 +298,7 @@ func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 		err = &syncError{err} // The store directory itself is missing, which counts as a failed sync.
 	}
 	if syncErr := (*syncError)(nil); errors.As(err, &syncErr) {
-		s.Fail(err)
+		s.RecordFailure(err)
 		return s.Err()
 	}
 	return err

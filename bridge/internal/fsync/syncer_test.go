@@ -51,8 +51,8 @@ func createQueue(t *testing.T, js jetstream.JetStream, name string) jetstream.Co
 
 func expectNoMorePubAcks() bool { return false }
 
-// newStreamLookup returns a LookupFunc for a server that has only file streams.
-func newStreamLookup(js jetstream.JetStream) LookupFunc {
+// newStreamLookup returns a StreamLookupFunc for a server that has only file streams.
+func newStreamLookup(js jetstream.JetStream) StreamLookupFunc {
 	return func(name string) (StreamKind, error) {
 		_, err := js.Stream(context.Background(), name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -62,10 +62,10 @@ func newStreamLookup(js jetstream.JetStream) LookupFunc {
 	}
 }
 
-// waitForSync is the blocking form of Syncer.Wait.
+// waitForSync is the blocking form of Syncer.NotifyWhenSynced.
 func (s *Syncer) waitForSync(name string) error {
 	result := make(chan error, 1)
-	s.Wait(name, func(err error) { result <- err })
+	s.NotifyWhenSynced(name, func(err error) { result <- err })
 	return <-result
 }
 
@@ -232,19 +232,19 @@ func TestFailedSyncIsPermanent(t *testing.T) {
 	if err := os.Symlink(os.DevNull, unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.waitForSync("Q"); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "0.blk") {
-		t.Errorf("got %v, want %v with the file", err, ErrFailed)
+	if err := s.waitForSync("Q"); !errors.Is(err, ErrSyncFailed) || !strings.Contains(err.Error(), "0.blk") {
+		t.Errorf("got %v, want %v with the file", err, ErrSyncFailed)
 	}
 	if err := os.Remove(unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"Q", "OTHER"} {
-		if err := s.waitForSync(name); !errors.Is(err, ErrFailed) {
-			t.Errorf("%s after a failed sync: got %v, want %v", name, err, ErrFailed)
+		if err := s.waitForSync(name); !errors.Is(err, ErrSyncFailed) {
+			t.Errorf("%s after a failed sync: got %v, want %v", name, err, ErrSyncFailed)
 		}
 	}
-	if err := s.Stop(); !errors.Is(err, ErrFailed) {
-		t.Errorf("Stop: got %v, want %v", err, ErrFailed)
+	if err := s.Stop(); !errors.Is(err, ErrSyncFailed) {
+		t.Errorf("Stop: got %v, want %v", err, ErrSyncFailed)
 	}
 }
 
@@ -265,8 +265,8 @@ func TestMissingStoreDirectoryFails(t *testing.T) {
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.waitForSync("Q"); !errors.Is(err, ErrFailed) {
-		t.Errorf("without the store directory: got %v, want %v", err, ErrFailed)
+	if err := s.waitForSync("Q"); !errors.Is(err, ErrSyncFailed) {
+		t.Errorf("without the store directory: got %v, want %v", err, ErrSyncFailed)
 	}
 }
 

@@ -28,27 +28,27 @@ const (
 	MaxBackoff = 2 * time.Second
 )
 
-// Item is something that can be transmitted to NATS more than once. An implementation embeds [Entry], and each value
-// is passed to [Sender.Send] only once.
-type Item interface {
-	retryState() *Entry
+// Resendable is something that can be transmitted to NATS more than once. An implementation embeds [RetryState], and
+// each value is passed to [Sender.Send] only once.
+type Resendable interface {
+	retryState() *RetryState
 	// Transmit sends the item to NATS. attempt counts from 1. connGeneration is the connection's current generation, a
-	// number that changes with every reconnect. Transmit must arrange for [Entry.ReportResult] to be called once with
-	// the outcome of this attempt.
+	// number that changes with every reconnect. Transmit must arrange for [RetryState.ReportResult] to be called once
+	// with the outcome of this attempt.
 	Transmit(attempt int, connGeneration uint64)
 	// Complete is called once, with nil if NATS has confirmed the item and with the final error otherwise. It must not
 	// block.
 	Complete(err error)
 }
 
-// Entry holds the retry state of one publish or ack in a Sender's queue. The Sender's lock guards the Entry until the
-// publish or ack is completed or removed.
-type Entry struct {
+// RetryState holds the retry state of one publish or ack in a Sender's queue. The Sender's lock guards the state until
+// the publish or ack is completed or removed.
+type RetryState struct {
 	// Deadline is when the item fails with broker.ErrTimeout. The zero value means never. Set it before Send.
 	Deadline time.Time
 
 	sender   *Sender
-	item     Item
+	item     Resendable
 	inFlight bool // transmitted and waiting for a response; false if waiting to be transmitted
 	// finished is true once the item is completed or removed. The entry stays in the queue until all earlier entries
 	// are finished too.
@@ -58,21 +58,21 @@ type Entry struct {
 	lastErr      error     // the latest temporary error
 }
 
-func (e *Entry) retryState() *Entry { return e }
+func (e *RetryState) retryState() *RetryState { return e }
 
 // Conn returns the connection on which Transmit must send the item.
-func (e *Entry) Conn() *broker.Conn { return e.sender.Conn }
+func (e *RetryState) Conn() *broker.Conn { return e.sender.Conn }
 
-// Tries returns how often the item was transmitted. Call it only after the item was completed or removed.
-func (e *Entry) Tries() int { return e.attemptCount }
+// AttemptCount returns how often the item was transmitted. Call it only after the item was completed or removed.
+func (e *RetryState) AttemptCount() int { return e.attemptCount }
 
 // WasInFlight reports whether the item was waiting for a response when it was removed.
-func (e *Entry) WasInFlight() bool { return e.inFlight }
+func (e *RetryState) WasInFlight() bool { return e.inFlight }
 
 // ReportResult reports the outcome of one attempt to transmit the item. If shouldRetry is true, err is temporary and
 // the item is sent again later. Otherwise the item completes with err. A result of broker.ErrTimeout is ignored,
 // because only the item's Deadline decides when to give up.
-func (e *Entry) ReportResult(attempt int, err error, shouldRetry bool) {
+func (e *RetryState) ReportResult(attempt int, err error, shouldRetry bool) {
 	s := e.sender
 	s.mu.Lock()
 	isLatestAttempt := attempt == e.attemptCount
@@ -137,7 +137,7 @@ type Sender struct {
 	OnStall func()
 
 	mu    sync.Mutex
-	queue []*Entry // guarded by mu; oldest first, and the first entry is never finished
+	queue []*RetryState // guarded by mu; oldest first, and the first entry is never finished
 	// nextUnsentIndex is where the search for the next entry to transmit starts. All earlier entries in queue are in
 	// flight or finished. It is guarded by mu.
 	nextUnsentIndex int
@@ -154,7 +154,7 @@ type Sender struct {
 	lastProgressAt  time.Time
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item
-	lossSuspectedAt time.Time     // guarded by mu; time of the latest call to SuspectLoss
+	lossSuspectedAt time.Time     // guarded by mu; time of the latest call to MarkSendsPossiblyLost
 	// isScheduled is true while the Sender is registered with the Scheduler. If it is false, the queue is empty. It is
 	// written only while mu is held.
 	isScheduled atomic.Bool
@@ -162,7 +162,7 @@ type Sender struct {
 
 // Send queues item, and transmits it immediately unless earlier items are being retried. It does not wait for the
 // response, but can block briefly while the connection's write buffer is full.
-func (s *Sender) Send(item Item) {
+func (s *Sender) Send(item Resendable) {
 	e, now := item.retryState(), time.Now()
 	e.sender, e.item = s, item
 	s.mu.Lock()
@@ -222,9 +222,9 @@ func (s *Sender) Resume(streamRecreatedAt time.Time) {
 	s.Scheduler.Wake()
 }
 
-// SuspectLoss records that the server may have missed the items sent so far. The Sender then waits only MinBackoff for
-// their responses, instead of ResponseTimeout, before it treats the items as lost.
-func (s *Sender) SuspectLoss() {
+// MarkSendsPossiblyLost records that the server may have missed the items sent so far. The Sender then waits only
+// MinBackoff for their responses, instead of ResponseTimeout, before it treats the items as lost.
+func (s *Sender) MarkSendsPossiblyLost() {
 	s.mu.Lock()
 	s.lossSuspectedAt = time.Now()
 	s.mu.Unlock()
@@ -232,18 +232,18 @@ func (s *Sender) SuspectLoss() {
 
 // FailAll completes all queued items with err.
 func (s *Sender) FailAll(err error) {
-	for _, item := range s.Remove(func(Item) bool { return true }) {
+	for _, item := range s.Remove(func(Resendable) bool { return true }) {
 		item.Complete(err)
 	}
 }
 
 // Remove removes the items for which match returns true, and returns them in order without calling Complete. A removed
 // item may already have reached the server. match is called with the Sender's lock held.
-func (s *Sender) Remove(match func(Item) bool) []Item {
-	return s.removeEntries(func(e *Entry) bool { return match(e.item) })
+func (s *Sender) Remove(match func(Resendable) bool) []Resendable {
+	return s.removeEntries(func(e *RetryState) bool { return match(e.item) })
 }
 
-func (s *Sender) removeEntries(match func(*Entry) bool) (removed []Item) {
+func (s *Sender) removeEntries(match func(*RetryState) bool) (removed []Resendable) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.queue {
@@ -266,7 +266,7 @@ func (s *Sender) Len() int {
 // transmitAndUnlock marks e as in flight, releases s.mu and transmits e. If NATS has reconnected since the earlier
 // items were sent, those items may be lost and e must not overtake them. In that case e is not transmitted here, and
 // the Scheduler sends the whole queue again in order.
-func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
+func (s *Sender) transmitAndUnlock(e *RetryState, now time.Time) {
 	e.attemptCount++
 	e.sentAt = now
 	s.setInFlight(e, true)
@@ -281,7 +281,7 @@ func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
 }
 
 // setInFlight updates e.inFlight and the count of items in flight. The caller must hold s.mu.
-func (s *Sender) setInFlight(e *Entry, inFlight bool) {
+func (s *Sender) setInFlight(e *RetryState, inFlight bool) {
 	switch {
 	case e.finished || e.inFlight == inFlight:
 		return
@@ -309,7 +309,7 @@ func (s *Sender) markAllUnsent() {
 }
 
 // finishEntry marks e as finished and drops the finished entries at the front of the queue. The caller must hold s.mu.
-func (s *Sender) finishEntry(e *Entry) {
+func (s *Sender) finishEntry(e *RetryState) {
 	if e.inFlight {
 		s.numInFlight--
 	}
@@ -326,7 +326,7 @@ func (s *Sender) finishEntry(e *Entry) {
 }
 
 // nextUnsent returns the oldest entry that waits to be transmitted, or nil. The caller must hold s.mu.
-func (s *Sender) nextUnsent() *Entry {
+func (s *Sender) nextUnsent() *RetryState {
 	for ; s.nextUnsentIndex < len(s.queue); s.nextUnsentIndex++ {
 		if e := s.queue[s.nextUnsentIndex]; !e.inFlight && !e.finished {
 			return e
@@ -341,7 +341,7 @@ func (s *Sender) nextUnsent() *Entry {
 func (s *Sender) isOverdue(now time.Time, timeout time.Duration) bool {
 	age := now.Sub(s.queue[0].sentAt)
 	return age > MinBackoff &&
-		(min(age, now.Sub(s.lastProgressAt)) > timeout || slices.ContainsFunc(s.queue, func(e *Entry) bool { return e.finished }))
+		(min(age, now.Sub(s.lastProgressAt)) > timeout || slices.ContainsFunc(s.queue, func(e *RetryState) bool { return e.finished }))
 }
 
 // shouldResendOldest reports whether the oldest item must be sent again although it is in flight. The caller must hold
@@ -411,7 +411,7 @@ func (s *Sender) retryOldest(now time.Time) {
 // failExpired fails the items whose deadline has passed. The error wraps broker.ErrTimeout and the item's last
 // temporary error, if it had one.
 func (s *Sender) failExpired(now time.Time) {
-	for _, item := range s.removeEntries(func(e *Entry) bool { return !e.Deadline.IsZero() && now.After(e.Deadline) }) {
+	for _, item := range s.removeEntries(func(e *RetryState) bool { return !e.Deadline.IsZero() && now.After(e.Deadline) }) {
 		err := broker.ErrTimeout
 		if e := item.retryState(); e.lastErr != nil {
 			err = fmt.Errorf("%w after %d tries: %w", err, e.attemptCount, e.lastErr)

@@ -15,9 +15,9 @@ import (
 	"github.com/natstomp/natstomp/test/natstest"
 )
 
-// fakeItem is an Item that records its transmissions and its completion.
+// fakeItem is a Resendable that records its transmissions and its completion.
 type fakeItem struct {
-	Entry
+	RetryState
 	name               string
 	numFailingAttempts int   // number of tries that fail before a try succeeds
 	err                error // temporary error of the failing tries; if nil, they get no response
@@ -25,7 +25,7 @@ type fakeItem struct {
 	completionErr      error
 }
 
-// Transmit implements Item.
+// Transmit implements Resendable.
 func (item *fakeItem) Transmit(attempt int, _ uint64) {
 	*item.eventLog = append(*item.eventLog, item.name)
 	switch {
@@ -36,7 +36,7 @@ func (item *fakeItem) Transmit(attempt int, _ uint64) {
 	}
 }
 
-// Complete implements Item.
+// Complete implements Resendable.
 func (item *fakeItem) Complete(err error) {
 	item.completionErr = err
 	*item.eventLog = append(*item.eventLog, item.name+" done")
@@ -130,7 +130,7 @@ func TestUnconfirmedSendTimesOutAtDeadline(t *testing.T) {
 	sender := newTestSender(t, true)
 	var events []string
 	errRejected := errors.New("not now")
-	expiringItem := &fakeItem{Entry: Entry{Deadline: time.Now().Add(time.Second)}, name: "expiring", numFailingAttempts: 9, err: errRejected, eventLog: &events}
+	expiringItem := &fakeItem{RetryState: RetryState{Deadline: time.Now().Add(time.Second)}, name: "expiring", numFailingAttempts: 9, err: errRejected, eventLog: &events}
 	sender.Send(expiringItem)
 	sender.Send(&fakeItem{name: "next", eventLog: &events})
 	sender.processQueue(time.Now().Add(2 * time.Second))

@@ -161,7 +161,7 @@ var clientErrorsByCause = []struct {
 	{stream.ErrHeadersTooLarge, &Error{
 		Text: "headers too large, NATS stores at most 64 KiB of headers with a message, what natstomp adds included; what NATS cannot carry as it is grows when it is encoded",
 	}},
-	{rpc.ErrAddress, &Error{Text: "destination is no reply address, only the reply-to of a MESSAGE can be answered"}},
+	{rpc.ErrInvalidReplyAddress, &Error{Text: "destination is no reply address, only the reply-to of a MESSAGE can be answered"}},
 	{exchange.ErrNoMatchingBinding, &Error{Text: "no destination is bound to the routing key"}},
 	{broker.ErrNotReady, errNATSUnavailable},
 }

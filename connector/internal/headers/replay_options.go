@@ -19,7 +19,7 @@ const startValuesHelp = "new, first, last or last-per-channel, or seq, " +
 
 // ReplayStart returns the position at which a subscription to a stored topic starts, as given by x-start or RabbitMQ's
 // x-stream-offset. It returns nil if f has neither header, and an error if f has both.
-func ReplayStart(f *frame.Frame) (*stream.Start, error) {
+func ReplayStart(f *frame.Frame) (*stream.StartPosition, error) {
 	v, hasStart := f.Lookup("x-start")
 	offset, hasOffset := f.Lookup("x-stream-offset")
 	switch {
@@ -59,15 +59,15 @@ func HasReplayEnd(f *frame.Frame) bool {
 
 // ReplayEnd returns the point at which a replay or a queue browser stops, as given by x-end and x-limit. It returns the
 // zero value if f has neither header.
-func ReplayEnd(f *frame.Frame) (end stream.End, err error) {
+func ReplayEnd(f *frame.Frame) (end stream.StopCondition, err error) {
 	if v, ok := f.Lookup("x-end"); ok {
 		if string(v) != "now" {
 			return end, clienterr.Newf("header x-end must be now, not %q", clienterr.Sanitize(v))
 		}
-		end.AtSnapshot = true
+		end.AfterExistingMessages = true
 	}
 	if v, ok := f.Lookup("x-limit"); ok {
-		if end.Limit, err = strconv.Atoi(string(v)); err != nil || end.Limit < 1 || v[0] == '+' {
+		if end.MaxMessages, err = strconv.Atoi(string(v)); err != nil || end.MaxMessages < 1 || v[0] == '+' {
 			return end, clienterr.Newf("header x-limit must be a number of messages, at least 1, not %q", clienterr.Sanitize(v))
 		}
 	}
@@ -76,7 +76,7 @@ func ReplayEnd(f *frame.Frame) (end stream.End, err error) {
 
 // parseStreamOffset parses the value of x-stream-offset. It rejects numeric offsets and timestamps, because they refer
 // to positions in RabbitMQ's own streams.
-func parseStreamOffset(v string) (*stream.Start, error) {
+func parseStreamOffset(v string) (*stream.StartPosition, error) {
 	startKind := stream.StartNew
 	switch {
 	case v == "next":
@@ -96,33 +96,33 @@ func parseStreamOffset(v string) (*stream.Start, error) {
 		return nil, clienterr.Newf("header x-stream-offset must be first, last or next, not %q; x-start knows more",
 			clienterr.Sanitize(v))
 	}
-	return &stream.Start{Kind: startKind}, nil
+	return &stream.StartPosition{Kind: startKind}, nil
 }
 
 // parseStart parses the value of x-start. ok is false if the value is invalid.
-func parseStart(v string) (start stream.Start, ok bool) {
+func parseStart(v string) (start stream.StartPosition, ok bool) {
 	switch v {
 	case "new":
 		return start, true
 	case "first":
-		return stream.Start{Kind: stream.StartFirst}, true
+		return stream.StartPosition{Kind: stream.StartFirst}, true
 	case "last":
-		return stream.Start{Kind: stream.StartLast}, true
+		return stream.StartPosition{Kind: stream.StartLast}, true
 	case "last-per-channel":
-		return stream.Start{Kind: stream.StartLastPerChannel}, true
+		return stream.StartPosition{Kind: stream.StartLastPerChannel}, true
 	}
 	kind, value, _ := strings.Cut(v, ":")
 	switch kind {
 	case "seq":
 		n, err := strconv.ParseUint(value, 10, 63)
-		return stream.Start{Kind: stream.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
+		return stream.StartPosition{Kind: stream.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
 	case "time":
 		t, err := time.Parse(time.RFC3339Nano, value)
 		// Accept only the years in which a time can be represented as an int64 of Unix nanoseconds.
-		return stream.Start{Kind: stream.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
+		return stream.StartPosition{Kind: stream.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
 	case "age":
 		age, ok := parseAge(value)
-		return stream.Start{Kind: stream.StartAge, Age: age}, ok
+		return stream.StartPosition{Kind: stream.StartAge, Age: age}, ok
 	}
 	return start, false
 }

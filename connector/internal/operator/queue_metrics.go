@@ -47,7 +47,7 @@ func (o *Operator) QueueTotals() *metrics.QueueTotals {
 	cache.mu.Lock()
 	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalToDurationRatio*cache.scanDuration, maxScanInterval) {
 		done := make(chan struct{})
-		if o.bridge.Streams.Launch(func() { cache.refresh(o, done) }) {
+		if o.bridge.Streams.StartGoroutine(func() { cache.refresh(o, done) }) {
 			cache.scanDone = done
 		}
 	}
@@ -95,12 +95,12 @@ func sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
 			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
 		}
 		if redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
-			totals.DeadLetterCount += q.Messages
+			totals.DeadLetterCount += q.MessageCount
 			continue
 		}
-		totals.Messages += q.Messages
-		if !q.Oldest.IsZero() && (totals.OldestStoredAt.IsZero() || q.Oldest.Before(totals.OldestStoredAt)) {
-			totals.OldestStoredAt = q.Oldest
+		totals.Messages += q.MessageCount
+		if !q.OldestMessageAt.IsZero() && (totals.OldestStoredAt.IsZero() || q.OldestMessageAt.Before(totals.OldestStoredAt)) {
+			totals.OldestStoredAt = q.OldestMessageAt
 		}
 	}
 	return totals
@@ -120,13 +120,13 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 		return nil, err
 	}
 	if len(queues) > maxQueueSeries {
-		slices.SortStableFunc(queues, func(a, b monitor.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
+		slices.SortStableFunc(queues, func(a, b monitor.Queue) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
 		queues = queues[:maxQueueSeries]
 	}
 	series := make([]metrics.Queue, len(queues))
 	for i, q := range queues {
 		series[i] = metrics.Queue{
-			Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, OldestStoredAt: q.Oldest, StoredCount: q.Stored, RemovedCount: q.Removed,
+			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, OldestStoredAt: q.OldestMessageAt, StoredCount: q.TotalStoredCount, RemovedCount: q.TotalRemovedCount,
 		}
 		for _, usage := range usagePerNode {
 			series[i].ConsumerCount += usage[q.Channel].Consumers

@@ -40,7 +40,7 @@ const (
 // existing streams.
 func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 	cfg := monitor.Config{
-		Broker: o.broker, Router: o.cfg.Env.Router, Subjects: o.cfg.Destinations.Subjects.Queue + ">", Stream: bridge.QueueStream,
+		Broker: o.broker, Router: o.cfg.Env.Router, QueueSubjectWildcard: o.cfg.Destinations.Subjects.Queue + ">", StreamNameFor: bridge.QueueStream,
 	}
 	for _, binding := range o.cfg.Destinations.Bindings {
 		if binding.Consumer == "" {
@@ -51,7 +51,7 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 			return nil, err
 		}
 		if route.Pattern == router.Queues {
-			cfg.Bound = append(cfg.Bound, route)
+			cfg.BoundQueueRoutes = append(cfg.BoundQueueRoutes, route)
 		}
 	}
 	return monitor.New(cfg), nil
@@ -90,7 +90,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	}
 	messageCounts := make(map[string]uint64, len(queues))
 	for _, q := range queues {
-		messageCounts[q.Channel] = q.Messages
+		messageCounts[q.Channel] = q.MessageCount
 	}
 	list := admin.QueueList{
 		Queues:                  make([]admin.Queue, 0, len(queues)),
@@ -99,14 +99,14 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	}
 	for _, q := range queues {
 		adminQueue := admin.Queue{
-			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.Bound,
-			MessageCount: q.Messages, Bytes: q.Bytes, MaxBytes: q.MaxBytes, InPerSecond: q.InRate, OutPerSecond: q.OutRate,
+			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
+			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, InPerSecond: q.StoredPerSecond, OutPerSecond: q.RemovedPerSecond,
 		}
 		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
 			adminQueue.DeadLetterCount = messageCounts[redo.DLQChannel(route)]
 		}
-		if !q.Oldest.IsZero() {
-			adminQueue.OldestMessageAt = &q.Oldest
+		if !q.OldestMessageAt.IsZero() {
+			adminQueue.OldestMessageAt = &q.OldestMessageAt
 		}
 		for _, usage := range usagePerNode {
 			adminQueue.SubscriberCount += usage[q.Channel].Consumers
@@ -274,10 +274,10 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 		// itself does not exist.
 		return admin.RedriveResult{}, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
-	if result.Moved > 0 {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", dlqChannel, "messages", result.Moved)
+	if result.MovedCount > 0 {
+		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", dlqChannel, "messages", result.MovedCount)
 	}
-	return admin.RedriveResult{MovedCount: result.Moved, SkippedCount: result.Skipped, HasMore: result.More}, err
+	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, HasMore: result.HasMoreMessages}, err
 }
 
 // Messages implements admin.ServerName.
@@ -356,8 +356,8 @@ func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 	return true
 }
 
-// Lost implements browse.Receiver.
-func (c *previewCollector) Lost(err error) { c.done <- err }
+// NotifyFailure implements browse.Receiver.
+func (c *previewCollector) NotifyFailure(err error) { c.done <- err }
 
 // newAdminMessage returns a message for the admin API, with the body as text if it is valid UTF-8. The result retains
 // headers and body, so the caller must not modify them.

@@ -63,7 +63,7 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	// If there is an AckedOrNacked hook, the RECEIPT waits for two events: JetStream confirms the ack, and the hook
 	// returns.
 	if c.hooks.AckedOrNacked != nil {
-		done = stream.AfterAll(2, done)
+		done = stream.CallAfterNResults(2, done)
 		defer done(nil)
 	}
 	c.sendConfirmedAcks(ack, deliveries, done)
@@ -253,7 +253,7 @@ func (c *Conn) logAckError(err error) {
 func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, done func(error)) {
 	if ack.isNack {
 		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
-		operationDone := stream.AfterAll(len(toDeadLetter)+1, done)
+		operationDone := stream.CallAfterNResults(len(toDeadLetter)+1, done)
 		for _, d := range toDeadLetter {
 			ack.sub.moveToDLQ(d, reason, operationDone)
 		}

@@ -78,12 +78,12 @@ func (s *subscription) countFailure(d stream.Delivery) bool {
 // the maximum delay. The move is then tried again the next time a client fails to process the message.
 //
 // If done is not nil, it is called when JetStream has confirmed the move or the nack. The done function must not block.
-func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.Reason, done func(error)) {
+func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason, done func(error)) {
 	env := s.conn.env
 	if done == nil {
 		done = func(error) {}
 	}
-	env.Backend.MoveToDLQ(redo.DeadLetter{Delivery: d, From: s.route, Reason: reason, Done: func(err error) {
+	env.Backend.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: s.route, Reason: reason, Done: func(err error) {
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
@@ -92,9 +92,9 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.Reason, done fun
 		// as success.
 		case errors.Is(err, redo.ErrAlreadyAcked):
 			err = nil
-		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrInDoubt are exceptions,
+		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrCommitInDoubt are exceptions,
 		// because the move may still be completed later. If it is not, JetStream redelivers the message without a nack.
-		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
+		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrCommitInDoubt):
 			env.Logs.Log.Warn("a dead letter cannot be moved and comes again",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
 			env.Backend.ConfirmNack([]stream.Delivery{d},
@@ -107,14 +107,14 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.Reason, done fun
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.
 // With requeue:false all are dead-lettered.
-func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason redo.Reason) {
+func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason redo.DeadLetterReason) {
 	switch {
 	case !a.noRequeue:
-		reason = redo.Nacked
+		reason = redo.ReasonNacked
 	case redo.IsDLQ(a.sub.route):
 		return nil, deliveries, 0 // Messages in a dead-letter queue are never dead-lettered again.
 	default:
-		return deliveries, nil, redo.Rejected
+		return deliveries, nil, redo.ReasonRejected
 	}
 	for _, d := range deliveries {
 		if a.sub.countFailure(d) {

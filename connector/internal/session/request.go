@@ -73,7 +73,7 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 	r := &outgoingRequest{sub: opts.sub}
 	req := rpc.Request{
 		Route: route, Headers: f.Headers, Body: f.Body,
-		Timeout: opts.timeout, Correlation: opts.correlationID, DeliveryOptions: opts.sub.deliveryOptions(),
+		Timeout: opts.timeout, CorrelationID: opts.correlationID, DeliveryOptions: opts.sub.deliveryOptions(),
 		Done: r.deliverResponse,
 	}
 	c.mu.Lock()
@@ -105,12 +105,12 @@ func (r *outgoingRequest) deliverResponse(response rpc.Response) {
 	c.mu.Lock()
 	delete(c.outgoingRequests, r)
 	c.mu.Unlock()
-	if !s.acceptReply(response.Tail, response.Shared) {
+	if !s.acceptReply(response.FrameTail, response.MayRetainFrameTail) {
 		c.env.Stats.LostReplies.Add(1)
 		return
 	}
 	c.wakeWriter()
-	c.traceDelivery(response.Tail)
+	c.traceDelivery(response.FrameTail)
 }
 
 // cancelRequests cancels all outgoing requests. The reader calls it after the last SEND.

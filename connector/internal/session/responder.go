@@ -46,7 +46,7 @@ func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
 }
 
 // DeliverRequest implements rpc.Responder.
-func (s *subscription) DeliverRequest(req *rpc.Incoming) (rejectReason string) {
+func (s *subscription) DeliverRequest(req *rpc.IncomingRequest) (rejectReason string) {
 	defer s.recoverPanic()
 	rejectReason = s.acceptRequest(req)
 	s.conn.wakeWriter()
@@ -57,7 +57,7 @@ func (s *subscription) DeliverRequest(req *rpc.Incoming) (rejectReason string) {
 }
 
 // acceptRequest queues a request as a MESSAGE frame, or returns the reason for rejecting it.
-func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
+func (s *subscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason string) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +69,7 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		return rpc.ResponderBusy
 	}
 	replyTo := ""
-	if req.Reply != "" {
+	if req.ReplySubject != "" {
 		if !c.makeRoomForRequest() {
 			return rpc.ResponderBusy
 		}
@@ -77,17 +77,17 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 			c.incomingRequests = make(map[uint64]incomingRequest)
 		}
 		c.lastRequestNum++
-		c.incomingRequests[c.lastRequestNum] = incomingRequest{sub: s, replySubject: req.Reply, deadline: req.Deadline}
+		c.incomingRequests[c.lastRequestNum] = incomingRequest{sub: s, replySubject: req.ReplySubject, deadline: req.Deadline}
 		replyTo = c.replyToForRequest(c.lastRequestNum, req.Deadline)
 	}
 	if s.mode != ackAuto {
 		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.framesBeforeReceipt = req.Append(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), replyTo)
+		s.framesBeforeReceipt = req.AppendFrameTail(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), replyTo)
 		return ""
 	}
-	c.outbox.Commit(frame.Message, 1, req.Append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), replyTo))
+	c.outbox.Commit(frame.Message, 1, req.AppendFrameTail(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), replyTo))
 	return ""
 }
 

@@ -157,7 +157,7 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 		operationCount += len(sends)
 	}
 	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
-	done := stream.AfterAll(operationCount, completeSend)
+	done := stream.CallAfterNResults(operationCount, completeSend)
 	if err := c.storeAll(f, storedSends, done); err != nil {
 		completeSend(err)
 		return errAlreadyFailed

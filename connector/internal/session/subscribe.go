@@ -192,7 +192,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	subscribeConfirmed := make(chan struct{})
-	operationDone := stream.AfterAll(3, func(err error) {
+	operationDone := stream.CallAfterNResults(3, func(err error) {
 		c.completeReceipt(receiptSlot, err)
 		close(subscribeConfirmed)
 	})

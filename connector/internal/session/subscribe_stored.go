@@ -61,7 +61,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
 // effect is to let more messages through if the client has set prefetch-count.
-func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.Start) error {
+func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.StartPosition) error {
 	if err := headers.CheckSupported(f, headers.ScopeSubscribeReplay); err != nil {
 		return err
 	}
@@ -73,8 +73,8 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 		end.Destination = s.rawDestination
 	}
 	if start == nil {
-		start = &stream.Start{}
-		if end.AtSnapshot {
+		start = &stream.StartPosition{}
+		if end.AfterExistingMessages {
 			// The client gave no start position, and asked to stop at the newest stored message. The usual default is
 			// to start after that message, which would deliver no messages. Start at the first message instead.
 			start.Kind = stream.StartFirst

@@ -133,7 +133,7 @@ func (s *subscription) initFramePrefix() {
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
-	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDots: usesDotSeparator, Selector: s.selector}
+	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector}
 }
 
 // parseSelector parses the selector header of a topic subscription.
@@ -331,7 +331,7 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 		d := s.removePendingAck(n)
 		s.timedOutMsgNums = append(s.timedOutMsgNums, n)
 		if s.countFailure(d) {
-			s.moveToDLQ(d, redo.TimedOut, nil)
+			s.moveToDLQ(d, redo.ReasonAckTimeout, nil)
 		} else {
 			expired = append(expired, d)
 		}
@@ -357,9 +357,10 @@ func (s *subscription) removePendingAck(n uint64) stream.Delivery {
 	return d
 }
 
-// Lost implements stream.Receiver. It closes the connection with an ERROR when the subscription has failed permanently.
-// If the subscription is already closed, err is ignored: the client may just have deleted its own durable subscription.
-func (s *subscription) Lost(err error) {
+// NotifyFailure implements stream.Receiver. It closes the connection with an ERROR when the subscription has failed
+// permanently. If the subscription is already closed, err is ignored: the client may just have deleted its own durable
+// subscription.
+func (s *subscription) NotifyFailure(err error) {
 	s.conn.mu.Lock()
 	closed := s.closed
 	s.conn.mu.Unlock()
@@ -445,7 +446,7 @@ func (s *subscription) countDisconnect() {
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
 	if s.conn.env.disconnectsPerMessage.add(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), 1) >= s.conn.env.Queues.MaxReturns {
-		s.moveToDLQ(s.removePendingAck(oldestMsgNum), redo.Returned, nil)
+		s.moveToDLQ(s.removePendingAck(oldestMsgNum), redo.ReasonTooManyDisconnects, nil)
 	}
 }
 

@@ -213,7 +213,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		complete(commitErr)
 		return nil
 	}
-	publishDone := stream.AfterAll(len(p.unstoredSends), func(err error) {
+	publishDone := stream.CallAfterNResults(len(p.unstoredSends), func(err error) {
 		if err == nil {
 			err = commitErr
 		}
@@ -328,9 +328,9 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 // commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
 // the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := redo.Transaction{IDRetention: c.env.Transactions.Remember, Sends: p.storedSends, HeldSince: p.oldestDeliveredAt}
+	tx := redo.Transaction{DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
 	if id != "" {
-		tx.IDs = []string{id}
+		tx.DedupIDs = []string{id}
 	}
 	var nackPlan commitPlan
 	for i, ack := range p.acks {
@@ -343,7 +343,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	}
 	err := c.env.Backend.Commit(tx)
 	switch {
-	case errors.Is(err, redo.ErrInDoubt):
+	case errors.Is(err, redo.ErrCommitInDoubt):
 		// It is unknown whether the commit will take effect, so do not requeue the messages that it acks. If the commit
 		// turns out to have failed, JetStream redelivers them after the ack timeout.
 		return err
@@ -435,7 +435,7 @@ func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 // sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the AckedOrNacked hook for every ack in
 // fullPlan. The hooks run last, so that a slow hook does not delay the redelivery of a nacked message.
 func (c *Conn) sendPlannedAcks(remainingAcks, fullPlan commitPlan, done func(error)) {
-	ackDone := stream.AfterAll(len(remainingAcks.acks)+1, done)
+	ackDone := stream.CallAfterNResults(len(remainingAcks.acks)+1, done)
 	for i, ack := range remainingAcks.acks {
 		c.sendConfirmedAcks(ack, remainingAcks.deliveries[i], ackDone)
 	}

@@ -34,7 +34,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	}
 	c.closeSubscription(s)
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
-	done := stream.AfterAll(2, func(error) { c.completeReceipt(receiptSlot, nil) })
+	done := stream.CallAfterNResults(2, func(error) { c.completeReceipt(receiptSlot, nil) })
 	// Requeue the unacked messages on another goroutine. The requeue then runs at the same time as the Unsubscribed
 	// hook, and a slow hook cannot delay it.
 	c.runInBackground(func() {

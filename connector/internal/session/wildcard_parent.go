@@ -32,7 +32,7 @@ func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) 
 	p := &parentTopicSubscription{route: route, deliveryOpts: s.deliveryOptions()}
 	if _, _, isExchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !isExchange {
 		p.deliveryOpts.Destination = route.Prefix() + route.Channel
-		if !p.deliveryOpts.UseDots {
+		if !p.deliveryOpts.UseDotSeparator {
 			p.deliveryOpts.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
 		}
 	}

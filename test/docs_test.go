@@ -97,16 +97,30 @@ func TestDocumentedDefaults(t *testing.T) {
 	}
 }
 
-// TestArchitecturePagePaths checks that the files and directories named in docs/architecture.md exist.
+// TestArchitecturePagePaths checks that the files and directories named in docs/architecture.md exist. In a table row,
+// a file name without a directory refers to the directory of the path before it.
 func TestArchitecturePagePaths(t *testing.T) {
-	path := regexp.MustCompile("`((?:authz|bridge|cmd|connector|router|test)/[\\w./]*)`")
-	matches := path.FindAllStringSubmatch(readFile(t, "../docs/architecture.md"), -1)
-	if len(matches) == 0 {
-		t.Fatal("the page names no paths")
-	}
-	for _, m := range matches {
-		if _, err := os.Stat(filepath.Join("..", m[1])); err != nil {
-			t.Error(err)
+	pathPattern := regexp.MustCompile("`((?:authz|bridge|cmd|connector|router|test)/[\\w./]*|\\w+\\.(?:go|js|yaml))`")
+	pathCount := 0
+	for line := range strings.Lines(readFile(t, "../docs/architecture.md")) {
+		dir := ""
+		for _, m := range pathPattern.FindAllStringSubmatch(line, -1) {
+			path := m[1]
+			switch {
+			case strings.Contains(path, "/"):
+				dir = filepath.Dir(path)
+			case strings.HasPrefix(line, "|"):
+				path = filepath.Join(dir, path)
+			default:
+				continue
+			}
+			pathCount++
+			if _, err := os.Stat(filepath.Join("..", path)); err != nil {
+				t.Error(err)
+			}
 		}
+	}
+	if pathCount == 0 {
+		t.Fatal("the page names no paths")
 	}
 }

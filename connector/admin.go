@@ -91,7 +91,7 @@ func (n adminNode) Describe() admin.Overview {
 		return overview
 	}
 	status := n.server.Status()
-	overview.NotReadyReason = status.NotReady
+	overview.NotReadyReason = status.NotReadyReason
 	overview.NATS = admin.NATSInfo{
 		Mode: status.NATS.Mode, Version: status.NATS.ServerVersion, ServerName: status.NATS.ServerName,
 		ClusterName: status.NATS.Cluster, Address: status.NATS.Address, StoreDir: status.NATS.StoreDir,

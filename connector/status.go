@@ -11,8 +11,8 @@ type Status struct {
 	Durability string
 	// AuthMode is the value of auth.mode: "none", "users" or "jwt".
 	AuthMode string
-	// NotReady is the text of the error from [Server.Ready], or empty if the Server is ready.
-	NotReady string
+	// NotReadyReason is the text of the error from [Server.Ready], or empty if the Server is ready.
+	NotReadyReason string
 }
 
 // ListenerStatus describes an open listener.
@@ -63,7 +63,7 @@ func (s *Server) Status() Status {
 		AuthMode:   s.cfg.Auth.Mode,
 	}
 	if err := s.Ready(); err != nil {
-		status.NotReady = err.Error()
+		status.NotReadyReason = err.Error()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -35,10 +35,10 @@ func startupBanner(build buildInfo, config settings.Loaded, status connector.Sta
 		addLine("durability", describeDurability(status.Durability))
 	}
 	addLine("identity", describeAuthMode(status.AuthMode))
-	if status.NotReady == "" {
+	if status.NotReadyReason == "" {
 		text.WriteString("ready\n")
 	} else {
-		fmt.Fprintf(&text, "not ready, trying on: %s\n", status.NotReady)
+		fmt.Fprintf(&text, "not ready, trying on: %s\n", status.NotReadyReason)
 	}
 	return text.String()
 }

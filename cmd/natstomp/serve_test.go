@@ -182,7 +182,7 @@ func TestBannerWithExternalNATS(t *testing.T) {
 
 func TestBannerWithoutNATS(t *testing.T) {
 	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
-		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReady: "NATS is not available: why",
+		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReadyReason: "NATS is not available: why",
 	})
 	for _, want := range []string{"external, at nats://a:1, not connected\n", "\nnot ready, trying on: NATS is not available: why\n"} {
 		if !strings.Contains(out, want) {

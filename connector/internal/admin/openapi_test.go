@@ -52,6 +52,7 @@ func populate(v reflect.Value) {
 func (populatedServer) LocalConnections() []admin.Connection {
 	return newPopulated[[]admin.Connection]()
 }
+
 func (populatedServer) Connections(context.Context, admin.ConnectionQuery) (admin.ConnectionPage, error) {
 	return newPopulated[admin.ConnectionPage](), nil
 }

@@ -18,7 +18,7 @@ var update = flag.Bool("update", false, "rewrite testdata/api.txt")
 // TestSupportedAPI compares the exported names of the supported packages with testdata/api.txt, so that the API does
 // not change by accident. After an intended change, run go test ./test -run SupportedAPI -update.
 func TestSupportedAPI(t *testing.T) {
-	const golden = "testdata/api.txt"
+	const goldenFile = "testdata/api.txt"
 	var got []string
 	for _, dir := range []string{"connector", "connector/config", "connector/frame"} {
 		got = append(got, exportedNames(t, dir)...)
@@ -30,19 +30,19 @@ func TestSupportedAPI(t *testing.T) {
 	}
 	slices.Sort(got)
 	if *update {
-		if err := os.WriteFile(golden, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
+		if err := os.WriteFile(goldenFile, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want := strings.Fields(readFile(t, golden))
+	want := strings.Fields(readFile(t, goldenFile))
 	for _, name := range got {
 		if !slices.Contains(want, name) {
-			t.Errorf("%s is exported but not in %s", name, golden)
+			t.Errorf("%s is exported but not in %s", name, goldenFile)
 		}
 	}
 	for _, name := range want {
 		if !slices.Contains(got, name) {
-			t.Errorf("%s is in %s but no longer exported", name, golden)
+			t.Errorf("%s is in %s but no longer exported", name, goldenFile)
 		}
 	}
 }

@@ -24,16 +24,16 @@ const (
 	maxStructFields   = 40
 
 	// The following limits apply to whole packages. Files that end in _test.go are not counted.
-	maxPackageLines   = 4_000
-	maxSessionLines   = 6_000
-	maxConnectorLines = 3_500
-	maxConnectorFiles = 30
+	maxPackageLines        = 4_000
+	maxSessionPackageLines = 6_000
+	maxConnectorLines      = 3_500
+	maxConnectorFiles      = 30
 
 	sessionPackage = "connector/internal/session"
 )
 
 // packageSize is the size of a package without its tests.
-type packageSize struct{ files, lines int }
+type packageSize struct{ fileCount, lineCount int }
 
 // TestArchitecture checks the imports and the sizes of all files and packages in the module. It ignores build
 // constraints, so it also covers the files for other platforms.
@@ -57,7 +57,7 @@ func TestArchitecture(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if pkg := path.Dir(name); !strings.HasSuffix(name, "_test.go") {
-			sizes[pkg] = packageSize{sizes[pkg].files + 1, sizes[pkg].lines + strings.Count(string(source), "\n")}
+			sizes[pkg] = packageSize{sizes[pkg].fileCount + 1, sizes[pkg].lineCount + strings.Count(string(source), "\n")}
 		}
 		return nil
 	})
@@ -70,7 +70,7 @@ func TestArchitecture(t *testing.T) {
 		}
 	}
 	for pkg := range allowedImports {
-		if sizes[pkg].files == 0 {
+		if sizes[pkg].fileCount == 0 {
 			t.Errorf("allowedImports lists %s, which does not exist", pkg)
 		}
 	}
@@ -85,23 +85,23 @@ func checkPackageSize(pkg string, size packageSize) error {
 	maxLines := maxPackageLines
 	switch pkg {
 	case sessionPackage:
-		maxLines = maxSessionLines
+		maxLines = maxSessionPackageLines
 	case "connector":
 		maxLines = maxConnectorLines
-		if size.files > maxConnectorFiles {
-			return fmt.Errorf("got %d files without tests, want at most %d", size.files, maxConnectorFiles)
+		if size.fileCount > maxConnectorFiles {
+			return fmt.Errorf("got %d files without tests, want at most %d", size.fileCount, maxConnectorFiles)
 		}
 	}
-	if size.lines > maxLines {
-		return fmt.Errorf("got %d lines without tests, want at most %d", size.lines, maxLines)
+	if size.lineCount > maxLines {
+		return fmt.Errorf("got %d lines without tests, want at most %d", size.lineCount, maxLines)
 	}
 	return nil
 }
 
 // checkFile returns every rule that a Go file breaks. The name is relative to the root of the module.
 func checkFile(name, source string) error {
-	positions := token.NewFileSet()
-	file, err := parser.ParseFile(positions, name, source, parser.ParseComments|parser.SkipObjectResolution)
+	fileSet := token.NewFileSet()
+	file, err := parser.ParseFile(fileSet, name, source, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return err
 	}
@@ -110,15 +110,15 @@ func checkFile(name, source string) error {
 		errs = append(errs, fmt.Errorf("got %d lines, want at most %d", lines, maxFileLines))
 	}
 	for _, spec := range file.Imports {
-		imported, err := strconv.Unquote(spec.Path.Value)
-		errs = append(errs, err, checkImport(name, imported))
+		importPath, err := strconv.Unquote(spec.Path.Value)
+		errs = append(errs, err, checkImport(name, importPath))
 	}
 	for _, group := range file.Comments {
 		if strings.HasPrefix(group.Text(), "Output:") {
 			continue // The expected output of an example cannot be wrapped.
 		}
 		for _, comment := range group.List {
-			start := positions.Position(comment.Pos())
+			start := fileSet.Position(comment.Pos())
 			indent := source[start.Offset-start.Column+1 : start.Offset]
 			width := 4*len(indent) + utf8.RuneCountInString(comment.Text)
 			if strings.Trim(indent, "\t") == "" && width > maxCommentColumns {
@@ -141,31 +141,31 @@ func checkFile(name, source string) error {
 
 // checkImport returns an error if the named file may not import a package. Tests and examples may import any library
 // and any package of the module that the go command allows.
-func checkImport(name, imported string) error {
-	if imported == "C" {
+func checkImport(name, importPath string) error {
+	if importPath == "C" {
 		return errors.New("cgo is not allowed")
 	}
 	pkg := path.Dir(name)
 	if strings.HasSuffix(name, "_test.go") || isWithin(pkg, "test") || isWithin(pkg, "examples") {
 		return nil
 	}
-	if local, ok := strings.CutPrefix(imported, module+"/"); ok {
-		if !matchesAny(allowedImports[pkg], local) {
-			return fmt.Errorf("allowedImports does not let %s import %s", pkg, local)
+	if localPackage, ok := strings.CutPrefix(importPath, module+"/"); ok {
+		if !matchesAny(allowedImports[pkg], localPackage) {
+			return fmt.Errorf("allowedImports does not let %s import %s", pkg, localPackage)
 		}
 		return nil
 	}
-	if host, _, _ := strings.Cut(imported, "/"); !strings.Contains(host, ".") {
+	if firstPathElement, _, _ := strings.Cut(importPath, "/"); !strings.Contains(firstPathElement, ".") {
 		return nil // A path without a domain name belongs to the standard library, which is always allowed.
 	}
 	library := ""
-	for candidate := range libraryUsers {
-		if isWithin(imported, candidate) && len(candidate) > len(library) {
+	for candidate := range allowedImportersByLibrary {
+		if isWithin(importPath, candidate) && len(candidate) > len(library) {
 			library = candidate
 		}
 	}
-	if !matchesAny(libraryUsers[library], pkg) {
-		return fmt.Errorf("libraryUsers does not let %s import %s", pkg, imported)
+	if !matchesAny(allowedImportersByLibrary[library], pkg) {
+		return fmt.Errorf("allowedImportersByLibrary does not let %s import %s", pkg, importPath)
 	}
 	return nil
 }
@@ -175,8 +175,8 @@ func isWithin(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg
 
 func matchesAny(patterns []string, pkg string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		dir, isTree := strings.CutSuffix(pattern, "...")
-		return pattern == pkg || isTree && strings.HasPrefix(pkg, dir)
+		dir, includesSubpackages := strings.CutSuffix(pattern, "...")
+		return pattern == pkg || includesSubpackages && strings.HasPrefix(pkg, dir)
 	})
 }
 
@@ -243,7 +243,7 @@ func TestSizeRules(t *testing.T) {
 			return checkSource("type T struct {" + strings.Repeat("_ int;", n) + "}")
 		}},
 		{"package lines", maxPackageLines, func(n int) error { return checkPackageSize("a", packageSize{1, n}) }},
-		{"session lines", maxSessionLines, func(n int) error { return checkPackageSize(sessionPackage, packageSize{1, n}) }},
+		{"session lines", maxSessionPackageLines, func(n int) error { return checkPackageSize(sessionPackage, packageSize{1, n}) }},
 		{"connector lines", maxConnectorLines, func(n int) error { return checkPackageSize("connector", packageSize{1, n}) }},
 		{"connector files", maxConnectorFiles, func(n int) error { return checkPackageSize("connector", packageSize{n, 1}) }},
 	} {

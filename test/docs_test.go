@@ -15,31 +15,31 @@ func TestDocLinks(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}
-	contents := readFile(t, "../docs/README.md")
+	indexPage := readFile(t, "../docs/README.md")
 	for _, page := range pages {
-		if name := filepath.Base(page); name != "README.md" && !strings.Contains(contents, "("+name+")") {
+		if name := filepath.Base(page); name != "README.md" && !strings.Contains(indexPage, "("+name+")") {
 			t.Errorf("docs/README.md has no link to %s", name)
 		}
 	}
 	// The pattern skips link targets that contain a colon, because those are external URLs.
-	link := regexp.MustCompile(`\]\(([^):]*?)(?:#([^)]*))?\)`)
+	linkPattern := regexp.MustCompile(`\]\(([^):]*?)(?:#([^)]*))?\)`)
 	for _, page := range append(pages, "../README.md") {
-		for _, m := range link.FindAllStringSubmatch(readFile(t, page), -1) {
+		for _, m := range linkPattern.FindAllStringSubmatch(readFile(t, page), -1) {
 			target := page
 			if m[1] != "" {
 				target = filepath.Join(filepath.Dir(page), m[1])
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %v", page, err)
-			} else if m[2] != "" && !anchors(readFile(t, target))[m[2]] {
+			} else if m[2] != "" && !headingAnchors(readFile(t, target))[m[2]] {
 				t.Errorf("%s: %s has no heading #%s", page, target, m[2])
 			}
 		}
 	}
 }
 
-// anchors returns the anchor names that GitHub generates for the headings of a page.
-func anchors(page string) map[string]bool {
+// headingAnchors returns the anchor names that GitHub generates for the headings of a page.
+func headingAnchors(page string) map[string]bool {
 	names := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(page, -1) {
 		name := regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
@@ -64,14 +64,14 @@ func TestDocumentedDefaults(t *testing.T) {
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z_.]+)` \\| [a-z]+ \\| `([^`]+)` \\|").FindAllStringSubmatch(readFile(t, "../docs/configuration.md"), -1) {
 		defaults[m[1]] = m[2]
 	}
-	const key, value = "`([a-z_]+\\.[a-z_.]+)`", `(\d[\d,]*(?: (?:KiB|MiB|GiB|octets|ms|s|min|minutes|h)\b)?)`
-	checkedDefaults := 0
-	check := func(page, key, value string) {
+	const keyPattern, valuePattern = "`([a-z_]+\\.[a-z_.]+)`", `(\d[\d,]*(?: (?:KiB|MiB|GiB|octets|ms|s|min|minutes|h)\b)?)`
+	checkedDefaultCount := 0
+	checkDefault := func(page, key, value string) {
 		want, ok := defaults[key]
 		if !ok {
 			return // The setting has no default.
 		}
-		checkedDefaults++
+		checkedDefaultCount++
 		if got := strings.NewReplacer(",", "", " octets", "", " minutes", "m", " min", "m", " ", "").Replace(value); got != want {
 			t.Errorf("%s: the default of %s is %s, not %s", page, key, want, value)
 		}
@@ -82,18 +82,18 @@ func TestDocumentedDefaults(t *testing.T) {
 	}
 	for _, page := range pages {
 		text := strings.ReplaceAll(readFile(t, page), "\n", " ")
-		for _, m := range regexp.MustCompile(key+` \(`+value+`[,;)]`).FindAllStringSubmatch(text, -1) {
-			check(page, m[1], m[2])
+		for _, m := range regexp.MustCompile(keyPattern+` \(`+valuePattern+`[,;)]`).FindAllStringSubmatch(text, -1) {
+			checkDefault(page, m[1], m[2])
 		}
-		for _, m := range regexp.MustCompile(`(?:\(|\| )`+value+`(?:, | \| )`+key).FindAllStringSubmatch(text, -1) {
-			check(page, m[2], m[1])
+		for _, m := range regexp.MustCompile(`(?:\(|\| )`+valuePattern+`(?:, | \| )`+keyPattern).FindAllStringSubmatch(text, -1) {
+			checkDefault(page, m[2], m[1])
 		}
-		for _, m := range regexp.MustCompile(`[ (]`+value+`[^.;:|()]{0,30} \(`+key+`\)`).FindAllStringSubmatch(text, -1) {
-			check(page, m[2], m[1])
+		for _, m := range regexp.MustCompile(`[ (]`+valuePattern+`[^.;:|()]{0,30} \(`+keyPattern+`\)`).FindAllStringSubmatch(text, -1) {
+			checkDefault(page, m[2], m[1])
 		}
 	}
-	if checkedDefaults < 20 {
-		t.Errorf("only %d defaults were found", checkedDefaults)
+	if checkedDefaultCount < 20 {
+		t.Errorf("only %d defaults were found", checkedDefaultCount)
 	}
 }
 

@@ -106,9 +106,9 @@ var allowedImports = map[string][]string{
 	"router/exchange": {"router"},
 }
 
-// libraryUsers lists, for each third-party library, the product packages that may import it. The longest matching path
-// applies. Add a library here when you introduce it.
-var libraryUsers = map[string][]string{
+// allowedImportersByLibrary lists, for each third-party library, the product packages that may import it. The longest
+// matching path applies. Add a library here when you introduce it.
+var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",

@@ -8,18 +8,18 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// startupBanner returns the summary that serve prints after starting: the version, the sources of the configuration,
-// the listeners, NATS, durability, authentication and readiness.
-func startupBanner(build buildInfo, config settings.Loaded, status connector.Status) string {
+// formatStartupBanner returns the summary that serve prints after starting: the version, the sources of the
+// configuration, the listeners, NATS, durability, authentication and readiness.
+func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status connector.Status) string {
 	var text strings.Builder
 	addLine := func(name, value string) { fmt.Fprintf(&text, "  %-14s %s\n", name, value) }
 	fmt.Fprintf(&text, "natstomp %s\n", build.version)
 	addLine("configuration", config.DescribeFile())
-	if len(config.Variables) > 0 {
-		addLine("variables", strings.Join(config.Variables, ", "))
+	if len(config.EnvVarNames) > 0 {
+		addLine("variables", strings.Join(config.EnvVarNames, ", "))
 	}
-	if len(config.Flags) > 0 {
-		addLine("flags", strings.Join(config.Flags, ", "))
+	if len(config.FlagNames) > 0 {
+		addLine("flags", strings.Join(config.FlagNames, ", "))
 	}
 	for _, l := range status.Listeners {
 		addLine(l.Name, l.Address)
@@ -68,19 +68,19 @@ func describeExternalNATS(natsStatus connector.NATSStatus) string {
 
 // describeDurability explains what a RECEIPT for a stored message guarantees at the given durability level.
 func describeDurability(level string) string {
-	meaning := "stored by NATS as this says"
+	receiptGuarantee := "stored by NATS as this says"
 	if strings.HasPrefix(level, "nats;r=") {
-		meaning = "stored by NATS with these replicas"
+		receiptGuarantee = "stored by NATS with these replicas"
 	}
 	switch level {
 	case "fsync":
-		meaning = "on disk"
+		receiptGuarantee = "on disk"
 	case "os":
-		meaning = "written to the operating system, which puts it on disk within about a second"
+		receiptGuarantee = "written to the operating system, which puts it on disk within about a second"
 	case "memory":
-		meaning = "in memory only"
+		receiptGuarantee = "in memory only"
 	}
-	return level + ": a RECEIPT means that a stored message is " + meaning
+	return level + ": a RECEIPT means that a stored message is " + receiptGuarantee
 }
 
 // describeAuthMode explains how clients log in with the given auth.mode.

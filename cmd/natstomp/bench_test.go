@@ -14,10 +14,10 @@ func TestBench(t *testing.T) {
 	t.Parallel()
 	_, urls := startTestServer(t)
 	for _, tt := range []struct {
-		name         string
-		args         []string
-		fanOut       uint64 // how many times each message is delivered
-		wantReceipts bool
+		name                 string
+		args                 []string
+		deliveriesPerMessage uint64 // how many times each message is delivered
+		wantReceipts         bool
 	}{
 		{"topic", []string{"--subs", "3", "--pubs", "2"}, 3, false},
 		{"topic with receipts", []string{"--receipts", "4"}, 1, true},
@@ -35,14 +35,14 @@ func TestBench(t *testing.T) {
 			if err := json.Unmarshal([]byte(runAndCheck(t, 0, "", args...)), &report); err != nil {
 				t.Fatal(err)
 			}
-			if report.Sent == 0 || report.Received != report.Sent*tt.fanOut || report.Missing != 0 || (report.Latency != nil) != (tt.fanOut > 0) || (report.ReceiptLatency != nil) != tt.wantReceipts {
+			if report.SentCount == 0 || report.ReceivedCount != report.SentCount*tt.deliveriesPerMessage || report.MissingCount != 0 || (report.Latency != nil) != (tt.deliveriesPerMessage > 0) || (report.ReceiptLatency != nil) != tt.wantReceipts {
 				t.Errorf("got %+v", report)
 			}
 			if report.Latency != nil && (report.Latency.P50 <= 0 || report.Latency.P50 > report.Latency.P99 || report.Latency.P999 > report.Latency.Max) {
 				t.Errorf("got latencies %+v", report.Latency)
 			}
-			if tt.name == "rate limit" && report.Sent > 6 {
-				t.Errorf("got %d messages in at most 100 ms at 50 a second", report.Sent)
+			if tt.name == "rate limit" && report.SentCount > 6 {
+				t.Errorf("got %d messages in at most 100 ms at 50 a second", report.SentCount)
 			}
 		})
 	}

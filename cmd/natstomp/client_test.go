@@ -108,8 +108,8 @@ func TestCertificatesAreChecked(t *testing.T) {
 func TestCredentials(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file := filepath.Join(dir, "secret")
-	if err := os.WriteFile(file, []byte("from file\n"), 0o600); err != nil {
+	secretFile := filepath.Join(dir, "secret")
+	if err := os.WriteFile(secretFile, []byte("from file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
@@ -122,26 +122,26 @@ func TestCredentials(t *testing.T) {
 		{"URL", "ann:p%40ss@", nil, nil, "ann", "p@ss"},
 		{"environment", "", []string{"NATSTOMP_LOGIN=env", "NATSTOMP_PASSCODE=secret"}, nil, "env", "secret"},
 		{"URL overrides environment", "ann:pass@", []string{"NATSTOMP_LOGIN=env", "NATSTOMP_PASSCODE=secret"}, nil, "ann", "pass"},
-		{"flags override everything", "ann:pass@", []string{"NATSTOMP_TOKEN=x"}, []string{"--login", "flag", "--passcode-file", file}, "flag", "from file"},
+		{"flags override everything", "ann:pass@", []string{"NATSTOMP_TOKEN=x"}, []string{"--login", "flag", "--passcode-file", secretFile}, "flag", "from file"},
 		{"token", "", []string{"NATSTOMP_TOKEN=jwt"}, nil, "", "jwt"},
-		{"token file from the environment", "", []string{"NATSTOMP_TOKEN_FILE=" + file}, nil, "", "from file"},
-		{"token file", "", nil, []string{"--token-file", file}, "", "from file"},
+		{"token file from the environment", "", []string{"NATSTOMP_TOKEN_FILE=" + secretFile}, nil, "", "from file"},
+		{"token file", "", nil, []string{"--token-file", secretFile}, "", "from file"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			url, frames := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
-			environ := append([]string{cli.URLVariable + "=" + strings.Replace(url, "tcp://", "tcp://"+tt.urlUserInfo, 1), client.KubeMQURLVariable + "=tcp://127.0.0.1:1"}, tt.env...)
+			url, receivedFrames := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
+			environ := append([]string{cli.URLEnvVar + "=" + strings.Replace(url, "tcp://", "tcp://"+tt.urlUserInfo, 1), client.KubeMQURLEnvVar + "=tcp://127.0.0.1:1"}, tt.env...)
 			c := startCommand(nil, environ, append([]string{"pub", "/topic/x"}, tt.args...)...)
 			if code := c.wait(t); code != 0 {
 				t.Fatalf("code %d, %q", code, c.stderr.String())
 			}
-			f := <-frames
+			f := <-receivedFrames
 			if f.Get("login") != tt.wantLogin || f.Get("passcode") != tt.wantPasscode || f.Get("host") != "127.0.0.1" {
 				t.Errorf("got %v", f.Headers)
 			}
 		})
 	}
 	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
-	c := startCommand(nil, []string{client.KubeMQURLVariable + "=" + url}, "pub", "/topic/x")
+	c := startCommand(nil, []string{client.KubeMQURLEnvVar + "=" + url}, "pub", "/topic/x")
 	if code := c.wait(t); code != 0 {
 		t.Errorf("with KubeMQ's variable: code %d, %q", code, c.stderr.String())
 	}
@@ -207,9 +207,9 @@ func TestSubSendsHeartbeats(t *testing.T) {
 		if err != nil || !strings.Contains(got, want) {
 			t.Fatalf("got %q, %v, want %q in it", got, err, want)
 		}
-		_, receipt, _ := strings.Cut(got, "\nreceipt:")
-		receipt, _, _ = strings.Cut(receipt, "\n")
-		if _, err := io.WriteString(conn, strings.ReplaceAll(response, "RECEIPT_ID", receipt)); err != nil {
+		_, receiptID, _ := strings.Cut(got, "\nreceipt:")
+		receiptID, _, _ = strings.Cut(receiptID, "\n")
+		if _, err := io.WriteString(conn, strings.ReplaceAll(response, "RECEIPT_ID", receiptID)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -34,16 +34,16 @@ func TestDocumentedCommands(t *testing.T) {
 	dir := t.TempDir()
 	replacer := freePortReplacer(t)
 	for _, page := range []string{"authentication", "security", "spring"} {
-		commands, files := readCodeBlocks(t, page)
-		commands = replacer.Replace(commands)
-		if strings.Count(commands, "natstomp ") < 5 {
-			t.Fatalf("%s: only these commands were found:\n%s", page, commands)
+		shellCommands, contentByFileName := readCodeBlocks(t, page)
+		shellCommands = replacer.Replace(shellCommands)
+		if strings.Count(shellCommands, "natstomp ") < 5 {
+			t.Fatalf("%s: only these commands were found:\n%s", page, shellCommands)
 		}
 		// The commands of each page start a server and stop it at the end. If a command fails in between, this shell
 		// trap stops the server.
 		const cleanupTrap = "trap 'test ! -e natstomp.pid || kill $(cat natstomp.pid) 2> end.log || true' EXIT\n"
-		script := "exec sh -eu commands.sh\n-- commands.sh --\n" + cleanupTrap + commands
-		for name, text := range files {
+		script := "exec sh -eu commands.sh\n-- commands.sh --\n" + cleanupTrap + shellCommands
+		for name, text := range contentByFileName {
 			script += fmt.Sprintf("-- %s --\n%s", name, replacer.Replace(text))
 		}
 		if err := os.WriteFile(filepath.Join(dir, page+".txtar"), []byte(script), 0o600); err != nil {
@@ -92,23 +92,23 @@ func TestDocumentedUsers(t *testing.T) {
 
 // readCodeBlocks reads a page in docs/. It returns the page's sh code blocks joined into one script. It also returns
 // the code blocks that are labeled with a file name, keyed by that name.
-func readCodeBlocks(t *testing.T, page string) (commands string, files map[string]string) {
+func readCodeBlocks(t *testing.T, pageName string) (shellCommands string, contentByFileName map[string]string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page+".md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", pageName+".md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	files = make(map[string]string)
+	contentByFileName = make(map[string]string)
 	parts := strings.Split("\n"+string(text), "\n```")
 	for i := 1; i < len(parts); i += 2 { // The parts with an odd index are inside code fences.
-		fenceInfo, text, _ := strings.Cut(parts[i], "\n")
-		language, name, _ := strings.Cut(fenceInfo, " ")
+		codeFenceLabel, text, _ := strings.Cut(parts[i], "\n")
+		language, name, _ := strings.Cut(codeFenceLabel, " ")
 		switch {
 		case language == "sh":
-			commands += text + "\n"
+			shellCommands += text + "\n"
 		case name != "":
-			files[name] = text + "\n"
+			contentByFileName[name] = text + "\n"
 		}
 	}
-	return commands, files
+	return shellCommands, contentByFileName
 }

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// minHeapGoal is the size in bytes that the heap may reach before the garbage collector runs, even if GOGC=100
+	// minHeapGoalBytes is the size in bytes that the heap may reach before the garbage collector runs, even if GOGC=100
 	// would run it sooner.
-	minHeapGoal = 32 << 20
+	minHeapGoalBytes = 32 << 20
 	// minGCPercent and maxGCPercent bound the GOGC value that tuneGC sets. The minimum is Go's default. The maximum
 	// keeps the heap of an idle server small.
 	minGCPercent, maxGCPercent = 100, 400
@@ -17,7 +17,7 @@ const (
 
 // gcPercent returns the GOGC value for a process with the given number of live bytes.
 func gcPercent(liveBytes uint64) int {
-	return min(max(int(100*minHeapGoal/max(liveBytes, 1<<20))-100, minGCPercent), maxGCPercent)
+	return min(max(int(100*minHeapGoalBytes/max(liveBytes, 1<<20))-100, minGCPercent), maxGCPercent)
 }
 
 // tuneGC adjusts GOGC to the size of the live heap, now and after each garbage collection. The memory_limit setting and
@@ -25,17 +25,17 @@ func gcPercent(liveBytes uint64) int {
 //
 // A server that only forwards messages has about 2 MiB of live data. With the default GOGC, that server would run the
 // garbage collector every few thousand messages and lose a tenth of its throughput.
-func tuneGC(currentPercent int) {
-	liveSamples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
-	metrics.Read(liveSamples)
-	newPercent := gcPercent(liveSamples[0].Value.Uint64() + liveSamples[1].Value.Uint64())
-	if newPercent != currentPercent { // SetGCPercent stops the world, so avoid needless calls.
-		debug.SetGCPercent(newPercent)
+func tuneGC(currentGCPercent int) {
+	liveMemorySamples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+	metrics.Read(liveMemorySamples)
+	newGCPercent := gcPercent(liveMemorySamples[0].Value.Uint64() + liveMemorySamples[1].Value.Uint64())
+	if newGCPercent != currentGCPercent { // SetGCPercent stops the world, so avoid needless calls.
+		debug.SetGCPercent(newGCPercent)
 	}
 	// Schedule tuneGC to run again after the next garbage collection. The runtime calls this cleanup when it frees the
 	// dummy object, which is unreachable from the start.
 	//
 	// The dummy must contain a pointer. The runtime packs tiny objects without pointers into shared blocks, and frees a
 	// block only when all of its objects are unreachable.
-	runtime.AddCleanup(new(*byte), tuneGC, newPercent)
+	runtime.AddCleanup(new(*byte), tuneGC, newGCPercent)
 }

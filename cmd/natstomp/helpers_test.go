@@ -133,10 +133,10 @@ func (c *runningCommand) waitSubscribed(t *testing.T) {
 // startFakeBroker starts a STOMP server that accepts one connection. The server puts each frame that it receives on the
 // returned channel. It then calls respond and sends the resulting frames to the client. If respond returns nil for
 // CONNECT, the server sends CONNECTED. The server also sends a RECEIPT for each frame that requests one.
-func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (url string, frames chan frame.Frame) {
+func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (url string, receivedFrames chan frame.Frame) {
 	t.Helper()
 	l := listenLoopback(t)
-	frames = make(chan frame.Frame, 100)
+	receivedFrames = make(chan frame.Frame, 100)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -151,7 +151,7 @@ func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (
 			if err := dec.Decode(&f); err != nil {
 				return
 			}
-			frames <- f.Clone()
+			receivedFrames <- f.Clone()
 			responses := respond(&f)
 			switch {
 			case f.Command == frame.Connect && responses == nil:
@@ -168,11 +168,11 @@ func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (
 		}
 	}()
 	t.Cleanup(func() { _ = l.Close(); <-done })
-	return "tcp://" + l.Addr().String(), frames
+	return "tcp://" + l.Addr().String(), receivedFrames
 }
 
-// replyFrames returns a MESSAGE addressed to the reply-to destination of request.
-func replyFrames(request *frame.Frame, body string, headers ...frame.Header) []frame.Frame {
+// buildReplyFrames returns a MESSAGE addressed to the reply-to destination of request.
+func buildReplyFrames(request *frame.Frame, body string, headers ...frame.Header) []frame.Frame {
 	return []frame.Frame{{Command: frame.Message, Body: []byte(body), Headers: append([]frame.Header{
 		client.Header("destination", request.Get("reply-to")), client.Header("message-id", "1"), client.Header("subscription", "1"),
 	}, headers...)}}

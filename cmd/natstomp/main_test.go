@@ -29,16 +29,16 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"exitcode": exitCodeCmd,
-			"await":    awaitCmd,
-			"converse": converseCmd,
+			"exitcode": checkExitCodeCmd,
+			"await":    awaitFileMatchCmd,
+			"converse": sendAndMatchCmd,
 		},
 	})
 }
 
-// exitCodeCmd implements the script command "exitcode CODE PROGRAM [ARG ...]", which runs a program and checks its exit
-// code.
-func exitCodeCmd(ts *testscript.TestScript, neg bool, args []string) {
+// checkExitCodeCmd implements the script command "exitcode CODE PROGRAM [ARG ...]", which runs a program and checks its
+// exit code.
+func checkExitCodeCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode CODE PROGRAM [ARG ...]")
 	}
@@ -57,9 +57,9 @@ func exitCodeCmd(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// awaitCmd implements the script command "await FILE PATTERN [VARIABLE]". It waits until a line of the file matches the
-// pattern, and stores the first submatch in the variable.
-func awaitCmd(ts *testscript.TestScript, neg bool, args []string) {
+// awaitFileMatchCmd implements the script command "await FILE PATTERN [VARIABLE]". It waits until a line of the file
+// matches the pattern, and stores the first submatch in the variable.
+func awaitFileMatchCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: await FILE PATTERN [VARIABLE]")
 	}
@@ -81,10 +81,10 @@ func awaitCmd(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("no line of %s matches %s:\n%s", args[0], args[1], text)
 }
 
-// converseCmd implements the script command "converse ADDRESS TEXT PATTERN". It sends the text over TCP, reads until
-// the server closes the connection, and matches the response against the pattern. The text may contain Go escape
+// sendAndMatchCmd implements the script command "converse ADDRESS TEXT PATTERN". It sends the text over TCP, reads
+// until the server closes the connection, and matches the response against the pattern. The text may contain Go escape
 // sequences.
-func converseCmd(ts *testscript.TestScript, neg bool, args []string) {
+func sendAndMatchCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: converse ADDRESS TEXT PATTERN")
 	}

@@ -38,7 +38,7 @@ func TestRequest(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			url, frames := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
 				if f.Command == frame.Send {
-					return replyFrames(f, "12", tt.replyHeaders...)
+					return buildReplyFrames(f, "12", tt.replyHeaders...)
 				}
 				return nil
 			})
@@ -89,9 +89,9 @@ func TestRequestWithRealServer(t *testing.T) {
 	if f, err := responder.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
 		t.Fatalf("got %s, %v", f, err)
 	}
-	responded := make(chan struct{})
+	responderDone := make(chan struct{})
 	go func() {
-		defer close(responded)
+		defer close(responderDone)
 		f, err := responder.Read(poll.Timeout)
 		if err == nil {
 			err = responder.Send(stompclient.New("SEND", "destination", f.Get("reply-to")).WithBody(append([]byte("brewed "), f.Body...)))
@@ -104,7 +104,7 @@ func TestRequestWithRealServer(t *testing.T) {
 	if !strings.Contains(got, `"x-executed":"true"`) || !strings.HasSuffix(got, `"body":"brewed tea"}`+"\n") {
 		t.Errorf("got %s", got)
 	}
-	<-responded
+	<-responderDone
 	start := time.Now()
 	runAndCheck(t, 1, "no reply: no responder", "request", "--url", urls.tcp, "/query/nobody")
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
@@ -131,7 +131,7 @@ func TestRequestTimesOut(t *testing.T) {
 	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
 	start := time.Now()
 	runAndCheck(t, 1, "no answer within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")
-	if elapsed := time.Since(start); elapsed < message.RequestGrace {
+	if elapsed := time.Since(start); elapsed < message.RequestGracePeriod {
 		t.Errorf("gave up after %v: the server's timeout error could still arrive", elapsed)
 	}
 }

@@ -40,7 +40,7 @@ func run(args []string, p cli.Process) int {
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\nSee %s --help\n", err, usageErr.Command))
 		return exitUsage
 	case errors.As(err, &configErrs):
-		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("%v\nnatstomp: the configuration has %s\n", err, cli.Plural(len(configErrs), "fault")))
+		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("%v\nnatstomp: the configuration has %s\n", err, cli.FormatCount(len(configErrs), "fault")))
 	default:
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\n", err))
 	}

@@ -66,7 +66,7 @@ type server interface {
 var _ server = (*connector.Server)(nil)
 
 // serve sets up logging and tracing, creates the server, and runs it until a signal arrives.
-func serve(p cli.Process, config settings.Loaded, signals, reloadSignals <-chan os.Signal) (err error) {
+func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <-chan os.Signal) (err error) {
 	build := currentBuildInfo()
 	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" {
 		// The write error is ignored, so that the server starts even if this warning cannot be printed.
@@ -82,12 +82,12 @@ func serve(p cli.Process, config settings.Loaded, signals, reloadSignals <-chan 
 	for _, w := range config.Warnings {
 		log.Warn("configuration", "warning", w)
 	}
-	audit, err := openAuditFile(config.Config.Log.Audit)
+	auditLog, err := openAuditFile(config.Config.Log.Audit)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, audit.close()) }()
-	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, audit.logger()
+	defer func() { err = errors.Join(err, auditLog.close()) }()
+	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, auditLog.logger()
 	config.Config.Version = build.version
 	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
 	if err != nil {
@@ -99,14 +99,14 @@ func serve(p cli.Process, config settings.Loaded, signals, reloadSignals <-chan 
 		return err
 	}
 	onReady := func() {
-		if err := cli.WriteWithTimeout(p.Stdout, startupBanner(build, config, s.Status())); err != nil {
+		if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, s.Status())); err != nil {
 			log.Warn("start block not written", "err", err)
 		}
 		if err := notifyReady(p); err != nil {
 			log.Error("the service manager does not know that natstomp is ready", "err", err)
 		}
 	}
-	return runServer(auditedServer{s, audit}, log, onReady, signals, reloadSignals)
+	return runServer(auditedServer{s, auditLog}, log, onReady, signals, reloadSignals)
 }
 
 // auditedServer is a server that also reopens the audit log on each reload.

@@ -17,24 +17,24 @@ import (
 
 // fakeServer implements server. Start and Shutdown call the corresponding function if it is not nil.
 type fakeServer struct {
-	start, shutdown func(ctx context.Context) error
-	shutdownCount   int
-	reloadCalls     chan struct{}
+	onStart, onShutdown func(ctx context.Context) error
+	shutdownCount       int
+	reloadCalls         chan struct{}
 }
 
 func (f *fakeServer) Start(ctx context.Context) error {
-	if f.start == nil {
+	if f.onStart == nil {
 		return nil
 	}
-	return f.start(ctx)
+	return f.onStart(ctx)
 }
 
 func (f *fakeServer) Shutdown(ctx context.Context) error {
 	f.shutdownCount++
-	if f.shutdown == nil {
+	if f.onShutdown == nil {
 		return nil
 	}
-	return f.shutdown(ctx)
+	return f.onShutdown(ctx)
 }
 
 func (f *fakeServer) Reload() error {
@@ -60,27 +60,27 @@ func TestRunServer(t *testing.T) {
 		signalsWhenReady   []os.Signal
 		want               error
 		wantReady          bool
-		wantShutdowns      int
+		wantShutdownCount  int
 	}{
-		{name: "SIGTERM", signalsWhenReady: []os.Signal{sigterm}, wantReady: true, wantShutdowns: 1},
-		{name: "SIGINT", signalsWhenReady: []os.Signal{sigint}, wantReady: true, wantShutdowns: 1},
-		{name: "a failed start", server: fakeServer{start: func(context.Context) error { return errFailed }}, want: errFailed},
+		{name: "SIGTERM", signalsWhenReady: []os.Signal{sigterm}, wantReady: true, wantShutdownCount: 1},
+		{name: "SIGINT", signalsWhenReady: []os.Signal{sigint}, wantReady: true, wantShutdownCount: 1},
+		{name: "a failed start", server: fakeServer{onStart: func(context.Context) error { return errFailed }}, want: errFailed},
 		{
-			name: "a failed stop", server: fakeServer{shutdown: func(context.Context) error { return errFailed }},
-			signalsWhenReady: []os.Signal{sigterm}, want: errFailed, wantReady: true, wantShutdowns: 1,
+			name: "a failed stop", server: fakeServer{onShutdown: func(context.Context) error { return errFailed }},
+			signalsWhenReady: []os.Signal{sigterm}, want: errFailed, wantReady: true, wantShutdownCount: 1,
 		},
-		{name: "signal cancels the start", server: fakeServer{start: blockUntilCanceled}, signalsBeforeStart: []os.Signal{sigterm}},
+		{name: "signal cancels the start", server: fakeServer{onStart: blockUntilCanceled}, signalsBeforeStart: []os.Signal{sigterm}},
 		{
-			name: "signal during a start that still succeeds", signalsBeforeStart: []os.Signal{sigterm}, wantShutdowns: 1,
-			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return nil }},
+			name: "signal during a start that still succeeds", signalsBeforeStart: []os.Signal{sigterm}, wantShutdownCount: 1,
+			server: fakeServer{onStart: func(ctx context.Context) error { <-ctx.Done(); return nil }},
 		},
 		{
 			name: "signal during a start that fails", signalsBeforeStart: []os.Signal{sigterm}, want: errFailed,
-			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return errFailed }},
+			server: fakeServer{onStart: func(ctx context.Context) error { <-ctx.Done(); return errFailed }},
 		},
 		{
 			name: "two signals during the start", signalsBeforeStart: []os.Signal{sigterm, sigterm}, want: errForcedStop,
-			server: fakeServer{start: func(context.Context) error { select {} }},
+			server: fakeServer{onStart: func(context.Context) error { select {} }},
 		},
 	} {
 		signals := make(chan os.Signal, 2)
@@ -97,8 +97,8 @@ func TestRunServer(t *testing.T) {
 		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) {
 			t.Errorf("%s: got %v, want %v", test.name, err, test.want)
 		}
-		if ready != test.wantReady || test.server.shutdownCount != test.wantShutdowns {
-			t.Errorf("%s: got ready %v and %d shutdowns, want %v and %d", test.name, ready, test.server.shutdownCount, test.wantReady, test.wantShutdowns)
+		if ready != test.wantReady || test.server.shutdownCount != test.wantShutdownCount {
+			t.Errorf("%s: got ready %v and %d shutdowns, want %v and %d", test.name, ready, test.server.shutdownCount, test.wantReady, test.wantShutdownCount)
 		}
 	}
 }
@@ -106,21 +106,21 @@ func TestRunServer(t *testing.T) {
 func TestHangupReloads(t *testing.T) {
 	signals, reloadSignals := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	s := &fakeServer{reloadCalls: make(chan struct{})}
-	done := make(chan error)
-	go func() { done <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, reloadSignals) }()
+	runResult := make(chan error)
+	go func() { runResult <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, reloadSignals) }()
 	for range 2 {
 		reloadSignals <- syscall.SIGHUP
 		<-s.reloadCalls
 	}
 	signals <- syscall.SIGTERM
-	if err := <-done; err != nil || s.shutdownCount != 1 {
+	if err := <-runResult; err != nil || s.shutdownCount != 1 {
 		t.Errorf("got %v and %d shutdowns, want no error and one shutdown", err, s.shutdownCount)
 	}
 }
 
 func TestSecondSignalForcesStop(t *testing.T) {
 	signals := make(chan os.Signal, 2)
-	hangingServer := &fakeServer{shutdown: func(context.Context) error {
+	hangingServer := &fakeServer{onShutdown: func(context.Context) error {
 		signals <- syscall.SIGTERM // Send the second signal during the shutdown.
 		select {}
 	}}
@@ -131,7 +131,7 @@ func TestSecondSignalForcesStop(t *testing.T) {
 }
 
 func TestStopHasADeadline(t *testing.T) {
-	s := &fakeServer{shutdown: func(ctx context.Context) error {
+	s := &fakeServer{onShutdown: func(ctx context.Context) error {
 		if _, ok := ctx.Deadline(); !ok {
 			t.Error("Shutdown has no deadline")
 		}
@@ -143,7 +143,7 @@ func TestStopHasADeadline(t *testing.T) {
 }
 
 func TestBanner(t *testing.T) {
-	out := startupBanner(buildInfo{version: "1.2.3"}, settings.Loaded{File: "natstomp.yaml"}, connector.Status{
+	out := formatStartupBanner(buildInfo{version: "1.2.3"}, settings.LoadedConfig{File: "natstomp.yaml"}, connector.Status{
 		Listeners:  []connector.ListenerStatus{{Name: "tcp", Address: "127.0.0.1:61613"}, {Name: "admin", Address: "127.0.0.1:8161"}},
 		NATS:       connector.NATSStatus{Mode: "embedded", ServerVersion: "2.15.3", ClientAddress: "127.0.0.1:4222", StoreDir: "/data"},
 		Durability: "os",
@@ -165,7 +165,7 @@ ready
 }
 
 func TestBannerWithExternalNATS(t *testing.T) {
-	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
+	out := formatStartupBanner(buildInfo{}, settings.LoadedConfig{}, connector.Status{
 		NATS: connector.NATSStatus{
 			Mode: "external", ServerVersion: "2.15.3", ServerName: "n1", Cluster: "c", Address: "nats://a:1,nats://b:1", Replicas: 3,
 		},
@@ -181,7 +181,7 @@ func TestBannerWithExternalNATS(t *testing.T) {
 }
 
 func TestBannerWithoutNATS(t *testing.T) {
-	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
+	out := formatStartupBanner(buildInfo{}, settings.LoadedConfig{}, connector.Status{
 		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReadyReason: "NATS is not available: why",
 	})
 	for _, want := range []string{"external, at nats://a:1, not connected\n", "\nnot ready, trying on: NATS is not available: why\n"} {

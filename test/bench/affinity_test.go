@@ -21,12 +21,12 @@ const (
 // launchServer starts natstomp with an allow-all policy, so that the measurements include authorization checks.
 // coreLayout describes which cores the server and the clients run on.
 func launchServer(dir string) (srv *testserver.Server, coreLayout string, err error) {
-	policy := filepath.Join(dir, "policy.csv")
-	if err := os.WriteFile(policy, []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
+	policyFile := filepath.Join(dir, "policy.csv")
+	if err := os.WriteFile(policyFile, []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
 		return nil, "", err
 	}
 	coreLayout, err = startOnServerCore(func() error {
-		srv, err = testserver.Launch(dir, "--authz-policy", policy)
+		srv, err = testserver.Launch(dir, "--authz-policy", policyFile)
 		return err
 	})
 	return srv, coreLayout, err
@@ -66,6 +66,6 @@ func limitGOMAXPROCS() (restore func()) {
 	if !sharedServer.isPinnedToCore {
 		return func() {}
 	}
-	previous := runtime.GOMAXPROCS(1)
-	return func() { runtime.GOMAXPROCS(previous) }
+	previousMaxProcs := runtime.GOMAXPROCS(1)
+	return func() { runtime.GOMAXPROCS(previousMaxProcs) }
 }

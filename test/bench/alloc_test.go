@@ -30,7 +30,7 @@ func TestScanAlloc(t *testing.T) {
 	stompScanner := newSTOMPScanner()
 	natsInput := &repeatingReader{data: bytes.Repeat(fmt.Appendf(nil, "MSG a 1 %d\r\n%s\r\n", bodySize, payload), 100)}
 	natsScanner := newNATSScanner()
-	messages := 0
+	messageCount := 0
 	allocations := testing.AllocsPerRun(1_000, func() {
 		m, _, err := stompScanner.scan(stompInput)
 		if err != nil {
@@ -40,10 +40,10 @@ func TestScanAlloc(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		messages += m + c.messages
+		messageCount += m + c.messages
 	})
-	if allocations > 0 || messages < 1_000 {
-		t.Errorf("got %v allocations per read and %d messages, want 0 and many", allocations, messages)
+	if allocations > 0 || messageCount < 1_000 {
+		t.Errorf("got %v allocations per read and %d messages, want 0 and many", allocations, messageCount)
 	}
 	if strings.Count(string(stompInput.data), messagePrefix) != 100 {
 		t.Error("the scanner modified its input")

@@ -34,13 +34,13 @@ func BenchmarkDurable(b *testing.B) {
 	// This benchmark does not use the shared server. It starts that server anyway, because doing so assigns the CPU
 	// cores and prints the assignment.
 	getServer(b)
-	dir := durableDir(b)
+	dir := createExt4Dir(b)
 	servers := []durableServer{startNatstomp(b, dir), startSyncAlwaysNATS(b, dir)}
 	if _, err := os.Stat(rabbitMQPath); err == nil && !isSmokeRun() {
 		servers = append(servers, startRabbitMQ(b, dir))
 	}
-	for _, load := range []struct{ queues, maxInFlight int }{{1, 100}, {1, 1}, {50, 512}} {
-		b.Run(fmt.Sprintf("queues=%d/window=%d", load.queues, load.maxInFlight), func(b *testing.B) { benchDurable(b, servers, load.queues, load.maxInFlight) })
+	for _, load := range []struct{ queueCount, maxInFlight int }{{1, 100}, {1, 1}, {50, 512}} {
+		b.Run(fmt.Sprintf("queues=%d/window=%d", load.queueCount, load.maxInFlight), func(b *testing.B) { benchDurable(b, servers, load.queueCount, load.maxInFlight) })
 	}
 }
 
@@ -50,7 +50,7 @@ const rabbitMQPath = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 // durableServer is a server that syncs each message to disk before confirming it.
 type durableServer struct {
 	name            string
-	connectProducer func(p *pipeline, storedCounter *messageCounter, queues, maxInFlight int) error
+	connectProducer func(p *pipeline, storedCounter *messageCounter, queueCount, maxInFlight int) error
 }
 
 func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight int) {
@@ -66,7 +66,7 @@ func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight
 		}
 		pipelines[i] = p
 	}
-	runTurn := func(i int, d time.Duration) {
+	measurePipeline := func(i int, d time.Duration) {
 		ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 		defer cancel()
 		if _, err := pipelines[i].produce(ctx, maxInFlight, d, &results[i]); err != nil {
@@ -74,12 +74,12 @@ func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight
 		}
 	}
 	for i := range pipelines {
-		runTurn(i, turnDuration)
+		measurePipeline(i, samplePeriod)
 		results[i] = queueResults{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
-			runTurn(i, d)
+			measurePipeline(i, d)
 		}
 	})
 	for i, p := range pipelines {
@@ -88,26 +88,26 @@ func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight
 			reportRatio(b, median(results[0].storeRates), median(results[i].storeRates), "ratio_to_"+p.name)
 		}
 		if maxInFlight == 1 {
-			b.ReportMetric(median(results[i].receiptLatencies), p.name+"_p50_us")
-			reportRatio(b, median(results[0].receiptLatencies), median(results[i].receiptLatencies), "p50_ratio_to_"+p.name)
+			b.ReportMetric(median(results[i].receiptLatencyMicros), p.name+"_p50_us")
+			reportRatio(b, median(results[0].receiptLatencyMicros), median(results[i].receiptLatencyMicros), "p50_ratio_to_"+p.name)
 		}
 	}
 }
 
-// durableDir returns a directory on a new ext4 file system with a journal, which is the most common setup. It returns
-// an ordinary temporary directory instead if the process is not root, or if the run only checks that the benchmarks
-// work.
-func durableDir(b *testing.B) string {
+// createExt4Dir returns a directory on a new ext4 file system with a journal, which is the most common setup. It
+// returns an ordinary temporary directory instead if the process is not root, or if the run only checks that the
+// benchmarks work.
+func createExt4Dir(b *testing.B) string {
 	b.Helper()
 	if os.Geteuid() != 0 || isSmokeRun() {
 		return b.TempDir()
 	}
-	image := filepath.Join(b.TempDir(), "ext4")
-	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 8<<30)); err != nil {
+	diskImageFile := filepath.Join(b.TempDir(), "ext4")
+	if err := errors.Join(os.WriteFile(diskImageFile, nil, 0o600), os.Truncate(diskImageFile, 8<<30)); err != nil {
 		b.Fatal(err)
 	}
-	rig.NewFileSystem(b, "ext4", image)
-	dir, unmount := rig.Mount(b, image)
+	rig.NewFileSystem(b, "ext4", diskImageFile)
+	dir, unmount := rig.Mount(b, diskImageFile)
 	b.Cleanup(unmount)
 	return dir
 }
@@ -145,8 +145,8 @@ func startNatstomp(b *testing.B, dir string) durableServer {
 			b.Error(err)
 		}
 	})
-	return durableServer{"natstomp", func(p *pipeline, stored *messageCounter, queues, window int) error {
-		return connectSTOMPProducer(p, stored, srv.TCPAddr, "", queues, window)
+	return durableServer{"natstomp", func(p *pipeline, storedCounter *messageCounter, queueCount, maxInFlight int) error {
+		return connectSTOMPProducer(p, storedCounter, srv.TCPAddr, "", queueCount, maxInFlight)
 	}}
 }
 
@@ -249,7 +249,7 @@ func connectJetStreamProducer(p *pipeline, storedCounter *messageCounter, url st
 	if err != nil {
 		return err
 	}
-	names, next := queueNames(queueCount), 0
+	names, nextQueue := queueNames(queueCount), 0
 	for i, name := range names {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{
@@ -264,10 +264,10 @@ func connectJetStreamProducer(p *pipeline, storedCounter *messageCounter, url st
 	}
 	p.send = func(n int) error {
 		for range n {
-			if _, err := js.PublishAsync(names[next], payload); err != nil {
+			if _, err := js.PublishAsync(names[nextQueue], payload); err != nil {
 				return err
 			}
-			next = (next + 1) % queueCount
+			nextQueue = (nextQueue + 1) % queueCount
 		}
 		return nil
 	}

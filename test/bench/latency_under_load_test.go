@@ -40,7 +40,7 @@ func BenchmarkLatencyBeside(b *testing.B) {
 			measure := func() (microseconds []float64) {
 				meter.latencyMicros = nil
 				for range minRounds {
-					if err := meter.run(measurementDuration(turnDuration)); err != nil {
+					if err := meter.run(measurementDuration(samplePeriod)); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -59,22 +59,22 @@ func BenchmarkLatencyBeside(b *testing.B) {
 			stop()
 			b.ReportMetric(0, "ns/op") // The duration of an iteration is fixed, so ns/op is meaningless.
 			for _, q := range []struct {
-				fraction float64
-				name     string
+				quantileFraction float64
+				name             string
 			}{{0.5, "p50"}, {0.99, "p99"}} {
-				b.ReportMetric(quantile(baselineLatencies, q.fraction), q.name+"_alone_us")
-				b.ReportMetric(quantile(latenciesUnderLoad, q.fraction), q.name+"_us")
-				reportRatio(b, quantile(latenciesUnderLoad, q.fraction), quantile(baselineLatencies, q.fraction), q.name+"_ratio")
+				b.ReportMetric(quantile(baselineLatencies, q.quantileFraction), q.name+"_alone_us")
+				b.ReportMetric(quantile(latenciesUnderLoad, q.quantileFraction), q.name+"_us")
+				reportRatio(b, quantile(latenciesUnderLoad, q.quantileFraction), quantile(baselineLatencies, q.quantileFraction), q.name+"_ratio")
 			}
 			b.ReportMetric(megabytesPerSecond, "read_MB/s")
 		})
 	}
 }
 
-// measurementDuration returns d, or shortTurnDuration if the run only checks that the benchmarks work.
+// measurementDuration returns d, or shortSamplePeriod if the run only checks that the benchmarks work.
 func measurementDuration(d time.Duration) time.Duration {
 	if isSmokeRun() {
-		return shortTurnDuration
+		return shortSamplePeriod
 	}
 	return d
 }
@@ -84,11 +84,11 @@ func storeBacklog(b *testing.B, srv *testserver.Server, destination string) {
 	b.Helper()
 	c := rig.Connect(b, srv.TCPAddr)
 	frames := encodeSendFrames(100, destination, "")
-	batches := bulkMessageCount / 100
+	batchCount := bulkMessageCount / 100
 	if isSmokeRun() {
-		batches = 10
+		batchCount = 10
 	}
-	for range batches {
+	for range batchCount {
 		if err := c.Write(frames); err != nil {
 			b.Fatal(err)
 		}

@@ -41,9 +41,9 @@ func (s *natsScanner) scan(r io.Reader) (natsMessageCounts, error) {
 	}
 	for {
 		b := s.buf[s.unparsedStart:s.unparsedEnd]
-		size := s.predictSize(b)
-		if size == 0 {
-			if size, err = s.parseSize(b); size == 0 || err != nil {
+		messageSize := s.predictMessageSize(b)
+		if messageSize == 0 {
+			if messageSize, err = s.parseMessageSize(b); messageSize == 0 || err != nil {
 				return c, err
 			}
 		}
@@ -55,13 +55,13 @@ func (s *natsScanner) scan(r io.Reader) (natsMessageCounts, error) {
 		case b[0] == 'P':
 			c.pongs++
 		}
-		s.unparsedStart += size
+		s.unparsedStart += messageSize
 	}
 }
 
-// predictSize is a fast path that avoids parsing. If b starts with a complete message whose MSG line equals that of the
-// previous message, predictSize returns the message's size. Otherwise it returns 0.
-func (s *natsScanner) predictSize(b []byte) int {
+// predictMessageSize is a fast path that avoids parsing. If b starts with a complete message whose MSG line equals that
+// of the previous message, predictMessageSize returns the message's size. Otherwise it returns 0.
+func (s *natsScanner) predictMessageSize(b []byte) int {
 	size := len(s.lastLine) + s.lastBodySize + len("\r\n")
 	if len(s.lastLine) > 0 && len(b) >= size && string(b[:len(s.lastLine)]) == string(s.lastLine) {
 		return size
@@ -69,8 +69,8 @@ func (s *natsScanner) predictSize(b []byte) int {
 	return 0
 }
 
-// parseSize returns the size of the protocol message at the start of b, or 0 if the message is incomplete.
-func (s *natsScanner) parseSize(b []byte) (int, error) {
+// parseMessageSize returns the size of the protocol message at the start of b, or 0 if the message is incomplete.
+func (s *natsScanner) parseMessageSize(b []byte) (int, error) {
 	end := bytes.IndexByte(b, '\n') + 1
 	if end == 0 {
 		return 0, nil

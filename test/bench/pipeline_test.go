@@ -19,9 +19,9 @@ type messageCounter struct {
 	receivedCount atomic.Int64
 	wakeAtCount   atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
 	countReached  chan struct{}
-	// onReceive, if set, is called when messages arrive. Messages are numbered from 0, and [from, to) is the range of
-	// the new messages.
-	onReceive func(from, to int64)
+	// onReceive, if set, is called when messages arrive. Messages are numbered from 0, and [firstNumber, endNumber) is
+	// the range of the new messages.
+	onReceive func(firstNumber, endNumber int64)
 }
 
 func newMessageCounter() *messageCounter {
@@ -149,8 +149,8 @@ func (p *pipeline) sendFor(maxInFlight int, d time.Duration) (int64, time.Durati
 // checkCounts returns an error unless every receiver has received exactly as many messages as were sent.
 func (p *pipeline) checkCounts() error {
 	for _, counter := range p.counters {
-		if lost := p.sentCount - counter.receivedCount.Load(); lost != 0 {
-			return fmt.Errorf("%s: lost=%d of %d messages, want 0", p.name, lost, p.sentCount)
+		if lostCount := p.sentCount - counter.receivedCount.Load(); lostCount != 0 {
+			return fmt.Errorf("%s: lost=%d of %d messages, want 0", p.name, lostCount, p.sentCount)
 		}
 	}
 	return nil

@@ -40,7 +40,7 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	pipelines := newQueuePipelines(b, srv, "bench", load)
 	results := make([]queueResults, len(pipelines))
 	cpuCosts := make([]cpuCost, len(pipelines))
-	runTurn := func(i int, d time.Duration) {
+	measurePipeline := func(i int, d time.Duration) {
 		cpuBefore := srv.CPUTime()
 		sentCount, err := pipelines[i].produceAndConsume(load.maxInFlight, d, &results[i])
 		if err != nil {
@@ -49,12 +49,12 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 		cpuCosts[i].add(srv.CPUTime()-cpuBefore, float64(sentCount))
 	}
 	for i := range pipelines {
-		runTurn(i, shortTurnDuration)
+		measurePipeline(i, shortSamplePeriod)
 		results[i], cpuCosts[i] = queueResults{}, cpuCost{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
-			runTurn(i, d)
+			measurePipeline(i, d)
 		}
 	})
 	for _, p := range pipelines {
@@ -70,8 +70,8 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	reportRatio(b, median(stompResults.consumeRates), median(natsGoResults.consumeRates), "consumed_ratio_to_natsgo")
 	reportRatio(b, cpuCosts[0].secondsPerMessage(), cpuCosts[1].secondsPerMessage(), "cpu_ratio_to_natsgo")
 	if load.maxInFlight == 1 {
-		b.ReportMetric(median(stompResults.receiptLatencies), "receipt_p50_us")
-		reportRatio(b, median(stompResults.receiptLatencies), median(natsGoResults.receiptLatencies), "receipt_p50_ratio_to_natsgo")
+		b.ReportMetric(median(stompResults.receiptLatencyMicros), "receipt_p50_us")
+		reportRatio(b, median(stompResults.receiptLatencyMicros), median(natsGoResults.receiptLatencyMicros), "receipt_p50_ratio_to_natsgo")
 	}
 }
 
@@ -88,8 +88,8 @@ func BenchmarkQueueCeiling(b *testing.B) {
 	defer limitGOMAXPROCS()()
 	load := queueLoad{maxInFlight: 100, consumerCount: 4, prefetch: 64}
 	pipelines := newQueuePipelines(b, srv, "limit", load)
-	var stomp, separateCoreResults, sameCoreResults queueResults
-	runTurn := func(p *queuePipeline, core string, d time.Duration, r *queueResults) {
+	var stompResults, separateCoreResults, sameCoreResults queueResults
+	measurePipeline := func(p *queuePipeline, core string, d time.Duration, r *queueResults) {
 		err := pinToCore(core)
 		if err == nil {
 			_, err = p.produceAndConsume(load.maxInFlight, d, r)
@@ -99,16 +99,16 @@ func BenchmarkQueueCeiling(b *testing.B) {
 		}
 	}
 	runRounds(b, func(d time.Duration) {
-		runTurn(pipelines[1], serverCore, d, &sameCoreResults)
-		runTurn(pipelines[1], loadCore, d, &separateCoreResults)
-		runTurn(pipelines[0], loadCore, d, &stomp)
+		measurePipeline(pipelines[1], serverCore, d, &sameCoreResults)
+		measurePipeline(pipelines[1], loadCore, d, &separateCoreResults)
+		measurePipeline(pipelines[0], loadCore, d, &stompResults)
 	})
 	if err := errors.Join(pipelines[0].waitForEmptyStream(), pipelines[1].waitForEmptyStream()); err != nil {
 		b.Fatal(err)
 	}
 	reportRatio(b, median(sameCoreResults.consumeRates), median(separateCoreResults.consumeRates), "ceiling_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumeRates), median(separateCoreResults.consumeRates), "consumed_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumeRates), median(sameCoreResults.consumeRates), "consumed_ratio_to_ceiling")
+	reportRatio(b, median(stompResults.consumeRates), median(separateCoreResults.consumeRates), "consumed_ratio_to_natsgo")
+	reportRatio(b, median(stompResults.consumeRates), median(sameCoreResults.consumeRates), "consumed_ratio_to_ceiling")
 }
 
 // A queuePipeline is a pipeline whose producer and consumers use a queue.
@@ -121,8 +121,8 @@ type queuePipeline struct {
 // queueResults holds the measurements of one pipeline.
 type queueResults struct {
 	storeRates, consumeRates []float64 // messages per second, one value per measurement
-	// receiptLatencies holds the microseconds from each SEND to its RECEIPT. It is filled only if maxInFlight is 1.
-	receiptLatencies []float64
+	// receiptLatencyMicros holds the microseconds from each SEND to its RECEIPT. It is filled only if maxInFlight is 1.
+	receiptLatencyMicros []float64
 }
 
 // produceAndConsume calls produce and then waits until all messages are consumed. It records the rates in r and returns
@@ -160,7 +160,7 @@ func (q *queuePipeline) produce(ctx context.Context, maxInFlight int, d time.Dur
 			if err := q.waitForCount(ctx, q.storedCounter, q.sentCount); err != nil {
 				return 0, err
 			}
-			r.receiptLatencies = append(r.receiptLatencies, float64(time.Since(sentAt).Nanoseconds())/1e3)
+			r.receiptLatencyMicros = append(r.receiptLatencyMicros, float64(time.Since(sentAt).Nanoseconds())/1e3)
 		}
 	}
 	if err := q.waitForCount(ctx, q.storedCounter, q.sentCount); err != nil {
@@ -271,12 +271,12 @@ func countReceipts(nc net.Conn, counter *messageCounter) error {
 // consumeSTOMP counts and acks every message received on nc. It sends the acks for each read in a single write.
 func consumeSTOMP(nc net.Conn, counter *messageCounter) error {
 	var acks []byte
-	invalidMessages := 0
+	invalidMessageCount := 0
 	scanner := newSTOMPScanner()
-	scanner.onMessage = func(head []byte) {
-		id := headerValue(head, "\nack:")
-		if id == nil || headerValue(head, "\nredelivered:") != nil {
-			invalidMessages++
+	scanner.onMessage = func(commandAndHeaders []byte) {
+		id := headerValue(commandAndHeaders, "\nack:")
+		if id == nil || headerValue(commandAndHeaders, "\nredelivered:") != nil {
+			invalidMessageCount++
 		}
 		acks = append(append(append(acks, "ACK\nid:"...), id...), "\n\n\x00"...)
 	}
@@ -286,7 +286,7 @@ func consumeSTOMP(nc net.Conn, counter *messageCounter) error {
 		if err != nil {
 			return err
 		}
-		if invalidMessages > 0 {
+		if invalidMessageCount > 0 {
 			return errors.New("received a MESSAGE that was redelivered or has no ack header")
 		}
 		if _, err := nc.Write(acks); err != nil {

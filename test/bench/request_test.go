@@ -54,7 +54,7 @@ func benchRequest(b *testing.B, srv *testserver.Server, maxInFlight int) {
 	}
 	rates := make([][]float64, len(pipelines))
 	cpuCosts := make([]cpuCost, len(pipelines))
-	runTurn := func(i int, d time.Duration) float64 {
+	measurePipeline := func(i int, d time.Duration) float64 {
 		cpuBefore := srv.CPUTime()
 		sentCount, elapsed, err := pipelines[i].sendFor(maxInFlight, d)
 		if err != nil {
@@ -64,12 +64,12 @@ func benchRequest(b *testing.B, srv *testserver.Server, maxInFlight int) {
 		return float64(sentCount) / elapsed.Seconds()
 	}
 	for i := range pipelines {
-		runTurn(i, shortTurnDuration)
+		measurePipeline(i, shortSamplePeriod)
 		cpuCosts[i] = cpuCost{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
-			rates[i] = append(rates[i], runTurn(i, d))
+			rates[i] = append(rates[i], measurePipeline(i, d))
 		}
 	})
 	b.ReportMetric(median(rates[0]), "requests/s")
@@ -79,10 +79,10 @@ func benchRequest(b *testing.B, srv *testserver.Server, maxInFlight int) {
 }
 
 // requestBatchSize returns the number of requests to send at once.
-func requestBatchSize(inFlight int) int { return max(1, inFlight/4) }
+func requestBatchSize(maxInFlight int) int { return max(1, maxInFlight/4) }
 
 // newSTOMPRequester returns a pipeline that sends requests on one STOMP connection and counts the replies.
-func newSTOMPRequester(addr string, inFlight int) (*pipeline, error) {
+func newSTOMPRequester(addr string, maxInFlight int) (*pipeline, error) {
 	p := newPipeline("natstomp")
 	nc, err := dialSTOMP(addr, "id", "0", "destination", "/reply/bench")
 	if err != nil {
@@ -93,8 +93,8 @@ func newSTOMPRequester(addr string, inFlight int) (*pipeline, error) {
 	p.startReader(func() error {
 		scanner := newSTOMPScanner()
 		var requestErr error
-		scanner.onMessage = func(head []byte) {
-			if bytes.Contains(head, []byte("\nx-error:")) {
+		scanner.onMessage = func(commandAndHeaders []byte) {
+			if bytes.Contains(commandAndHeaders, []byte("\nx-error:")) {
 				requestErr = errors.New("a request failed")
 			}
 		}
@@ -106,7 +106,7 @@ func newSTOMPRequester(addr string, inFlight int) (*pipeline, error) {
 			counter.add(messages)
 		}
 	})
-	p.batchSize = requestBatchSize(inFlight)
+	p.batchSize = requestBatchSize(maxInFlight)
 	frames := encodeSendFrames(p.batchSize, requestDestination, "reply-to:/reply/bench\n")
 	p.send = func(n int) error {
 		_, err := nc.Write(frames[:n*(len(frames)/p.batchSize)])

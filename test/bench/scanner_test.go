@@ -33,9 +33,9 @@ func (r *randomChunkReader) Read(p []byte) (int, error) {
 }
 
 // messageFrame returns an encoded MESSAGE frame like the ones natstomp sends.
-func messageFrame(number int, headers, body string) string {
+func messageFrame(messageNumber int, headers, body string) string {
 	return fmt.Sprintf("MESSAGE\nsubscription:0\nmessage-id:1-%d\nack:1-%d\ndestination:/topic/a\n%scontent-length:%d\n\n%s\x00\n",
-		number, number, headers, len(body), body)
+		messageNumber, messageNumber, headers, len(body), body)
 }
 
 // TestSTOMPScanner checks that the scanner finds every frame however the input is split into reads, even if a body

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// turnDuration is how long one kind of client, such as STOMP or nats.go, runs before the benchmark switches to the
-	// next kind. Such a period is called a turn.
-	turnDuration = 200 * time.Millisecond
-	// shortTurnDuration replaces turnDuration during warm-up, and in runs that only check that the benchmarks work.
-	shortTurnDuration = 10 * time.Millisecond
+	// samplePeriod is how long one kind of client, such as STOMP or nats.go, runs before the benchmark switches to the
+	// next kind.
+	samplePeriod = 200 * time.Millisecond
+	// shortSamplePeriod replaces samplePeriod during warm-up, and in runs that only check that the benchmarks work.
+	shortSamplePeriod = 10 * time.Millisecond
 	// minRounds is the minimum number of rounds in a benchmark. In each round, every kind of client is measured once.
 	minRounds = 9
 )
@@ -24,25 +24,25 @@ func isSmokeRun() bool {
 	return f != nil && strings.HasSuffix(f.Value.String(), "x")
 }
 
-// runRounds calls round as often as -benchtime requires. It passes to round the time for which each kind of client
-// should be measured. If -benchtime is a duration, there are at least minRounds calls, so that the median of the
+// runRounds calls runRound as often as -benchtime requires. It passes to runRound the time for which each kind of
+// client should be measured. If -benchtime is a duration, there are at least minRounds calls, so that the median of the
 // results is meaningful.
-func runRounds(b *testing.B, round func(time.Duration)) {
+func runRounds(b *testing.B, runRound func(time.Duration)) {
 	// Each benchmark iteration runs for a fixed time, so ns/op is meaningless. Reporting 0 hides it from the output.
 	defer func() { b.ReportMetric(0, "ns/op") }()
 	if isSmokeRun() {
 		for b.Loop() {
-			round(shortTurnDuration)
+			runRound(shortSamplePeriod)
 		}
 		return
 	}
 	n := 0
 	for b.Loop() {
-		round(turnDuration)
+		runRound(samplePeriod)
 		n++
 	}
 	for ; n < minRounds; n++ {
-		round(turnDuration)
+		runRound(samplePeriod)
 	}
 }
 

@@ -20,15 +20,15 @@ const readBufferSize, maxBatchBytes = 64 << 10, 64 << 10
 type stompScanner struct {
 	// onMessage, if set, is called with the command and headers of each MESSAGE. The slice is valid only during the
 	// call.
-	onMessage func(head []byte)
+	onMessage func(commandAndHeaders []byte)
 
 	buf                        []byte
 	unparsedStart, unparsedEnd int
 
-	// lastHeadSize and lastBodySize are the sizes of the previous MESSAGE's head (command and headers) and body. The
-	// next MESSAGE probably has the same sizes, which lets predictSize skip parsing it.
-	lastHeadSize, lastBodySize int
-	lastHeadSuffix             []byte // the bytes from the content-length header to the start of the body
+	// lastHeaderBlockSize and lastBodySize are the sizes of the previous MESSAGE's header block (command and headers)
+	// and body. The next MESSAGE probably has the same sizes, which lets predictFrameSize skip parsing it.
+	lastHeaderBlockSize, lastBodySize int
+	lastHeaderBlockSuffix             []byte // the bytes from the content-length header to the start of the body
 }
 
 func newSTOMPScanner() *stompScanner { return &stompScanner{buf: make([]byte, readBufferSize)} }
@@ -61,9 +61,9 @@ func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
 			s.unparsedStart++ // Skip an EOL between frames.
 			continue
 		}
-		size := s.predictSize(b)
-		if size == 0 {
-			if size, err = s.parseSize(b); size == 0 || err != nil {
+		frameSize := s.predictFrameSize(b)
+		if frameSize == 0 {
+			if frameSize, err = s.parseFrameSize(b); frameSize == 0 || err != nil {
 				return messages, receipts, err
 			}
 		}
@@ -72,69 +72,69 @@ func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
 		} else {
 			messages++
 			if s.onMessage != nil {
-				s.onMessage(b[:s.lastHeadSize])
+				s.onMessage(b[:s.lastHeaderBlockSize])
 			}
 		}
-		s.unparsedStart += size
+		s.unparsedStart += frameSize
 	}
 }
 
-// predictSize is a fast path that avoids parsing. If b starts with a complete MESSAGE that has the same layout as the
-// previous MESSAGE, predictSize returns the frame's size. Otherwise it returns 0.
-func (s *stompScanner) predictSize(b []byte) int {
-	size := s.lastHeadSize + s.lastBodySize + 1
-	if s.lastHeadSize > 0 && len(b) >= size && b[size-1] == 0 && string(b[:len(messagePrefix)]) == messagePrefix &&
-		string(b[s.lastHeadSize-len(s.lastHeadSuffix):s.lastHeadSize]) == string(s.lastHeadSuffix) {
+// predictFrameSize is a fast path that avoids parsing. If b starts with a complete MESSAGE that has the same layout as
+// the previous MESSAGE, predictFrameSize returns the frame's size. Otherwise it returns 0.
+func (s *stompScanner) predictFrameSize(b []byte) int {
+	size := s.lastHeaderBlockSize + s.lastBodySize + 1
+	if s.lastHeaderBlockSize > 0 && len(b) >= size && b[size-1] == 0 && string(b[:len(messagePrefix)]) == messagePrefix &&
+		string(b[s.lastHeaderBlockSize-len(s.lastHeaderBlockSuffix):s.lastHeaderBlockSize]) == string(s.lastHeaderBlockSuffix) {
 		return size
 	}
 	return 0
 }
 
-// parseSize returns the size of the frame at the start of b, or 0 if the frame is incomplete.
-func (s *stompScanner) parseSize(b []byte) (int, error) {
-	headSize := bytes.Index(b, []byte("\n\n")) + 2
-	if headSize < 2 {
+// parseFrameSize returns the size of the frame at the start of b, or 0 if the frame is incomplete.
+func (s *stompScanner) parseFrameSize(b []byte) (int, error) {
+	headerBlockSize := bytes.Index(b, []byte("\n\n")) + 2
+	if headerBlockSize < 2 {
 		return 0, nil
 	}
 	switch {
 	case bytes.HasPrefix(b, []byte(messagePrefix)):
 	case bytes.HasPrefix(b, []byte(receiptPrefix)):
-		if nul := bytes.IndexByte(b[headSize:], 0); nul >= 0 {
-			return headSize + nul + 1, nil
+		if nul := bytes.IndexByte(b[headerBlockSize:], 0); nul >= 0 {
+			return headerBlockSize + nul + 1, nil
 		}
 		return 0, nil
 	default:
 		return 0, fmt.Errorf("unexpected frame: %q", b[:min(len(b), 512)])
 	}
-	lengthOffset := bytes.LastIndex(b[:headSize], []byte(contentLengthPrefix))
-	if lengthOffset < 0 {
-		return 0, fmt.Errorf("MESSAGE without content-length: %q", b[:headSize])
+	contentLengthOffset := bytes.LastIndex(b[:headerBlockSize], []byte(contentLengthPrefix))
+	if contentLengthOffset < 0 {
+		return 0, fmt.Errorf("MESSAGE without content-length: %q", b[:headerBlockSize])
 	}
-	value := b[lengthOffset+len(contentLengthPrefix):]
+	value := b[contentLengthOffset+len(contentLengthPrefix):]
 	bodyLen, err := strconv.Atoi(string(value[:bytes.IndexByte(value, '\n')]))
 	if err != nil {
-		return 0, fmt.Errorf("MESSAGE with a wrong content-length: %q", b[:headSize])
+		return 0, fmt.Errorf("MESSAGE with a wrong content-length: %q", b[:headerBlockSize])
 	}
-	size := headSize + bodyLen + 1
+	size := headerBlockSize + bodyLen + 1
 	if len(b) < size {
 		return 0, nil
 	}
 	if b[size-1] != 0 {
-		return 0, fmt.Errorf("MESSAGE whose content-length is not that of its body: %q", b[:headSize])
+		return 0, fmt.Errorf("MESSAGE whose content-length is not that of its body: %q", b[:headerBlockSize])
 	}
-	s.lastHeadSize, s.lastBodySize = headSize, bodyLen
-	s.lastHeadSuffix = append(s.lastHeadSuffix[:0], b[lengthOffset:headSize]...)
+	s.lastHeaderBlockSize, s.lastBodySize = headerBlockSize, bodyLen
+	s.lastHeaderBlockSuffix = append(s.lastHeaderBlockSuffix[:0], b[contentLengthOffset:headerBlockSize]...)
 	return size, nil
 }
 
-// headerValue returns the value of a header in head, or nil if the header is missing. name must include the preceding
-// LF and the trailing colon, as in "\nack:".
-func headerValue(head []byte, name string) []byte {
-	offset := bytes.Index(head, []byte(name))
+// headerValue returns the value of a header in commandAndHeaders, or nil if the header is missing. name must include
+// the preceding LF and the trailing colon, as in "\nack:".
+func headerValue(commandAndHeaders []byte, name string) []byte {
+	offset := bytes.Index(commandAndHeaders, []byte(name))
 	if offset < 0 {
 		return nil
 	}
-	value := head[offset+len(name):]
+	value := commandAndHeaders[offset+len(name):]
 	return value[:bytes.IndexByte(value, '\n')]
 }
 

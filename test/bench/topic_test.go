@@ -54,23 +54,23 @@ func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
 	pipelines := newTopicPipelines(b, srv, load)
 	rates := make([][]float64, len(pipelines))
 	cpuCosts := make([]cpuCost, len(pipelines))
-	runTurn := func(i int, d time.Duration) float64 {
+	measurePipeline := func(i int, d time.Duration) float64 {
 		cpuBefore := srv.CPUTime()
 		sentCount, elapsed, err := pipelines[i].sendFor(load.maxInFlight(), d)
 		if err != nil {
 			b.Fatal(err)
 		}
-		deliveries := float64(sentCount) * float64(load.subscriberCount)
-		cpuCosts[i].add(srv.CPUTime()-cpuBefore, deliveries)
-		return deliveries / elapsed.Seconds()
+		deliveryCount := float64(sentCount) * float64(load.subscriberCount)
+		cpuCosts[i].add(srv.CPUTime()-cpuBefore, deliveryCount)
+		return deliveryCount / elapsed.Seconds()
 	}
 	for i := range pipelines {
-		runTurn(i, shortTurnDuration) // Warm up, so that buffers reach their final size before the measurement.
+		measurePipeline(i, shortSamplePeriod) // Warm up, so that buffers reach their final size before the measurement.
 		cpuCosts[i] = cpuCost{}
 	}
 	runRounds(b, func(d time.Duration) {
 		for i := range pipelines {
-			rates[i] = append(rates[i], runTurn(i, d))
+			rates[i] = append(rates[i], measurePipeline(i, d))
 		}
 	})
 	stompRate, natsGoRate, rawNATSRate := median(rates[0]), median(rates[1]), median(rates[2])

@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// scriptGroups names the directories of conformance scripts whose behavior depends on NATS.
-var scriptGroups = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
+// natsDependentScriptDirs names the directories of conformance scripts whose behavior depends on NATS.
+var natsDependentScriptDirs = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
 
 // excludedScripts lists the conformance scripts that cannot run in this package, for one of three reasons:
 //   - The script uses a topic whose name does not start with the script's unique ${id}. The NATS permissions in this
@@ -32,7 +32,7 @@ var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topi
 func TestConformance(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	scripts := loadCoreScripts(t)
+	scripts := loadNATSDependentScripts(t)
 	// natstomp needs NATS permissions for every topic that the scripts use. Most topics start with a script's unique
 	// name and are added by the following loop. The three names here are fixed; the scripts about stored and virtual
 	// topics use them.
@@ -84,9 +84,9 @@ func (srv permissionCheckedServer) Stop() error {
 	return err
 }
 
-// loadCoreScripts returns the conformance scripts in scriptGroups that can run against one shared NATS server. The map
-// key is the unique name that replaces ${id} in the script.
-func loadCoreScripts(t *testing.T) map[string]*conformance.Script {
+// loadNATSDependentScripts returns the conformance scripts in natsDependentScriptDirs that can run against one shared
+// NATS server. The map key is the unique name that replaces ${id} in the script.
+func loadNATSDependentScripts(t *testing.T) map[string]*conformance.Script {
 	t.Helper()
 	all, err := conformance.Load(os.DirFS(filepath.Join("..", "conformance", "testdata")))
 	if err != nil {
@@ -95,8 +95,8 @@ func loadCoreScripts(t *testing.T) map[string]*conformance.Script {
 	nonAlphanumeric := regexp.MustCompile(`[^a-z0-9]+`)
 	scripts := map[string]*conformance.Script{}
 	for _, s := range all {
-		group, _, _ := strings.Cut(s.Name, "/")
-		if !slices.Contains(scriptGroups, group) || s.NeedsOwnServer || slices.Contains(excludedScripts, s.Name) {
+		scriptDir, _, _ := strings.Cut(s.Name, "/")
+		if !slices.Contains(natsDependentScriptDirs, scriptDir) || s.NeedsOwnServer || slices.Contains(excludedScripts, s.Name) {
 			continue
 		}
 		version := strings.ReplaceAll(s.Versions[len(s.Versions)-1], ".", "")

@@ -22,11 +22,11 @@ const (
 
 // nackingConsumer nacks every message in nackedQueue, and also reads the dead-letter queue.
 type nackingConsumer struct {
-	srv        *testserver.Server
-	conn       *stompclient.Conn
-	deliveries map[string]int // number of deliveries by body
-	// deadLetterSeqs maps each message body to the stream sequences (x-seq) that it had in the dead-letter queue.
-	deadLetterSeqs map[string]map[string]bool
+	srv                 *testserver.Server
+	conn                *stompclient.Conn
+	deliveryCountByBody map[string]int // number of deliveries by body
+	// deadLetterSeqsByBody maps each message body to the stream sequences (x-seq) that it had in the dead-letter queue.
+	deadLetterSeqsByBody map[string]map[string]bool
 }
 
 // run sends messageCount messages and nacks them until all are dead-lettered. It then checks how often each message was
@@ -40,13 +40,13 @@ func (nacker *nackingConsumer) run(t *testing.T, messageCount int, injectFailure
 	for i := range messageCount {
 		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
 	}
-	nacker.deliveries, nacker.deadLetterSeqs = map[string]int{}, map[string]map[string]bool{}
-	failures := 0
-	for n := 1; len(nacker.deadLetterSeqs) < messageCount; n++ {
-		if injectFailure != nil && n%messageCount == 0 && !injectFailure(failures) {
+	nacker.deliveryCountByBody, nacker.deadLetterSeqsByBody = map[string]int{}, map[string]map[string]bool{}
+	injectedFailureCount := 0
+	for n := 1; len(nacker.deadLetterSeqsByBody) < messageCount; n++ {
+		if injectFailure != nil && n%messageCount == 0 && !injectFailure(injectedFailureCount) {
 			injectFailure = nil
 		} else if n%messageCount == 0 {
-			failures++
+			injectedFailureCount++
 		}
 		nacker.handleNextMessage(t)
 	}
@@ -55,15 +55,15 @@ func (nacker *nackingConsumer) run(t *testing.T, messageCount int, injectFailure
 	c = rig.Connect(t, nacker.srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send(nackedQueue, "end"))
 	c.SendFrameWithReceipt(rig.Send(deadLetterQueue, "end"))
-	for nacker.deliveries["end"] == 0 || len(nacker.deadLetterSeqs["end"]) == 0 {
+	for nacker.deliveryCountByBody["end"] == 0 || len(nacker.deadLetterSeqsByBody["end"]) == 0 {
 		nacker.handleNextMessage(t)
 	}
 	for i := range messageCount {
 		body := strconv.Itoa(i)
-		if n := nacker.deliveries[body]; n < maxDeliveries || n > maxDeliveries && failures == 0 {
+		if n := nacker.deliveryCountByBody[body]; n < maxDeliveries || n > maxDeliveries && injectedFailureCount == 0 {
 			t.Errorf("message %d was delivered %d times, want %d", i, n, maxDeliveries)
 		}
-		if seqs := nacker.deadLetterSeqs[body]; len(seqs) != 1 {
+		if seqs := nacker.deadLetterSeqsByBody[body]; len(seqs) != 1 {
 			t.Errorf("message %d is a dead letter %d times, want once", i, len(seqs))
 		}
 	}
@@ -93,13 +93,13 @@ func (nacker *nackingConsumer) handleNextMessage(t *testing.T) {
 	}
 	body, command := string(f.Body), "ACK"
 	if f.Get("subscription") == "letters" {
-		if nacker.deadLetterSeqs[body] == nil {
-			nacker.deadLetterSeqs[body] = map[string]bool{}
+		if nacker.deadLetterSeqsByBody[body] == nil {
+			nacker.deadLetterSeqsByBody[body] = map[string]bool{}
 		}
 		// Record the message's stream sequence (x-seq). A redelivery repeats the same sequence, so two different
 		// sequences for one body mean that the message was dead-lettered twice.
-		nacker.deadLetterSeqs[body][f.Get("x-seq")] = true
-	} else if nacker.deliveries[body]++; body != "end" {
+		nacker.deadLetterSeqsByBody[body][f.Get("x-seq")] = true
+	} else if nacker.deliveryCountByBody[body]++; body != "end" {
 		command = "NACK"
 	}
 	// A send error is ignored. If the connection is closed, the next call fails to read and reconnects.
@@ -129,11 +129,11 @@ func TestAlwaysNacked(t *testing.T) {
 	})
 	t.Run("three replicas", func(t *testing.T) {
 		t.Parallel()
-		nodes := startNATSCluster(t)
-		_, js := connectNative(t, joinURLs(nodes))
-		nacker := nackingConsumer{srv: testserver.Start(t, append(shortDelayFlags, "--nats-url", joinURLs(nodes))...)}
+		natsServers := startNATSCluster(t)
+		_, js := connectNative(t, joinURLs(natsServers))
+		nacker := nackingConsumer{srv: testserver.Start(t, append(shortDelayFlags, "--nats-url", joinURLs(natsServers))...)}
 		nacker.run(t, 200, func(i int) bool {
-			n := streamLeader(t, js, nodes, []string{rig.QueueStream("refused"), rig.QueueStream("dlq.refused")}[i])
+			n := streamLeader(t, js, natsServers, []string{rig.QueueStream("refused"), rig.QueueStream("dlq.refused")}[i])
 			n.kill()
 			n.start(t)
 			return i < 1
@@ -147,15 +147,15 @@ func TestAlwaysNacked(t *testing.T) {
 func TestNackedByManyConsumers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const messages = 500
+	const messageCount = 500
 	// With a redelivery delay of 10 minutes, a nacked message is not delivered again during the test.
 	srv := testserver.Start(t, "--queues-redelivery-delay", "10m", "--queues-redelivery-delay-max", "10m")
 	c := rig.Connect(t, srv.TCPAddr)
-	for i := range messages {
+	for i := range messageCount {
 		c.SendFrameWithReceipt(rig.Send("/queue/many", strconv.Itoa(i)))
 	}
 	nackedBodies := map[string]bool{}
-	for i := range messages {
+	for i := range messageCount {
 		worker := rig.Connect(t, srv.TCPAddr)
 		worker.SendFrame(rig.Subscribe("s", "/queue/many", "ack", "client-individual"))
 		f := worker.ExpectFrame("MESSAGE")
@@ -181,8 +181,8 @@ func TestNackedByManyConsumers(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if n := s.CachedInfo().State.Msgs; n != messages {
-			t.Fatalf("%d messages are left, want %d", n, messages)
+		if n := s.CachedInfo().State.Msgs; n != messageCount {
+			t.Fatalf("%d messages are left, want %d", n, messageCount)
 		}
 		return nil
 	})
@@ -202,7 +202,7 @@ func TestKillDuringDeadLetter(t *testing.T) {
 	n := startNATSForKillTests(t)
 	survivingNode := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivingNode.TCPAddr)
-	rounds, allowedPublishes, interruptedCount := *killRoundCount/2, int64(0), 0
+	rounds, publishesBeforeKill, interruptedRoundCount := *killRoundCount/2, int64(0), 0
 	for i := range rounds {
 		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
 		nodeToKill, proxy := startNodeToKill(t, n)
@@ -210,7 +210,7 @@ func TestKillDuringDeadLetter(t *testing.T) {
 		worker.SendFrame(rig.Subscribe("s", nackedQueue, "ack", "client-individual", "prefetch-count", "1"))
 		job := worker.ExpectFrame("MESSAGE")
 		worker.ExpectIdle()
-		proxy.remainingPublishes.Store(allowedPublishes)
+		proxy.remainingPublishes.Store(publishesBeforeKill)
 		worker.SendCommand("NACK", "id", job.Get("ack"), "requeue", "false", "receipt", "r")
 		f, err := readAckResponse(worker)
 		if err == nil {
@@ -218,22 +218,22 @@ func TestKillDuringDeadLetter(t *testing.T) {
 				t.Fatalf("got %s, want a RECEIPT", f)
 			}
 			proxy.remainingPublishes.Store(-1)
-			allowedPublishes = 0
+			publishesBeforeKill = 0
 		} else {
-			interruptedCount++
-			allowedPublishes++
+			interruptedRoundCount++
+			publishesBeforeKill++
 		}
 		_ = worker.Close()
 		nodeToKill.Kill()
 	}
-	if interruptedCount < rounds/2 {
-		t.Errorf("only %d of %d were interrupted", interruptedCount, rounds)
+	if interruptedRoundCount < rounds/2 {
+		t.Errorf("only %d of %d were interrupted", interruptedRoundCount, rounds)
 	}
-	nacker := nackingConsumer{srv: survivingNode, deliveries: map[string]int{}, deadLetterSeqs: map[string]map[string]bool{}}
-	for len(nacker.deadLetterSeqs) < rounds {
+	nacker := nackingConsumer{srv: survivingNode, deliveryCountByBody: map[string]int{}, deadLetterSeqsByBody: map[string]map[string]bool{}}
+	for len(nacker.deadLetterSeqsByBody) < rounds {
 		nacker.handleNextMessage(t)
 	}
-	for body, seqs := range nacker.deadLetterSeqs {
+	for body, seqs := range nacker.deadLetterSeqsByBody {
 		if len(seqs) != 1 {
 			t.Errorf("message %s is a dead letter %d times, want once", body, len(seqs))
 		}
@@ -247,44 +247,44 @@ func TestKillDuringDeadLetter(t *testing.T) {
 func TestCommitOverKilledLeaders(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const messages = 400
+	const messageCount = 400
 	nodes := startNATSCluster(t)
 	_, js := connectNative(t, joinURLs(nodes))
 	srv := testserver.Start(t, "--nats-url", joinURLs(nodes))
 	c := rig.Connect(t, srv.TCPAddr)
-	for i := range messages {
+	for i := range messageCount {
 		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
 	}
-	results, stop, stopped := make(chan error), make(chan struct{}), make(chan struct{})
+	transactionResults, stop, workerDone := make(chan error), make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(stopped)
+		defer close(workerDone)
 		for {
 			select {
 			case <-stop:
 				return
-			case results <- runTransactions(srv):
+			case transactionResults <- runTransactions(srv):
 			}
 		}
 	}()
 	for _, stream := range []string{"natstomp_redo", rig.QueueStream("steps.in"), rig.QueueStream("steps.a")} {
 		// Before killing a stream leader, wait until the worker has run three batches of transactions.
 		for range 3 {
-			if err := <-results; err != nil {
+			if err := <-transactionResults; err != nil {
 				t.Log(err)
 			}
 		}
 		n := streamLeader(t, js, nodes, stream)
 		n.kill()
 		for range 3 {
-			if err := <-results; err != nil {
+			if err := <-transactionResults; err != nil {
 				t.Log(err)
 			}
 		}
 		n.start(t)
 	}
 	close(stop)
-	<-stopped
-	checkExactlyOnce(t, srv, messages)
+	<-workerDone
+	checkExactlyOnce(t, srv, messageCount)
 }
 
 // runTransactions opens a connection, runs ten transactions and disconnects.

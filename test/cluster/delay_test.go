@@ -19,13 +19,13 @@ import (
 func TestDelayOverCutLinks(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const messages, delayStep = 120, 40 * time.Millisecond
+	const messageCount, delayIncrement = 120, 40 * time.Millisecond
 	n := startSingleNATS(t, "")
 	proxy := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
 	srv := testserver.Start(t, "--nats-url", proxy.URL())
 	pub, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
-	for i := range messages {
-		delay := time.Second + time.Duration(i)*delayStep
+	for i := range messageCount {
+		delay := time.Second + time.Duration(i)*delayIncrement
 		pub.SendFrameWithReceipt(rig.Send("/queue/cut", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
 	}
 	sub.SendFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
@@ -34,16 +34,16 @@ func TestDelayOverCutLinks(t *testing.T) {
 		// Alternate between two failures. In even rounds, the proxy holds back all traffic for long enough that
 		// natstomp resends its requests. The original requests still arrive afterwards, so NATS receives duplicates. In
 		// odd rounds, the proxy closes the connection, which loses the data in flight.
-		interrupt, duration := proxy.Pause, 900*time.Millisecond
+		interruptLink, outageDuration := proxy.Pause, 900*time.Millisecond
 		if i%2 == 1 {
-			interrupt, duration = proxy.DisconnectAndPause, 100*time.Millisecond
+			interruptLink, outageDuration = proxy.DisconnectAndPause, 100*time.Millisecond
 		}
-		interrupt()
-		time.Sleep(duration)
+		interruptLink()
+		time.Sleep(outageDuration)
 		proxy.Restore()
 	}
 	seqByBody := map[string]string{}
-	for len(seqByBody) < messages {
+	for len(seqByBody) < messageCount {
 		f := sub.ReadAny()
 		if f.Command == "RECEIPT" {
 			continue

@@ -17,19 +17,19 @@ func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
-	unaffectedConsumer, deletedConsumer, deleter := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
+	unaffectedConsumer, deletedConsumer, deletingClient := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
 	unaffectedConsumer.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
 	deletedConsumer.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
-	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
+	deletingClient.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
 	// This message stays unacked for now. The subscription has a prefetch limit of 1, so natstomp fetches no further
 	// message for it until the ack.
 	firstMessage := unaffectedConsumer.ReadAny()
 	deletedConsumer.ReadAny()
-	deleter.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
+	deletingClient.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
 	if f := deletedConsumer.ReadAny(); f.Command != "ERROR" {
 		t.Fatalf("got %s, want the ERROR that the durable subscription was deleted", f)
 	}
-	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
+	deletingClient.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
 	unaffectedConsumer.SendFrame(stompclient.New("ACK", "id", firstMessage.Get("ack")))
 	f := unaffectedConsumer.ReadAny()
 	if f.Command != "MESSAGE" || string(f.Body) != "2" || f.Get("redelivered") != "" {

@@ -41,7 +41,7 @@ type countingProxy struct {
 	wg                 sync.WaitGroup
 	remainingPublishes atomic.Int64 // number of messages still to forward; negative for no limit
 	once               sync.Once
-	onLimit            func() // called once, instead of forwarding the first message beyond the limit
+	onPublishLimit     func() // called once, instead of forwarding the first message beyond the limit
 }
 
 func newCountingProxy(t *testing.T, target string) *countingProxy {
@@ -95,7 +95,7 @@ func (p *countingProxy) serve(client net.Conn) {
 			line += string(payload)
 			if p.remainingPublishes.Load() >= 0 && p.remainingPublishes.Add(-1) < 0 {
 				p.remainingPublishes.Store(0)
-				p.once.Do(p.onLimit)
+				p.once.Do(p.onPublishLimit)
 				return
 			}
 		}
@@ -113,7 +113,7 @@ func startNodeToKill(t *testing.T, n *natsServer) (*testserver.Server, *counting
 	proxy := newCountingProxy(t, n.url()[len("nats://"):])
 	nodeToKill := testserver.Start(t, "--nats-url", "nats://"+proxy.listener.Addr().String())
 	pid := nodeToKill.PID()
-	proxy.onLimit = func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // The process may already have exited.
+	proxy.onPublishLimit = func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // The process may already have exited.
 	return nodeToKill, proxy
 }
 
@@ -141,11 +141,11 @@ func TestKillDuringCommit(t *testing.T) {
 	n := startNATSForKillTests(t)
 	survivingNode := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivingNode.TCPAddr, "client-id", "steps")
-	interruptedCount, allowedPublishes := 0, int64(0)
+	interruptedRoundCount, publishesBeforeKill := 0, int64(0)
 	for i := range *killRoundCount {
 		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
-		victim, proxy := startNodeToKill(t, n)
-		worker := rig.Connect(t, victim.TCPAddr, "client-id", "steps")
+		nodeToKill, proxy := startNodeToKill(t, n)
+		worker := rig.Connect(t, nodeToKill.TCPAddr, "client-id", "steps")
 		worker.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
 		job := worker.ExpectFrame("MESSAGE")
 		tx := transactionFrames(job, fmt.Sprint("steps", i))
@@ -154,23 +154,23 @@ func TestKillDuringCommit(t *testing.T) {
 		}
 		// Wait until the node has read every frame of the transaction except the COMMIT, which is sent next.
 		worker.ExpectIdle()
-		proxy.remainingPublishes.Store(allowedPublishes)
+		proxy.remainingPublishes.Store(publishesBeforeKill)
 		worker.SendFrame(tx[len(tx)-1])
 		f, err := readAckResponse(worker)
 		if err == nil {
 			if f.Command != "RECEIPT" {
 				t.Fatalf("got %s, want a RECEIPT", f)
 			}
-			t.Logf("a COMMIT takes %d messages to NATS", allowedPublishes-proxy.remainingPublishes.Load())
+			t.Logf("a COMMIT takes %d messages to NATS", publishesBeforeKill-proxy.remainingPublishes.Load())
 			proxy.remainingPublishes.Store(-1)
 			_ = worker.Close()
-			victim.Kill()
-			allowedPublishes = 0
+			nodeToKill.Kill()
+			publishesBeforeKill = 0
 			continue
 		}
-		victim.Kill()
-		interruptedCount++
-		allowedPublishes++
+		nodeToKill.Kill()
+		interruptedRoundCount++
+		publishesBeforeKill++
 		retryClient := rig.Connect(t, survivingNode.TCPAddr, "client-id", "steps")
 		for _, f := range tx {
 			retryClient.SendFrame(f)
@@ -180,8 +180,8 @@ func TestKillDuringCommit(t *testing.T) {
 		}
 		_ = retryClient.Close()
 	}
-	if interruptedCount < *killRoundCount/2 {
-		t.Errorf("only %d of %d were interrupted", interruptedCount, *killRoundCount)
+	if interruptedRoundCount < *killRoundCount/2 {
+		t.Errorf("only %d of %d were interrupted", interruptedRoundCount, *killRoundCount)
 	}
 	checkExactlyOnce(t, survivingNode, *killRoundCount)
 }
@@ -193,28 +193,28 @@ func TestKilledAfterCommit(t *testing.T) {
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	args := []string{"--nats-url", n.url(), "--destinations-stored-topics", "/topic/kept"}
-	survivor, victim := testserver.Start(t, args...), testserver.Start(t, args...)
+	survivingNode, nodeToKill := testserver.Start(t, args...), testserver.Start(t, args...)
 	_, js := connectNative(t, n.url())
-	c, worker := rig.Connect(t, survivor.TCPAddr), rig.Connect(t, victim.TCPAddr)
+	c, worker := rig.Connect(t, survivingNode.TCPAddr), rig.Connect(t, nodeToKill.TCPAddr)
 	c.Subscribe("s", "/topic/kept")
 	worker.SendWithReceipt("BEGIN", "transaction", "t")
 	worker.SendFrame(rig.Send("/queue/a", "job", "transaction", "t"))
 	worker.SendFrame(rig.Send("/topic/kept", "event", "transaction", "t"))
 	worker.SendWithReceipt("COMMIT", "transaction", "t")
-	victim.Kill()
+	nodeToKill.Kill()
 	c.ExpectMessage("event")
 	rig.WaitForRedo(t, js)
 	c.SendFrame(rig.Send("/topic/kept", "next"))
 	c.ExpectMessage("next")
 }
 
-// transactionFrames returns the frames of a transaction that acks job and sends its body to all outputDestinations. If
-// dedupID is not empty, the COMMIT carries it as x-dedup-id and requests a receipt. The server then applies the
-// transaction only once, even if the client repeats it.
-func transactionFrames(job stompclient.Frame, dedupID string) []stompclient.Frame {
-	frames := []stompclient.Frame{rig.Frame("BEGIN", "transaction", "t"), rig.Frame("ACK", "id", job.Get("ack"), "transaction", "t")}
+// transactionFrames returns the frames of a transaction that acks jobMessage and sends its body to all
+// outputDestinations. If dedupID is not empty, the COMMIT carries it as x-dedup-id and requests a receipt. The server
+// then applies the transaction only once, even if the client repeats it.
+func transactionFrames(jobMessage stompclient.Frame, dedupID string) []stompclient.Frame {
+	frames := []stompclient.Frame{rig.Frame("BEGIN", "transaction", "t"), rig.Frame("ACK", "id", jobMessage.Get("ack"), "transaction", "t")}
 	for _, destination := range outputDestinations {
-		frames = append(frames, rig.Send(destination, job.Body, "transaction", "t"))
+		frames = append(frames, rig.Send(destination, jobMessage.Body, "transaction", "t"))
 	}
 	if dedupID == "" {
 		return append(frames, rig.Frame("COMMIT", "transaction", "t"))
@@ -226,7 +226,7 @@ var outputDestinations = []string{"/queue/steps/a", "/queue/steps/b", "/queue/st
 
 // checkExactlyOnce processes the messages left in the input queue, and checks that each of the count messages reached
 // every output destination exactly once.
-func checkExactlyOnce(t *testing.T, srv *testserver.Server, count int) {
+func checkExactlyOnce(t *testing.T, srv *testserver.Server, jobCount int) {
 	t.Helper()
 	worker := rig.Connect(t, srv.TCPAddr)
 	worker.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
@@ -238,7 +238,7 @@ func checkExactlyOnce(t *testing.T, srv *testserver.Server, count int) {
 		}
 	}
 	got := map[string]int{}
-	for remainingMessages := count * len(outputDestinations); remainingMessages > 0; {
+	for remainingMessages := jobCount * len(outputDestinations); remainingMessages > 0; {
 		f := worker.ReadAny()
 		if f.Get("subscription") == "s" {
 			for _, f := range transactionFrames(f, "") {
@@ -255,7 +255,7 @@ func checkExactlyOnce(t *testing.T, srv *testserver.Server, count int) {
 		}
 	}
 	worker.ExpectIdle()
-	for i := range count {
+	for i := range jobCount {
 		for _, destination := range outputDestinations {
 			if n := got[fmt.Sprint(destination, " ", i)]; n != 1 {
 				t.Errorf("%s has message %d %d times, want once", destination, i, n)

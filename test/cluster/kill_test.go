@@ -118,8 +118,8 @@ func testDurableFailover(t *testing.T, destination string) {
 	clientB.SendFrameWithReceipt(sub)
 	pub.SendFrame(rig.Send(destination, "3"))
 	got := clientB.ReadAny()
-	if took := time.Since(start); string(got.Body) != "3" || got.Get("redelivered") != "" || took > maxRecoveryDelay {
-		t.Errorf("got %s after %v, want the next message within %v", got, took, maxRecoveryDelay)
+	if elapsed := time.Since(start); string(got.Body) != "3" || got.Get("redelivered") != "" || elapsed > maxRecoveryDelay {
+		t.Errorf("got %s after %v, want the next message within %v", got, elapsed, maxRecoveryDelay)
 	}
 	clientB.SendFrame(stompclient.New("ACK", "id", got.Get("ack")))
 	if got = clientB.ReadAny(); string(got.Body) != "2" || got.Get("redelivered") != "true" {
@@ -200,17 +200,17 @@ func announcedDurability(t *testing.T, srv *testserver.Server) string {
 // reconnect in srv's log, or from the startup banner if srv has not reconnected.
 func connectedNATSServer(t *testing.T, natsServers []*natsServer, srv *testserver.Server) *natsServer {
 	t.Helper()
-	lastIndex, found := -1, (*natsServer)(nil)
+	latestLogOffset, latestServer := -1, (*natsServer)(nil)
 	log := srv.Log()
 	for _, n := range natsServers {
 		for _, logText := range []string{"nats-server 2.15.3 " + n.name + " ", `"msg":"nats reconnected","role":"data","url":"` + n.url() + `"`} {
-			if i := strings.LastIndex(log, logText); i > lastIndex {
-				lastIndex, found = i, n
+			if i := strings.LastIndex(log, logText); i > latestLogOffset {
+				latestLogOffset, latestServer = i, n
 			}
 		}
 	}
-	if found == nil {
+	if latestServer == nil {
 		t.Fatalf("no server in the log of natstomp:\n%s", log)
 	}
-	return found
+	return latestServer
 }

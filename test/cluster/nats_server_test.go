@@ -137,11 +137,11 @@ func startNATSCluster(t *testing.T) []*natsServer {
 }
 
 func joinURLs(servers []*natsServer) string {
-	var list []string
+	var urls []string
 	for _, s := range servers {
-		list = append(list, s.url())
+		urls = append(urls, s.url())
 	}
-	return strings.Join(list, ",")
+	return strings.Join(urls, ",")
 }
 
 // connectNative connects a native NATS client that reconnects after outages.

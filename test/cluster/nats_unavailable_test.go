@@ -122,8 +122,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 	// natstomp drops a topic message that requests no receipt only if it reads the message during the outage. So wait
 	// until natstomp has read both such messages before restarting NATS.
 	poll.True(t, "the frames up to t2 are read", func() bool {
-		pendingReceipts, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
-		return err == nil && pendingReceipts >= 3
+		pendingReceiptCount, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
+		return err == nil && pendingReceiptCount >= 3
 	})
 	n.start(t)
 	var receipts []string
@@ -180,13 +180,13 @@ func TestPublishTimeout(t *testing.T) {
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url(), "--nats-publish-timeout", "5s", "--limits-heartbeat", "100ms")
-	queue, topic := rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100"), rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100")
-	queue.SendFrameWithReceipt(rig.Send("/queue/late", "x"))
+	queueClient, topicClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100"), rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100")
+	queueClient.SendFrameWithReceipt(rig.Send("/queue/late", "x"))
 	n.stop()
 	waitUntilNotReady(t, srv)
 	for c, f := range map[*rig.Client]stompclient.Frame{
-		queue: rig.Send("/queue/late", "y", "receipt", "late"),
-		topic: rig.Send("/topic/late", "y", "receipt", "late"),
+		queueClient: rig.Send("/queue/late", "y", "receipt", "late"),
+		topicClient: rig.Send("/topic/late", "y", "receipt", "late"),
 	} {
 		start, heartbeatCount := time.Now(), c.HeartbeatCount()
 		c.SendFrame(f)
@@ -295,22 +295,22 @@ func TestLostStore(t *testing.T) {
 			n := startSingleNATS(t, "")
 			srv := testserver.Start(t, "--nats-url", n.url())
 			c := rig.Connect(t, srv.TCPAddr)
-			store, backup := filepath.Join(n.dir, "store"), filepath.Join(n.dir, "old")
+			storeDir, backupDir := filepath.Join(n.dir, "store"), filepath.Join(n.dir, "old")
 			c.SendFrameWithReceipt(rig.Send("/queue/lost", "1"))
 			if name == "old" {
 				n.stop()
-				if err := os.CopyFS(backup, os.DirFS(store)); err != nil {
+				if err := os.CopyFS(backupDir, os.DirFS(storeDir)); err != nil {
 					t.Fatal(err)
 				}
 				n.start(t)
 			}
 			c.SendFrameWithReceipt(rig.Send("/queue/lost", "2"))
 			n.stop()
-			if err := os.RemoveAll(store); err != nil {
+			if err := os.RemoveAll(storeDir); err != nil {
 				t.Fatal(err)
 			}
 			if name == "old" {
-				if err := os.Rename(backup, store); err != nil {
+				if err := os.Rename(backupDir, storeDir); err != nil {
 					t.Fatal(err)
 				}
 			}

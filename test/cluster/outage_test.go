@@ -45,9 +45,9 @@ func TestLinkCut(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for _, tt := range []struct {
-		name      string
-		duration  time.Duration
-		interrupt func(*faultproxy.Proxy)
+		name           string
+		outageDuration time.Duration
+		interruptLink  func(*faultproxy.Proxy)
 	}{
 		{"disconnected", time.Second, (*faultproxy.Proxy).DisconnectAndPause},
 		{"disconnected for 10 s", 10 * time.Second, (*faultproxy.Proxy).DisconnectAndPause},
@@ -64,8 +64,8 @@ func TestLinkCut(t *testing.T) {
 			load.startProducer(t, srv, "p2")
 			load.startConsumer(t, srv)
 			load.waitForReceipts(t, 1_000)
-			tt.interrupt(proxy)
-			time.Sleep(tt.duration)
+			tt.interruptLink(proxy)
+			time.Sleep(tt.outageDuration)
 			proxy.Restore()
 			start := time.Now()
 			load.waitForReceipts(t, 1)

@@ -19,9 +19,9 @@ func TestOverlappingStreams(t *testing.T) {
 	t.Parallel()
 	const overlapError = "NATS refused it, a stream that is not natstomp's keeps the subject (JetStream error 10065)"
 	for _, tt := range []struct {
-		name                   string
-		stream                 jetstream.StreamConfig
-		queuesWork, storeWorks bool
+		name                              string
+		stream                            jetstream.StreamConfig
+		wantQueuesUsable, wantStoreUsable bool
 	}{
 		{"everything", jetstream.StreamConfig{Subjects: []string{">"}, NoAck: true}, false, false},
 		{"all of natstomp", jetstream.StreamConfig{Subjects: []string{"stomp.>"}}, false, false},
@@ -39,12 +39,12 @@ func TestOverlappingStreams(t *testing.T) {
 			srv := testserver.Start(t, "--nats-url", n.url())
 			rig.Connect(t, srv.TCPAddr)
 			log := srv.WaitForLog(t, "client.connected")
-			for warning, works := range map[string]bool{"no queue can be made": tt.queuesWork, "there are no stored topics": tt.storeWorks} {
+			for warning, works := range map[string]bool{"no queue can be made": tt.wantQueuesUsable, "there are no stored topics": tt.wantStoreUsable} {
 				if isWarningLogged := strings.Contains(log, warning); isWarningLogged == works {
 					t.Errorf("the log says that %s: got %v, want %v", warning, isWarningLogged, !works)
 				}
 			}
-			for destination, works := range map[string]bool{"/queue/a/b": tt.queuesWork, "/topic-store/a/b": tt.storeWorks} {
+			for destination, works := range map[string]bool{"/queue/a/b": tt.wantQueuesUsable, "/topic-store/a/b": tt.wantStoreUsable} {
 				c := rig.Connect(t, srv.TCPAddr)
 				if !works {
 					c.SendFrame(rig.Send(destination, "x", "receipt", "r"))

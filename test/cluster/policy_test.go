@@ -20,27 +20,28 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxPushDelay is how long a pushed policy may take to apply on all nodes. The goal is 1 s; the rest is a margin for
-// busy machines.
-const maxPushDelay = 10 * time.Second
+// maxPolicyPushDelay is how long a pushed policy may take to apply on all nodes. The goal is 1 s; the rest is a margin
+// for busy machines.
+const maxPolicyPushDelay = 10 * time.Second
 
 const (
 	permissivePolicy = "p, *, events, app.>, *, allow\np, *, queues, >, *, allow\n"
 	rootOnlyPolicy   = "p, root, events, app.>, *, allow\n"
 )
 
-// policyNodes is a pair of nodes that load their policy from a key-value bucket of the same NATS server.
-type policyNodes struct {
+// sharedPolicyNodes is a pair of nodes that load their policy from a key-value bucket of the same NATS server.
+type sharedPolicyNodes struct {
 	t     *testing.T
 	nats  *natsServer
 	url   string
 	nodes [2]*testserver.Server
 }
 
-// newPolicyNodes starts a NATS server with the given authorization block, and two nodes that log in as the user stomp.
-func newPolicyNodes(t *testing.T, authorization string) *policyNodes {
+// newSharedPolicyNodes starts a NATS server with the given authorization block, and two nodes that log in as the user
+// stomp.
+func newSharedPolicyNodes(t *testing.T, authorization string) *sharedPolicyNodes {
 	t.Helper()
-	p := &policyNodes{t: t, nats: startSingleNATS(t, authorization)}
+	p := &sharedPolicyNodes{t: t, nats: startSingleNATS(t, authorization)}
 	p.url = "nats://stomp:secret@127.0.0.1:" + strconv.Itoa(p.nats.port)
 	for i := range p.nodes {
 		p.nodes[i] = testserver.StartWithoutWaiting(t, "--nats-url", p.url, "--authz-kv")
@@ -48,8 +49,8 @@ func newPolicyNodes(t *testing.T, authorization string) *policyNodes {
 	return p
 }
 
-// push runs "natstomp policy push", as shown in docs/policies.md, and returns its output.
-func (p *policyNodes) push(policy string) (string, error) {
+// pushPolicy runs "natstomp policy push", as shown in docs/policies.md, and returns its output.
+func (p *sharedPolicyNodes) pushPolicy(policy string) (string, error) {
 	p.t.Helper()
 	binary, err := testserver.Binary()
 	if err != nil {
@@ -74,11 +75,11 @@ func (p *policyNodes) push(policy string) (string, error) {
 }
 
 // waitForRuleCount waits until the active policy of both nodes has the given number of rules.
-func (p *policyNodes) waitForRuleCount(rules int) {
+func (p *sharedPolicyNodes) waitForRuleCount(wantRuleCount int) {
 	p.t.Helper()
 	for _, node := range p.nodes {
 		poll.Until(p.t, func() error {
-			if got, want := rig.Metric(p.t, node.AdminAddr, "natstomp_policy_rules"), fmt.Sprint(rules); got != want {
+			if got, want := rig.Metric(p.t, node.AdminAddr, "natstomp_policy_rules"), fmt.Sprint(wantRuleCount); got != want {
 				return fmt.Errorf("%s rules are in force, want %s", got, want)
 			}
 			return nil
@@ -104,7 +105,7 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 func TestPolicyPush(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	p := newPolicyNodes(t, documentedAuthorization(t))
+	p := newSharedPolicyNodes(t, documentedAuthorization(t))
 	for _, node := range p.nodes {
 		waitForReadiness(t, node, "there is no policy yet")
 		_, err := rig.Open(node.TCPAddr)
@@ -112,12 +113,12 @@ func TestPolicyPush(t *testing.T) {
 			t.Errorf("CONNECT without a policy: got %v, want an ERROR", err)
 		}
 	}
-	if out, err := p.push("p, *, events, app.>, raed, allow\n"); err == nil || !strings.Contains(out, `policy.csv:1: action "raed" is not one of`) {
+	if out, err := p.pushPolicy("p, *, events, app.>, raed, allow\n"); err == nil || !strings.Contains(out, `policy.csv:1: action "raed" is not one of`) {
 		t.Fatalf("pushing a broken policy: got %q, %v", out, err)
 	}
 	waitForReadiness(t, p.nodes[0], "there is no policy yet")
 
-	if out, err := p.push(permissivePolicy); err != nil || out != "policy.csv is pushed: revision 1\n" {
+	if out, err := p.pushPolicy(permissivePolicy); err != nil || out != "policy.csv is pushed: revision 1\n" {
 		t.Fatalf("got %q, %v", out, err)
 	}
 	p.waitForRuleCount(2)
@@ -161,14 +162,14 @@ func TestPolicyPush(t *testing.T) {
 	// Push a policy under which the connected clients may no longer read their topic. Both nodes must promptly
 	// disconnect these clients with an ERROR.
 	start := time.Now()
-	if out, err := p.push(rootOnlyPolicy); err != nil {
+	if out, err := p.pushPolicy(rootOnlyPolicy); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
 	pushedAt := time.Now()
 	for _, c := range sessions {
 		c.ExpectError("access denied, ")
 	}
-	if elapsed := time.Since(pushedAt); elapsed > maxPushDelay {
+	if elapsed := time.Since(pushedAt); elapsed > maxPolicyPushDelay {
 		t.Errorf("a push took %v to reach both nodes, and the command itself %v", elapsed, pushedAt.Sub(start))
 	}
 	for _, node := range p.nodes {
@@ -178,7 +179,7 @@ func TestPolicyPush(t *testing.T) {
 }
 
 // checkSubscriptions publishes one topic message on each node and checks that every session receives each message.
-func (p *policyNodes) checkSubscriptions(sessions []*rig.Client) {
+func (p *sharedPolicyNodes) checkSubscriptions(sessions []*rig.Client) {
 	p.t.Helper()
 	for i, node := range p.nodes {
 		rig.Connect(p.t, node.TCPAddr).SendFrameWithReceipt(rig.Send("/topic/app/x", fmt.Sprint(i)))
@@ -192,7 +193,7 @@ func (p *policyNodes) checkSubscriptions(sessions []*rig.Client) {
 
 // checkOutage restarts NATS. It checks that the current policy stays active, and that a policy pushed afterwards
 // reaches both nodes.
-func (p *policyNodes) checkOutage(js jetstream.JetStream) {
+func (p *sharedPolicyNodes) checkOutage(js jetstream.JetStream) {
 	t := p.t
 	rootSessions := make([]*rig.Client, len(p.nodes))
 	for i, node := range p.nodes {
@@ -200,7 +201,7 @@ func (p *policyNodes) checkOutage(js jetstream.JetStream) {
 		rootSessions[i].SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
 	}
 	p.nats.stop()
-	if out, err := p.push("p, nobody, events, x, *, allow\n"); err == nil {
+	if out, err := p.pushPolicy("p, nobody, events, x, *, allow\n"); err == nil {
 		t.Errorf("pushing to a stopped NATS server: got %q, want an error", out)
 	}
 	p.nats.start(t)
@@ -211,7 +212,7 @@ func (p *policyNodes) checkOutage(js jetstream.JetStream) {
 		// The receipt shows that the session has survived the NATS outage.
 		c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "t"))
 	}
-	if out, err := p.push("p, nobody, events, x, *, allow\np, nobody, events, y, *, allow\np, nobody, events, z, *, allow\n"); err != nil {
+	if out, err := p.pushPolicy("p, nobody, events, x, *, allow\np, nobody, events, y, *, allow\np, nobody, events, z, *, allow\n"); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
 	p.waitForRuleCount(3)
@@ -238,9 +239,9 @@ func TestPolicyPushNeedsPermission(t *testing.T) {
 	if readOnlyAuthorization == authorization {
 		t.Fatal("the documentation does not list this permission")
 	}
-	p := newPolicyNodes(t, readOnlyAuthorization)
+	p := newSharedPolicyNodes(t, readOnlyAuthorization)
 	waitForReadiness(t, p.nodes[0], "there is no policy yet")
-	if out, err := p.push(rootOnlyPolicy); err == nil || !strings.Contains(out, "natstomp_policy") {
+	if out, err := p.pushPolicy(rootOnlyPolicy); err == nil || !strings.Contains(out, "natstomp_policy") {
 		t.Errorf("pushing without the permission: got %q, %v, want an error", out, err)
 	}
 	_, js := connectNative(t, "nats://admin:secret@127.0.0.1:"+strconv.Itoa(p.nats.port))

@@ -97,10 +97,10 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 // are due. Each message must be stored exactly once. The last message must not arrive before its due time.
 func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream, natsServers []*natsServer) {
 	t.Helper()
-	const messages, delay = 50, 2 * time.Second
+	const messageCount, delay = 50, 2 * time.Second
 	pub, sub := rig.Connect(t, nodeA.TCPAddr), rig.Connect(t, nodeB.TCPAddr)
 	var due time.Time // due time of the last message
-	for i := range messages {
+	for i := range messageCount {
 		due = time.Now().Add(delay)
 		pub.SendFrameWithReceipt(rig.Send("/queue/late", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
 	}
@@ -115,12 +115,12 @@ func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, j
 	n := streamLeader(t, js, natsServers, rig.QueueStream("late"))
 	n.kill()
 	seqByBody := map[string]string{}
-	for len(seqByBody) < messages {
+	for len(seqByBody) < messageCount {
 		f := sub.ReadAny()
 		if f.Command == "RECEIPT" {
 			continue
 		}
-		if timeUntilDue := time.Until(due); string(f.Body) == strconv.Itoa(messages-1) && timeUntilDue > 0 {
+		if timeUntilDue := time.Until(due); string(f.Body) == strconv.Itoa(messageCount-1) && timeUntilDue > 0 {
 			t.Errorf("the last message came %v early", timeUntilDue)
 		}
 		if seq, seen := seqByBody[string(f.Body)]; seen && seq != f.Get("x-seq") {

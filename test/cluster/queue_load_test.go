@@ -30,16 +30,16 @@ type queueLoad struct {
 
 	receiptCount atomic.Int64
 
-	mu                sync.Mutex
-	receiptedBodies   map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
-	seqByBody         map[string]uint64   // guarded by mu; stream sequence of each delivered body
-	closingConsumers  bool                // guarded by mu; the test is closing the consumers' connections
-	errs              []error             // guarded by mu
-	lastReceiptAt     time.Time           // guarded by mu
-	longestReceiptGap time.Duration       // guarded by mu; the longest time between two RECEIPTs
-	consumerConns     []*stompclient.Conn // guarded by mu
-	sentByProducer    map[string]int      // guarded by mu; number of messages sent by each finished producer
-	redeliveryCount   int                 // guarded by mu
+	mu                 sync.Mutex
+	receiptedBodies    map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
+	seqByBody          map[string]uint64   // guarded by mu; stream sequence of each delivered body
+	isClosingConsumers bool                // guarded by mu; the test is closing the consumers' connections
+	errs               []error             // guarded by mu
+	lastReceiptAt      time.Time           // guarded by mu
+	longestReceiptGap  time.Duration       // guarded by mu; the longest time between two RECEIPTs
+	consumerConns      []*stompclient.Conn // guarded by mu
+	sentByProducer     map[string]int      // guarded by mu; number of messages sent by each finished producer
+	redeliveryCount    int                 // guarded by mu
 }
 
 func newQueueLoad(queue string) *queueLoad {
@@ -60,9 +60,9 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	l.wg.Go(func() {
-		n, pendingReceipts := 0, 0
+		n, pendingReceiptCount := 0, 0
 		for {
-			for ; pendingReceipts < maxInFlight && !l.stop.Load(); pendingReceipts++ {
+			for ; pendingReceiptCount < maxInFlight && !l.stop.Load(); pendingReceiptCount++ {
 				n++
 				body := name + ":" + strconv.Itoa(n)
 				if err := c.Send(rig.Send(l.queue, body, "receipt", body)); err != nil {
@@ -70,7 +70,7 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 					return
 				}
 			}
-			if pendingReceipts == 0 {
+			if pendingReceiptCount == 0 {
 				break
 			}
 			f, err := c.Read(poll.Timeout)
@@ -78,7 +78,7 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 				l.recordError("producer %s: got %s (%w), want a RECEIPT", name, f, err)
 				return
 			}
-			pendingReceipts--
+			pendingReceiptCount--
 			l.recordReceipt(f.Get("receipt-id"))
 		}
 		l.mu.Lock()
@@ -130,7 +130,7 @@ func (l *queueLoad) startConsumer(t *testing.T, srv *testserver.Server) {
 func (l *queueLoad) isFinished() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.closingConsumers
+	return l.isClosingConsumers
 }
 
 func (l *queueLoad) recordDelivery(f stompclient.Frame) {
@@ -204,7 +204,7 @@ func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 		return nil
 	})
 	l.mu.Lock()
-	l.closingConsumers = true
+	l.isClosingConsumers = true
 	for _, c := range l.consumerConns {
 		_ = c.Close()
 	}

@@ -42,24 +42,24 @@ func TestKillDuringRedrive(t *testing.T) {
 		}
 		return err
 	}
-	interruptedCount := 0
-	for allowedPublishes := range *killRoundCount {
+	interruptedRoundCount := 0
+	for publishesBeforeKill := range *killRoundCount {
 		nodeToKill, proxy := startNodeToKill(t, n)
-		proxy.remainingPublishes.Store(int64(allowedPublishes))
+		proxy.remainingPublishes.Store(int64(publishesBeforeKill))
 		err := redrive(nodeToKill)
 		nodeToKill.Kill()
 		if err != nil {
 			if proxy.remainingPublishes.Load() > 0 {
 				t.Fatal(err)
 			}
-			interruptedCount++
+			interruptedRoundCount++
 		}
 		addDeadLetters()
 	}
-	if interruptedCount < 10 {
-		t.Errorf("only %d of %d were interrupted", interruptedCount, *killRoundCount)
+	if interruptedRoundCount < 10 {
+		t.Errorf("only %d of %d were interrupted", interruptedRoundCount, *killRoundCount)
 	}
-	t.Logf("%d of %d were interrupted", interruptedCount, *killRoundCount)
+	t.Logf("%d of %d were interrupted", interruptedRoundCount, *killRoundCount)
 	poll.Until(t, func() error {
 		var queue struct {
 			Messages    int

@@ -36,7 +36,7 @@ func (r *runner) findClient(name string) (*client, error) {
 }
 
 func (e Env) dialServer() (*stompclient.Conn, error) {
-	if e.WebSocket {
+	if e.UseWebSocket {
 		return stompclient.DialWebSocket(e.Server.WebSocketURL)
 	}
 	return stompclient.Dial(e.Server.TCPAddr)
@@ -57,7 +57,7 @@ func (r *runner) dial(name string) (*client, error) {
 
 // runConnStep runs a script step that uses a STOMP connection. steps usually holds a single step. Consecutive "<any"
 // steps are passed together, because the frames that they expect may arrive in any order.
-func (r *runner) runConnStep(steps []step) error {
+func (r *runner) runConnStep(steps []scriptStep) error {
 	st := steps[0]
 	if !strings.HasPrefix(st.verb, "<") {
 		r.lastActionStart = time.Now()
@@ -80,9 +80,9 @@ func (r *runner) runConnStep(steps []step) error {
 	case "<any":
 		return r.expectAny(c, steps)
 	case "<skip":
-		return c.skipFrames(st.words[0])
+		return c.skipFrames(st.argWords[0])
 	case "<none":
-		return c.expectSilence(st.words[0])
+		return c.expectSilence(st.argWords[0])
 	case "<beat":
 		return r.expectHeartbeat(c, st)
 	case "<close":
@@ -96,12 +96,12 @@ func (r *runner) runConnStep(steps []step) error {
 }
 
 // connect opens a connection, sends CONNECT, and expects CONNECTED with the requested version.
-func (r *runner) connect(st step) error {
+func (r *runner) connect(st scriptStep) error {
 	c, err := r.dial(st.connName)
 	if err != nil {
 		return err
 	}
-	version, words := r.version, st.words
+	version, words := r.version, st.argWords
 	if len(words) > 0 && slices.Contains(stompVersions, words[0]) {
 		version, words = words[0], words[1:]
 	}
@@ -165,10 +165,10 @@ func (r *runner) ackHeaders(captureName string) ([]stompclient.Header, error) {
 }
 
 // sendOrClose runs a step that writes to the connection or closes it.
-func (r *runner) sendOrClose(c *client, st step) error {
+func (r *runner) sendOrClose(c *client, st scriptStep) error {
 	switch st.verb {
 	case ">":
-		f, err := r.buildFrame(st.words, st.body)
+		f, err := r.buildFrame(st.argWords, st.body)
 		if err != nil {
 			return err
 		}
@@ -177,18 +177,18 @@ func (r *runner) sendOrClose(c *client, st step) error {
 		}
 		return c.Send(f)
 	case ">>":
-		raw := r.expand(strings.Join(st.words, " "))
+		raw := r.expand(strings.Join(st.argWords, " "))
 		c.expectsHeartbeats = c.expectsHeartbeats || strings.Contains(raw, "heart-beat:")
 		return c.Write([]byte(raw))
 	case ">1":
-		for _, b := range []byte(r.expand(strings.Join(st.words, " "))) {
+		for _, b := range []byte(r.expand(strings.Join(st.argWords, " "))) {
 			if err := c.Write([]byte{b}); err != nil {
 				return err
 			}
 		}
 		return nil
 	case "beat":
-		return c.sendHeartbeats(st.words[0], st.words[1])
+		return c.sendHeartbeats(st.argWords[0], st.argWords[1])
 	case "half":
 		tcp, ok := c.NetConn().(*net.TCPConn)
 		if !ok {
@@ -206,12 +206,12 @@ func (r *runner) sendOrClose(c *client, st step) error {
 
 // sendHeartbeats runs a script step such as "a beat 100ms 5", which sends 5 heart-beats, one every 100 ms. The
 // arguments are the interval and the count as written in the script.
-func (c *client) sendHeartbeats(intervalWord, countWord string) error {
-	interval, err := time.ParseDuration(intervalWord)
+func (c *client) sendHeartbeats(intervalText, countText string) error {
+	interval, err := time.ParseDuration(intervalText)
 	if err != nil {
 		return err
 	}
-	count, err := strconv.Atoi(countWord)
+	count, err := strconv.Atoi(countText)
 	if err != nil {
 		return err
 	}
@@ -249,10 +249,10 @@ func (c *client) expectSilence(duration string) error {
 	if err != nil {
 		return err
 	}
-	heartbeatsBefore := c.HeartbeatCount()
+	initialHeartbeatCount := c.HeartbeatCount()
 	f, err := c.Read(timeout)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		if n := c.HeartbeatCount() - heartbeatsBefore; n > 0 {
+		if n := c.HeartbeatCount() - initialHeartbeatCount; n > 0 {
 			return fmt.Errorf("got %d heart-beats, want silence", n)
 		}
 		return nil

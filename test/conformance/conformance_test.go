@@ -23,8 +23,8 @@ var rewriteFlag = flag.Bool("rewrite", false, "replace failed expectations in th
 // many of them can run together. The other scripts are CPU-bound. Running more of those would be no faster, and would
 // disturb the timing of the slow scripts.
 const (
-	maxOrdinaryRuns = 4
-	maxSlowRuns     = 16
+	maxConcurrentFastScripts = 4
+	maxConcurrentSlowScripts = 16
 )
 
 // wireProtocolDirs are the script directories whose results depend most on the STOMP version and the transport.
@@ -47,62 +47,62 @@ func loadScripts(t *testing.T) []*conformance.Script {
 // and transports each test tier covers.
 func TestConformance(t *testing.T) {
 	servers := testserver.NewPool[*testserver.Server](t)
-	var ordinaryRuns, slowRuns []scriptRun
+	var fastRuns, slowRuns []scriptRun
 	for _, script := range loadScripts(t) {
-		if script.Slow {
-			slowRuns = append(slowRuns, runsInTier(script)...)
+		if script.IsSlow {
+			slowRuns = append(slowRuns, scriptRunsForTestTier(script)...)
 		} else {
-			ordinaryRuns = append(ordinaryRuns, runsInTier(script)...)
+			fastRuns = append(fastRuns, scriptRunsForTestTier(script)...)
 		}
 	}
 	// Start the longest scripts first, so that their waits overlap with the other runs.
 	slices.SortStableFunc(slowRuns, func(a, b scriptRun) int { return cmp.Compare(b.script.TotalWait, a.script.TotalWait) })
 
 	var wg sync.WaitGroup
-	wg.Go(func() { runConcurrently(t, servers, ordinaryRuns, maxOrdinaryRuns) })
-	wg.Go(func() { runConcurrently(t, servers, slowRuns, maxSlowRuns) })
+	wg.Go(func() { runConcurrently(t, servers, fastRuns, maxConcurrentFastScripts) })
+	wg.Go(func() { runConcurrently(t, servers, slowRuns, maxConcurrentSlowScripts) })
 	wg.Wait()
 }
 
 // scriptRun is one run of a script, in one STOMP version and over one transport.
 type scriptRun struct {
-	script    *conformance.Script
-	version   string
-	webSocket bool
+	script       *conformance.Script
+	version      string
+	useWebSocket bool
 }
 
-// runsInTier returns the runs of script that belong to the current test tier.
-func runsInTier(script *conformance.Script) []scriptRun {
-	if script.Slow && testing.Short() {
+// scriptRunsForTestTier returns the runs of script that belong to the current test tier.
+func scriptRunsForTestTier(script *conformance.Script) []scriptRun {
+	if script.IsSlow && testing.Short() {
 		return nil
 	}
-	isWireScript := slices.Contains(wireProtocolDirs, path.Dir(script.Name))
-	allVersions := tier.Pick(false, isWireScript, true)
+	testsWireProtocol := slices.Contains(wireProtocolDirs, path.Dir(script.Name))
+	runAllVersions := tier.Pick(false, testsWireProtocol, true)
 	var runs []scriptRun
 	for _, version := range script.Versions {
-		isNewest := version == slices.Max(script.Versions)
-		if allVersions || isNewest || script.HasStepsOnlyFor(version) {
+		isNewestVersion := version == slices.Max(script.Versions)
+		if runAllVersions || isNewestVersion || script.HasStepsOnlyFor(version) {
 			runs = append(runs, scriptRun{script: script, version: version})
 		}
-		if !script.TCPOnly && tier.Pick(false, isWireScript && isNewest, true) {
-			runs = append(runs, scriptRun{script: script, version: version, webSocket: true})
+		if !script.TCPOnly && tier.Pick(false, testsWireProtocol && isNewestVersion, true) {
+			runs = append(runs, scriptRun{script: script, version: version, useWebSocket: true})
 		}
 	}
 	return runs
 }
 
-// runConcurrently executes each run as a subtest, at most limit at a time, and returns when all have finished.
-func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server], runs []scriptRun, limit int) {
+// runConcurrently executes each run as a subtest, at most maxConcurrent at a time, and returns when all have finished.
+func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server], runs []scriptRun, maxConcurrent int) {
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, limit)
+	semaphore := make(chan struct{}, maxConcurrent)
 	for _, run := range runs {
 		name := run.script.Name + "/" + run.version
-		if run.webSocket {
+		if run.useWebSocket {
 			name += "/ws"
 		}
-		slots <- struct{}{}
+		semaphore <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-slots }()
+			defer func() { <-semaphore }()
 			t.Run(name, func(t *testing.T) { runScript(t, servers, run) })
 		})
 	}
@@ -122,12 +122,12 @@ func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run s
 	if script.NeedsOwnServer {
 		defer servers.Stop(t, key)
 	}
-	env := conformance.Env{Server: server, WebSocket: run.webSocket}
-	if run.webSocket {
+	env := conformance.Env{Server: server, UseWebSocket: run.useWebSocket}
+	if run.useWebSocket {
 		env.IDSuffix = "ws"
 	}
 	if *rewriteFlag {
-		env.Rewrite = func(line int, text string) { replaceLine(t, script.Name, line, text) }
+		env.RewriteLine = func(line int, text string) { replaceLine(t, script.Name, line, text) }
 	}
 	if err := conformance.Run(env, script, run.version); err != nil {
 		t.Error(err)

@@ -13,7 +13,7 @@ import (
 )
 
 // expectFrame reads the next frame and matches it against the step.
-func (r *runner) expectFrame(c *client, st step) error {
+func (r *runner) expectFrame(c *client, st scriptStep) error {
 	f, err := c.readFrame()
 	if err != nil {
 		return err
@@ -21,22 +21,22 @@ func (r *runner) expectFrame(c *client, st step) error {
 	if err := r.checkElapsed(st, nil); err != nil {
 		return err
 	}
-	return r.acceptFrame(c, st, f)
+	return r.matchAndCaptureFrame(c, st, f)
 }
 
-// acceptFrame matches f against the step and stores the captured header values. After an ERROR, it also expects the
-// server to close the connection.
-func (r *runner) acceptFrame(c *client, st step, f stompclient.Frame) error {
+// matchAndCaptureFrame matches f against the step and stores the captured header values. After an ERROR, it also
+// expects the server to close the connection.
+func (r *runner) matchAndCaptureFrame(c *client, st scriptStep, f stompclient.Frame) error {
 	got := message{f.Command, f.Headers, f.Body}
-	captured, err := r.match(st, got)
+	capturedVars, err := r.match(st, got)
 	if err != nil {
-		if r.env.Rewrite == nil {
+		if r.env.RewriteLine == nil {
 			return fmt.Errorf("%w\n\tgot %s", err, f)
 		}
-		r.env.Rewrite(st.line, r.rewriteLine(st, got))
+		r.env.RewriteLine(st.line, r.rewriteLine(st, got))
 	}
-	for name, value := range captured {
-		r.vars[name] = value
+	for name, value := range capturedVars {
+		r.scriptVars[name] = value
 		r.ackTargets[name] = ackTarget{value, f.Get("subscription")}
 	}
 	if f.Command != "ERROR" {
@@ -51,7 +51,7 @@ func (r *runner) acceptFrame(c *client, st step, f stompclient.Frame) error {
 
 // expectAny reads one frame for each of the steps. The frames may arrive in any order, but each must match a different
 // step.
-func (r *runner) expectAny(c *client, steps []step) error {
+func (r *runner) expectAny(c *client, steps []scriptStep) error {
 	for len(steps) > 0 {
 		f, err := c.readFrame()
 		if err != nil {
@@ -70,7 +70,7 @@ func (r *runner) expectAny(c *client, steps []step) error {
 		if matchIndex < 0 {
 			return fmt.Errorf("got %s, which matches none of %d lines:\n\t%s", f, len(steps), strings.Join(mismatches, "\n\t"))
 		}
-		if err := r.acceptFrame(c, steps[matchIndex], f); err != nil {
+		if err := r.matchAndCaptureFrame(c, steps[matchIndex], f); err != nil {
 			return err
 		}
 		steps = append(steps[:matchIndex:matchIndex], steps[matchIndex+1:]...)
@@ -80,7 +80,7 @@ func (r *runner) expectAny(c *client, steps []step) error {
 
 // expectHeartbeat waits for a heart-beat. If the step has time bounds, such as [50ms,300ms], the time is measured from
 // the start of this call.
-func (r *runner) expectHeartbeat(c *client, st step) error {
+func (r *runner) expectHeartbeat(c *client, st scriptStep) error {
 	start := time.Now()
 	if err := c.ReadHeartbeat(poll.Timeout); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (r *runner) expectHeartbeat(c *client, st step) error {
 }
 
 // expectCloseOrError expects the server to close the connection, with or without an ERROR.
-func (r *runner) expectCloseOrError(c *client, st step) error {
+func (r *runner) expectCloseOrError(c *client, st scriptStep) error {
 	c.closed = true
 	f, err := c.Read(poll.Timeout)
 	if err == nil {
@@ -118,7 +118,7 @@ func isTimeout(err error) bool {
 //
 // The time counts from the last step that sent data or closed a connection. That step can itself take long on a busy
 // machine, so checkElapsed measures from both its start and its end.
-func (r *runner) checkElapsed(st step, err error) error {
+func (r *runner) checkElapsed(st scriptStep, err error) error {
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (r *runner) checkElapsed(st step, err error) error {
 // checkTimeBounds returns an error if a measured time violates the step's time bounds. The measurement is imprecise:
 // the true time lies between minElapsed and maxElapsed. The step's upper bound is checked only with TEST_LONG=1,
 // because a busy machine can exceed it.
-func checkTimeBounds(st step, maxElapsed, minElapsed time.Duration) error {
+func checkTimeBounds(st scriptStep, maxElapsed, minElapsed time.Duration) error {
 	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || tier.IsLong() && minElapsed > st.maxElapsed) {
 		return fmt.Errorf("arrived after %v to %v, want between %v and %v", minElapsed, maxElapsed, st.minElapsed, st.maxElapsed)
 	}

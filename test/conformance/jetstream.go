@@ -11,9 +11,9 @@ import (
 )
 
 // runJetStreamStep runs a step that starts with "js", such as "js count" or "js consumer".
-func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, st step) error {
-	words := make([]string, len(st.words))
-	for i, w := range st.words {
+func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, st scriptStep) error {
+	words := make([]string, len(st.argWords))
+	for i, w := range st.argWords {
 		words[i] = r.expand(w)
 	}
 	switch words[0] {
@@ -24,7 +24,7 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 	case "gone":
 		return poll.Wait(func() error { return checkQueueDeleted(ctx, js, words[1]) })
 	case "waiting":
-		return poll.Wait(func() error { return checkWaitingPulls(ctx, js, words[1], words[2]) })
+		return poll.Wait(func() error { return checkPendingPullRequests(ctx, js, words[1], words[2]) })
 	case "stream":
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: words[1], Subjects: words[2:]})
 		return err
@@ -34,7 +34,7 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 		})
 		return err
 	case "next":
-		st.words = st.words[2:]
+		st.argWords = st.argWords[2:]
 		return r.pullFromConsumer(ctx, js, words[1], words[2], st)
 	case "remove":
 		if err := js.DeleteConsumer(ctx, words[1], words[2]); !errors.Is(err, jetstream.ErrConsumerNotFound) {
@@ -46,7 +46,7 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 }
 
 // pullFromConsumer pulls one message from a JetStream consumer, matches it against the step and acks it.
-func (r *runner) pullFromConsumer(ctx context.Context, js jetstream.JetStream, stream, consumerName string, st step) error {
+func (r *runner) pullFromConsumer(ctx context.Context, js jetstream.JetStream, stream, consumerName string, st scriptStep) error {
 	consumer, err := js.Consumer(ctx, stream, consumerName)
 	if err != nil {
 		return err

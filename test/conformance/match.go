@@ -17,14 +17,14 @@ type message struct {
 	body    []byte
 }
 
-// captures holds the header values that a step has saved in script variables, by variable name. For example,
+// capturedVariables holds the header values that a step has saved in script variables, by variable name. For example,
 // "message-id:$m" saves the message-id in the variable m.
-type captures map[string]string
+type capturedVariables map[string]string
 
 // match compares got with the headers and the body that the step expects, and returns the captured header values.
-func (r *runner) match(st step, got message) (captures, error) {
-	captured := captures{}
-	words := st.words
+func (r *runner) match(st scriptStep, got message) (capturedVariables, error) {
+	capturedVars := capturedVariables{}
+	words := st.argWords
 	if got.command != "" {
 		if words[0] != got.command {
 			return nil, fmt.Errorf("command: got %s, want %s", got.command, words[0])
@@ -33,7 +33,7 @@ func (r *runner) match(st step, got message) (captures, error) {
 	}
 	listedHeaders := map[string]bool{}
 	for _, w := range words {
-		name, err := r.matchWord(w, got, captured)
+		name, err := r.matchWord(w, got, capturedVars)
 		if err != nil {
 			return nil, err
 		}
@@ -46,13 +46,13 @@ func (r *runner) match(st step, got message) (captures, error) {
 			}
 		}
 	}
-	return captured, r.matchBody(st, got)
+	return capturedVars, r.matchBody(st, got)
 }
 
 // matchWord checks the headers of got against one word of a script step, such as "name:value" or "!name". If the word
-// saves the header's value in a variable, matchWord adds the value to captured. It returns the header's name. For the
-// word "!*", which forbids unlisted headers, it returns "*".
-func (r *runner) matchWord(word string, got message, captured captures) (string, error) {
+// saves the header's value in a variable, matchWord adds the value to capturedVars. It returns the header's name. For
+// the word "!*", which forbids unlisted headers, it returns "*".
+func (r *runner) matchWord(word string, got message, capturedVars capturedVariables) (string, error) {
 	if strings.HasPrefix(word, "!") {
 		name := r.expand(word[1:])
 		if name == "*" {
@@ -72,10 +72,10 @@ func (r *runner) matchWord(word string, got message, captured captures) (string,
 	if !present {
 		return name, fmt.Errorf("header %q is missing", name)
 	}
-	return name, r.matchValue(name, want, value, captured)
+	return name, r.matchValue(name, want, value, capturedVars)
 }
 
-func (r *runner) matchValue(name, want, got string, captured captures) error {
+func (r *runner) matchValue(name, want, got string, capturedVars capturedVariables) error {
 	switch {
 	case want == "*":
 		return nil
@@ -94,9 +94,9 @@ func (r *runner) matchValue(name, want, got string, captured captures) error {
 		}
 		return nil
 	case strings.HasPrefix(want, "$") && !strings.HasPrefix(want, "${"):
-		earlierValue, ok := r.vars[want[1:]]
+		earlierValue, ok := r.scriptVars[want[1:]]
 		if !ok {
-			captured[want[1:]] = got
+			capturedVars[want[1:]] = got
 			return nil
 		}
 		want = earlierValue
@@ -109,7 +109,7 @@ func (r *runner) matchValue(name, want, got string, captured captures) error {
 	return nil
 }
 
-func (r *runner) matchBody(st step, got message) error {
+func (r *runner) matchBody(st scriptStep, got message) error {
 	body := string(got.body)
 	switch want := r.expand(st.body); {
 	case !st.hasBody && got.command == "ERROR", want == "*":
@@ -124,8 +124,8 @@ func (r *runner) matchBody(st step, got message) error {
 	return nil
 }
 
-func containsFold(s, part string) bool {
-	return strings.Contains(strings.ToLower(s), strings.ToLower(part))
+func containsFold(s, substr string) bool {
+	return strings.Contains(strings.ToLower(s), strings.ToLower(substr))
 }
 
 func lookupHeader(m message, name string) (string, bool) {
@@ -136,8 +136,8 @@ func lookupHeader(m message, name string) (string, bool) {
 // variables are nested, it matches only the innermost.
 var variablePattern = regexp.MustCompile(`\$\{(?:([0-9]+)\*([^{}]*)|(stream:)?([^{}]+))\}`)
 
-// expand replaces the variables in s, innermost first. It records an unknown variable in r.unknownVar, which fails the
-// step.
+// expand replaces the variables in s, innermost first. It records an unknown variable in r.undefinedVarName, which
+// fails the step.
 func (r *runner) expand(s string) string {
 	for strings.Contains(s, "${") {
 		expanded := variablePattern.ReplaceAllStringFunc(s, func(v string) string {
@@ -149,10 +149,10 @@ func (r *runner) expand(s string) string {
 			if m[3] != "" {
 				return rig.QueueStream(m[4])
 			}
-			if value, ok := r.vars[m[4]]; ok {
+			if value, ok := r.scriptVars[m[4]]; ok {
 				return value
 			}
-			r.unknownVar = v
+			r.undefinedVarName = v
 			return ""
 		})
 		if expanded == s {

@@ -28,7 +28,7 @@ func (r *runner) natsConn() (*nats.Conn, error) {
 	return r.nc, nil
 }
 
-func (r *runner) runNativeStep(st step) error {
+func (r *runner) runNATSClientStep(st scriptStep) error {
 	nc, err := r.natsConn()
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (r *runner) runNativeStep(st step) error {
 	// reports the unmet condition instead of a context error.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*poll.Timeout)
 	defer cancel()
-	target := r.expand(st.words[0])
+	target := r.expand(st.argWords[0])
 	switch st.verb {
 	case "nats":
 		return r.natsSubscribe(st)
@@ -82,26 +82,26 @@ func (r *runner) runNativeStep(st step) error {
 	}
 }
 
-func (r *runner) natsSubscribe(st step) error {
-	if st.words[0] != "sub" {
-		return fmt.Errorf("script: unknown step nats %s", st.words[0])
+func (r *runner) natsSubscribe(st scriptStep) error {
+	if st.argWords[0] != "sub" {
+		return fmt.Errorf("script: unknown step nats %s", st.argWords[0])
 	}
-	group := ""
-	if len(st.words) > 3 {
-		group = r.expand(st.words[3])
+	queueGroup := ""
+	if len(st.argWords) > 3 {
+		queueGroup = r.expand(st.argWords[3])
 	}
-	sub, err := r.nc.QueueSubscribeSync(r.expand(st.words[2]), group)
+	sub, err := r.nc.QueueSubscribeSync(r.expand(st.argWords[2]), queueGroup)
 	if err != nil {
 		return err
 	}
-	r.subs[r.expand(st.words[1])] = sub
+	r.subs[r.expand(st.argWords[1])] = sub
 	return r.nc.Flush()
 }
 
-func (r *runner) buildNATSMessage(st step) (*nats.Msg, error) {
-	m := nats.NewMsg(r.expand(st.words[0]))
+func (r *runner) buildNATSMessage(st scriptStep) (*nats.Msg, error) {
+	m := nats.NewMsg(r.expand(st.argWords[0]))
 	m.Data = []byte(r.expand(st.body))
-	for _, w := range st.words[1:] {
+	for _, w := range st.argWords[1:] {
 		if reply, ok := strings.CutPrefix(w, "@reply="); ok {
 			m.Reply = r.expand(reply)
 			continue
@@ -156,7 +156,7 @@ func headersWithReply(m *nats.Msg) nats.Header {
 	return h
 }
 
-func (r *runner) matchNATS(st step, h nats.Header, body []byte) error {
+func (r *runner) matchNATS(st scriptStep, h nats.Header, body []byte) error {
 	got := message{body: body}
 	for name, values := range h {
 		for _, v := range values {
@@ -164,19 +164,19 @@ func (r *runner) matchNATS(st step, h nats.Header, body []byte) error {
 		}
 	}
 	sort.Slice(got.headers, func(i, j int) bool { return got.headers[i].Name < got.headers[j].Name })
-	st.words = st.words[1:]
+	st.argWords = st.argWords[1:]
 	captured, err := r.match(st, got)
 	if err != nil {
 		return fmt.Errorf("%w\n\tgot the NATS message %v %.300q", err, h, body)
 	}
 	for name, value := range captured {
-		r.vars[name] = value
+		r.scriptVars[name] = value
 	}
 	return nil
 }
 
 // pullFromQueue pulls one message from the durable consumer that natstomp uses for a queue, matches it and acks it.
-func (r *runner) pullFromQueue(ctx context.Context, js jetstream.JetStream, channel string, st step) error {
+func (r *runner) pullFromQueue(ctx context.Context, js jetstream.JetStream, channel string, st scriptStep) error {
 	return r.pullFromConsumer(ctx, js, rig.QueueStream(channel), "stomp", st)
 }
 
@@ -192,8 +192,9 @@ func checkQueueDeleted(ctx context.Context, js jetstream.JetStream, channel stri
 	return err
 }
 
-// checkWaitingPulls returns an error unless the queue's durable consumer has the given number of pending pull requests.
-func checkWaitingPulls(ctx context.Context, js jetstream.JetStream, channel, countText string) error {
+// checkPendingPullRequests returns an error unless the queue's durable consumer has the given number of pending pull
+// requests.
+func checkPendingPullRequests(ctx context.Context, js jetstream.JetStream, channel, countText string) error {
 	want, err := strconv.Atoi(countText)
 	if err != nil {
 		return err

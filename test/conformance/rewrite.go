@@ -6,7 +6,7 @@ import (
 
 // rewriteLine returns a corrected script line for a step whose expectation did not match the received message got. The
 // words of the line that already match stay as they are.
-func (r *runner) rewriteLine(st step, got message) string {
+func (r *runner) rewriteLine(st scriptStep, got message) string {
 	line := r.script.lines[st.line]
 	linePrefix := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 	if st.onlyVersions != nil {
@@ -17,7 +17,7 @@ func (r *runner) rewriteLine(st step, got message) string {
 		linePrefix += "[" + st.minElapsed.String() + "," + st.maxElapsed.String() + "]"
 	}
 	words := []string{linePrefix, got.command}
-	for _, w := range st.words[1:] {
+	for _, w := range st.argWords[1:] {
 		words = append(words, r.rewriteWord(w, got))
 	}
 	out := strings.Join(words, " ")
@@ -33,7 +33,7 @@ func (r *runner) rewriteLine(st step, got message) string {
 }
 
 func (r *runner) rewriteWord(word string, got message) string {
-	if _, err := r.matchWord(word, got, captures{}); err == nil {
+	if _, err := r.matchWord(word, got, capturedVariables{}); err == nil {
 		return QuoteWord(word)
 	}
 	name, _, _ := strings.Cut(strings.TrimPrefix(word, "!"), ":")
@@ -47,5 +47,5 @@ func (r *runner) rewriteWord(word string, got message) string {
 // restoreIDVariable undoes the expansion of the script variable ${id}: it replaces the variable's value in s with the
 // text "${id}".
 func (r *runner) restoreIDVariable(s string) string {
-	return strings.ReplaceAll(s, r.vars["id"], "${id}")
+	return strings.ReplaceAll(s, r.scriptVars["id"], "${id}")
 }

@@ -19,27 +19,27 @@ type Env struct {
 	// Server is the server under test. A script may stop it only if the script has the "alone" setting, which gives it
 	// a server of its own.
 	Server *testserver.Server
-	// WebSocket makes the script run over WebSocket instead of TCP.
-	WebSocket bool
+	// UseWebSocket makes the script run over WebSocket instead of TCP.
+	UseWebSocket bool
 	// IDSuffix is appended to the script variable ${id}, which scripts use in destination names. Different suffixes
 	// keep two runs of the same script on one server from sharing destinations. IDSuffix may be empty.
 	IDSuffix string
-	// Rewrite, if not nil, is called for each frame that does not match its expectation, and the run then continues. It
-	// receives the line number, counted from 0, and a replacement line that would match.
-	Rewrite func(line int, text string)
+	// RewriteLine, if not nil, is called for each frame that does not match its expectation, and the run then
+	// continues. It receives the line number, counted from 0, and a replacement line that would match.
+	RewriteLine func(line int, text string)
 }
 
 // runner holds the state of one run of a script in one STOMP version.
 type runner struct {
-	env             Env
-	script          *Script
-	version         string
-	vars            map[string]string
-	unknownVar      string // The name of an undefined variable that the script has used, if any.
-	ackTargets      map[string]ackTarget
-	clients         []*client
-	lastActionStart time.Time // When the last step that sent data or closed a connection began.
-	lastActionEnd   time.Time // When the last step that sent data or closed a connection returned.
+	env              Env
+	script           *Script
+	version          string
+	scriptVars       map[string]string
+	undefinedVarName string // The name of an undefined variable that the script has used, if any.
+	ackTargets       map[string]ackTarget
+	clients          []*client
+	lastActionStart  time.Time // When the last step that sent data or closed a connection began.
+	lastActionEnd    time.Time // When the last step that sent data or closed a connection returned.
 
 	nc   *nats.Conn
 	subs map[string]*nats.Subscription
@@ -53,7 +53,7 @@ type ackTarget struct{ id, subscription string }
 func Run(env Env, s *Script, version string) error {
 	r := &runner{
 		env: env, script: s, version: version,
-		vars:       map[string]string{"version": version, "id": runID(s.Name, version, env.IDSuffix)},
+		scriptVars: map[string]string{"version": version, "id": runID(s.Name, version, env.IDSuffix)},
 		ackTargets: map[string]ackTarget{},
 		subs:       map[string]*nats.Subscription{},
 	}
@@ -92,13 +92,13 @@ func (r *runner) disconnectAll() error {
 	return nil
 }
 
-func (r *runner) runSteps(steps []step) error {
+func (r *runner) runSteps(steps []scriptStep) error {
 	for i := 0; i < len(steps); i++ {
 		st := steps[i]
 		if !r.appliesToVersion(st) {
 			continue
 		}
-		stepGroup := []step{st}
+		stepGroup := []scriptStep{st}
 		for st.verb == "<any" && i+1 < len(steps) && steps[i+1].verb == "<any" && steps[i+1].connName == st.connName {
 			i++
 			if r.appliesToVersion(steps[i]) {
@@ -106,8 +106,8 @@ func (r *runner) runSteps(steps []step) error {
 			}
 		}
 		err := r.runStep(stepGroup)
-		if err == nil && r.unknownVar != "" {
-			err = fmt.Errorf("script: unknown variable %s", r.unknownVar)
+		if err == nil && r.undefinedVarName != "" {
+			err = fmt.Errorf("script: unknown variable %s", r.undefinedVarName)
 		}
 		if err != nil {
 			var nestedErr *stepError
@@ -120,7 +120,7 @@ func (r *runner) runSteps(steps []step) error {
 	return nil
 }
 
-func (r *runner) appliesToVersion(st step) bool {
+func (r *runner) appliesToVersion(st scriptStep) bool {
 	return st.onlyVersions == nil || slices.Contains(st.onlyVersions, r.version)
 }
 
@@ -139,7 +139,7 @@ func (e *stepError) Unwrap() error { return e.err }
 
 // runStep runs a step of the script. steps usually holds a single step. Consecutive "<any" steps are passed together,
 // because the frames that they expect may arrive in any order.
-func (r *runner) runStep(steps []step) error {
+func (r *runner) runStep(steps []scriptStep) error {
 	st := steps[0]
 	if st.connName != "" {
 		return r.runConnStep(steps)
@@ -148,23 +148,23 @@ func (r *runner) runStep(steps []step) error {
 	case "repeat":
 		return r.runRepeat(st)
 	case "wait":
-		d, err := time.ParseDuration(st.words[0])
+		d, err := time.ParseDuration(st.argWords[0])
 		time.Sleep(d)
 		return err
 	case "server":
-		return r.runServerStep(st.words[0])
+		return r.runServerStep(st.argWords[0])
 	default:
-		return r.runNativeStep(st)
+		return r.runNATSClientStep(st)
 	}
 }
 
-func (r *runner) runRepeat(st step) error {
-	n, err := strconv.Atoi(st.words[0])
+func (r *runner) runRepeat(st scriptStep) error {
+	n, err := strconv.Atoi(st.argWords[0])
 	if err != nil {
 		return err
 	}
 	for i := range n {
-		r.vars["i"] = strconv.Itoa(i)
+		r.scriptVars["i"] = strconv.Itoa(i)
 		if err := r.runSteps(st.repeatedSteps); err != nil {
 			return fmt.Errorf("iteration %d of a repeat: %w", i, err)
 		}

@@ -26,17 +26,17 @@ type Script struct {
 	ConfigFileText string
 	// TCPOnly means that the script cannot run over WebSocket, for example because it half-closes a socket.
 	TCPOnly bool
-	// Slow means that the script depends on real time or needs its own server. It does not run under -short.
-	Slow bool
+	// IsSlow means that the script depends on real time or needs its own server. It does not run under -short.
+	IsSlow bool
 	// TotalWait is the sum of the script's explicit waits, and thus an estimate of how long a run takes.
 	TotalWait time.Duration
 
 	lines []string
-	steps []step
+	steps []scriptStep
 }
 
-// step is one parsed line of a script.
-type step struct {
+// scriptStep is one parsed line of a script.
+type scriptStep struct {
 	line         int // Line number, counted from 0.
 	onlyVersions []string
 	connName     string // Name of the STOMP connection. Empty if the step does not use one.
@@ -44,10 +44,10 @@ type step struct {
 	// minElapsed and maxElapsed are the earliest and latest time at which the expected event may occur. A script writes
 	// them as in "a<[1s,3s]". maxElapsed is 0 if the step has no time bounds.
 	minElapsed, maxElapsed time.Duration
-	words                  []string
+	argWords               []string
 	body                   string
 	hasBody                bool
-	repeatedSteps          []step // For a "repeat" step, the steps that it repeats.
+	repeatedSteps          []scriptStep // For a "repeat" step, the steps that it repeats.
 }
 
 var stompVersions = []string{"1.0", "1.1", "1.2"}
@@ -102,7 +102,7 @@ func Parse(name, text string) (*Script, error) {
 // HasStepsOnlyFor reports whether the script has steps that are specific to the given STOMP version. Such a step starts
 // with a list of versions, such as [1.0 1.1].
 func (s *Script) HasStepsOnlyFor(version string) bool {
-	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.onlyVersions, version) })
+	return containsStep(s.steps, func(st scriptStep) bool { return slices.Contains(st.onlyVersions, version) })
 }
 
 // parseSetting parses one comment or setting line at the top of the script. If the line is neither, it is the script's
@@ -121,7 +121,7 @@ func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 	case line == "alone":
 		s.NeedsOwnServer = true
 	case line == "slow":
-		s.Slow = true
+		s.IsSlow = true
 	case line == "tcp only":
 		s.TCPOnly = true
 	default:
@@ -145,8 +145,8 @@ type parser struct {
 }
 
 // parseBlock parses steps up to the end of the script or, if inRepeat is set, up to the matching "end" line.
-func (p *parser) parseBlock(inRepeat bool) ([]step, error) {
-	var steps []step
+func (p *parser) parseBlock(inRepeat bool) ([]scriptStep, error) {
+	var steps []scriptStep
 	for p.nextLine < len(p.lines) {
 		line := strings.TrimSpace(p.lines[p.nextLine])
 		p.nextLine++
@@ -192,8 +192,8 @@ var (
 	}
 )
 
-func parseStep(line string) (step, error) {
-	var st step
+func parseStep(line string) (scriptStep, error) {
+	var st scriptStep
 	if m := versionPrefixPattern.FindStringSubmatch(line); m != nil {
 		st.onlyVersions = strings.Fields(m[1])
 		if err := checkVersions(st.onlyVersions); err != nil {
@@ -237,7 +237,7 @@ func parseStep(line string) (step, error) {
 	if len(words) < minArgs {
 		return st, fmt.Errorf("%q needs %d words", st.verb, minArgs)
 	}
-	st.words = words
+	st.argWords = words
 	return st, nil
 }
 

@@ -189,8 +189,8 @@ func TestRunFails(t *testing.T) {
 	}
 }
 
-// TestRewrite checks that Run calls Env.Rewrite when a frame does not match the script, and passes a corrected script
-// line that matches the frame.
+// TestRewrite checks that Run calls Env.RewriteLine when a frame does not match the script, and passes a corrected
+// script line that matches the frame.
 func TestRewrite(t *testing.T) {
 	t.Parallel()
 	s, err := conformance.Parse("n", scriptHeader+"a connect\na> SEND\n  a< MESSAGE x:* destination:/topic/b !ack y:1 | ho\n")
@@ -198,7 +198,7 @@ func TestRewrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got string
-	env := conformance.Env{Server: fakeServer(t, connectedFrame, messageFrame, finalReceipt), Rewrite: func(line int, text string) {
+	env := conformance.Env{Server: fakeServer(t, connectedFrame, messageFrame, finalReceipt), RewriteLine: func(line int, text string) {
 		if line != 4 {
 			t.Errorf("line: got %d, want 4", line)
 		}

@@ -11,26 +11,26 @@ import (
 
 // Proxy forwards TCP connections to a server until a test injects a failure. It is safe for concurrent use.
 type Proxy struct {
-	listener net.Listener
-	target   string
-	wg       sync.WaitGroup
+	listener   net.Listener
+	targetAddr string
+	wg         sync.WaitGroup
 
-	mu       sync.Mutex // guards the fields below
-	resumed  sync.Cond  // signaled when paused becomes false
-	conns    map[net.Conn]struct{}
-	paused   bool // data and new connections are held back
-	refusing bool // new connections are closed at once
-	dropping bool // data from the server is discarded
+	mu                  sync.Mutex // guards the fields below
+	resumed             sync.Cond  // signaled when paused becomes false
+	conns               map[net.Conn]struct{}
+	paused              bool // data and new connections are held back
+	isRefusingConns     bool // new connections are closed at once
+	isDroppingResponses bool // data from the server is discarded
 }
 
-// Start starts a proxy on a loopback port that forwards to target (host:port). The proxy stops when the test ends.
-func Start(tb testing.TB, target string) *Proxy {
+// Start starts a proxy on a loopback port that forwards to targetAddr (host:port). The proxy stops when the test ends.
+func Start(tb testing.TB, targetAddr string) *Proxy {
 	tb.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
-	p := &Proxy{listener: listener, target: target, conns: map[net.Conn]struct{}{}}
+	p := &Proxy{listener: listener, targetAddr: targetAddr, conns: map[net.Conn]struct{}{}}
 	p.resumed.L = &p.mu
 	p.wg.Go(p.acceptLoop)
 	tb.Cleanup(func() {
@@ -66,7 +66,7 @@ func (p *Proxy) DisconnectAndPause() {
 func (p *Proxy) Disconnect() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refusing, p.paused = true, false
+	p.isRefusingConns, p.paused = true, false
 	p.closeConnsLocked()
 	p.resumed.Broadcast()
 }
@@ -75,14 +75,14 @@ func (p *Proxy) Disconnect() {
 func (p *Proxy) DropResponses() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.dropping = true
+	p.isDroppingResponses = true
 }
 
 // Restore ends all injected failures.
 func (p *Proxy) Restore() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.paused, p.refusing, p.dropping = false, false, false
+	p.paused, p.isRefusingConns, p.isDroppingResponses = false, false, false
 	p.resumed.Broadcast()
 }
 
@@ -108,7 +108,7 @@ func (p *Proxy) serve(client net.Conn) {
 	if !p.addConn(client) {
 		return
 	}
-	server, err := net.Dial("tcp", p.target)
+	server, err := net.Dial("tcp", p.targetAddr)
 	if err != nil {
 		return
 	}
@@ -117,7 +117,7 @@ func (p *Proxy) serve(client net.Conn) {
 		return
 	}
 	p.wg.Go(func() {
-		_, _ = io.Copy(faultWriter{proxy: p, conn: client, toClient: true}, server)
+		_, _ = io.Copy(faultWriter{proxy: p, conn: client, writesToClient: true}, server)
 		_ = client.Close()
 	})
 	_, _ = io.Copy(faultWriter{proxy: p, conn: server}, client)
@@ -131,7 +131,7 @@ func (p *Proxy) addConn(conn net.Conn) bool {
 	for p.paused {
 		p.resumed.Wait()
 	}
-	return !p.refusing
+	return !p.isRefusingConns
 }
 
 func (p *Proxy) closeConn(conn net.Conn) {
@@ -143,9 +143,9 @@ func (p *Proxy) closeConn(conn net.Conn) {
 
 // faultWriter applies the injected failures to one direction of a connection.
 type faultWriter struct {
-	proxy    *Proxy
-	conn     net.Conn
-	toClient bool
+	proxy          *Proxy
+	conn           net.Conn
+	writesToClient bool
 }
 
 func (w faultWriter) Write(data []byte) (int, error) {
@@ -154,9 +154,9 @@ func (w faultWriter) Write(data []byte) (int, error) {
 	for p.paused {
 		p.resumed.Wait()
 	}
-	drop := w.toClient && p.dropping
+	shouldDrop := w.writesToClient && p.isDroppingResponses
 	p.mu.Unlock()
-	if drop {
+	if shouldDrop {
 		return len(data), nil
 	}
 	return w.conn.Write(data)

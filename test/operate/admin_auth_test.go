@@ -40,7 +40,7 @@ func TestAdminAuthentication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	purge := func(token string, flags ...string) string {
+	runPurgeCommand := func(token string, flags ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--admin-url", "https://" + s.ListenerAddr("admin"), "--tls-ca", ca}, flags...)...)
 		cmd.Env = append(os.Environ(), "NATSTOMP_ADMIN_TOKEN="+token)
@@ -48,24 +48,24 @@ func TestAdminAuthentication(t *testing.T) {
 		out, _ := cmd.CombinedOutput()
 		return string(out)
 	}
-	if out := purge("looks"); !strings.Contains(out, "this token is for looking only") {
+	if out := runPurgeCommand("looks"); !strings.Contains(out, "this token is for looking only") {
 		t.Errorf("got %s", out)
 	}
-	if out := purge("eve"); !strings.Contains(out, "there is no such token") {
+	if out := runPurgeCommand("eve"); !strings.Contains(out, "there is no such token") {
 		t.Errorf("got %s", out)
 	}
-	if out := purge("acts"); !strings.Contains(out, "1 message went") {
+	if out := runPurgeCommand("acts"); !strings.Contains(out, "1 message went") {
 		t.Errorf("got %s", out)
 	}
-	if out := purge("", "--admin-token-file", rig.WriteFile(t, "token", "ben:acts\n")); !strings.Contains(out, "0 messages went") {
+	if out := runPurgeCommand("", "--admin-token-file", rig.WriteFile(t, "token", "ben:acts\n")); !strings.Contains(out, "0 messages went") {
 		t.Errorf("got %s", out)
 	}
 	clientCert, clientKey := rig.WriteKeyPair(t, authority.ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
-	if out := purge("", "--tls-cert", clientCert, "--tls-key", clientKey); !strings.Contains(out, "0 messages went") {
+	if out := runPurgeCommand("", "--tls-cert", clientCert, "--tls-key", clientKey); !strings.Contains(out, "0 messages went") {
 		t.Errorf("got %s", out)
 	}
 	untrustedCert, untrustedKey := rig.WriteKeyPair(t, rig.NewIssuer().ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
-	if out := purge("acts", "--tls-cert", untrustedCert, "--tls-key", untrustedKey); strings.Contains(out, "went") {
+	if out := runPurgeCommand("acts", "--tls-cert", untrustedCert, "--tls-key", untrustedKey); strings.Contains(out, "went") {
 		t.Errorf("a certificate from an untrusted authority: got %s", out)
 	}
 	for _, actorField := range []string{`"by":"ben"`, `"by":"admin"`} {

@@ -24,7 +24,7 @@ func TestOpenAPIGetEndpoints(t *testing.T) {
 		}
 		path = strings.NewReplacer("/stomp/{name}", "/stomp/app.js", "{name}", "many.1").Replace(path)
 		poll.True(t, path+"  responds", func() bool {
-			return n.requestStatus(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK
+			return n.fetchHTTPStatus(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK
 		})
 	}
 }

@@ -29,16 +29,16 @@ func TestBackupAndRestore(t *testing.T) {
 	if len(blocks) != 2 {
 		t.Fatalf("the page has %d blocks of commands, want one for the backup and one for the restore", len(blocks))
 	}
-	dataHome := t.TempDir()
+	storeParentDir := t.TempDir()
 	run := func(commands string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "sh", "-euc", strings.ReplaceAll(commands, "/var/lib/natstomp", dataHome))
-		cmd.Dir = dataHome
+		cmd := exec.CommandContext(t.Context(), "sh", "-euc", strings.ReplaceAll(commands, "/var/lib/natstomp", storeParentDir))
+		cmd.Dir = storeParentDir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", commands, err, out)
 		}
 	}
-	storeDir := filepath.Join(dataHome, "natstomp-data")
+	storeDir := filepath.Join(storeParentDir, "natstomp-data")
 	if err := os.Mkdir(storeDir, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -24,17 +24,17 @@ import (
 // prefillClientCount is the number of clients that concurrently create the initial queues of the shared test nodes.
 const prefillClientCount = 8
 
-// queueCount returns the number of queues that are created and filled when the shared nodes start.
-func queueCount() int { return tier.Pick(50, 50, 1_000) }
+// prefilledQueueCount returns the number of queues that are created and filled when the shared nodes start.
+func prefilledQueueCount() int { return tier.Pick(50, 50, 1_000) }
 
-// queueName returns the name of the prefilled queue with index i.
-func queueName(i int) string { return fmt.Sprint("many.", i) }
+// prefilledQueueName returns the name of the prefilled queue with index i.
+func prefilledQueueName(i int) string { return fmt.Sprint("many.", i) }
 
 var messagesPerQueue = flag.Int("messages", 10, "number of messages in each prefilled queue; the performance targets assume 100")
 
-// sharedState holds the two nodes that the tests share. The first node embeds the NATS server, and the second node
+// sharedNodeState holds the two nodes that the tests share. The first node embeds the NATS server, and the second node
 // connects to that server.
-var sharedState struct {
+var sharedNodeState struct {
 	sync.Once
 	firstNode, secondNode *testserver.Server
 	dir                   string
@@ -47,12 +47,12 @@ func TestMain(m *testing.M) {
 	poll.Timeout = 45 * time.Second
 	rig.Main(m, func() error {
 		var errs []error
-		for _, s := range []*testserver.Server{sharedState.secondNode, sharedState.firstNode} {
+		for _, s := range []*testserver.Server{sharedNodeState.secondNode, sharedNodeState.firstNode} {
 			if s != nil {
 				errs = append(errs, s.Stop())
 			}
 		}
-		return errors.Join(append(errs, os.RemoveAll(sharedState.dir))...)
+		return errors.Join(append(errs, os.RemoveAll(sharedNodeState.dir))...)
 	})
 }
 
@@ -60,29 +60,29 @@ func TestMain(m *testing.M) {
 // not run in parallel, because they count queues, connections and nodes.
 func sharedNodes(t *testing.T) (firstNode, secondNode *node) {
 	t.Helper()
-	sharedState.Do(func() { sharedState.err = startSharedNodes() })
-	if sharedState.err != nil {
-		t.Fatal(sharedState.err)
+	sharedNodeState.Do(func() { sharedNodeState.err = startSharedNodes() })
+	if sharedNodeState.err != nil {
+		t.Fatal(sharedNodeState.err)
 	}
-	return &node{sharedState.firstNode, t}, &node{sharedState.secondNode, t}
+	return &node{sharedNodeState.firstNode, t}, &node{sharedNodeState.secondNode, t}
 }
 
 func startSharedNodes() (err error) {
-	if sharedState.dir, err = os.MkdirTemp("", "natstomp-operate-"); err != nil {
+	if sharedNodeState.dir, err = os.MkdirTemp("", "natstomp-operate-"); err != nil {
 		return err
 	}
 	for _, dir := range []string{"/1", "/2"} {
-		if err := os.Mkdir(sharedState.dir+dir, 0o700); err != nil {
+		if err := os.Mkdir(sharedNodeState.dir+dir, 0o700); err != nil {
 			return err
 		}
 	}
-	if sharedState.firstNode, err = testserver.Launch(sharedState.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
+	if sharedNodeState.firstNode, err = testserver.Launch(sharedNodeState.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
 		return err
 	}
-	if sharedState.secondNode, err = testserver.Launch(sharedState.dir+"/2", "--limits-queues", "0", "--nats-url", sharedState.firstNode.NATSURL); err != nil {
+	if sharedNodeState.secondNode, err = testserver.Launch(sharedNodeState.dir+"/2", "--limits-queues", "0", "--nats-url", sharedNodeState.firstNode.NATSURL); err != nil {
 		return err
 	}
-	return fillQueues(sharedState.firstNode)
+	return fillQueues(sharedNodeState.firstNode)
 }
 
 // fillQueues creates the queues many.0, many.1 and so on by sending a message to each over STOMP. It publishes the
@@ -98,7 +98,7 @@ func fillQueues(srv *testserver.Server) error {
 				return
 			}
 			defer c.Close()
-			for q := i; q < queueCount() && errs[i] == nil; q += prefillClientCount {
+			for q := i; q < prefilledQueueCount() && errs[i] == nil; q += prefillClientCount {
 				errs[i] = c.Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", q), "0"), poll.Timeout)
 			}
 		})
@@ -117,7 +117,7 @@ func fillQueues(srv *testserver.Server) error {
 		return err
 	}
 	for n := 1; n < *messagesPerQueue; n++ {
-		for q := range queueCount() {
+		for q := range prefilledQueueCount() {
 			if _, err := js.PublishAsync(fmt.Sprintf("stomp.queue.many.%d", q), []byte(strconv.Itoa(n))); err != nil {
 				return err
 			}
@@ -158,8 +158,8 @@ func (n *node) expectFailure(wantOutput string, args ...string) {
 	}
 }
 
-// requestStatus sends a request to the admin API and returns the HTTP status code.
-func (n *node) requestStatus(method, path string) int {
+// fetchHTTPStatus sends a request to the admin API and returns the HTTP status code.
+func (n *node) fetchHTTPStatus(method, path string) int {
 	n.t.Helper()
 	r, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.AdminAddr+path, nil)
 	if err != nil {

@@ -35,9 +35,9 @@ func runPromtool(t *testing.T, input string, args ...string) {
 }
 
 // parseSeries groups the sample lines of a scrape by metric name.
-func parseSeries(scrape string) map[string][]string {
+func parseSeries(metricsText string) map[string][]string {
 	linesByMetric := map[string][]string{}
-	for line := range strings.Lines(scrape) {
+	for line := range strings.Lines(metricsText) {
 		if line != "\n" && line[0] != '#' {
 			name := line[:strings.IndexAny(line, "{ ")]
 			linesByMetric[name] = append(linesByMetric[name], strings.TrimSpace(line))
@@ -62,17 +62,17 @@ func (n *node) scrapeMetrics(minQueues int) (serverMetrics, queueMetrics string)
 }
 
 // metricValue returns the value of a metric without labels, or 0 if the scrape does not have it.
-func metricValue(scrape, name string) (v float64) {
-	_, textAfterName, _ := strings.Cut(scrape, "\n"+name+" ")
+func metricValue(metricsText, name string) (v float64) {
+	_, textAfterName, _ := strings.Cut(metricsText, "\n"+name+" ")
 	_, _ = fmt.Sscan(textAfterName, &v)
 	return v
 }
 
 // checkSeriesCount checks that a scrape has at most 400 series.
-func checkSeriesCount(t *testing.T, scrape string) {
+func checkSeriesCount(t *testing.T, metricsText string) {
 	t.Helper()
 	seriesCount := 0
-	for _, lines := range parseSeries(scrape) {
+	for _, lines := range parseSeries(metricsText) {
 		seriesCount += len(lines)
 	}
 	t.Logf("%d series", seriesCount)
@@ -85,14 +85,14 @@ func checkSeriesCount(t *testing.T, scrape string) {
 // destinations and queues.
 func TestMetricsCardinality(t *testing.T) {
 	firstNode, secondNode := sharedNodes(t)
-	clientCount := min(100, queueCount())
+	clientCount := min(100, prefilledQueueCount())
 	for i := range clientCount {
 		c := rig.Connect(t, secondNode.TCPAddr, "login", fmt.Sprint("metrics-", i))
 		c.SendFrame(rig.Subscribe("t", fmt.Sprint("/topic/metrics/", i)))
 		c.SendFrameWithReceipt(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
 		c.ReadAny()
 	}
-	serverMetrics, queueMetrics := secondNode.scrapeMetrics(queueCount())
+	serverMetrics, queueMetrics := secondNode.scrapeMetrics(prefilledQueueCount())
 	runPromtool(t, serverMetrics, "check", "metrics")
 	runPromtool(t, queueMetrics, "check", "metrics")
 	checkSeriesCount(t, serverMetrics)
@@ -113,19 +113,19 @@ func TestMetricsCardinality(t *testing.T) {
 		// The server exports at most 1,000 series per metric, however many queues exist. With TEST_LONG=1 there are
 		// more than 1,000 queues, so this limit takes effect.
 		const maxSeries = 1_000
-		if len(lines) < queueCount() || len(lines) > maxSeries {
-			t.Errorf("%s has %d series, want %d to %d", name, len(lines), queueCount(), maxSeries)
+		if len(lines) < prefilledQueueCount() || len(lines) > maxSeries {
+			t.Errorf("%s has %d series, want %d to %d", name, len(lines), prefilledQueueCount(), maxSeries)
 		}
 	}
-	firstNodeMetrics, _ := firstNode.scrapeMetrics(queueCount())
+	firstNodeMetrics, _ := firstNode.scrapeMetrics(prefilledQueueCount())
 	for _, scrape := range []string{serverMetrics, firstNodeMetrics} {
 		// The server caches the total number of messages, and may have computed it while the queues were still being
 		// filled. The test therefore accepts a value that is lower than the real number.
-		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(queueCount()/2) {
+		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(prefilledQueueCount()/2) {
 			t.Errorf("got %v messages, want those of all queues", got)
 		}
 	}
-	if status := firstNode.requestStatus("GET", "/metrics/per-object?family=connections"); status != 400 {
+	if status := firstNode.fetchHTTPStatus("GET", "/metrics/per-object?family=connections"); status != 400 {
 		t.Errorf("unknown metric family: got %d", status)
 	}
 }
@@ -134,7 +134,7 @@ func TestMetricsCardinality(t *testing.T) {
 // that they use must exist, and docs/operations.md must describe every alert.
 func TestAlertsAndDashboard(t *testing.T) {
 	firstNode, _ := sharedNodes(t)
-	serverMetrics, queueMetrics := firstNode.scrapeMetrics(queueCount())
+	serverMetrics, queueMetrics := firstNode.scrapeMetrics(prefilledQueueCount())
 	knownSeries := parseSeries(serverMetrics)
 	maps.Copy(knownSeries, parseSeries(queueMetrics))
 	const deployDir = "../../deploy/"
@@ -145,17 +145,17 @@ func TestAlertsAndDashboard(t *testing.T) {
 		}
 		return text
 	}
-	type rule struct {
+	type prometheusRule struct {
 		Alert  string `yaml:"alert,omitempty"`
 		Record string `yaml:"record,omitempty"`
 		Expr   string `yaml:"expr"`
 	}
-	type group struct {
-		Name  string `yaml:"name"`
-		Rules []rule `yaml:"rules"`
+	type ruleGroup struct {
+		Name  string           `yaml:"name"`
+		Rules []prometheusRule `yaml:"rules"`
 	}
 	var ruleFile struct {
-		Groups []group `yaml:"groups"`
+		Groups []ruleGroup `yaml:"groups"`
 	}
 	if err := yaml.Unmarshal(readDeployFile("alerts.yml"), &ruleFile); err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 	if err := json.Unmarshal(readDeployFile("grafana.json"), &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	queries := group{Name: "dashboard"}
+	dashboardQueryGroup := ruleGroup{Name: "dashboard"}
 	for i := 0; i < len(dashboard.Panels); i++ {
 		p := dashboard.Panels[i]
 		var nestedPanels []panel
@@ -184,17 +184,17 @@ func TestAlertsAndDashboard(t *testing.T) {
 		dashboard.Panels = append(dashboard.Panels, nestedPanels...)
 		for _, target := range p.Targets {
 			expr := strings.NewReplacer("$__rate_interval", "5m", "$job", ".*", "$instance", ".*").Replace(target.Expr)
-			queries.Rules = append(queries.Rules, rule{Record: fmt.Sprint("query:", len(queries.Rules)), Expr: expr})
+			dashboardQueryGroup.Rules = append(dashboardQueryGroup.Rules, prometheusRule{Record: fmt.Sprint("query:", len(dashboardQueryGroup.Rules)), Expr: expr})
 		}
 	}
-	ruleFile.Groups = append(ruleFile.Groups, queries)
+	ruleFile.Groups = append(ruleFile.Groups, dashboardQueryGroup)
 	text, err := yaml.Marshal(ruleFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	runPromtool(t, "", "check", "rules", rig.WriteFile(t, "rules.yml", string(text)))
-	if len(ruleFile.Groups[0].Rules) < 10 || len(queries.Rules) < 20 {
-		t.Errorf("got %d alerts and %d queries", len(ruleFile.Groups[0].Rules), len(queries.Rules))
+	if len(ruleFile.Groups[0].Rules) < 10 || len(dashboardQueryGroup.Rules) < 20 {
+		t.Errorf("got %d alerts and %d queries", len(ruleFile.Groups[0].Rules), len(dashboardQueryGroup.Rules))
 	}
 
 	metricNamePattern := regexp.MustCompile(`\b(natstomp|process|go)_\w+`)

@@ -56,18 +56,18 @@ func (n *node) countIntactQueues() (count int) {
 func TestManyQueues(t *testing.T) {
 	firstNode, secondNode := sharedNodes(t)
 	for _, n := range []*node{firstNode, secondNode, firstNode, secondNode} {
-		if got := n.countIntactQueues(); got != queueCount() {
-			t.Errorf("got %d of the %d queues with %d messages", got, queueCount(), *messagesPerQueue)
+		if got := n.countIntactQueues(); got != prefilledQueueCount() {
+			t.Errorf("got %d of the %d queues with %d messages", got, prefilledQueueCount(), *messagesPerQueue)
 		}
 	}
 	tableRows := strings.Split(firstNode.run("queues", "ls", "--sort", "messages"), "\n")
-	if len(tableRows) < queueCount()+1 || !strings.HasPrefix(tableRows[0], "QUEUE ") || !strings.HasPrefix(tableRows[1], "many.") {
+	if len(tableRows) < prefilledQueueCount()+1 || !strings.HasPrefix(tableRows[0], "QUEUE ") || !strings.HasPrefix(tableRows[1], "many.") {
 		t.Errorf("got %d lines, the first are %q", len(tableRows), tableRows[:2])
 	}
 	firstNode.expectFailure("--sort \"x\" is none of", "queues", "ls", "--sort", "x")
 
 	for _, n := range []*node{firstNode, secondNode} {
-		lines := strings.Split(strings.TrimSpace(n.run("queues", "peek", queueName(queueCount()/2), "--count", "1000")), "\n")
+		lines := strings.Split(strings.TrimSpace(n.run("queues", "peek", prefilledQueueName(prefilledQueueCount()/2), "--count", "1000")), "\n")
 		for i, line := range lines {
 			if want := fmt.Sprintf(`"body":"%d"`, i); len(lines) != *messagesPerQueue || !strings.Contains(line, want) {
 				t.Fatalf("line %d of %d: got %s, want %s", i, len(lines), line, want)
@@ -75,13 +75,13 @@ func TestManyQueues(t *testing.T) {
 		}
 	}
 	wantOutput := fmt.Sprintf("%d messages went", *messagesPerQueue)
-	if out := firstNode.run("queues", "purge", queueName(queueCount()-2)); !strings.Contains(out, wantOutput) {
+	if out := firstNode.run("queues", "purge", prefilledQueueName(prefilledQueueCount()-2)); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if out := secondNode.run("queues", "delete", queueName(queueCount()-1), "--yes"); !strings.Contains(out, wantOutput) {
+	if out := secondNode.run("queues", "delete", prefilledQueueName(prefilledQueueCount()-1), "--yes"); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if got, want := secondNode.countIntactQueues(), queueCount()-2; got != want {
+	if got, want := secondNode.countIntactQueues(), prefilledQueueCount()-2; got != want {
 		t.Errorf("got %d full queues, want %d: messages of another queue were removed", got, want)
 	}
 }
@@ -197,7 +197,7 @@ func TestQueueCommandErrors(t *testing.T) {
 		{http.MethodDelete, "/api/v1/queues/nowhere", http.StatusNotFound},
 		{http.MethodDelete, "/api/v1/queues/declared", http.StatusConflict},
 	} {
-		if got := firstNode.requestStatus(tt.method, tt.path); got != tt.status {
+		if got := firstNode.fetchHTTPStatus(tt.method, tt.path); got != tt.status {
 			t.Errorf("%s %s: got %d, want %d", tt.method, tt.path, got, tt.status)
 		}
 	}

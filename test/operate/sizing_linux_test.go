@@ -17,15 +17,15 @@ import (
 
 var measureSizing = flag.Bool("sizing", false, "measure the figures under Sizing in docs/operations.md; takes minutes and is meaningless with -race")
 
-// sizingServer is a server whose resource use is measured. It stores its data on a real disk and has the default
+// measuredServer is a server whose resource use is measured. It stores its data on a real disk and has the default
 // configuration, except that queues and connections are unlimited.
-type sizingServer struct {
+type measuredServer struct {
 	*testserver.Server
 	t        *testing.T
 	storeDir string
 }
 
-func startSizingServer(t *testing.T) sizingServer {
+func startMeasuredServer(t *testing.T) measuredServer {
 	t.Helper()
 	if !*measureSizing {
 		t.Skip("runs only with -sizing")
@@ -36,11 +36,11 @@ func startSizingServer(t *testing.T) sizingServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Kill)
-	return sizingServer{srv, t, storeDir}
+	return measuredServer{srv, t, storeDir}
 }
 
 // diskUsage returns the number of bytes that the store directory occupies on disk.
-func (m sizingServer) diskUsage() (totalBytes int64) {
+func (m measuredServer) diskUsage() (totalBytes int64) {
 	_ = filepath.Walk(m.storeDir, func(_ string, info fs.FileInfo, err error) error { // Files may vanish during the walk.
 		if err == nil {
 			totalBytes += info.Sys().(*syscall.Stat_t).Blocks * 512
@@ -50,8 +50,8 @@ func (m sizingServer) diskUsage() (totalBytes int64) {
 	return totalBytes
 }
 
-// measure calls create n times and logs the memory and disk space that the server needs per item.
-func (m sizingServer) measure(itemName string, n int, create func(i int)) {
+// measureResourceUsage calls create n times and logs the memory and disk space that the server needs per item.
+func (m measuredServer) measureResourceUsage(objectKind string, n int, create func(i int)) {
 	m.t.Helper()
 	memoryBefore, diskBefore, openFilesBefore := m.Memory(m.t, "VmRSS"), m.diskUsage(), m.OpenFileCount(m.t)
 	for i := range n {
@@ -59,40 +59,40 @@ func (m sizingServer) measure(itemName string, n int, create func(i int)) {
 	}
 	memoryAfter := m.Memory(m.t, "VmRSS")
 	m.t.Logf("%d %s: %d MiB became %d, %d more open files; each takes %d bytes of memory and %d of disk",
-		n, itemName, memoryBefore>>20, memoryAfter>>20, m.OpenFileCount(m.t)-openFilesBefore, (memoryAfter-memoryBefore)/int64(n), (m.diskUsage()-diskBefore)/int64(n))
+		n, objectKind, memoryBefore>>20, memoryAfter>>20, m.OpenFileCount(m.t)-openFilesBefore, (memoryAfter-memoryBefore)/int64(n), (m.diskUsage()-diskBefore)/int64(n))
 }
 
-func (m sizingServer) measureConnections(n int) {
-	m.measure("connections with a topic", n, func(i int) { rig.Connect(m.t, m.TCPAddr).Subscribe("s", fmt.Sprint("/topic/", i)) })
+func (m measuredServer) measureConnections(n int) {
+	m.measureResourceUsage("connections with a topic", n, func(i int) { rig.Connect(m.t, m.TCPAddr).Subscribe("s", fmt.Sprint("/topic/", i)) })
 }
 
-func TestSizingConnections(t *testing.T) { startSizingServer(t).measureConnections(10_000) }
+func TestSizingConnections(t *testing.T) { startMeasuredServer(t).measureConnections(10_000) }
 
 // TestMetricsWithTenThousandQueues checks that /metrics stays small with 10,000 connections and 10,000 queues. It needs
 // 4 GiB of memory and -timeout 30m.
 func TestMetricsWithTenThousandQueues(t *testing.T) {
 	const count = 10_000
-	m := startSizingServer(t)
+	m := startMeasuredServer(t)
 	m.measureConnections(count)
 	c := rig.Connect(t, m.TCPAddr)
-	m.measure("queues with a message", count, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
+	m.measureResourceUsage("queues with a message", count, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
 	serverMetrics, _ := (&node{m.Server, t}).scrapeMetrics(count)
 	runPromtool(t, serverMetrics, "check", "metrics")
 	checkSeriesCount(t, serverMetrics)
 }
 
 func TestSizingQueues(t *testing.T) {
-	m := startSizingServer(t)
+	m := startMeasuredServer(t)
 	c := rig.Connect(t, m.TCPAddr)
-	m.measure("queues with a message", 1_000, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
+	m.measureResourceUsage("queues with a message", 1_000, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
 }
 
 func TestSizingBacklog(t *testing.T) {
-	m := startSizingServer(t)
+	m := startMeasuredServer(t)
 	c := rig.Connect(t, m.TCPAddr)
 	f := rig.Send("/queue/orders", strings.Repeat("x", 256))
 	for range 2 {
-		m.measure("messages of 256 bytes", 1_000_000, func(i int) {
+		m.measureResourceUsage("messages of 256 bytes", 1_000_000, func(i int) {
 			if i%1_000 < 999 {
 				c.SendFrame(f)
 			} else {
@@ -108,7 +108,7 @@ func TestSizingCPU(t *testing.T) {
 		"queue --ack client-individual --receipts 100", "queue --ack client-individual --receipts 1", "rpc --receipts 100",
 	} {
 		t.Run(load, func(t *testing.T) {
-			m := startSizingServer(t)
+			m := startMeasuredServer(t)
 			cpuBefore := m.CPUTime()
 			out, err := m.Command(strings.Fields("bench --size 256 --duration 5s --url tcp://" + m.TCPAddr + " --pattern " + load)...)
 			var report struct{ Sent int64 }

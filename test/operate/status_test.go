@@ -61,7 +61,7 @@ func TestStatus(t *testing.T) {
 
 	firstNode.Kill()
 	secondNode.waitForOutput("status", `ready +no: `, `nats +no connection to nats://`)
-	if got := secondNode.requestStatus("GET", "/startupz"); got != 200 {
+	if got := secondNode.fetchHTTPStatus("GET", "/startupz"); got != 200 {
 		t.Errorf("/startupz without NATS: got %d, want 200", got)
 	}
 	secondNode.Kill()

@@ -50,15 +50,15 @@ func startTracedNodes(t *testing.T) *tracedNodes {
 	return n
 }
 
-// expectSpans waits until a span has exactly the child spans in want. parentHeader is the traceparent header that
+// expectSpans waits until a span has exactly the child spans in want. traceparentHeader is the traceparent header that
 // identifies the parent span. Each element of want describes one child by its name, destination, tracestate and error,
 // separated by spaces. The elements must be sorted.
-func (n *tracedNodes) expectSpans(t *testing.T, parentHeader string, want ...string) {
+func (n *tracedNodes) expectSpans(t *testing.T, traceparentHeader string, want ...string) {
 	t.Helper()
 	poll.Until(t, func() error {
 		var got []string
 		for _, s := range n.spans.GetSpans() {
-			if fmt.Sprintf("00-%s-%s-01", s.SpanContext.TraceID(), s.Parent.SpanID()) != parentHeader {
+			if fmt.Sprintf("00-%s-%s-01", s.SpanContext.TraceID(), s.Parent.SpanID()) != traceparentHeader {
 				continue
 			}
 			attributes := attribute.NewSet(s.Attributes...)
@@ -66,7 +66,7 @@ func (n *tracedNodes) expectSpans(t *testing.T, parentHeader string, want ...str
 			got = append(got, strings.Join(strings.Fields(fmt.Sprintln(s.Name, destination.AsString(), s.SpanContext.TraceState(), s.Status.Description)), " "))
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
-			return fmt.Errorf("below %s: got %q, want %q", parentHeader, got, want)
+			return fmt.Errorf("below %s: got %q, want %q", traceparentHeader, got, want)
 		}
 		return nil
 	})

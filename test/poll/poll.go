@@ -52,11 +52,11 @@ func True(tb testing.TB, description string, condition func() bool) {
 	})
 }
 
-// Equal waits until values returns two deeply equal values. The description appears in the failure message.
-func Equal(tb testing.TB, description string, values func() (got, want any)) {
+// Equal waits until getValues returns two deeply equal values. The description appears in the failure message.
+func Equal(tb testing.TB, description string, getValues func() (got, want any)) {
 	tb.Helper()
 	Until(tb, func() error {
-		if got, want := values(); !reflect.DeepEqual(got, want) {
+		if got, want := getValues(); !reflect.DeepEqual(got, want) {
 			return fmt.Errorf("%s: got %v, want %v", description, got, want)
 		}
 		return nil

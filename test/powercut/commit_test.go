@@ -22,9 +22,9 @@ const (
 	jobsPerWorker    = 120
 	messagesPerQueue = 20 // number of messages that a transaction sends to each queue
 
-	// Each job runs two transactions. The first acks the job's message from inputQueue and sends to leftQueue and
-	// rightQueue. The second sends only to singleTargetQueue.
-	inputQueue, leftQueue, rightQueue, singleTargetQueue = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
+	// Each job runs two transactions. The first acks the job's message from inputQueue and sends to firstOutputQueue
+	// and secondOutputQueue. The second sends only to singleQueueTxOutput.
+	inputQueue, firstOutputQueue, secondOutputQueue, singleQueueTxOutput = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
 )
 
 // TestCommitsOverPowerCuts cuts the power during transactions on one queue and on several queues. It checks that each
@@ -32,7 +32,7 @@ const (
 func TestCommitsOverPowerCuts(t *testing.T) {
 	for _, fsType := range []string{"xfs", "ext4"} {
 		t.Run(fsType, func(t *testing.T) {
-			s := startDiskServer(t, fsType, "fsync")
+			s := startServerOnSimulatedDisk(t, fsType, "fsync")
 			stop := sync.OnceFunc(s.stop)
 			defer stop()
 			c := rig.Connect(t, s.srv.TCPAddr)
@@ -40,7 +40,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 				c.Publish(inputQueue, fmt.Sprint(job))
 			}
 			c.ExpectIdle()
-			firstOp, receiptedAt := s.opCount.Load(), make([]uint64, workerCount*jobsPerWorker)
+			firstDiskOp, receiptedAtDiskOp := s.opCount.Load(), make([]uint64, workerCount*jobsPerWorker)
 			var workers sync.WaitGroup
 			for range workerCount {
 				workers.Go(func() {
@@ -50,26 +50,26 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 							t.Error(err)
 							return
 						}
-						receiptedAt[job] = s.opCount.Load()
+						receiptedAtDiskOp[job] = s.opCount.Load()
 					}
 				})
 			}
 			workers.Wait()
-			cutPoints := make([]uint64, *cutCount/2)
+			cutPoints := make([]uint64, *powerCutCount/2)
 			for i := range cutPoints {
-				cutPoints[i] = firstOp + rand.Uint64N(s.opCount.Load()-firstOp+1)
+				cutPoints[i] = firstDiskOp + rand.Uint64N(s.opCount.Load()-firstDiskOp+1)
 			}
 			slices.Sort(cutPoints)
 			stop()
-			s.simulateCuts(cutPoints, func(cutPoint uint64, _ cacheSurvivalMode, content []byte) {
-				checkCommits(t, cutPoint, content, receiptedAt)
+			s.simulatePowerCuts(cutPoints, func(cutPoint uint64, _ cacheSurvivalMode, diskImage []byte) {
+				checkCommits(t, cutPoint, diskImage, receiptedAtDiskOp)
 			})
 		})
 	}
 }
 
 // processJob runs both transactions for one job and returns the job's number.
-func processJob(srv *testserver.Server) (job int, err error) {
+func processJob(srv *testserver.Server) (jobNumber int, err error) {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return 0, err
@@ -78,19 +78,19 @@ func processJob(srv *testserver.Server) (job int, err error) {
 	if err := c.Send(rig.Subscribe("s", inputQueue, "ack", "client-individual", "prefetch-count", "1")); err != nil {
 		return 0, err
 	}
-	input, err := c.Expect("MESSAGE", poll.Timeout)
+	jobMessage, err := c.Expect("MESSAGE", poll.Timeout)
 	if err != nil {
 		return 0, err
 	}
 	sendFrames := func(queue string) []stompclient.Frame {
-		return slices.Repeat([]stompclient.Frame{rig.Send(queue, fmt.Sprintf("%s|%1000s", input.Body, ""), "transaction", "t")}, messagesPerQueue)
+		return slices.Repeat([]stompclient.Frame{rig.Send(queue, fmt.Sprintf("%s|%1000s", jobMessage.Body, ""), "transaction", "t")}, messagesPerQueue)
 	}
 	txFrame := func(command string, headerPairs ...string) []stompclient.Frame {
 		return []stompclient.Frame{rig.Frame(command, append(headerPairs, "transaction", "t")...)}
 	}
 	for _, f := range slices.Concat(
-		txFrame("BEGIN"), txFrame("ACK", "id", input.Get("ack")), sendFrames(leftQueue), sendFrames(rightQueue), txFrame("COMMIT"),
-		txFrame("BEGIN"), sendFrames(singleTargetQueue), txFrame("COMMIT", "receipt", "both"),
+		txFrame("BEGIN"), txFrame("ACK", "id", jobMessage.Get("ack")), sendFrames(firstOutputQueue), sendFrames(secondOutputQueue), txFrame("COMMIT"),
+		txFrame("BEGIN"), sendFrames(singleQueueTxOutput), txFrame("COMMIT", "receipt", "both"),
 	) {
 		if err := c.Send(f); err != nil {
 			return 0, err
@@ -105,14 +105,14 @@ func processJob(srv *testserver.Server) (job int, err error) {
 	if err == nil && f.Command != "RECEIPT" {
 		err = fmt.Errorf("%w: %s", errNotConfirmed, f)
 	}
-	return messageNumber(input.Body), err
+	return messageNumber(jobMessage.Body), err
 }
 
 // checkCommits starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It checks how
 // many messages of each job are in each queue.
-func checkCommits(t *testing.T, cutPoint uint64, content []byte, receiptedAt []uint64) {
+func checkCommits(t *testing.T, cutPoint uint64, diskImage []byte, receiptedAtDiskOp []uint64) {
 	t.Helper()
-	file := writeImage(t, natstest.StoreDir(t), content)
+	file := writeImage(t, natstest.StoreDir(t), diskImage)
 	defer os.Remove(file)
 	dir, unmount := rig.Mount(t, file)
 	defer unmount()
@@ -123,16 +123,16 @@ func checkCommits(t *testing.T, cutPoint uint64, content []byte, receiptedAt []u
 	}
 	defer srv.Kill()
 	c := rig.Connect(t, srv.TCPAddr)
-	queueNames, counts := []string{inputQueue, leftQueue, rightQueue, singleTargetQueue}, make([][4]int, len(receiptedAt))
+	queueNames, messageCountsByJob := []string{inputQueue, firstOutputQueue, secondOutputQueue, singleQueueTxOutput}, make([][4]int, len(receiptedAtDiskOp))
 	for i, queue := range queueNames {
 		c.SendFrame(rig.Subscribe(queue, queue, "browser", "true"))
 		for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
-			counts[messageNumber(f.Body)][i]++
+			messageCountsByJob[messageNumber(f.Body)][i]++
 		}
 	}
-	for job, got := range counts {
+	for job, got := range messageCountsByJob {
 		want := [][4]int{{0, messagesPerQueue, messagesPerQueue, messagesPerQueue}}
-		if receiptedAt[job] > cutPoint {
+		if receiptedAtDiskOp[job] > cutPoint {
 			want = append(want, [4]int{0, messagesPerQueue, messagesPerQueue, 0}, [4]int{1, 0, 0, 0})
 		}
 		if !slices.Contains(want, got) {

@@ -23,18 +23,18 @@ type disk struct {
 	opCount    atomic.Uint64 // number of operations so far
 
 	mu      sync.Mutex
-	content []byte      // guarded by mu
-	log     []operation // guarded by mu
+	content []byte          // guarded by mu
+	log     []diskOperation // guarded by mu
 }
 
-// operation is a write or a flush in the log of the simulated disk. A flush has no data. A flush makes all writes
+// diskOperation is a write or a flush in the log of the simulated disk. A flush has no data. A flush makes all writes
 // durable that were logged before the flush started.
-type operation struct {
+type diskOperation struct {
 	time   time.Time
 	data   []byte
 	offset int64
-	// flushedOps is set only for a flush. It is the number of operations that were logged before the flush started.
-	flushedOps uint64
+	// flushedOpCount is set only for a flush. It is the number of operations that were logged before the flush started.
+	flushedOpCount uint64
 }
 
 var _ fs.NodeWriter = (*disk)(nil)
@@ -98,17 +98,17 @@ func (d *disk) Write(_ context.Context, _ fs.FileHandle, data []byte, offset int
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	copy(d.content[offset:], data)
-	d.log = append(d.log, operation{time: time.Now(), data: append([]byte(nil), data...), offset: offset})
+	d.log = append(d.log, diskOperation{time: time.Now(), data: append([]byte(nil), data...), offset: offset})
 	d.opCount.Add(1)
 	return uint32(len(data)), 0
 }
 
 // Fsync implements fs.NodeFsyncer.
 func (d *disk) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
-	flushedOps := d.opCount.Load()
+	flushedOpCount := d.opCount.Load()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.log = append(d.log, operation{time: time.Now(), flushedOps: flushedOps})
+	d.log = append(d.log, diskOperation{time: time.Now(), flushedOpCount: flushedOpCount})
 	d.opCount.Add(1)
 	return 0
 }
@@ -120,45 +120,45 @@ const blockSize = 4096
 type cacheSurvivalMode int
 
 const (
-	keepNone cacheSurvivalMode = iota
-	keepHalf
-	// keepHalfDuplicate behaves like keepHalf. The simulated power cuts cycle through these modes, so listing the mode
-	// twice makes it twice as frequent as the others.
-	keepHalfDuplicate
-	keepAll
-	cacheSurvivalCount
+	keepNoCachedWrites cacheSurvivalMode = iota
+	keepHalfOfCachedWrites
+	// keepHalfOfCachedWritesAlias behaves like keepHalfOfCachedWrites. The simulated power cuts cycle through these
+	// modes, so listing the mode twice makes it twice as frequent as the others.
+	keepHalfOfCachedWritesAlias
+	keepAllCachedWrites
+	cacheSurvivalModeCount
 )
 
 func (s cacheSurvivalMode) String() string {
 	return [...]string{"nothing", "half", "half", "everything"}[s]
 }
 
-// simulateCuts simulates a power cut at each of cutPoints and calls f with the resulting disk image. A cut point is the
-// number of disk operations that happen before the power fails. cutPoints must be in ascending order. The image is
-// valid until f returns.
-func (d *disk) simulateCuts(cutPoints []uint64, f func(cutPoint uint64, survival cacheSurvivalMode, content []byte)) {
+// simulatePowerCuts simulates a power cut at each of cutPoints and calls f with the resulting disk image. A cut point
+// is the number of disk operations that happen before the power fails. cutPoints must be in ascending order. The image
+// is valid until f returns.
+func (d *disk) simulatePowerCuts(cutPoints []uint64, f func(cutPoint uint64, survivalMode cacheSurvivalMode, diskImage []byte)) {
 	flushedImage, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
 	var unflushedWrites []int // the writes that are not flushed yet, as indexes into d.log
-	replayedOps := 0
+	replayedOpCount := 0
 	for i, cutPoint := range cutPoints {
-		for ; uint64(replayedOps) < cutPoint; replayedOps++ {
-			op := &d.log[replayedOps]
+		for ; uint64(replayedOpCount) < cutPoint; replayedOpCount++ {
+			op := &d.log[replayedOpCount]
 			if op.data != nil {
-				unflushedWrites = append(unflushedWrites, replayedOps)
+				unflushedWrites = append(unflushedWrites, replayedOpCount)
 				continue
 			}
 			n := 0
-			for ; n < len(unflushedWrites) && uint64(unflushedWrites[n]) < op.flushedOps; n++ {
+			for ; n < len(unflushedWrites) && uint64(unflushedWrites[n]) < op.flushedOpCount; n++ {
 				w := &d.log[unflushedWrites[n]]
 				copy(flushedImage[w.offset:], w.data)
 			}
 			unflushedWrites = unflushedWrites[n:]
 		}
-		survival, content := cacheSurvivalMode(i)%cacheSurvivalCount, append([]byte(nil), flushedImage...)
+		survival, content := cacheSurvivalMode(i)%cacheSurvivalModeCount, append([]byte(nil), flushedImage...)
 		for _, n := range unflushedWrites {
 			w := &d.log[n]
 			for blockStart := 0; blockStart < len(w.data); blockStart += blockSize {
-				if survival == keepAll || survival != keepNone && r.IntN(2) == 0 {
+				if survival == keepAllCachedWrites || survival != keepNoCachedWrites && r.IntN(2) == 0 {
 					copy(content[w.offset+int64(blockStart):], w.data[blockStart:min(blockStart+blockSize, len(w.data))])
 				}
 			}

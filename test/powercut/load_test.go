@@ -43,9 +43,9 @@ func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
 // messageHistory records when a message was confirmed with a RECEIPT, first delivered and first acked. The fields that
 // end in "At" measure time as the number of disk operations so far. They are 0 if the event has not happened.
 type messageHistory struct {
-	queue                               int
-	receiptedAt, deliveredAt, ackSentAt uint64
-	receiptTime                         time.Time
+	queueIndex                                            int
+	receiptedAtDiskOp, deliveredAtDiskOp, ackSentAtDiskOp uint64
+	receiptTime                                           time.Time
 }
 
 // workload runs senders and consumers and records what they observe. It is safe for concurrent use.
@@ -53,21 +53,21 @@ type workload struct {
 	disk              *disk
 	srv               *testserver.Server
 	allowedLossPeriod time.Duration // how long after its RECEIPT a power cut may still lose a message
-	// If buildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is then
-	// drained quickly.
-	buildBacklog bool
+	// If shouldBuildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is
+	// then drained quickly.
+	shouldBuildBacklog bool
 
-	mu             sync.Mutex
-	histories      []messageHistory // guarded by mu; indexed by message number
-	sendingEndedAt uint64           // number of disk operations when the senders finished
+	mu                   sync.Mutex
+	messageHistories     []messageHistory // guarded by mu; indexed by message number
+	sendingEndedAtDiskOp uint64           // number of disk operations when the senders finished
 }
 
 // addMessage registers a message that is about to be sent and returns its number.
-func (l *workload) addMessage(queue int) (number int) {
+func (l *workload) addMessage(queueIndex int) (number int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.histories = append(l.histories, messageHistory{queue: queue})
-	return len(l.histories) - 1
+	l.messageHistories = append(l.messageHistories, messageHistory{queueIndex: queueIndex})
+	return len(l.messageHistories) - 1
 }
 
 // recordEvent stores the disk's operation count in the field that selectField returns, unless that field is already
@@ -75,7 +75,7 @@ func (l *workload) addMessage(queue int) (number int) {
 func (l *workload) recordEvent(number int, selectField func(*messageHistory) *uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if field := selectField(&l.histories[number]); *field == 0 {
+	if field := selectField(&l.messageHistories[number]); *field == 0 {
 		*field = l.disk.opCount.Load()
 	}
 }
@@ -96,8 +96,8 @@ func (l *workload) run(t *testing.T) {
 	t.Helper()
 	var senders, consumers sync.WaitGroup
 	stop := make(chan struct{})
-	startConsumers := func(firstQueue int) {
-		for queue := firstQueue; queue < queueCount; queue += 2 {
+	startConsumers := func(firstQueueIndex int) {
+		for queue := firstQueueIndex; queue < queueCount; queue += 2 {
 			consumers.Go(func() {
 				if err := l.consume(queue, stop); err != nil {
 					t.Error(err)
@@ -114,7 +114,7 @@ func (l *workload) run(t *testing.T) {
 		})
 	}
 	senders.Wait()
-	l.sendingEndedAt = l.disk.opCount.Load()
+	l.sendingEndedAtDiskOp = l.disk.opCount.Load()
 	startConsumers(1)
 	time.Sleep(8 * time.Second) // Let the consumers work while no client sends.
 	close(stop)
@@ -129,10 +129,10 @@ func (l *workload) send() error {
 	}
 	defer c.Close()
 	padding := bytes.Repeat([]byte("x"), 2*averageBodySize)
-	unconfirmedNumbers := make([]int, 0, maxInFlight+1)
+	unconfirmedMessageNumbers := make([]int, 0, maxInFlight+1)
 	for n := range messagesPerSender {
 		queue := rand.IntN(1 + n*queueCount/messagesPerSender)
-		if l.buildBacklog {
+		if l.shouldBuildBacklog {
 			queue = 1
 		}
 		number := l.addMessage(queue)
@@ -140,20 +140,20 @@ func (l *workload) send() error {
 		if err := c.Send(rig.Send(queueName(queue), body, "receipt", strconv.Itoa(number))); err != nil {
 			return err
 		}
-		unconfirmedNumbers = append(unconfirmedNumbers, number)
-		for len(unconfirmedNumbers) > maxInFlight || n == messagesPerSender-1 && len(unconfirmedNumbers) > 0 {
+		unconfirmedMessageNumbers = append(unconfirmedMessageNumbers, number)
+		for len(unconfirmedMessageNumbers) > maxInFlight || n == messagesPerSender-1 && len(unconfirmedMessageNumbers) > 0 {
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
-			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(unconfirmedNumbers[0]) {
+			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(unconfirmedMessageNumbers[0]) {
 				return fmt.Errorf("%w: %s", errNotConfirmed, f)
 			}
-			l.recordEvent(unconfirmedNumbers[0], func(h *messageHistory) *uint64 {
+			l.recordEvent(unconfirmedMessageNumbers[0], func(h *messageHistory) *uint64 {
 				h.receiptTime = time.Now()
-				return &h.receiptedAt
+				return &h.receiptedAtDiskOp
 			})
-			unconfirmedNumbers = unconfirmedNumbers[1:]
+			unconfirmedMessageNumbers = unconfirmedMessageNumbers[1:]
 		}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (l *workload) send() error {
 var errNotConfirmed = errors.New("not confirmed")
 
 // consume receives and acks the messages of a queue until stop is closed.
-func (l *workload) consume(queue int, stop <-chan struct{}) error {
+func (l *workload) consume(queueIndex int, stop <-chan struct{}) error {
 	c, err := rig.Open(l.srv.TCPAddr)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (l *workload) consume(queue int, stop <-chan struct{}) error {
 	var readerGroup sync.WaitGroup
 	defer readerGroup.Wait()
 	defer c.Close()
-	if err := c.Send(rig.Subscribe("s", queueName(queue), "ack", "client-individual", "prefetch-count", "900")); err != nil {
+	if err := c.Send(rig.Subscribe("s", queueName(queueIndex), "ack", "client-individual", "prefetch-count", "900")); err != nil {
 		return err
 	}
 	frames := make(chan stompclient.Frame, 1_000)
@@ -182,7 +182,7 @@ func (l *workload) consume(queue int, stop <-chan struct{}) error {
 			if err != nil {
 				return
 			}
-			l.recordEvent(messageNumber(f.Body), func(h *messageHistory) *uint64 { return &h.deliveredAt })
+			l.recordEvent(messageNumber(f.Body), func(h *messageHistory) *uint64 { return &h.deliveredAtDiskOp })
 			frames <- f
 		}
 	})
@@ -202,13 +202,13 @@ func (l *workload) consume(queue int, stop <-chan struct{}) error {
 		}
 		rand.Shuffle(len(batch), func(i, j int) { batch[i], batch[j] = batch[j], batch[i] })
 		for _, f := range batch[ackBatchSize/10:] {
-			l.recordEvent(messageNumber(f.Body), func(h *messageHistory) *uint64 { return &h.ackSentAt })
+			l.recordEvent(messageNumber(f.Body), func(h *messageHistory) *uint64 { return &h.ackSentAtDiskOp })
 			if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 				return err
 			}
 		}
 		batch = batch[:0]
-		if l.buildBacklog {
+		if l.shouldBuildBacklog {
 			time.Sleep(ackBatchInterval / 30)
 		} else {
 			time.Sleep(ackBatchInterval)

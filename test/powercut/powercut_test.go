@@ -20,7 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var cutCount = flag.Int("cuts", 0, "number of power cuts on XFS; ext4 gets two thirds as many; 0 skips all tests")
+var powerCutCount = flag.Int("cuts", 0, "number of power cuts on XFS; ext4 gets two thirds as many; 0 skips all tests")
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -29,18 +29,18 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// diskServer is a natstomp process whose store is on a simulated disk.
-type diskServer struct {
+// serverOnSimulatedDisk is a natstomp process whose store is on a simulated disk.
+type serverOnSimulatedDisk struct {
 	*disk
 	srv  *testserver.Server
 	stop func() // kills the server and unmounts the file system
 }
 
-// startDiskServer creates a file system on a simulated disk and starts natstomp on it. It skips the test unless -cuts
-// is set.
-func startDiskServer(t *testing.T, fsType, durability string) *diskServer {
+// startServerOnSimulatedDisk creates a file system on a simulated disk and starts natstomp on it. It skips the test
+// unless -cuts is set.
+func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *serverOnSimulatedDisk {
 	t.Helper()
-	if *cutCount == 0 {
+	if *powerCutCount == 0 {
 		t.Skip("make powercut runs this")
 	}
 	fuseDir := t.TempDir()
@@ -52,7 +52,7 @@ func startDiskServer(t *testing.T, fsType, durability string) *diskServer {
 		unmount()
 		t.Fatal(err)
 	}
-	return &diskServer{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
+	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
 }
 
 // TestPowerCuts checks that a power cut loses no confirmed message. It also checks that a message that is delivered
@@ -63,38 +63,38 @@ func TestPowerCuts(t *testing.T) {
 		fsType, durability string
 		allowedLossPeriod  time.Duration // how long after its RECEIPT a power cut may still lose a message
 		cutCount           int
-		buildBacklog       bool
+		shouldBuildBacklog bool
 	}{
-		{"xfs", "fsync", 0, *cutCount, false},
-		{"ext4", "fsync", 0, *cutCount * 2 / 3, false},
+		{"xfs", "fsync", 0, *powerCutCount, false},
+		{"ext4", "fsync", 0, *powerCutCount * 2 / 3, false},
 		// With durability "os", a power cut should lose at most the last 1 s of messages. The test allows 4 s, because
 		// the machine may be busy.
 		{"xfs", "os", 4 * time.Second, 12, false},
 		{"ext4", "os", 4 * time.Second, 12, false},
-		{"xfs", "fsync", 0, *cutCount / 3, true},
-		{"ext4", "fsync", 0, *cutCount / 3, true},
+		{"xfs", "fsync", 0, *powerCutCount / 3, true},
+		{"ext4", "fsync", 0, *powerCutCount / 3, true},
 	} {
 		name := tt.fsType + " " + tt.durability
-		if tt.buildBacklog {
+		if tt.shouldBuildBacklog {
 			name = "backlog " + name
 		}
 		t.Run(name, func(t *testing.T) {
-			s := startDiskServer(t, tt.fsType, tt.durability)
-			l := &workload{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, buildBacklog: tt.buildBacklog}
+			s := startServerOnSimulatedDisk(t, tt.fsType, tt.durability)
+			l := &workload{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, shouldBuildBacklog: tt.shouldBuildBacklog}
 			l.run(t)
-			lastOp := s.opCount.Load()
+			lastDiskOp := s.opCount.Load()
 			s.stop()
 			if t.Failed() {
 				t.Fatalf("the log of natstomp:\n%s", s.srv.LogTail(50))
 			}
-			var total cutResult
-			s.simulateCuts(chooseCutPoints(l, lastOp, tt.cutCount), func(cutPoint uint64, survival cacheSurvivalMode, content []byte) {
-				r := l.checkImage(t, cutPoint, content)
-				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survival, r)
+			var total powerCutResult
+			s.simulatePowerCuts(chooseCutPoints(l, lastDiskOp, tt.cutCount), func(cutPoint uint64, survivalMode cacheSurvivalMode, content []byte) {
+				r := l.checkDiskImage(t, cutPoint, content)
+				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survivalMode, r)
 				total.add(r)
 			})
 			t.Logf("%d cuts: %+v", tt.cutCount, total)
-			if total.LostCount+total.UnflaggedRedeliveries+total.MissingQueues > 0 {
+			if total.LostCount+total.UnflaggedRedeliveries+total.MissingQueueCount > 0 {
 				t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v", total)
 			}
 			if tt.allowedLossPeriod > 0 && total.AllowedLossCount == 0 {
@@ -105,28 +105,29 @@ func TestPowerCuts(t *testing.T) {
 }
 
 // chooseCutPoints returns n random moments for power cuts, in ascending order. Each moment is a number of disk
-// operations. A third of the moments are after the senders have finished. If l.buildBacklog is set, all of them are.
-func chooseCutPoints(l *workload, lastOp uint64, n int) []uint64 {
-	firstOp := lastOp
-	for _, h := range l.histories {
-		if h.receiptedAt > 0 {
-			firstOp = min(firstOp, h.receiptedAt)
+// operations. A third of the moments are after the senders have finished. If l.shouldBuildBacklog is set, all of them
+// are.
+func chooseCutPoints(l *workload, lastDiskOp uint64, n int) []uint64 {
+	firstDiskOp := lastDiskOp
+	for _, h := range l.messageHistories {
+		if h.receiptedAtDiskOp > 0 {
+			firstDiskOp = min(firstDiskOp, h.receiptedAtDiskOp)
 		}
 	}
 	cutPoints := make([]uint64, n)
 	for i := range cutPoints {
-		if i%3 == 0 || l.buildBacklog {
-			cutPoints[i] = l.sendingEndedAt + rand.Uint64N(lastOp-l.sendingEndedAt+1)
+		if i%3 == 0 || l.shouldBuildBacklog {
+			cutPoints[i] = l.sendingEndedAtDiskOp + rand.Uint64N(lastDiskOp-l.sendingEndedAtDiskOp+1)
 		} else {
-			cutPoints[i] = firstOp + rand.Uint64N(l.sendingEndedAt-firstOp+1)
+			cutPoints[i] = firstDiskOp + rand.Uint64N(l.sendingEndedAtDiskOp-firstDiskOp+1)
 		}
 	}
 	slices.Sort(cutPoints)
 	return cutPoints
 }
 
-// cutResult counts the effects of a power cut.
-type cutResult struct {
+// powerCutResult counts the effects of a power cut.
+type powerCutResult struct {
 	// MustSurviveCount is the number of confirmed messages that must survive the power cut.
 	MustSurviveCount int
 	// LostCount is the number of messages that had to survive but are missing. AllowedLossCount is the number of
@@ -136,25 +137,25 @@ type cutResult struct {
 	AckedButRedelivered int
 	// UnflaggedRedeliveries is the number of redeliveries without redelivered:true.
 	UnflaggedRedeliveries int
-	// MissingQueues is the number of queues that do not exist although they had a confirmed message.
-	MissingQueues int
+	// MissingQueueCount is the number of queues that do not exist although they had a confirmed message.
+	MissingQueueCount int
 }
 
-func (r *cutResult) add(other cutResult) {
+func (r *powerCutResult) add(other powerCutResult) {
 	r.MustSurviveCount += other.MustSurviveCount
 	r.LostCount += other.LostCount
 	r.AllowedLossCount += other.AllowedLossCount
 	r.AckedButRedelivered += other.AckedButRedelivered
 	r.UnflaggedRedeliveries += other.UnflaggedRedeliveries
-	r.MissingQueues += other.MissingQueues
+	r.MissingQueueCount += other.MissingQueueCount
 }
 
-// checkImage starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It reads all
+// checkDiskImage starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It reads all
 // queues and counts the lost and redelivered messages.
-func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutResult) {
+func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byte) (r powerCutResult) {
 	t.Helper()
 	imageDir := natstest.StoreDir(t)
-	file := writeImage(t, imageDir, content)
+	file := writeImage(t, imageDir, diskImage)
 	defer os.Remove(file)
 	dir, unmount := rig.Mount(t, file)
 	defer unmount()
@@ -168,16 +169,16 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 	// the power cut. The value for a number is true if the message must have survived. It is false if the message was
 	// confirmed so shortly before the cut that it may be lost.
 	mustSurviveByQueue := make([]map[int]bool, queueCount)
-	for number, h := range l.histories {
-		if h.receiptedAt == 0 || h.receiptedAt > cutPoint {
+	for number, h := range l.messageHistories {
+		if h.receiptedAtDiskOp == 0 || h.receiptedAtDiskOp > cutPoint {
 			continue
 		}
-		if mustSurviveByQueue[h.queue] == nil {
-			mustSurviveByQueue[h.queue] = map[int]bool{}
+		if mustSurviveByQueue[h.queueIndex] == nil {
+			mustSurviveByQueue[h.queueIndex] = map[int]bool{}
 		}
-		if h.ackSentAt == 0 || h.ackSentAt > cutPoint {
+		if h.ackSentAtDiskOp == 0 || h.ackSentAtDiskOp > cutPoint {
 			mustSurvive := l.disk.log[cutPoint-1].time.Sub(h.receiptTime) >= l.allowedLossPeriod
-			mustSurviveByQueue[h.queue][number] = mustSurvive
+			mustSurviveByQueue[h.queueIndex][number] = mustSurvive
 			if mustSurvive {
 				r.MustSurviveCount++
 			}
@@ -190,7 +191,7 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 		}
 		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.allowedLossPeriod == 0 {
 			t.Logf("queue %d: %v", queue, err)
-			r.MissingQueues++
+			r.MissingQueueCount++
 		}
 		l.readQueue(t, srv, cutPoint, queue, mustSurviveByQueue[queue], &r)
 	}
@@ -200,34 +201,34 @@ func (l *workload) checkImage(t *testing.T, cutPoint uint64, content []byte) (r 
 	return r
 }
 
-// readQueue reads all messages of a queue and adds the lost and the redelivered messages to the counts in r. wanted
-// holds the numbers of the expected messages; a value of true means that the message must have survived the power cut.
-// To know when the queue is empty, readQueue first appends a message with the body "end".
-func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queue int, wanted map[int]bool, r *cutResult) {
+// readQueue reads all messages of a queue and adds the lost and the redelivered messages to the counts in r.
+// mustSurviveByNumber holds the numbers of the expected messages; a value of true means that the message must have
+// survived the power cut. To know when the queue is empty, readQueue first appends a message with the body "end".
+func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queueIndex int, mustSurviveByNumber map[int]bool, r *powerCutResult) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	defer c.Close()
-	c.SendFrameWithReceipt(rig.Send(queueName(queue), "end"))
-	c.SendFrame(rig.Subscribe("s", queueName(queue), "ack", "client", "prefetch-count", "900"))
+	c.SendFrameWithReceipt(rig.Send(queueName(queueIndex), "end"))
+	c.SendFrame(rig.Subscribe("s", queueName(queueIndex), "ack", "client", "prefetch-count", "900"))
 	for n := 1; ; n++ {
 		f := c.ExpectFrame("MESSAGE")
 		if string(f.Body) == "end" {
 			break
 		}
 		number := messageNumber(f.Body)
-		h := &l.histories[number]
-		if h.ackSentAt > 0 && h.ackSentAt <= cutPoint {
+		h := &l.messageHistories[number]
+		if h.ackSentAtDiskOp > 0 && h.ackSentAtDiskOp <= cutPoint {
 			r.AckedButRedelivered++
 		}
-		if h.deliveredAt > 0 && h.deliveredAt <= cutPoint && f.Get("redelivered") != "true" {
+		if h.deliveredAtDiskOp > 0 && h.deliveredAtDiskOp <= cutPoint && f.Get("redelivered") != "true" {
 			r.UnflaggedRedeliveries++
 		}
-		delete(wanted, number)
+		delete(mustSurviveByNumber, number)
 		if n%300 == 0 {
 			c.SendCommand("ACK", "id", f.Get("ack"))
 		}
 	}
-	for _, mustSurvive := range wanted {
+	for _, mustSurvive := range mustSurviveByNumber {
 		if mustSurvive {
 			r.LostCount++
 		} else {
@@ -241,7 +242,7 @@ func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint
 func TestDiskWriteErrors(t *testing.T) {
 	for _, fsType := range []string{"xfs", "ext4"} {
 		t.Run(fsType, func(t *testing.T) {
-			s := startDiskServer(t, fsType, "fsync")
+			s := startServerOnSimulatedDisk(t, fsType, "fsync")
 			l := &workload{disk: s.disk, srv: s.srv}
 			sendErrors := make(chan error, senderCount)
 			for range senderCount {
@@ -249,13 +250,13 @@ func TestDiskWriteErrors(t *testing.T) {
 			}
 			poll.True(t, "the disk is under load", func() bool { return s.opCount.Load() >= 2_000 })
 			s.failWrites.Store(true)
-			notifiedSenders := 0
+			notifiedSenderCount := 0
 			for range senderCount {
 				if err := <-sendErrors; err != nil && strings.Contains(err.Error(), "messages cannot be stored") {
-					notifiedSenders++
+					notifiedSenderCount++
 				}
 			}
-			if notifiedSenders == 0 {
+			if notifiedSenderCount == 0 {
 				t.Error("no sender received the ERROR")
 			}
 			poll.Until(t, func() error {
@@ -268,8 +269,8 @@ func TestDiskWriteErrors(t *testing.T) {
 			lastOp := s.opCount.Load()
 			s.failWrites.Store(false)
 			s.stop()
-			s.simulateCuts([]uint64{lastOp}, func(cutPoint uint64, _ cacheSurvivalMode, content []byte) {
-				if r := l.checkImage(t, cutPoint, content); r.LostCount > 0 || r.MustSurviveCount == 0 {
+			s.simulatePowerCuts([]uint64{lastOp}, func(cutPoint uint64, _ cacheSurvivalMode, content []byte) {
+				if r := l.checkDiskImage(t, cutPoint, content); r.LostCount > 0 || r.MustSurviveCount == 0 {
 					t.Errorf("false receipts: %+v", r)
 				}
 			})

@@ -25,13 +25,13 @@ func HTTPGet(tb testing.TB, url string) string {
 	return string(text)
 }
 
-// Metric returns the value of a sample from the /metrics endpoint at adminAddr. sample is the metric name with its
+// Metric returns the value of a sample from the /metrics endpoint at adminAddr. seriesName is the metric name with its
 // labels. The test fails if the sample is missing.
-func Metric(tb testing.TB, adminAddr, sample string) string {
+func Metric(tb testing.TB, adminAddr, seriesName string) string {
 	tb.Helper()
-	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(sample) + ` (\S+)$`).FindStringSubmatch(HTTPGet(tb, "http://"+adminAddr+"/metrics"))
+	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(seriesName) + ` (\S+)$`).FindStringSubmatch(HTTPGet(tb, "http://"+adminAddr+"/metrics"))
 	if m == nil {
-		tb.Fatalf("no metric %s", sample)
+		tb.Fatalf("no metric %s", seriesName)
 	}
 	return m[1]
 }

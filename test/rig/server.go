@@ -82,14 +82,14 @@ func Shutdown(tb testing.TB, s *connector.Server) {
 func (s *Server) Stop() { s.stop() }
 
 // ListenerAddr returns the address of the named listener, such as "tcp" or "admin". The test fails if there is none.
-func (s *Server) ListenerAddr(listener string) string {
+func (s *Server) ListenerAddr(listenerName string) string {
 	s.tb.Helper()
 	for _, l := range s.Status().Listeners {
-		if l.Name == listener {
+		if l.Name == listenerName {
 			return l.Address
 		}
 	}
-	s.tb.Fatalf("there is no listener %s", listener)
+	s.tb.Fatalf("there is no listener %s", listenerName)
 	return ""
 }
 

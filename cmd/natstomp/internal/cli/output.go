@@ -13,8 +13,8 @@ import (
 // WriteTimeout limits how long a diagnostic message may block on a full output pipe.
 const WriteTimeout = time.Second
 
-// ClearRight is the ANSI escape sequence that erases from the cursor to the end of the line.
-const ClearRight = "\x1b[K"
+// ClearToEndOfLine is the ANSI escape sequence that erases from the cursor to the end of the line.
+const ClearToEndOfLine = "\x1b[K"
 
 // WriteWithTimeout writes text to w and returns an error if the write takes longer than WriteTimeout. The write then
 // continues in the background. The timeout keeps a full pipe from blocking the start or exit of the process.
@@ -40,8 +40,8 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// Plural formats a count with its noun, such as "1 rule" or "2 rules".
-func Plural(n int, noun string) string {
+// FormatCount formats a count with its noun, such as "1 rule" or "2 rules".
+func FormatCount(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

@@ -23,15 +23,15 @@ func (p Process) Getenv(name string) string {
 	return ""
 }
 
-// URLVariable is the environment variable with the URL that the STOMP client commands connect to.
-const URLVariable = "NATSTOMP_URL"
+// URLEnvVar is the environment variable with the URL that the STOMP client commands connect to.
+const URLEnvVar = "NATSTOMP_URL"
 
-// IsClientVariable reports whether name is an environment variable of the STOMP client commands or the admin commands.
+// IsClientEnvVar reports whether name is an environment variable of the STOMP client commands or the admin commands.
 // Like the server settings, these variables start with NATSTOMP_. The settings loader skips them instead of reporting
 // them as unknown settings.
-func IsClientVariable(name string) bool {
+func IsClientEnvVar(name string) bool {
 	switch name {
-	case URLVariable, "NATSTOMP_LOGIN", "NATSTOMP_PASSCODE", "NATSTOMP_PASSCODE_FILE",
+	case URLEnvVar, "NATSTOMP_LOGIN", "NATSTOMP_PASSCODE", "NATSTOMP_PASSCODE_FILE",
 		"NATSTOMP_TOKEN", "NATSTOMP_TOKEN_FILE",
 		"NATSTOMP_ADMIN_URL", "NATSTOMP_ADMIN_TOKEN", "NATSTOMP_ADMIN_TOKEN_FILE":
 		return true

@@ -29,14 +29,14 @@ func (e *serverError) Error() string { return "refused: " + e.message }
 // Conn is a STOMP client connection. Dial starts one goroutine that reads frames and, if negotiated, one that sends
 // heart-beats.
 type Conn struct {
-	Socket     net.Conn
-	reader     *idleTimeoutReader
-	Decoder    *frame.Decoder
-	Version    frame.Version
-	ServerName string // the server's name and version, from the "server" header of CONNECTED
-	frames     chan readResult
-	closed     chan struct{}
-	wg         sync.WaitGroup
+	Socket      net.Conn
+	reader      *idleTimeoutReader
+	Decoder     *frame.Decoder
+	Version     frame.Version
+	ServerName  string // the server's name and version, from the "server" header of CONNECTED
+	readResults chan readResult
+	closed      chan struct{}
+	wg          sync.WaitGroup
 
 	mu  sync.Mutex
 	buf []byte // guarded by mu
@@ -50,16 +50,16 @@ type readResult struct {
 
 // Dial connects to t and logs in, offering the given heart-beat interval in both directions (0 for none). The caller
 // must close the connection.
-func Dial(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
-	c, err := dialAndStartLoops(ctx, t, heartbeat)
+func Dial(ctx context.Context, t Target, offeredHeartbeat time.Duration) (*Conn, error) {
+	c, err := dialAndStartLoops(ctx, t, offeredHeartbeat)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", t.URL, t.explainDialError(ctx, err))
 	}
 	return c, nil
 }
 
-func dialAndStartLoops(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
-	c, heartbeatInterval, err := connect(ctx, t, heartbeat)
+func dialAndStartLoops(ctx context.Context, t Target, offeredHeartbeat time.Duration) (*Conn, error) {
+	c, heartbeatInterval, err := connect(ctx, t, offeredHeartbeat)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func dialAndStartLoops(ctx context.Context, t Target, heartbeat time.Duration) (
 
 // connect opens the socket and performs the STOMP handshake, without starting goroutines. It returns the connection and
 // the interval at which the caller must send heart-beats, or 0 for none.
-func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, time.Duration, error) {
+func connect(ctx context.Context, t Target, offeredHeartbeat time.Duration) (*Conn, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
 	socket, err := t.dial(ctx)
@@ -82,10 +82,10 @@ func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, tim
 	reader := &idleTimeoutReader{conn: socket}
 	c := &Conn{
 		Socket: socket, reader: reader, Decoder: frame.NewDecoder(reader, frame.Limits{}), Version: frame.V10,
-		frames: make(chan readResult), closed: make(chan struct{}),
+		readResults: make(chan readResult), closed: make(chan struct{}),
 	}
 	cancelCloseOnTimeout := context.AfterFunc(ctx, func() { _ = socket.Close() }) // Closing the socket interrupts the handshake.
-	heartbeatInterval, err := c.handshake(t, heartbeat)
+	heartbeatInterval, err := c.handshake(t, offeredHeartbeat)
 	if !cancelCloseOnTimeout() {
 		err = fmt.Errorf("no CONNECTED within %v", DialTimeout)
 	}
@@ -109,8 +109,8 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 }
 
 // handshake sends CONNECT and reads CONNECTED. It returns the interval at which to send heart-beats, or 0 for none.
-func (c *Conn) handshake(t Target, heartbeat time.Duration) (time.Duration, error) {
-	ms := heartbeat.Milliseconds()
+func (c *Conn) handshake(t Target, offeredHeartbeat time.Duration) (time.Duration, error) {
+	ms := offeredHeartbeat.Milliseconds()
 	headers := []frame.Header{
 		Header("accept-version", "1.0,1.1,1.2"), Header("host", cmp.Or(t.virtualHost, t.URL.Hostname())), Header("heart-beat", fmt.Sprintf("%d,%d", ms, ms)),
 	}
@@ -130,7 +130,7 @@ func (c *Conn) handshake(t Target, heartbeat time.Duration) (time.Duration, erro
 	}
 	var f frame.Frame
 	if err := c.Decoder.Decode(&f); err != nil {
-		return 0, ReadError(err)
+		return 0, TranslateReadError(err)
 	}
 	if f.Command != frame.Connected {
 		return 0, UnexpectedFrameError(&f)
@@ -141,17 +141,17 @@ func (c *Conn) handshake(t Target, heartbeat time.Duration) (time.Duration, erro
 	}
 	c.Decoder.SetVersion(c.Version)
 	serverHeartbeat := frame.ParseHeartbeat(f.Get("heart-beat"))
-	c.reader.timeout = 2 * negotiateHeartbeat(serverHeartbeat.Out, heartbeat)
-	return negotiateHeartbeat(serverHeartbeat.In, heartbeat) / 2, nil
+	c.reader.timeout = 2 * negotiateHeartbeat(serverHeartbeat.Out, offeredHeartbeat)
+	return negotiateHeartbeat(serverHeartbeat.In, offeredHeartbeat) / 2, nil
 }
 
 // negotiateHeartbeat returns the heart-beat interval for one direction, or 0 if either side has disabled it (STOMP 1.2,
 // "Heart-beating").
-func negotiateHeartbeat(serverMillis int, clientInterval time.Duration) time.Duration {
-	if serverMillis == 0 || clientInterval == 0 {
+func negotiateHeartbeat(serverIntervalMillis int, clientInterval time.Duration) time.Duration {
+	if serverIntervalMillis == 0 || clientInterval == 0 {
 		return 0
 	}
-	return max(time.Duration(serverMillis)*time.Millisecond, clientInterval)
+	return max(time.Duration(serverIntervalMillis)*time.Millisecond, clientInterval)
 }
 
 // idleTimeoutReader fails a read if the server sends no data within the timeout.
@@ -186,12 +186,12 @@ func (c *Conn) readLoop() {
 		var result readResult
 		var f frame.Frame
 		if result.err = c.Decoder.Decode(&f); result.err != nil {
-			result.err = ReadError(result.err)
+			result.err = TranslateReadError(result.err)
 		} else {
 			result.Frame = f.Clone()
 		}
 		select {
-		case c.frames <- result:
+		case c.readResults <- result:
 		case <-c.closed:
 			return
 		}
@@ -233,7 +233,7 @@ func (c *Conn) Send(f frame.Frame) error {
 // ctx is done.
 func (c *Conn) Receive(ctx context.Context) (*frame.Frame, error) {
 	select {
-	case result := <-c.frames:
+	case result := <-c.readResults:
 		switch {
 		case result.err != nil:
 			return nil, result.err
@@ -284,8 +284,8 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// ReadError returns ErrClosed if err means that the connection has ended, and err otherwise.
-func ReadError(err error) error {
+// TranslateReadError returns ErrClosed if err means that the connection has ended, and err otherwise.
+func TranslateReadError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) {
 		return ErrClosed
 	}
@@ -306,10 +306,10 @@ func Header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// DialUnmanaged is like Dial, but starts no goroutines and negotiates no heart-beats. The caller reads frames directly
-// from Conn.Decoder and must close Conn.Socket. The bench command uses DialUnmanaged to avoid a copy and a channel
-// operation per frame.
-func DialUnmanaged(ctx context.Context, t Target) (*Conn, error) {
+// DialWithoutGoroutines is like Dial, but starts no goroutines and negotiates no heart-beats. The caller reads frames
+// directly from Conn.Decoder and must close Conn.Socket. The bench command uses DialWithoutGoroutines to avoid a copy
+// and a channel operation per frame.
+func DialWithoutGoroutines(ctx context.Context, t Target) (*Conn, error) {
 	c, _, err := connect(ctx, t, 0)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", t.URL, t.explainDialError(ctx, err))
@@ -317,6 +317,6 @@ func DialUnmanaged(ctx context.Context, t Target) (*Conn, error) {
 	return c, nil
 }
 
-// BeforeRead registers a function that runs before each read from the socket, for example to flush buffered writes.
-// BeforeRead may only be used on a connection from DialUnmanaged.
-func (c *Conn) BeforeRead(f func() error) { c.reader.beforeRead = f }
+// SetBeforeReadHook registers a function that runs before each read from the socket, for example to flush buffered
+// writes. SetBeforeReadHook may only be used on a connection from DialWithoutGoroutines.
+func (c *Conn) SetBeforeReadHook(f func() error) { c.reader.beforeRead = f }

@@ -14,8 +14,8 @@ import (
 // probeTimeout limits each attempt to find out which protocol a port uses.
 const probeTimeout = 2 * time.Second
 
-// protocolByPrefix maps the first five bytes that a server sends in plain text to its protocol.
-var protocolByPrefix = map[string]string{"CONNE": "STOMP", "ERROR": "STOMP", "HTTP/": "HTTP", "INFO ": "NATS"}
+// protocolByResponsePrefix maps the first five bytes that a server sends in plain text to its protocol.
+var protocolByResponsePrefix = map[string]string{"CONNE": "STOMP", "ERROR": "STOMP", "HTTP/": "HTTP", "INFO ": "NATS"}
 
 // explainDialError checks whether a connection failed because the port speaks a different protocol than the URL says.
 // If so, it returns an error that names the port's protocol. Otherwise it returns err unchanged.
@@ -60,12 +60,12 @@ func detectProtocol(ctx context.Context, address string) string {
 		return ""
 	}
 	defer conn.Close()
-	// Send a CONNECT frame and read the first five bytes of the response into prefix. Errors need no handling: after an
-	// error, prefix is too short to match any known protocol.
-	var prefix strings.Builder
+	// Send a CONNECT frame and read the first five bytes of the response into responsePrefix. Errors need no handling:
+	// after an error, responsePrefix is too short to match any known protocol.
+	var responsePrefix strings.Builder
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetDeadline(deadline)
 	_, _ = io.WriteString(conn, "CONNECT\naccept-version:1.2\n\n\x00")
-	_, _ = io.CopyN(&prefix, conn, 5)
-	return protocolByPrefix[prefix.String()]
+	_, _ = io.CopyN(&responsePrefix, conn, 5)
+	return protocolByResponsePrefix[responsePrefix.String()]
 }

@@ -16,11 +16,11 @@ import (
 
 // Flags holds the command-line flags that the commands pub, sub, request and bench share.
 type Flags struct {
-	Output             string // "raw" or "json"; empty unless RegisterOutput was called
-	Timeout, Heartbeat time.Duration
-	// TimeoutGrace is how long WithConn keeps waiting after Timeout has expired. The server may enforce the same
+	OutputFormat               string // "raw" or "json"; empty unless RegisterOutputFlag was called
+	Timeout, HeartbeatInterval time.Duration
+	// TimeoutGracePeriod is how long WithConn keeps waiting after Timeout has expired. The server may enforce the same
 	// timeout on a request. The extra time lets the server's timeout error arrive before the client gives up.
-	TimeoutGrace time.Duration
+	TimeoutGracePeriod time.Duration
 
 	url, virtualHost, login, passcodeFile, tokenFile string
 	tls                                              cli.TLSFlags
@@ -29,11 +29,11 @@ type Flags struct {
 }
 
 // Register adds the flags to c. The default and the help text of --timeout differ between commands.
-func (f *Flags) Register(c *cobra.Command, timeout time.Duration, timeoutUsage string) {
+func (f *Flags) Register(c *cobra.Command, defaultTimeout time.Duration, timeoutUsage string) {
 	flags := c.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&f.url, "url", "", "`URL` of the server: tcp, tls, ws or wss, with user and password before an @ if need be\n"+
-		"[$"+cli.URLVariable+", $"+KubeMQURLVariable+"] (default "+defaultURL+")")
+		"[$"+cli.URLEnvVar+", $"+KubeMQURLEnvVar+"] (default "+defaultURL+")")
 	flags.StringVar(&f.virtualHost, "host", "", "`name` of the virtual host, where it is not that of the URL: / for RabbitMQ's own")
 	flags.StringVar(&f.login, "login", "", "`name` to log in by [$NATSTOMP_LOGIN]")
 	flags.StringVar(&f.passcodeFile, "passcode-file", "", "`file` with the passcode [$NATSTOMP_PASSCODE, $NATSTOMP_PASSCODE_FILE]")
@@ -41,26 +41,26 @@ func (f *Flags) Register(c *cobra.Command, timeout time.Duration, timeoutUsage s
 	f.tls.Register(c)
 	flags.BoolVar(&f.skipTLSVerify, "tls-insecure", false, "accept any certificate: whoever is in between can read and change everything")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "further header as `name:value`; may be repeated")
-	flags.DurationVar(&f.Timeout, "timeout", timeout, timeoutUsage)
-	flags.DurationVar(&f.Heartbeat, "heartbeat", 10*time.Second, "heart-beat to offer in both directions; 0 for none")
+	flags.DurationVar(&f.Timeout, "timeout", defaultTimeout, timeoutUsage)
+	flags.DurationVar(&f.HeartbeatInterval, "heartbeat", 10*time.Second, "heart-beat to offer in both directions; 0 for none")
 }
 
-// RegisterOutput adds --output to a command that prints messages.
-func (f *Flags) RegisterOutput(c *cobra.Command) {
-	c.Flags().StringVar(&f.Output, "output", "raw", "`form` of what is shown: raw, the body and a line end; or json, one object on each line")
+// RegisterOutputFlag adds --output to a command that prints messages.
+func (f *Flags) RegisterOutputFlag(c *cobra.Command) {
+	c.Flags().StringVar(&f.OutputFormat, "output", "raw", "`form` of what is shown: raw, the body and a line end; or json, one object on each line")
 }
 
-// Resolve validates the shared flags and returns the server to connect to. The caller first validates its own flags and
-// passes any error as err. If err is not nil, Resolve returns that error unchanged.
-func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
+// ResolveTarget validates the shared flags and returns the server to connect to. The caller first validates its own
+// flags and passes any error as err. If err is not nil, ResolveTarget returns that error unchanged.
+func (f *Flags) ResolveTarget(p cli.Process, err error) (Target, error) {
 	switch {
 	case err != nil:
-	case f.Output != "" && f.Output != "raw" && f.Output != "json":
-		err = fmt.Errorf("--output %q is not raw or json", f.Output)
+	case f.OutputFormat != "" && f.OutputFormat != "raw" && f.OutputFormat != "json":
+		err = fmt.Errorf("--output %q is not raw or json", f.OutputFormat)
 	case f.Timeout < 0:
 		err = fmt.Errorf("--timeout %v is negative", f.Timeout)
-	case f.Heartbeat < 0:
-		err = fmt.Errorf("--heartbeat %v is negative", f.Heartbeat)
+	case f.HeartbeatInterval < 0:
+		err = fmt.Errorf("--heartbeat %v is negative", f.HeartbeatInterval)
 	}
 	if err != nil {
 		return Target{}, err
@@ -72,7 +72,7 @@ func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 // URL, which in turn overrides the environment variables.
 func (f *Flags) buildTarget(p cli.Process) (Target, error) {
 	rawURL := f.url
-	for _, name := range []string{cli.URLVariable, KubeMQURLVariable} {
+	for _, name := range []string{cli.URLEnvVar, KubeMQURLEnvVar} {
 		if rawURL == "" {
 			rawURL = p.Getenv(name)
 		}
@@ -138,15 +138,15 @@ var reservedHeaders = map[string]string{
 	"transaction": "a command has none", "reply-to": "",
 }
 
-// Headers parses the -H flags. It rejects reserved headers, except for those listed in allowedNames.
-func (f *Flags) Headers(allowedNames ...string) ([]frame.Header, error) {
+// ParseHeaders parses the -H flags. It rejects reserved headers, except for those listed in allowedReservedNames.
+func (f *Flags) ParseHeaders(allowedReservedNames ...string) ([]frame.Header, error) {
 	headers := make([]frame.Header, 0, len(f.headers))
 	for _, text := range f.headers {
 		name, value, ok := strings.Cut(text, ":")
 		if !ok || name == "" {
 			return nil, fmt.Errorf("--header %q is not name:value", text)
 		}
-		if hint, isReserved := reservedHeaders[name]; isReserved && !slices.Contains(allowedNames, name) {
+		if hint, isReserved := reservedHeaders[name]; isReserved && !slices.Contains(allowedReservedNames, name) {
 			return nil, errors.New(strings.TrimSuffix("--header "+name+" cannot be given: "+hint, ": "))
 		}
 		if !frame.Representable(frame.V12, name, value) {
@@ -158,14 +158,14 @@ func (f *Flags) Headers(allowedNames ...string) ([]frame.Header, error) {
 }
 
 // WithConn connects to t, calls fn and closes the connection. The whole call may take at most Timeout plus
-// TimeoutGrace. A Timeout of 0 means no limit.
+// TimeoutGracePeriod. A Timeout of 0 means no limit.
 func (f *Flags) WithConn(ctx context.Context, t Target, fn func(context.Context, *Conn) error) error {
 	if f.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout+f.TimeoutGrace, fmt.Errorf("no answer within --timeout (%v)", f.Timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout+f.TimeoutGracePeriod, fmt.Errorf("no answer within --timeout (%v)", f.Timeout))
 		defer cancel()
 	}
-	c, err := Dial(ctx, t, f.Heartbeat)
+	c, err := Dial(ctx, t, f.HeartbeatInterval)
 	if err != nil {
 		return err
 	}

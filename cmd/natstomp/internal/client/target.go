@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// KubeMQURLVariable is KubeMQ's environment variable for the server URL. It is used if NATSTOMP_URL is not set.
-	KubeMQURLVariable = "KUBEMQ_STOMP_URL"
-	defaultURL        = "tcp://127.0.0.1:61613"
+	// KubeMQURLEnvVar is KubeMQ's environment variable for the server URL. It is used if NATSTOMP_URL is not set.
+	KubeMQURLEnvVar = "KUBEMQ_STOMP_URL"
+	defaultURL      = "tcp://127.0.0.1:61613"
 )
 
 // Target describes the server that a client command connects to, and the credentials to log in with.

@@ -101,18 +101,18 @@ func (c *webSocketConn) Read(p []byte) (int, error) {
 // frame.Append. An incomplete frame at the end of p is buffered until a later call completes it.
 func (c *webSocketConn) Write(p []byte) (int, error) {
 	c.partialFrame = append(c.partialFrame, p...)
-	data := c.partialFrame
-	for n := frameLength(data); n > 0; n = frameLength(data) {
+	unsentBytes := c.partialFrame
+	for n := frameLength(unsentBytes); n > 0; n = frameLength(unsentBytes) {
 		messageType := websocket.MessageBinary
-		if utf8.Valid(data[:n]) {
+		if utf8.Valid(unsentBytes[:n]) {
 			messageType = websocket.MessageText
 		}
-		if err := c.ws.Write(context.Background(), messageType, data[:n]); err != nil {
+		if err := c.ws.Write(context.Background(), messageType, unsentBytes[:n]); err != nil {
 			return 0, err
 		}
-		data = data[n:]
+		unsentBytes = unsentBytes[n:]
 	}
-	c.partialFrame = append(c.partialFrame[:0], data...)
+	c.partialFrame = append(c.partialFrame[:0], unsentBytes...)
 	return len(p), nil
 }
 
@@ -122,12 +122,12 @@ func frameLength(data []byte) int {
 	if len(data) > 0 && data[0] == '\n' {
 		return 1
 	}
-	head, _, hasAllHeaders := bytes.Cut(data, []byte("\n\n"))
+	commandAndHeaders, _, hasAllHeaders := bytes.Cut(data, []byte("\n\n"))
 	if !hasAllHeaders {
 		return 0
 	}
-	length := len(head) + len("\n\n") + len("\x00\n")
-	if _, value, ok := bytes.Cut(head, []byte("\ncontent-length:")); ok {
+	length := len(commandAndHeaders) + len("\n\n") + len("\x00\n")
+	if _, value, ok := bytes.Cut(commandAndHeaders, []byte("\ncontent-length:")); ok {
 		value, _, _ = bytes.Cut(value, []byte("\n"))
 		bodyLength, _ := strconv.Atoi(string(value)) // frame.Append always writes a valid number.
 		length += bodyLength

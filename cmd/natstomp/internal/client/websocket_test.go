@@ -36,15 +36,15 @@ func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := <-acceptedConns
+	serverConn := <-acceptedConns
 	t.Cleanup(func() {
-		_ = server.CloseNow()
+		_ = serverConn.CloseNow()
 		_ = conn.Close()
 	})
-	if got := server.Subprotocol(); got != "v12.stomp" {
+	if got := serverConn.Subprotocol(); got != "v12.stomp" {
 		t.Errorf("subprotocol: got %q, want v12.stomp", got)
 	}
-	return conn, server
+	return conn, serverConn
 }
 
 // TestWebSocketSendsOneFramePerMessage checks that each STOMP frame is sent as one WebSocket message, however the bytes

@@ -54,7 +54,7 @@ func newConfigShowCommand(p cli.Process) *cobra.Command {
 }
 
 // format returns the configuration as YAML, with the source of each value in a trailing comment.
-func (l *Loaded) format() ([]byte, error) {
+func (l *LoadedConfig) format() ([]byte, error) {
 	settings, err := l.Settings()
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (l *Loaded) format() ([]byte, error) {
 }
 
 // Settings lists every setting with its value and source. Secrets are masked.
-func (l *Loaded) Settings() ([]connector.Setting, error) {
+func (l *LoadedConfig) Settings() ([]connector.Setting, error) {
 	keys := configKeys()
 	list := make([]connector.Setting, len(keys))
 	for i, k := range keys {
@@ -85,14 +85,14 @@ func (l *Loaded) Settings() ([]connector.Setting, error) {
 
 // formatYAML returns the value of k in config as one line of YAML. Secrets are masked.
 func (k settingKey) formatYAML(config *connector.Config) (string, error) {
-	v := k.fieldIn(config)
+	v := k.fieldInConfig(config)
 	var value any
 	switch {
 	case k.isSecret && v.Len() > 0:
 		value = maskSecret(v)
 	case k.path == "nats.url":
 		value = redactURLs(v.String())
-	case isEntryList(k.typ) || isStringList(k.typ):
+	case isStructList(k.typ) || isStringList(k.typ):
 		if value = v.Interface(); v.Len() == 0 {
 			value = []string{} // A nil slice would be encoded as null.
 		}
@@ -113,13 +113,13 @@ func (k settingKey) formatYAML(config *connector.Config) (string, error) {
 
 // maskSecret returns "***" for a secret, or a list with one "***" per item for a list of secrets.
 func maskSecret(v reflect.Value) any {
-	const mask = "***"
+	const secretMask = "***"
 	if v.Kind() != reflect.Slice {
-		return mask
+		return secretMask
 	}
 	list := make([]string, v.Len())
 	for i := range list {
-		list[i] = mask
+		list[i] = secretMask
 	}
 	return list
 }
@@ -164,24 +164,24 @@ type yamlWriter struct {
 
 // writeKey writes a key and its value, preceded by any section headers that it needs.
 func (w *yamlWriter) writeKey(path, value string) {
-	names := w.enterSections(path)
-	w.WriteString(indent(len(names)) + baseName(path) + ": " + value + "\n")
+	sectionNames := w.enterSections(path)
+	w.WriteString(indent(len(sectionNames)) + baseName(path) + ": " + value + "\n")
 }
 
 // enterSections writes the YAML lines, such as "limits:", that open the sections enclosing path. It skips the sections
 // that are already open. It returns the names of all enclosing sections.
 func (w *yamlWriter) enterSections(path string) []string {
-	names := strings.Split(path, ".")
-	names = names[:len(names)-1]
+	sectionNames := strings.Split(path, ".")
+	sectionNames = sectionNames[:len(sectionNames)-1]
 	commonDepth := 0
-	for commonDepth < len(names) && commonDepth < len(w.openSections) && names[commonDepth] == w.openSections[commonDepth] {
+	for commonDepth < len(sectionNames) && commonDepth < len(w.openSections) && sectionNames[commonDepth] == w.openSections[commonDepth] {
 		commonDepth++
 	}
-	for i := commonDepth; i < len(names); i++ {
-		w.WriteString(indent(i) + names[i] + ":\n")
+	for i := commonDepth; i < len(sectionNames); i++ {
+		w.WriteString(indent(i) + sectionNames[i] + ":\n")
 	}
-	w.openSections = names
-	return names
+	w.openSections = sectionNames
+	return sectionNames
 }
 
 // baseName returns the last component of a setting's path.
@@ -237,11 +237,11 @@ func exampleConfig() ([]byte, error) {
 			return nil, err
 		}
 		w.WriteString("\n")
-		margin := indent(len(w.enterSections(k.path)))
+		indentation := indent(len(w.enterSections(k.path)))
 		for _, line := range wrapText(descriptions[k.path], exampleCommentWidth) {
-			w.WriteString(margin + "# " + line + "\n")
+			w.WriteString(indentation + "# " + line + "\n")
 		}
-		w.WriteString(margin + "#" + baseName(k.path) + ": " + value + "\n")
+		w.WriteString(indentation + "#" + baseName(k.path) + ": " + value + "\n")
 	}
 	return w.Bytes(), nil
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// configVariable is the environment variable that names the configuration file.
-const configVariable = "NATSTOMP_CONFIG"
+// configFileEnvVar is the environment variable that names the configuration file.
+const configFileEnvVar = "NATSTOMP_CONFIG"
 
-// natsVariables maps the supported variables of the nats command-line tool to setting paths.
-func natsVariables() map[string]string {
+// pathsByNATSEnvVar maps the supported variables of the nats command-line tool to setting paths.
+func pathsByNATSEnvVar() map[string]string {
 	return map[string]string{"NATS_URL": "nats.url", "NATS_CREDS": "nats.creds"} //nolint:gosec // These are variable names, not credentials.
 }
 
-// loadVariables applies the environment variables whose names start with prefix. For each variable, translate returns
+// loadEnvVars applies the environment variables whose names start with prefix. For each variable, translate returns
 // the path of a setting and its value. If the path is empty, the variable is skipped.
-func (l *loader) loadVariables(prefix string, translate func(name, text string) (path string, value any)) {
+func (l *loader) loadEnvVars(prefix string, translate func(name, text string) (path string, value any)) {
 	// Sorting makes the order of errors and warnings deterministic.
 	for _, entry := range slices.Sorted(slices.Values(l.environ)) {
 		name, text, ok := strings.Cut(entry, "=")
@@ -28,15 +28,15 @@ func (l *loader) loadVariables(prefix string, translate func(name, text string) 
 			continue
 		}
 		if path, value := translate(name, text); path != "" {
-			l.set(path, value, source{kind: fromEnv, name: name})
+			l.set(path, value, source{kind: sourceKindEnv, name: name})
 		}
 	}
 }
 
 // loadNATSEnv applies the variables of the nats command-line tool. Like that tool, it ignores empty values.
 func (l *loader) loadNATSEnv() {
-	pathsByVariable := natsVariables()
-	l.loadVariables("NATS_", func(name, text string) (string, any) {
+	pathsByVariable := pathsByNATSEnvVar()
+	l.loadEnvVars("NATS_", func(name, text string) (string, any) {
 		if text == "" {
 			return "", nil
 		}
@@ -50,7 +50,7 @@ func (l *loader) dropUnusedCreds() {
 	if l.sources["nats.creds"].name != "NATS_CREDS" || l.currentStringValue("nats.url") != "" || l.currentStringValue("nats.context") != "" {
 		return
 	}
-	delete(l.values, "nats.creds")
+	delete(l.valuesByPath, "nats.creds")
 	delete(l.sources, "nats.creds")
 	l.warnings = append(l.warnings, "NATS_CREDS has no effect: natstomp embeds its NATS server unless nats.url or nats.context is set")
 }
@@ -66,7 +66,7 @@ func (l *loader) loadEnv() {
 			e.knownVariableNames = append(e.knownVariableNames, k.fileEnvName())
 		}
 	}
-	l.loadVariables(envPrefix, e.parseVariable)
+	l.loadEnvVars(envPrefix, e.parseVariable)
 }
 
 // envParser parses the NATSTOMP_ environment variables.
@@ -81,10 +81,10 @@ type envParser struct {
 // parseVariable returns the path of the setting that an environment variable sets, and the parsed value. The path is
 // empty if the variable is ignored or invalid. For an invalid variable, parseVariable also records an error.
 func (e *envParser) parseVariable(name, text string) (string, any) {
-	if name == configVariable || cli.IsClientVariable(name) || isKubernetesServiceVariable(name, text) {
+	if name == configFileEnvVar || cli.IsClientEnvVar(name) || isKubernetesServiceVariable(name, text) {
 		return "", nil
 	}
-	s := source{kind: fromEnv, name: name}
+	s := source{kind: sourceKindEnv, name: name}
 	k, ok := e.keysByVariable[name]
 	if !ok {
 		if k, ok = e.keysByFileVariable[name]; !ok {
@@ -106,7 +106,7 @@ func (e *envParser) parseVariable(name, text string) (string, any) {
 		return "", nil
 	}
 	e.variableByPath[k.path] = name
-	if isEntryList(k.typ) {
+	if isStructList(k.typ) {
 		e.addError(s, k.path, "", "can be set in the configuration file only", "")
 		return "", nil
 	}
@@ -127,15 +127,15 @@ func (e *envParser) suggestVariable(name string) string {
 
 // readSecretFile returns the contents of a secret file without one trailing newline. If the setting is a list, newlines
 // in the file separate items just as commas do. On failure readSecretFile records an error and returns false.
-func (e *envParser) readSecretFile(s source, k settingKey, name string) (string, bool) {
-	content, err := os.ReadFile(name)
+func (e *envParser) readSecretFile(s source, k settingKey, fileName string) (string, bool) {
+	content, err := os.ReadFile(fileName)
 	text := strings.TrimSuffix(strings.TrimSuffix(string(content), "\n"), "\r")
 	switch {
 	case err != nil:
-		e.addError(s, k.path, quoteValue(name, false), "cannot be read: "+cli.FileErrorReason(err), "")
+		e.addError(s, k.path, quoteValue(fileName, false), "cannot be read: "+cli.FileErrorReason(err), "")
 		return "", false
 	case text == "":
-		e.addError(s, k.path, quoteValue(name, false), "is an empty file", "")
+		e.addError(s, k.path, quoteValue(fileName, false), "is an empty file", "")
 		return "", false
 	}
 	if k.typ == reflect.TypeFor[[]string]() {

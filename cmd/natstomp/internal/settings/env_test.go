@@ -110,7 +110,7 @@ func TestNATSCLIVariables(t *testing.T) {
 	for _, test := range []struct {
 		name               string
 		environ            []string
-		file               string
+		fileContent        string
 		wantURL, wantCreds string
 		wantWarningCount   int
 	}{
@@ -122,7 +122,7 @@ func TestNATSCLIVariables(t *testing.T) {
 		{"creds without external NATS", []string{"NATS_CREDS=c"}, "", "", "", 1},
 		{"creds for a context", []string{"NATS_CREDS=c"}, "nats: {context: b}\n", "", "c", 0},
 	} {
-		s := configInputs{file: test.file, environ: test.environ}
+		s := configInputs{file: test.fileContent, environ: test.environ}
 		l := s.newLoader(t)
 		config, _, err := l.merge(s.writeConfigFile(t))
 		if err != nil || len(l.errs) > 0 {

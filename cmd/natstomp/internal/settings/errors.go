@@ -11,10 +11,10 @@ import (
 
 // The kinds of source that a setting's value can come from. Errors are listed in this order.
 const (
-	fromFile = iota
-	fromEnv
-	fromFlag
-	fromDefault
+	sourceKindFile = iota
+	sourceKindEnv
+	sourceKindFlag
+	sourceKindDefault
 )
 
 // source identifies where the value of a setting came from.

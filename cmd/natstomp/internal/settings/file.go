@@ -45,7 +45,7 @@ func readFile(name string, keys []settingKey) *fileParser {
 
 func (f *fileParser) addError(line int, path, value, reason, hint string) {
 	f.errs = append(f.errs, settingError{
-		source:     source{fromFile, f.fileName, line},
+		source:     source{sourceKindFile, f.fileName, line},
 		FieldError: connector.FieldError{Path: path, Value: value, Reason: reason, Hint: hint},
 	})
 }
@@ -133,12 +133,12 @@ func isYAML(text string) bool {
 	}
 }
 
-// readSection parses a YAML mapping into the struct v. If recordValues is true, each setting is also stored in
+// readSection parses a YAML mapping into the struct v. If shouldRecordValues is true, each setting is also stored in
 // f.values. Callers pass false for a mapping inside a list, because f.values stores a list as a single value.
-func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, recordValues bool) {
+func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, shouldRecordValues bool) {
 	line := n.Line
 	n = resolveAlias(n)
-	f.sources[path] = source{fromFile, f.fileName, line}
+	f.sources[path] = source{sourceKindFile, f.fileName, line}
 	if isNull(n) {
 		// An empty section is valid. It occurs when all of its keys are commented out.
 		return
@@ -159,7 +159,7 @@ func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, rec
 		}
 		firstLineByKey[name.Value] = name.Line
 		if field, ok := f.findField(name, childPath, fields); ok {
-			f.readValue(value, v.Field(field.index), childPath, field.isSecret, recordValues)
+			f.readValue(value, v.Field(field.index), childPath, field.isSecret, shouldRecordValues)
 		}
 	}
 }
@@ -197,19 +197,19 @@ func (f *fileParser) findField(name *yaml.Node, childPath string, fields []secti
 }
 
 // readValue parses a section, list or scalar into v.
-func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, isSecret, recordValues bool) {
+func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, isSecret, shouldRecordValues bool) {
 	if isSection(v.Type()) {
-		f.readSection(n, v, path, recordValues)
+		f.readSection(n, v, path, shouldRecordValues)
 		return
 	}
 	valid := false
-	f.sources[path] = source{fromFile, f.fileName, n.Line}
+	f.sources[path] = source{sourceKindFile, f.fileName, n.Line}
 	if v.Kind() == reflect.Slice {
 		valid = f.readList(n, v, path, isSecret)
 	} else {
 		valid = f.readScalar(n, v, path, isSecret)
 	}
-	if valid && recordValues {
+	if valid && shouldRecordValues {
 		f.values[path] = v.Interface()
 	}
 }

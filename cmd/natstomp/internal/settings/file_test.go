@@ -9,8 +9,8 @@ import (
 func TestFileErrors(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		name, file string
-		want       []string
+		name, fileContent string
+		want              []string
 	}{
 		{"empty", " ", nil},
 		{"comments", "# nothing\n", nil},
@@ -74,7 +74,7 @@ func TestFileErrors(t *testing.T) {
 		{"UTF-16", "\xff\xfel\x00", []string{"file:1: is not UTF-8 text"}},
 		{"syntax error in the second document", "log: {}\n---\na: [\n", []string{"file:3: is not YAML: did not find expected node content"}},
 	} {
-		if got := loadErrors(t, configInputs{file: test.file}); !slices.Equal(got, test.want) {
+		if got := loadErrors(t, configInputs{file: test.fileContent}); !slices.Equal(got, test.want) {
 			t.Errorf("%s: got\n%s\nwant\n%s", test.name, strings.Join(got, "\n"), strings.Join(test.want, "\n"))
 		}
 	}

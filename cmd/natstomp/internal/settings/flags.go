@@ -55,7 +55,7 @@ func addSettingFlags(flags *pflag.FlagSet) {
 		if !k.hasFlag() {
 			continue
 		}
-		v := &settingFlag{key: k, defaultText: formatValue(k.fieldIn(&defaults))}
+		v := &settingFlag{key: k, defaultText: formatValue(k.fieldInConfig(&defaults))}
 		f := flags.VarPF(v, k.flagName(), "", flagUsage(k, v.defaultText))
 		if k.typ.Kind() == reflect.Bool {
 			f.NoOptDefVal = "true"
@@ -85,7 +85,7 @@ func (l *loader) loadFlags() {
 			return
 		}
 		v.isApplied = true
-		s := source{kind: fromFlag, name: "--" + f.Name}
+		s := source{kind: sourceKindFlag, name: "--" + f.Name}
 		value, err := parseText(v.key.typ, v.text)
 		if err != nil {
 			l.addError(s, v.key.path, quoteValue(v.text, false), err.Error(), "")

@@ -29,8 +29,8 @@ func TestGenerated(t *testing.T) {
 	t.Parallel()
 	keys := documentedKeys(t)
 	for name, want := range map[string][]byte{
-		"descriptions_gen.go":                               descriptionsSource(t, keys),
-		filepath.Join(repoRoot, "docs", "configuration.md"): referencePage(t, keys),
+		"descriptions_gen.go":                               generateDescriptionsSource(t, keys),
+		filepath.Join(repoRoot, "docs", "configuration.md"): generateReferencePage(t, keys),
 	} {
 		if *update {
 			if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -54,9 +54,9 @@ func TestGenerated(t *testing.T) {
 
 // firstDifferentLine returns the first line of a that differs from the same line of b.
 func firstDifferentLine(a, b []byte) string {
-	linesB := strings.Split(string(b), "\n")
+	otherLines := strings.Split(string(b), "\n")
 	for i, line := range strings.Split(string(a), "\n") {
-		if i >= len(linesB) || line != linesB[i] {
+		if i >= len(otherLines) || line != otherLines[i] {
 			return line
 		}
 	}
@@ -69,36 +69,36 @@ type documentedKey struct {
 	settingKey
 	description   string
 	isInListEntry bool
-	isEntryList   bool // the setting is a list of structs; the keys after this one describe their fields
+	isStructList  bool // the setting is a list of structs; the keys after this one describe their fields
 }
 
 func documentedKeys(t *testing.T) []documentedKey {
 	t.Helper()
-	comments := map[string]map[string]string{}
+	fieldCommentsByPackage := map[string]map[string]string{}
 	var keys []documentedKey
-	var walk func(typ reflect.Type, prefix string, index []int, isInListEntry bool)
-	walk = func(typ reflect.Type, prefix string, index []int, isInListEntry bool) {
+	var walk func(typ reflect.Type, prefix string, fieldIndexPath []int, isInListEntry bool)
+	walk = func(typ reflect.Type, prefix string, fieldIndexPath []int, isInListEntry bool) {
 		for _, f := range sectionFields(typ) {
 			name := typ.Field(f.index).Name
-			fieldIndex := append(slices.Clone(index), f.index)
+			fieldIndex := append(slices.Clone(fieldIndexPath), f.index)
 			if isSection(f.typ) {
 				walk(f.typ, prefix+f.name+".", fieldIndex, isInListEntry)
 				continue
 			}
-			if comments[typ.PkgPath()] == nil {
-				comments[typ.PkgPath()] = fieldComments(t, typ.PkgPath())
+			if fieldCommentsByPackage[typ.PkgPath()] == nil {
+				fieldCommentsByPackage[typ.PkgPath()] = fieldComments(t, typ.PkgPath())
 			}
-			comment := comments[typ.PkgPath()][typ.Name()+"."+name]
+			comment := fieldCommentsByPackage[typ.PkgPath()][typ.Name()+"."+name]
 			if comment == "" {
 				t.Errorf("%s.%s has no comment", typ, name)
 			}
 			keys = append(keys, documentedKey{
-				settingKey:    settingKey{path: prefix + f.name, index: fieldIndex, typ: f.typ, isSecret: f.isSecret},
+				settingKey:    settingKey{path: prefix + f.name, fieldIndexPath: fieldIndex, typ: f.typ, isSecret: f.isSecret},
 				description:   descriptionFromComment(name, comment),
 				isInListEntry: isInListEntry,
-				isEntryList:   isEntryList(f.typ),
+				isStructList:  isStructList(f.typ),
 			})
-			if isEntryList(f.typ) {
+			if isStructList(f.typ) {
 				walk(f.typ.Elem(), prefix+f.name+"[].", nil, true)
 			}
 		}
@@ -165,7 +165,7 @@ func upperFirst(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-func descriptionsSource(t *testing.T, keys []documentedKey) []byte {
+func generateDescriptionsSource(t *testing.T, keys []documentedKey) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	b.WriteString("// Code generated from the comments of connector.Config by go generate. DO NOT EDIT.\n\npackage settings\n\n")
@@ -183,8 +183,8 @@ func descriptionsSource(t *testing.T, keys []documentedKey) []byte {
 	return source
 }
 
-// referencePage returns the expected contents of docs/configuration.md.
-func referencePage(t *testing.T, keys []documentedKey) []byte {
+// generateReferencePage returns the expected contents of docs/configuration.md.
+func generateReferencePage(t *testing.T, keys []documentedKey) []byte {
 	t.Helper()
 	introduction, err := os.ReadFile(filepath.Join("testdata", "head.md"))
 	if err != nil {
@@ -209,11 +209,11 @@ func referencePage(t *testing.T, keys []documentedKey) []byte {
 
 // sectionName returns the first component of a path, or "" for a top-level setting.
 func sectionName(path string) string {
-	first, _, isNested := strings.Cut(path, ".")
+	topLevelName, _, isNested := strings.Cut(path, ".")
 	if !isNested {
 		return ""
 	}
-	return first
+	return topLevelName
 }
 
 // sectionOrder returns a sort key that puts top-level settings first.
@@ -234,22 +234,22 @@ func writeHeading(b *bytes.Buffer, section string) {
 
 func writeRow(b *bytes.Buffer, k documentedKey, defaults *connector.Config) {
 	defaultCell, variableCell, flagCell := "", "file only", "file only"
-	if !k.isInListEntry && !k.isEntryList {
-		defaultCell = codeCell(formatValue(k.fieldIn(defaults)))
-		variableCell = codeCell(k.envName())
+	if !k.isInListEntry && !k.isStructList {
+		defaultCell = formatCodeCell(formatValue(k.fieldInConfig(defaults)))
+		variableCell = formatCodeCell(k.envName())
 		flagCell = "none: secret"
 		if k.hasFlag() {
-			flagCell = codeCell("--" + k.flagName())
+			flagCell = formatCodeCell("--" + k.flagName())
 		}
 	}
 	if k.isSecret {
-		variableCell += "<br>" + codeCell(k.fileEnvName())
+		variableCell += "<br>" + formatCodeCell(k.fileEnvName())
 	}
-	fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", codeCell(k.path), typeName(k.typ), defaultCell, variableCell, flagCell, escapeMarkdown(k.description))
+	fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", formatCodeCell(k.path), typeName(k.typ), defaultCell, variableCell, flagCell, escapeMarkdown(k.description))
 }
 
-// codeCell formats s as inline code for a Markdown table. An empty string stays empty.
-func codeCell(s string) string {
+// formatCodeCell formats s as inline code for a Markdown table. An empty string stays empty.
+func formatCodeCell(s string) string {
 	if s == "" {
 		return ""
 	}
@@ -270,10 +270,10 @@ func writeAliases(b *bytes.Buffer) {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		meaning := "no effect: " + escapeMarkdown(aliasesByName[name].ignoreReason)
+		aliasDescription := "no effect: " + escapeMarkdown(aliasesByName[name].ignoreReason)
 		if path := aliasesByName[name].path; path != "" {
-			meaning = codeCell(path)
+			aliasDescription = formatCodeCell(path)
 		}
-		fmt.Fprintf(b, "| %s | %s |\n", codeCell(kubeMQPrefix+name), meaning)
+		fmt.Fprintf(b, "| %s | %s |\n", formatCodeCell(kubeMQPrefix+name), aliasDescription)
 	}
 }

@@ -14,10 +14,10 @@ var flagNameReplacer = strings.NewReplacer(".", "-", "_", "-")
 
 // settingKey describes one setting, that is, a leaf field of connector.Config.
 type settingKey struct {
-	path     string       // the dotted YAML path, such as "limits.body"
-	index    []int        // the argument for reflect.Value.FieldByIndex on a connector.Config
-	typ      reflect.Type // the type of the field
-	isSecret bool         // the value is never printed, and the setting has no flag
+	path           string       // the dotted YAML path, such as "limits.body"
+	fieldIndexPath []int        // the argument for reflect.Value.FieldByIndex on a connector.Config
+	typ            reflect.Type // the type of the field
+	isSecret       bool         // the value is never printed, and the setting has no flag
 }
 
 // configKeys returns all settings in the order of the fields of connector.Config.
@@ -25,15 +25,15 @@ func configKeys() []settingKey {
 	return appendKeys(nil, reflect.TypeFor[connector.Config](), "", nil)
 }
 
-func appendKeys(keys []settingKey, t reflect.Type, prefix string, index []int) []settingKey {
+func appendKeys(keys []settingKey, t reflect.Type, prefix string, fieldIndexPath []int) []settingKey {
 	for _, f := range sectionFields(t) {
 		path := prefix + f.name
-		fieldIndex := append(index[:len(index):len(index)], f.index)
+		fieldIndex := append(fieldIndexPath[:len(fieldIndexPath):len(fieldIndexPath)], f.index)
 		if isSection(f.typ) {
 			keys = appendKeys(keys, f.typ, path+".", fieldIndex)
 			continue
 		}
-		keys = append(keys, settingKey{path: path, index: fieldIndex, typ: f.typ, isSecret: f.isSecret})
+		keys = append(keys, settingKey{path: path, fieldIndexPath: fieldIndex, typ: f.typ, isSecret: f.isSecret})
 	}
 	return keys
 }
@@ -64,8 +64,8 @@ func sectionFields(t reflect.Type) []sectionField {
 // isSection reports whether t is a struct, which YAML represents as a mapping.
 func isSection(t reflect.Type) bool { return t.Kind() == reflect.Struct }
 
-// isEntryList reports whether t is a slice of structs, such as queues.settings.
-func isEntryList(t reflect.Type) bool { return t.Kind() == reflect.Slice && isSection(t.Elem()) }
+// isStructList reports whether t is a slice of structs, such as queues.settings.
+func isStructList(t reflect.Type) bool { return t.Kind() == reflect.Slice && isSection(t.Elem()) }
 
 // isStringList reports whether t is a slice of scalar values.
 func isStringList(t reflect.Type) bool { return t.Kind() == reflect.Slice && !isSection(t.Elem()) }
@@ -84,11 +84,11 @@ func (k settingKey) flagName() string { return flagNameReplacer.Replace(k.path) 
 
 // hasFlag reports whether the setting can be given on the command line. Secrets cannot, because other users of the
 // machine can see command lines.
-func (k settingKey) hasFlag() bool { return !k.isSecret && !isEntryList(k.typ) }
+func (k settingKey) hasFlag() bool { return !k.isSecret && !isStructList(k.typ) }
 
-// fieldIn returns the field of c that holds the setting.
-func (k settingKey) fieldIn(c *connector.Config) reflect.Value {
-	return reflect.ValueOf(c).Elem().FieldByIndex(k.index)
+// fieldInConfig returns the field of c that holds the setting.
+func (k settingKey) fieldInConfig(c *connector.Config) reflect.Value {
+	return reflect.ValueOf(c).Elem().FieldByIndex(k.fieldIndexPath)
 }
 
 // typeName returns the name that the help and the documentation use for settings of type t.
@@ -98,7 +98,7 @@ func typeName(t reflect.Type) string {
 		return "duration"
 	case t == reflect.TypeFor[connector.Size]():
 		return "size"
-	case isEntryList(t):
+	case isStructList(t):
 		return "entries"
 	case isStringList(t):
 		return "list"

@@ -66,7 +66,7 @@ func TestSecretsAreMarked(t *testing.T) {
 
 func TestNamesAreUnique(t *testing.T) {
 	t.Parallel()
-	variables := map[string]string{configVariable: "the file", cli.URLVariable: "the URL"}
+	settingByEnvVar := map[string]string{configFileEnvVar: "the file", cli.URLEnvVar: "the URL"}
 	flags := map[string]string{"config": "the file", "help": "help"}
 	for alias, flagName := range flagAliases() {
 		flags[alias] = flagName
@@ -78,13 +78,13 @@ func TestNamesAreUnique(t *testing.T) {
 		names[name] = path
 	}
 	for _, k := range configKeys() {
-		checkUniqueName(variables, k.envName(), k.path)
+		checkUniqueName(settingByEnvVar, k.envName(), k.path)
 		if k.isSecret {
-			checkUniqueName(variables, k.fileEnvName(), k.path)
+			checkUniqueName(settingByEnvVar, k.fileEnvName(), k.path)
 		}
 		checkUniqueName(flags, k.flagName(), k.path)
 	}
-	for name := range variables {
+	for name := range settingByEnvVar {
 		if isKubernetesServiceVariable(name, "tcp://10.0.0.1:1") {
 			t.Errorf("%s would be ignored as a Kubernetes service variable", name)
 		}
@@ -119,7 +119,7 @@ func sampleValue(t *testing.T, typ reflect.Type) (string, any) {
 func TestEveryKeyFromEverySource(t *testing.T) {
 	t.Parallel()
 	for _, k := range configKeys() {
-		if isEntryList(k.typ) {
+		if isStructList(k.typ) {
 			continue
 		}
 		text, want := sampleValue(t, k.typ)
@@ -139,11 +139,11 @@ func TestEveryKeyFromEverySource(t *testing.T) {
 				t.Errorf("%s by %s: %v %v", k.path, sourceName, err, l.errs)
 				continue
 			}
-			if got := k.fieldIn(&config).Interface(); !reflect.DeepEqual(got, want) {
+			if got := k.fieldInConfig(&config).Interface(); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s by %s: got %#v, want %#v", k.path, sourceName, got, want)
 			}
 			defaults := connector.DefaultConfig()
-			k.fieldIn(&config).Set(k.fieldIn(&defaults))
+			k.fieldInConfig(&config).Set(k.fieldInConfig(&defaults))
 			if !reflect.DeepEqual(config, defaults) {
 				t.Errorf("%s by %s changes other keys too", k.path, sourceName)
 			}

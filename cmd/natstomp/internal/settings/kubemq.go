@@ -39,7 +39,7 @@ func kubeMQAliases() map[string]kubeMQAlias {
 // loadKubeMQ applies the variables of KubeMQ's STOMP connector and adds a warning for each of them.
 func (l *loader) loadKubeMQ() {
 	aliasesByName := kubeMQAliases()
-	l.loadVariables(kubeMQPrefix, func(name, text string) (string, any) {
+	l.loadEnvVars(kubeMQPrefix, func(name, text string) (string, any) {
 		if text == "" {
 			// Treat an empty variable as unset, because deployment templates often leave unused variables empty.
 			return "", nil
@@ -60,7 +60,7 @@ func (l *loader) loadKubeMQ() {
 		}
 		value, err := alias.convert(l, text)
 		if err != nil {
-			l.addError(source{kind: fromEnv, name: name}, alias.path, quoteValue(text, false), err.Error(), "")
+			l.addError(source{kind: sourceKindEnv, name: name}, alias.path, quoteValue(text, false), err.Error(), "")
 			return "", nil
 		}
 		l.warn("%s is a variable of KubeMQ and is taken as %s: %v; better set %s",

@@ -20,13 +20,13 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// Loaded is a valid configuration, with information about where it came from.
-type Loaded struct {
+// LoadedConfig is a valid configuration, with information about where it came from.
+type LoadedConfig struct {
 	Config   connector.Config
 	File     string   // the configuration file, or "" if there is none
 	Warnings []string // problems that do not prevent a start
 
-	Variables, Flags []string // the sorted names of the variables and flags that are in effect
+	EnvVarNames, FlagNames []string // the sorted names of the variables and flags that are in effect
 
 	sources map[string]source // where each value came from, by path
 }
@@ -37,11 +37,11 @@ type loader struct {
 	searchPaths []string       // files to try if none is specified
 	flags       *pflag.FlagSet // populated by addSettingFlags
 
-	keys     []settingKey
-	values   map[string]any    // parsed values by path; later layers overwrite earlier ones
-	sources  map[string]source // where each value, section and list item came from, by path
-	errs     Errors
-	warnings []string
+	keys         []settingKey
+	valuesByPath map[string]any    // parsed values by path; later layers overwrite earlier ones
+	sources      map[string]source // where each value, section and list item came from, by path
+	errs         Errors
+	warnings     []string
 }
 
 // defaultSearchPaths returns the files to try, in order, if no configuration file is specified.
@@ -51,32 +51,32 @@ func defaultSearchPaths() []string {
 
 func newLoader(environ []string, flags *pflag.FlagSet) *loader {
 	return &loader{
-		environ:     environ,
-		searchPaths: defaultSearchPaths(),
-		flags:       flags,
-		keys:        configKeys(),
-		values:      map[string]any{},
-		sources:     map[string]source{},
+		environ:      environ,
+		searchPaths:  defaultSearchPaths(),
+		flags:        flags,
+		keys:         configKeys(),
+		valuesByPath: map[string]any{},
+		sources:      map[string]source{},
 	}
 }
 
 // load merges and validates the configuration. If it is invalid, the error is of type Errors. explicitFile is the file
 // given on the command line, if any.
-func (l *loader) load(explicitFile string) (Loaded, error) {
+func (l *loader) load(explicitFile string) (LoadedConfig, error) {
 	config, file, err := l.merge(explicitFile)
 	if err != nil {
-		return Loaded{}, err
+		return LoadedConfig{}, err
 	}
 	l.validate(config)
 	if len(l.errs) > 0 {
 		l.errs.sort()
-		return Loaded{}, l.errs
+		return LoadedConfig{}, l.errs
 	}
-	return Loaded{config, file, l.warnings, l.sourceNames(fromEnv), l.sourceNames(fromFlag), l.sources}, nil
+	return LoadedConfig{config, file, l.warnings, l.sourceNames(sourceKindEnv), l.sourceNames(sourceKindFlag), l.sources}, nil
 }
 
-// sourceNames returns the sorted names of the variables (kind fromEnv) or flags (kind fromFlag) whose values are in
-// effect.
+// sourceNames returns the sorted names of the variables (kind sourceKindEnv) or flags (kind sourceKindFlag) whose
+// values are in effect.
 func (l *loader) sourceNames(sourceKind int) []string {
 	var names []string
 	for _, s := range l.sources {
@@ -102,8 +102,8 @@ func (l *loader) merge(explicitFile string) (connector.Config, string, error) {
 	l.loadFlags()
 	l.dropUnusedCreds()
 	for _, k := range l.keys {
-		if value, ok := l.values[k.path]; ok {
-			k.fieldIn(&config).Set(reflect.ValueOf(value))
+		if value, ok := l.valuesByPath[k.path]; ok {
+			k.fieldInConfig(&config).Set(reflect.ValueOf(value))
 		}
 	}
 	return config, file, nil
@@ -118,13 +118,13 @@ func (l *loader) loadFile(explicitFile string) (string, error) {
 	f := readFile(name, l.keys)
 	l.errs = append(l.errs, f.errs...)
 	maps.Copy(l.sources, f.sources)
-	maps.Copy(l.values, f.values)
+	maps.Copy(l.valuesByPath, f.values)
 	return name, nil
 }
 
 func (l *loader) findFile(explicitFile string) (string, error) {
 	if explicitFile == "" {
-		explicitFile = cli.Process{Environ: l.environ}.Getenv(configVariable)
+		explicitFile = cli.Process{Environ: l.environ}.Getenv(configFileEnvVar)
 	}
 	if explicitFile != "" {
 		return explicitFile, nil
@@ -179,7 +179,7 @@ func (l *loader) checkListeners(config connector.Config) {
 func (l *loader) checkFiles(config connector.Config) {
 	for _, k := range l.keys {
 		var names []string
-		switch v := k.fieldIn(&config).Interface().(type) {
+		switch v := k.fieldInConfig(&config).Interface().(type) {
 		case string:
 			names = []string{v}
 		case []string:
@@ -271,7 +271,7 @@ func checkReadable(name string) (reason string) {
 // set stores the value of the setting at path, and records that the value came from s. It replaces any value from a
 // source of lower precedence. If the old value was a list, the recorded sources of its items are deleted too.
 func (l *loader) set(path string, value any, s source) {
-	l.values[path] = value
+	l.valuesByPath[path] = value
 	maps.DeleteFunc(l.sources, func(otherPath string, _ source) bool { return isDescendantPath(otherPath, path) })
 	l.sources[path] = s
 }
@@ -288,11 +288,11 @@ func (l *loader) sourceOf(path string) source {
 			return s
 		}
 	}
-	return source{kind: fromDefault}
+	return source{kind: sourceKindDefault}
 }
 
 // DescribeFile returns the name of the configuration file, or a text saying that there is none.
-func (l Loaded) DescribeFile() string {
+func (l LoadedConfig) DescribeFile() string {
 	if l.File == "" {
 		return "no file, defaults"
 	}
@@ -302,13 +302,13 @@ func (l Loaded) DescribeFile() string {
 // currentStringValue returns the value that a string setting has at this stage of loading. It returns the default if no
 // source has set the value yet.
 func (l *loader) currentStringValue(path string) string {
-	if text, ok := l.values[path].(string); ok {
+	if text, ok := l.valuesByPath[path].(string); ok {
 		return text
 	}
 	config := connector.DefaultConfig()
 	for _, k := range l.keys {
 		if k.path == path {
-			return k.fieldIn(&config).String()
+			return k.fieldInConfig(&config).String()
 		}
 	}
 	return ""

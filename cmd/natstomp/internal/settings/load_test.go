@@ -131,7 +131,7 @@ func TestSearchOrder(t *testing.T) {
 		{"", "", []string{pathInTempDir("missing"), pathInTempDir("etc")}, 4, "etc"},
 		{"", "", []string{pathInTempDir("missing"), pathInTempDir("missing")}, 1024, ""},
 	} {
-		l := configInputs{environ: []string{configVariable + "=" + test.fileFromEnv}}.newLoader(t)
+		l := configInputs{environ: []string{configFileEnvVar + "=" + test.fileFromEnv}}.newLoader(t)
 		l.searchPaths = test.searchPaths
 		got, err := l.load(test.explicitFile)
 		if err != nil {
@@ -149,7 +149,7 @@ func TestSearchOrder(t *testing.T) {
 
 func TestNamedFileMustExist(t *testing.T) {
 	t.Parallel()
-	for _, environ := range [][]string{nil, {configVariable + "=missing.yaml"}} {
+	for _, environ := range [][]string{nil, {configFileEnvVar + "=missing.yaml"}} {
 		explicitFile := ""
 		if environ == nil {
 			explicitFile = "missing.yaml"

@@ -18,7 +18,7 @@ type Source struct {
 	cachedConfig *connector.Config // the result of the first successful call to Config
 }
 
-const configFlagUsage = "configuration `file` [$" + configVariable + "]; without one ./natstomp.yaml, " +
+const configFlagUsage = "configuration `file` [$" + configFileEnvVar + "]; without one ./natstomp.yaml, " +
 	"then /etc/natstomp/natstomp.yaml, where they exist"
 
 func newSource(c *cobra.Command, p cli.Process) *Source {
@@ -58,12 +58,12 @@ func (s *Source) HideFlagsExcept(path string) {
 }
 
 // Load reads and validates the configuration. If it is invalid, the error is of type Errors.
-func (s *Source) Load() (Loaded, error) {
+func (s *Source) Load() (LoadedConfig, error) {
 	return newLoader(s.process.Environ, s.command.Flags()).load(s.File)
 }
 
 // LoadAndWarn is like Load, but also prints warnings to stderr, even if the configuration is invalid.
-func (s *Source) LoadAndWarn() (Loaded, error) {
+func (s *Source) LoadAndWarn() (LoadedConfig, error) {
 	l := newLoader(s.process.Environ, s.command.Flags())
 	loadedConfig, err := l.load(s.File)
 	for _, warning := range l.warnings {

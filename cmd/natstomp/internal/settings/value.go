@@ -91,12 +91,12 @@ func parseBool(text string) (bool, error) {
 	return false, errors.New("is neither true nor false")
 }
 
-// decimalInteger matches decimal integers. It rejects numbers such as 010 and 0x10, which YAML would read as octal or
-// hexadecimal.
-var decimalInteger = regexp.MustCompile(`^-?(0|[1-9][0-9]*(_[0-9]+)*)$`)
+// decimalIntegerPattern matches decimal integers. It rejects numbers such as 010 and 0x10, which YAML would read as
+// octal or hexadecimal.
+var decimalIntegerPattern = regexp.MustCompile(`^-?(0|[1-9][0-9]*(_[0-9]+)*)$`)
 
 func parseInt(text string) (int, error) {
-	if !decimalInteger.MatchString(text) {
+	if !decimalIntegerPattern.MatchString(text) {
 		return 0, errors.New("is no whole number")
 	}
 	n, err := strconv.Atoi(strings.ReplaceAll(text, "_", ""))
@@ -114,7 +114,7 @@ func formatValue(v reflect.Value) string {
 	case []string:
 		return strings.Join(x, ",")
 	}
-	if isEntryList(v.Type()) {
+	if isStructList(v.Type()) {
 		return ""
 	}
 	return fmt.Sprint(v.Interface())

@@ -41,10 +41,10 @@ type Client struct {
 	url, tokenFile string
 	tls            cli.TLSFlags
 
-	baseURL    *url.URL // the URL of the admin API; set by the init method
-	certName   string   // the name to verify in the server's certificate; if empty, the URL's host
-	token      string
-	httpClient *http.Client
+	baseURL       *url.URL // the URL of the admin API; set by the init method
+	tlsServerName string   // the name to verify in the server's certificate; if empty, the URL's host
+	token         string
+	httpClient    *http.Client
 }
 
 // NewClient adds the flags for reaching the admin API to c, and returns a client that uses them.
@@ -67,20 +67,20 @@ func withClient(c *cobra.Command, p cli.Process, run func(api *Client, args []st
 
 // withTableOutput is like withClient, but also adds --output, which selects between a table and the JSON response.
 func withTableOutput(c *cobra.Command, p cli.Process, run func(api *Client, args []string) error) *cobra.Command {
-	var output string
-	c.Flags().StringVar(&output, "output", "table", "how to print it: `table` or json")
+	var outputFormat string
+	c.Flags().StringVar(&outputFormat, "output", "table", "how to print it: `table` or json")
 	return withClient(c, p, func(api *Client, args []string) error {
-		if output != "table" && output != "json" {
-			return cli.NewUsageError(c, fmt.Errorf("--output %q is neither table nor json", output))
+		if outputFormat != "table" && outputFormat != "json" {
+			return cli.NewUsageError(c, fmt.Errorf("--output %q is neither table nor json", outputFormat))
 		}
-		api.printJSON = output == "json"
+		api.printJSON = outputFormat == "json"
 		return run(api, args)
 	})
 }
 
-// getOrPrint sends a GET request and decodes the response into v. With --output json, it also prints the response and
-// reports printed = true. The caller must then not print a table.
-func (c *Client) getOrPrint(path string, v any) (printed bool, err error) {
+// getAndMaybePrintJSON sends a GET request and decodes the response into v. With --output json, it also prints the
+// response and reports printed = true. The caller must then not print a table.
+func (c *Client) getAndMaybePrintJSON(path string, v any) (printed bool, err error) {
 	responseBody, err := c.do(http.MethodGet, path, v)
 	if err != nil || !c.printJSON {
 		return false, err
@@ -104,7 +104,7 @@ func (c *Client) init() error {
 	if c.baseURL, err = url.Parse(rawURL); err != nil || c.baseURL.Host == "" || c.baseURL.Scheme != "http" && c.baseURL.Scheme != "https" {
 		return cli.NewUsageError(c.command, fmt.Errorf("%q is no URL of an admin listener: write for instance http://127.0.0.1:8161", rawURL))
 	}
-	tlsConfig, err := c.tls.ClientConfig(cmp.Or(c.certName, c.baseURL.Hostname()))
+	tlsConfig, err := c.tls.ClientConfig(cmp.Or(c.tlsServerName, c.baseURL.Hostname()))
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (c *Client) urlFromConfig() (string, error) {
 	if c.tls.CAFile == "" {
 		c.tls.CAFile = listener.CertFile
 		if keyPair, err := tls.LoadX509KeyPair(listener.CertFile, listener.KeyFile); err == nil && len(keyPair.Leaf.DNSNames) > 0 {
-			c.certName = keyPair.Leaf.DNSNames[0]
+			c.tlsServerName = keyPair.Leaf.DNSNames[0]
 		}
 	}
 	return "https://" + address, nil
@@ -213,8 +213,9 @@ func exactlyOneArg(argName, hint string) cobra.PositionalArgs {
 	}
 }
 
-// sanitize replaces non-printable characters, so that text from a client cannot send escape sequences to the terminal.
-func sanitize(text string) string {
+// sanitizeForTerminal replaces non-printable characters, so that text from a client cannot send escape sequences to the
+// terminal.
+func sanitizeForTerminal(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
@@ -233,9 +234,9 @@ func formatSize(byteCount uint64) string {
 	if byteCount < 1024 {
 		return fmt.Sprintf("%d B", byteCount)
 	}
-	size, unit := float64(byteCount)/1024, 0
-	for ; size >= 1024; unit++ {
+	size, unitIndex := float64(byteCount)/1024, 0
+	for ; size >= 1024; unitIndex++ {
 		size /= 1024
 	}
-	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unit])
+	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unitIndex])
 }

@@ -42,12 +42,12 @@ type connectionInfo struct {
 	ConnectedAt   time.Time         `json:"connected_at"`
 	Subscriptions []json.RawMessage `json:"subscriptions"`
 	PendingBytes  int               `json:"pending_bytes"`
-	Unacked       int               `json:"unacked"`
+	UnackedCount  int               `json:"unacked"`
 	Login         string            `json:"username"`
 	FramesIn      uint64            `json:"frames_in"`
 	FramesOut     uint64            `json:"frames_out"`
 
-	inRate, outRate float64 // frames per second; computed by the top command
+	framesInPerSecond, framesOutPerSecond float64 // frames per second; computed by the top command
 }
 
 func newConnectionsListCommand(p cli.Process) *cobra.Command {
@@ -72,14 +72,14 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 			query.Set("scope", "cluster")
 		}
 		var page struct {
-			Connections []connectionInfo
-			Total       int
-			SilentNodes []string `json:"silent_nodes"`
+			Connections       []connectionInfo
+			Total             int
+			UnresponsiveNodes []string `json:"silent_nodes"`
 		}
-		if printed, err := api.getOrPrint("/api/v1/connections?"+query.Encode(), &page); err != nil || printed {
+		if printed, err := api.getAndMaybePrintJSON("/api/v1/connections?"+query.Encode(), &page); err != nil || printed {
 			return err
 		}
-		api.warnUnresponsiveNodes(page.SilentNodes)
+		api.warnUnresponsiveNodes(page.UnresponsiveNodes)
 		if err := printConnectionTable(api.Stdout, page.Connections, allNodes, time.Now()); err != nil || offset+len(page.Connections) >= page.Total {
 			return err
 		}
@@ -90,42 +90,42 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 // printConnectionTable prints one row per connection. If showNode is set, it adds a column with the node.
 func printConnectionTable(w io.Writer, connections []connectionInfo, showNode bool, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	nodeColumn := func(title string) string {
+	formatNodeCell := func(title string) string {
 		if showNode {
 			return "\t" + title
 		}
 		return ""
 	}
 	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintln(table, "ID\tSESSION\tREMOTE\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+nodeColumn("NODE"))
+	_, _ = fmt.Fprintln(table, "ID\tSESSION\tREMOTE\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+formatNodeCell("NODE"))
 	for _, conn := range connections {
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
-			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, nodeColumn(conn.Node))
+			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.UnackedCount, formatNodeCell(conn.Node))
 	}
 	return table.Flush()
 }
 
-// connectionIDArg requires exactly one argument, the ID of a connection.
-var connectionIDArg = exactlyOneArg("ID", "natstomp connections ls shows them")
+// requireConnectionIDArg requires exactly one argument, the ID of a connection.
+var requireConnectionIDArg = exactlyOneArg("ID", "natstomp connections ls shows them")
 
 func newConnectionsShowCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "show ID",
 		Short:   "Show all that is known of one session, as JSON",
 		Example: "  natstomp connections show 5c1e0f9a7b3d2846",
-		Args:    connectionIDArg,
+		Args:    requireConnectionIDArg,
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
 		var page struct {
-			Connections []json.RawMessage
-			SilentNodes []string `json:"silent_nodes"`
+			Connections       []json.RawMessage
+			UnresponsiveNodes []string `json:"silent_nodes"`
 		}
 		query := url.Values{"scope": {"cluster"}, "id": {args[0]}}
 		if _, err := api.do(http.MethodGet, "/api/v1/connections?"+query.Encode(), &page); err != nil {
 			return err
 		}
 		if len(page.Connections) == 0 {
-			api.warnUnresponsiveNodes(page.SilentNodes)
+			api.warnUnresponsiveNodes(page.UnresponsiveNodes)
 			return fmt.Errorf("there is no connection %s", args[0])
 		}
 		encoder := json.NewEncoder(api.Stdout)
@@ -141,7 +141,7 @@ func newConnectionsKickCommand(p cli.Process) *cobra.Command {
 		Long: "kick ends a session with the ERROR \"disconnected by an operator\". What its client held goes to others at once.\n" +
 			"The client may come again, unless its right to log in is gone.",
 		Example: "  natstomp connections kick 5c1e0f9a7b3d2846",
-		Args:    connectionIDArg,
+		Args:    requireConnectionIDArg,
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
 		var result struct{ Disconnected string }

@@ -28,7 +28,7 @@ func NewDrainCommand(p cli.Process) *cobra.Command {
 		if _, err := api.do(http.MethodPost, "/api/v1/drain", &result); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(api.Stdout, "drained, %s ended; stop it now, or start it anew to let clients in\n", cli.Plural(result.Connections, "session"))
+		_, err := fmt.Fprintf(api.Stdout, "drained, %s ended; stop it now, or start it anew to let clients in\n", cli.FormatCount(result.Connections, "session"))
 		return err
 	})
 }

@@ -36,21 +36,21 @@ func NewQueuesCommand(p cli.Process) *cobra.Command {
 
 // queueInfo describes a queue, as reported by the admin API. It has only the fields that the commands show.
 type queueInfo struct {
-	Name            string     `json:"name"`
-	Destination     string     `json:"destination"`
-	Stream          string     `json:"stream"`
-	Consumer        string     `json:"consumer"`
-	IsBoundToStream bool       `json:"bound"`
-	Messages        uint64     `json:"messages"`
-	Unacked         int        `json:"unacked"`
-	Bytes           uint64     `json:"bytes"`
-	MaxBytes        uint64     `json:"max_bytes"`
-	ConsumerCount   int        `json:"consumers"`
-	OldestMessageAt *time.Time `json:"oldest_at"`
-	InRate          float64    `json:"in_per_second"`
-	OutRate         float64    `json:"out_per_second"`
-	DeadLetterCount uint64     `json:"dead_letters"`
-	Remark          string     `json:"remark"`
+	Name                 string     `json:"name"`
+	Destination          string     `json:"destination"`
+	Stream               string     `json:"stream"`
+	Consumer             string     `json:"consumer"`
+	IsBoundToStream      bool       `json:"bound"`
+	MessageCount         uint64     `json:"messages"`
+	UnackedCount         int        `json:"unacked"`
+	Bytes                uint64     `json:"bytes"`
+	MaxBytes             uint64     `json:"max_bytes"`
+	ConsumerCount        int        `json:"consumers"`
+	OldestMessageAt      *time.Time `json:"oldest_at"`
+	MessagesInPerSecond  float64    `json:"in_per_second"`
+	MessagesOutPerSecond float64    `json:"out_per_second"`
+	DeadLetterCount      uint64     `json:"dead_letters"`
+	StatusRemark         string     `json:"remark"`
 }
 
 // fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
@@ -64,18 +64,18 @@ func (q queueInfo) fillRatio() float64 {
 // queueComparators maps each value of --sort to its comparison function.
 var queueComparators = map[string]func(a, b queueInfo) int{
 	"name":      func(a, b queueInfo) int { return cmp.Compare(a.Name, b.Name) },
-	"messages":  func(a, b queueInfo) int { return cmp.Compare(b.Messages, a.Messages) },
-	"unacked":   func(a, b queueInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"messages":  func(a, b queueInfo) int { return cmp.Compare(b.MessageCount, a.MessageCount) },
+	"unacked":   func(a, b queueInfo) int { return cmp.Compare(b.UnackedCount, a.UnackedCount) },
 	"consumers": func(a, b queueInfo) int { return cmp.Compare(b.ConsumerCount, a.ConsumerCount) },
 	"size":      func(a, b queueInfo) int { return cmp.Compare(b.Bytes, a.Bytes) },
 	"full":      func(a, b queueInfo) int { return cmp.Compare(b.fillRatio(), a.fillRatio()) },
-	"in":        func(a, b queueInfo) int { return cmp.Compare(b.InRate, a.InRate) },
-	"out":       func(a, b queueInfo) int { return cmp.Compare(b.OutRate, a.OutRate) },
+	"in":        func(a, b queueInfo) int { return cmp.Compare(b.MessagesInPerSecond, a.MessagesInPerSecond) },
+	"out":       func(a, b queueInfo) int { return cmp.Compare(b.MessagesOutPerSecond, a.MessagesOutPerSecond) },
 	"dead":      func(a, b queueInfo) int { return cmp.Compare(b.DeadLetterCount, a.DeadLetterCount) },
 	"oldest": func(a, b queueInfo) int {
 		switch {
 		case a.OldestMessageAt == nil || b.OldestMessageAt == nil:
-			return cmp.Compare(b.Messages, a.Messages)
+			return cmp.Compare(b.MessageCount, a.MessageCount)
 		default:
 			return a.OldestMessageAt.Compare(*b.OldestMessageAt)
 		}
@@ -107,16 +107,16 @@ func newQueuesListCommand(p cli.Process) *cobra.Command {
 	c.Flags().StringVar(&sortKey, "sort", "name", queueSortUsage)
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		var list struct {
-			Queues      []queueInfo
-			SilentNodes []string `json:"silent_nodes"`
+			Queues            []queueInfo
+			UnresponsiveNodes []string `json:"silent_nodes"`
 		}
-		if printed, err := api.getOrPrint("/api/v1/queues", &list); err != nil || printed {
+		if printed, err := api.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil || printed {
 			return err
 		}
 		if err := sortQueues(c, list.Queues, sortKey); err != nil {
 			return err
 		}
-		api.warnUnresponsiveNodes(list.SilentNodes)
+		api.warnUnresponsiveNodes(list.UnresponsiveNodes)
 		return printQueueTable(api.Stdout, list.Queues, time.Now())
 	})
 }
@@ -138,34 +138,34 @@ func printQueueTable(w io.Writer, queues []queueInfo, now time.Time) error {
 			size = "-"
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
-			q.Name, q.Messages, q.Unacked, q.ConsumerCount, oldestMessageAge, size, percentFull, q.InRate, q.OutRate, q.DeadLetterCount, cmp.Or(q.Remark, "-"))
+			q.Name, q.MessageCount, q.UnackedCount, q.ConsumerCount, oldestMessageAge, size, percentFull, q.MessagesInPerSecond, q.MessagesOutPerSecond, q.DeadLetterCount, cmp.Or(q.StatusRemark, "-"))
 	}
 	return table.Flush()
 }
 
-// queueNameArg requires exactly one argument, the name of a queue.
-var queueNameArg = exactlyOneArg("queue", "natstomp queues ls shows them")
+// requireQueueNameArg requires exactly one argument, the name of a queue.
+var requireQueueNameArg = exactlyOneArg("queue", "natstomp queues ls shows them")
 
-// queuePath returns the admin API path of a queue.
-func queuePath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
+// queueAPIPath returns the admin API path of a queue.
+func queueAPIPath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
 
 func newQueuesShowCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "show QUEUE",
 		Short:   "Show a queue and who holds its messages",
 		Example: "  natstomp queues show orders.eu\n  natstomp queues show /queue/orders/eu",
-		Args:    queueNameArg,
+		Args:    requireQueueNameArg,
 	}
 	return withTableOutput(c, p, func(api *Client, args []string) error {
 		var q struct {
 			queueInfo
-			Readers     []queueConsumer
-			SilentNodes []string `json:"silent_nodes"`
+			Readers           []queueConsumer
+			UnresponsiveNodes []string `json:"silent_nodes"`
 		}
-		if printed, err := api.getOrPrint(queuePath(args[0]), &q); err != nil || printed {
+		if printed, err := api.getAndMaybePrintJSON(queueAPIPath(args[0]), &q); err != nil || printed {
 			return err
 		}
-		api.warnUnresponsiveNodes(q.SilentNodes)
+		api.warnUnresponsiveNodes(q.UnresponsiveNodes)
 		return printQueueDetails(api.Stdout, q.queueInfo, q.Readers, time.Now())
 	})
 }
@@ -185,10 +185,10 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
 	printRow("queue", "%s", q.Name)
 	printRow("destination", "%s", q.Destination)
-	if q.Remark != "" {
-		printRow("remark", "%s", q.Remark)
+	if q.StatusRemark != "" {
+		printRow("remark", "%s", q.StatusRemark)
 	}
-	printRow("messages", "%d, %d of them held by clients", q.Messages, q.Unacked)
+	printRow("messages", "%d, %d of them held by clients", q.MessageCount, q.UnackedCount)
 	if q.OldestMessageAt != nil {
 		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
 	}
@@ -199,7 +199,7 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 		}
 		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
 	}
-	printRow("in, out", "%.1f/s, %.1f/s", q.InRate, q.OutRate)
+	printRow("in, out", "%.1f/s, %.1f/s", q.MessagesInPerSecond, q.MessagesOutPerSecond)
 	printRow("dead letters", "%d", q.DeadLetterCount)
 	printRow("on NATS", "stream %s, consumer %s", q.Stream, q.Consumer)
 	printRow("consumers", "%d", q.ConsumerCount)
@@ -207,29 +207,29 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 		_, _ = fmt.Fprintln(table, "\nUNACKED\tACK\tCONNECTION\tLOGIN\tREMOTE\tNODE\tSUBSCRIPTION")
 	}
 	for _, consumer := range consumers {
-		_, _ = fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", consumer.Unacked, consumer.Ack, consumer.Connection, sanitize(consumer.Username), consumer.RemoteAddr, consumer.Node, sanitize(consumer.Subscription))
+		_, _ = fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", consumer.Unacked, consumer.Ack, consumer.Connection, sanitizeForTerminal(consumer.Username), consumer.RemoteAddr, consumer.Node, sanitizeForTerminal(consumer.Subscription))
 	}
 	return table.Flush()
 }
 
 func newQueuesPeekCommand(p cli.Process) *cobra.Command {
-	var count int
+	var maxMessages int
 	c := &cobra.Command{
 		Use:   "peek QUEUE",
 		Short: "Show the first messages of a queue and take none",
 		Long: "peek shows the first messages of a queue, those included that clients hold, as one JSON object a line. It takes none,\n" +
 			"and changes neither their order nor their count of deliveries.",
 		Example: "  natstomp queues peek orders.eu\n  natstomp queues peek orders.eu --count 100",
-		Args:    queueNameArg,
+		Args:    requireQueueNameArg,
 	}
-	c.Flags().IntVar(&count, "count", 10, "how many `messages` to show, at most 1000")
+	c.Flags().IntVar(&maxMessages, "count", 10, "how many `messages` to show, at most 1000")
 	return withClient(c, p, func(api *Client, args []string) error {
 		var list struct {
 			Messages []json.RawMessage
 			// More is true if the queue has more messages than were requested.
 			More bool
 		}
-		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queuePath(args[0]), count), &list); err != nil {
+		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queueAPIPath(args[0]), maxMessages), &list); err != nil {
 			return err
 		}
 		for _, m := range list.Messages {
@@ -251,10 +251,10 @@ func newQueuesPurgeCommand(p cli.Process) *cobra.Command {
 		Long: "purge removes all messages of a queue, those too that clients hold: they may finish their work, and nobody else gets\n" +
 			"what they do not acknowledge. It says how many messages went.",
 		Example: "  natstomp queues purge orders.eu",
-		Args:    queueNameArg,
+		Args:    requireQueueNameArg,
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
-		return api.removeMessages(http.MethodPost, queuePath(args[0])+"/purge", args[0]+" is empty")
+		return api.removeMessages(http.MethodPost, queueAPIPath(args[0])+"/purge", args[0]+" is empty")
 	})
 }
 
@@ -264,7 +264,7 @@ func (c *Client) removeMessages(method, path, summary string) error {
 	if _, err := c.do(method, path, &result); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(c.Stdout, "%s, %s went\n", summary, cli.Plural(result.Messages, "message"))
+	_, err := fmt.Fprintf(c.Stdout, "%s, %s went\n", summary, cli.FormatCount(result.Messages, "message"))
 	return err
 }
 
@@ -275,7 +275,7 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 		Long: "redrive moves the messages of the dead-letter queue of a queue back to it, in their order and each once, whatever fails\n" +
 			"meanwhile. Those stay that clients hold, that wait for a delay, or that come from topics. It says how many went.",
 		Example: "  natstomp queues redrive orders.eu",
-		Args:    queueNameArg,
+		Args:    requireQueueNameArg,
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
 		var result struct {
@@ -287,11 +287,11 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 		}
 		movedCount := 0
 		for result.More = true; result.More; movedCount += result.Messages {
-			if _, err := api.do(http.MethodPost, queuePath(args[0])+"/redrive", &result); err != nil {
+			if _, err := api.do(http.MethodPost, queueAPIPath(args[0])+"/redrive", &result); err != nil {
 				return err
 			}
 		}
-		text := cli.Plural(movedCount, "message") + " went back"
+		text := cli.FormatCount(movedCount, "message") + " went back"
 		if result.Stayed > 0 {
 			text += fmt.Sprintf("; %d stayed, since other subscribers of their topics would get them again", result.Stayed)
 		}
@@ -308,16 +308,16 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 		Long: "delete says what would be lost and asks before it deletes a queue; --yes answers. It says how many messages went. A queue\n" +
 			"that somebody reads from is not deleted, since he would make it anew; whoever sends to it later does.",
 		Example: "  natstomp queues delete orders.eu\n  natstomp queues delete orders.eu --yes",
-		Args:    queueNameArg,
+		Args:    requireQueueNameArg,
 	}
 	c.Flags().BoolVar(&skipConfirmation, "yes", false, "do not ask")
 	return withClient(c, p, func(api *Client, args []string) error {
 		if !skipConfirmation {
 			var q queueInfo
-			if _, err := api.do(http.MethodGet, queuePath(args[0]), &q); err != nil {
+			if _, err := api.do(http.MethodGet, queueAPIPath(args[0]), &q); err != nil {
 				return err
 			}
-			prompt := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
+			prompt := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.FormatCount(int(q.MessageCount), "message"), formatSize(q.Bytes))
 			if q.ConsumerCount > 0 {
 				// Skip the confirmation prompt, because the server will refuse to delete a queue that has consumers.
 				prompt = ""
@@ -326,7 +326,7 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 				return err
 			}
 		}
-		return api.removeMessages(http.MethodDelete, queuePath(args[0]), args[0]+" is deleted")
+		return api.removeMessages(http.MethodDelete, queueAPIPath(args[0]), args[0]+" is deleted")
 	})
 }
 

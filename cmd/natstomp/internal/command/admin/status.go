@@ -64,7 +64,7 @@ type refusalInfo struct {
 	Count                int
 	Node, Username, Text string
 	Roles                []string
-	Host                 string `json:"remote_host"`
+	RemoteHost           string `json:"remote_host"`
 }
 
 func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
@@ -90,9 +90,9 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if len(s.OfflineNATSServers) > 0 {
 		printRow("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.OfflineNATSServers, ", "))
 	}
-	queuesWithRemarks := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Remark == "" })
+	queuesWithRemarks := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.StatusRemark == "" })
 	slices.SortStableFunc(queuesWithRemarks, func(a, b queueInfo) int {
-		return cmp.Or(cmp.Compare(remarkPriority[b.Remark], remarkPriority[a.Remark]), cmp.Compare(b.Messages, a.Messages))
+		return cmp.Or(cmp.Compare(remarkPriority[b.StatusRemark], remarkPriority[a.StatusRemark]), cmp.Compare(b.MessageCount, a.MessageCount))
 	})
 	if s.queuesErr != nil {
 		printRow("queues\tNATS does not tell; are enough of its servers up? (%v)", s.queuesErr)
@@ -112,12 +112,12 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 		printRow("\nAGO\tTIMES\tLOGIN\tROLES\tFROM\tNODE\tERROR")
 	}
 	for _, refusal := range s.Refusals[:min(len(s.Refusals), maxStatusRows)] {
-		printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitize(refusal.Username), "-"), cmp.Or(sanitize(strings.Join(refusal.Roles, ",")), "-"),
-			refusal.Host, refusal.Node, sanitize(refusal.Text))
+		printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
+			refusal.RemoteHost, refusal.Node, sanitizeForTerminal(refusal.Text))
 	}
 	return table.Flush()
 }
 
-// remarkPriority ranks the warnings that the admin API can report for a queue (queueInfo.Remark). The status command
-// lists the queues with higher-ranked warnings first.
+// remarkPriority ranks the warnings that the admin API can report for a queue (queueInfo.StatusRemark). The status
+// command lists the queues with higher-ranked warnings first.
 var remarkPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}

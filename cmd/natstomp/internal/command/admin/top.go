@@ -39,7 +39,7 @@ const snapshotInterval = time.Second
 
 // NewTopCommand returns the top command, which shows connections or queues with their rates.
 func NewTopCommand(p cli.Process) *cobra.Command {
-	t := &topState{}
+	t := &topCommandState{}
 	var interval time.Duration
 	c := &cobra.Command{
 		Use:   "top [connections|queues]",
@@ -54,7 +54,7 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 			return cli.NewUsageError(c, errors.New("one of connections and queues is wanted"))
 		},
 	}
-	c.Flags().BoolVar(&t.allNodes, "cluster", false, "the sessions of all nodes")
+	c.Flags().BoolVar(&t.showAllNodes, "cluster", false, "the sessions of all nodes")
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in small letters; without one unacked or messages")
 	c.Flags().DurationVar(&interval, "every", 2*time.Second, "`time` between two looks")
 	return withClient(c, p, func(api *Client, args []string) error {
@@ -79,18 +79,18 @@ var topSortColumns = map[string][]string{
 	"queues":      {"messages", "unacked", "in", "out", "oldest", "size", "full", "consumers", "dead", "name"},
 }
 
-// topState holds the state of the top command: the selected table (connections or queues), its sort column, and the
-// previous sample for computing rates.
-type topState struct {
+// topCommandState holds the state of the top command: the selected table (connections or queues), its sort column, and
+// the previous sample for computing rates.
+type topCommandState struct {
 	*Client
-	allNodes              bool
+	showAllNodes          bool
 	tableName, sortColumn string
 	lastPollTime          time.Time                 // when lastConnections was fetched
 	lastConnections       map[string]connectionInfo // by connection ID
 }
 
 // printSnapshot prints the table once. For connections it takes two samples in order to compute rates.
-func (t *topState) printSnapshot() error {
+func (t *topCommandState) printSnapshot() error {
 	if t.tableName == "connections" {
 		if _, err := t.fetchTable(time.Now()); err != nil {
 			return err
@@ -106,19 +106,19 @@ func (t *topState) printSnapshot() error {
 }
 
 // runInteractive redraws the screen at each interval until the user presses q or Ctrl-C, or a signal arrives.
-func (t *topState) runInteractive(screen *os.File, interval time.Duration) error {
+func (t *topCommandState) runInteractive(screen *os.File, interval time.Duration) error {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(signals)
-	keys := make(chan byte)
+	keyPresses := make(chan byte)
 	if in, ok := t.Stdin.(*os.File); ok && cli.IsTerminal(in) {
 		// Raw mode delivers each key immediately, without echo. If raw mode is unavailable, the user must press Enter
 		// after each key.
-		if state, err := term.MakeRaw(int(in.Fd())); err == nil {
+		if previousTerminalState, err := term.MakeRaw(int(in.Fd())); err == nil {
 			// Restore fails only if the terminal has been closed, so its error is ignored.
-			defer func() { _ = term.Restore(int(in.Fd()), state) }()
+			defer func() { _ = term.Restore(int(in.Fd()), previousTerminalState) }()
 		}
-		go readKeys(in, keys) // This goroutine runs until the process exits.
+		go readKeys(in, keyPresses) // This goroutine runs until the process exits.
 	}
 	if _, err := io.WriteString(screen, enterAltScreen); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (t *topState) runInteractive(screen *os.File, interval time.Duration) error
 		case <-ticker.C:
 		case <-signals:
 			return nil
-		case key := <-keys:
+		case key := <-keyPresses:
 			if key == 'q' || key == ctrlC {
 				return nil
 			}
@@ -149,29 +149,29 @@ func (t *topState) runInteractive(screen *os.File, interval time.Duration) error
 	}
 }
 
-func readKeys(in io.Reader, keys chan<- byte) {
+func readKeys(in io.Reader, keyPresses chan<- byte) {
 	var key [1]byte
 	for {
 		if _, err := in.Read(key[:]); err != nil {
 			return
 		}
-		keys <- key[0]
+		keyPresses <- key[0]
 	}
 }
 
 // handleKey handles a key press: "s" selects the next sort column, and "v" switches between connections and queues.
-func (t *topState) handleKey(key byte) {
-	columns := topSortColumns[t.tableName]
+func (t *topCommandState) handleKey(key byte) {
+	sortColumns := topSortColumns[t.tableName]
 	switch key {
 	case 's':
-		t.sortColumn = columns[(slices.Index(columns, t.sortColumn)+1)%len(columns)]
+		t.sortColumn = sortColumns[(slices.Index(sortColumns, t.sortColumn)+1)%len(sortColumns)]
 	case 'v':
 		t.tableName = map[string]string{"connections": "queues", "queues": "connections"}[t.tableName]
 		t.sortColumn = topSortColumns[t.tableName][0]
 	}
 }
 
-func (t *topState) title() string {
+func (t *topCommandState) title() string {
 	return fmt.Sprintf("%s, %s by %s    s: next column  v: other view  q: quit", t.baseURL.Host, t.tableName, t.sortColumn)
 }
 
@@ -191,7 +191,7 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 		if runes := []rune(line); len(runes) > columns {
 			line = string(runes[:columns])
 		}
-		b.WriteString(line + cli.ClearRight)
+		b.WriteString(line + cli.ClearToEndOfLine)
 	}
 	b.WriteString(clearBelow)
 	_, err = screen.Write(b.Bytes())
@@ -199,25 +199,25 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 }
 
 // fetchTable queries the admin API and returns the selected table, formatted as text.
-func (t *topState) fetchTable(now time.Time) ([]byte, error) {
+func (t *topCommandState) fetchTable(now time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	if t.tableName == "queues" {
 		var list struct{ Queues []queueInfo }
-		if _, err := t.getOrPrint("/api/v1/queues", &list); err != nil {
+		if _, err := t.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil {
 			return nil, err
 		}
 		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, list.Queues, now))
 		return b.Bytes(), err
 	}
 	path := "/api/v1/connections?limit=10000"
-	if t.allNodes {
+	if t.showAllNodes {
 		path += "&scope=cluster"
 	}
 	var page struct {
 		Connections []connectionInfo
 		Total       int
 	}
-	if _, err := t.getOrPrint(path, &page); err != nil {
+	if _, err := t.getAndMaybePrintJSON(path, &page); err != nil {
 		return nil, err
 	}
 	previousConnections, elapsedSeconds := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
@@ -226,7 +226,7 @@ func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 		conn := &page.Connections[i]
 		t.lastConnections[conn.ID] = *conn
 		if previousSample, known := previousConnections[conn.ID]; known {
-			conn.inRate, conn.outRate = float64(conn.FramesIn-previousSample.FramesIn)/elapsedSeconds, float64(conn.FramesOut-previousSample.FramesOut)/elapsedSeconds
+			conn.framesInPerSecond, conn.framesOutPerSecond = float64(conn.FramesIn-previousSample.FramesIn)/elapsedSeconds, float64(conn.FramesOut-previousSample.FramesOut)/elapsedSeconds
 		}
 	}
 	compare := connectionComparators[t.sortColumn]
@@ -237,9 +237,9 @@ func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 
 // connectionComparators maps each sort column of the connections table to its comparison function.
 var connectionComparators = map[string]func(a, b *connectionInfo) int{
-	"unacked":       func(a, b *connectionInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
-	"in":            func(a, b *connectionInfo) int { return cmp.Compare(b.inRate, a.inRate) },
-	"out":           func(a, b *connectionInfo) int { return cmp.Compare(b.outRate, a.outRate) },
+	"unacked":       func(a, b *connectionInfo) int { return cmp.Compare(b.UnackedCount, a.UnackedCount) },
+	"in":            func(a, b *connectionInfo) int { return cmp.Compare(b.framesInPerSecond, a.framesInPerSecond) },
+	"out":           func(a, b *connectionInfo) int { return cmp.Compare(b.framesOutPerSecond, a.framesOutPerSecond) },
 	"pending":       func(a, b *connectionInfo) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
 	"subscriptions": func(a, b *connectionInfo) int { return cmp.Compare(len(b.Subscriptions), len(a.Subscriptions)) },
 	"age":           func(a, b *connectionInfo) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
@@ -249,15 +249,15 @@ var connectionComparators = map[string]func(a, b *connectionInfo) int{
 func printTrafficTable(w io.Writer, connections []connectionInfo, connectionCount int, now time.Time) error {
 	in, out := 0.0, 0.0
 	for _, conn := range connections {
-		in, out = in+conn.inRate, out+conn.outRate
+		in, out = in+conn.framesInPerSecond, out+conn.framesOutPerSecond
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Write errors are ignored here; the final t.Flush reports them.
-	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(connectionCount, "connection"), in, out)
+	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.FormatCount(connectionCount, "connection"), in, out)
 	_, _ = fmt.Fprintln(t, "ID\tLOGIN\tREMOTE\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
 	for _, conn := range connections {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitize(conn.Login), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
-			len(conn.Subscriptions), formatSize(uint64(conn.PendingBytes)), conn.Unacked, conn.inRate, conn.outRate)
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitizeForTerminal(conn.Login), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
+			len(conn.Subscriptions), formatSize(uint64(conn.PendingBytes)), conn.UnackedCount, conn.framesInPerSecond, conn.framesOutPerSecond)
 	}
 	return t.Flush()
 }

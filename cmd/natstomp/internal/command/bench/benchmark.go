@@ -28,11 +28,11 @@ const (
 // benchmark holds the options and the results of one run.
 type benchmark struct {
 	options
-	target       client.Target
-	headers      []frame.Header
-	drainTimeout time.Duration
-	startTime    time.Time // the timestamps in messages are relative to this time
-	maxBacklog   uint64    // the maximum number of messages in flight per subscriber
+	target                   client.Target
+	headers                  []frame.Header
+	drainTimeout             time.Duration
+	startTime                time.Time // the timestamps in messages are relative to this time
+	maxInFlightPerSubscriber uint64    // the maximum number of messages in flight per subscriber
 
 	sentCount, receivedCount atomic.Uint64
 	// isFinished is set when the run ends. Later errors are ignored, because they only result from closing the
@@ -42,21 +42,21 @@ type benchmark struct {
 	mu                      sync.Mutex
 	serverName              string           // guarded by mu
 	subscriberConns         []*client.Conn   // guarded by mu
-	errs                    []string         // guarded by mu
+	errorMessages           []string         // guarded by mu
 	latency, receiptLatency latencyHistogram // guarded by mu; merged from all workers that have finished
 }
 
 func newBenchmark(opts options, t client.Target, headers []frame.Header, drainTimeout time.Duration) *benchmark {
 	return &benchmark{
 		options: opts, target: t, headers: headers, drainTimeout: drainTimeout, startTime: time.Now(),
-		maxBacklog: uint64(min(max(maxBacklogBytes/opts.bodySize, 16), maxBacklogMessages)),
+		maxInFlightPerSubscriber: uint64(min(max(maxBacklogBytes/opts.bodySize, 16), maxBacklogMessages)),
 	}
 }
 
 // run publishes for --duration and then waits up to --timeout for messages in flight. It returns an error only if a
 // subscriber cannot start. Later errors are listed in the report.
 func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
-	var subscribers, publishers, progressPrinter sync.WaitGroup
+	var subscribers, publishers, progressPrinterGroup sync.WaitGroup
 	defer subscribers.Wait()
 	defer b.closeSubscribers()
 	subscribeResults := make(chan error, b.subscriberCount)
@@ -69,10 +69,10 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 		}
 	}
 	progressCtx, stopProgress := context.WithCancel(ctx)
-	defer progressPrinter.Wait()
+	defer progressPrinterGroup.Wait()
 	defer stopProgress()
 	if cli.IsTerminal(p.Stderr) {
-		progressPrinter.Go(func() { b.showProgress(progressCtx, p) })
+		progressPrinterGroup.Go(func() { b.showProgress(progressCtx, p) })
 	}
 	start := time.Now()
 	for range b.publisherCount {
@@ -109,7 +109,7 @@ func (b *benchmark) recordError(err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.errs = append(b.errs, err.Error())
+	b.errorMessages = append(b.errorMessages, err.Error())
 }
 
 // workerStats holds the latencies measured by a single publisher or subscriber.
@@ -127,7 +127,7 @@ func (b *benchmark) mergeStats(stats *workerStats) {
 func (b *benchmark) hasFailed() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return len(b.errs) > 0
+	return len(b.errorMessages) > 0
 }
 
 // inFlightCount returns the number of deliveries or replies that are expected but have not arrived yet.
@@ -152,11 +152,11 @@ func (b *benchmark) buildReport(sendDuration, totalDuration time.Duration) *Repo
 		URL: b.target.URL.String(), Server: b.serverName, Pattern: b.pattern, Destination: b.destination,
 		PublisherCount: b.publisherCount, SubscriberCount: b.subscriberCount, BodySize: b.bodySize, MaxPendingReceipts: b.maxPendingReceipts,
 		SendSeconds: roundToTenth(sendDuration.Seconds()),
-		Sent:        b.sentCount.Load(), Received: b.receivedCount.Load(), Missing: b.inFlightCount(),
+		SentCount:   b.sentCount.Load(), ReceivedCount: b.receivedCount.Load(), MissingCount: b.inFlightCount(),
 		SentPerSecond:     roundToTenth(float64(b.sentCount.Load()) / sendDuration.Seconds()),
 		ReceivedPerSecond: roundToTenth(float64(b.receivedCount.Load()) / totalDuration.Seconds()),
 		Latency:           b.latency.percentiles(), ReceiptLatency: b.receiptLatency.percentiles(),
-		Errors: append([]string{}, b.errs...),
+		Errors: append([]string{}, b.errorMessages...),
 	}
 }
 
@@ -165,7 +165,7 @@ func roundToTenth(x float64) float64 { return math.Round(10*x) / 10 }
 
 // connect opens a connection and returns it with a buffered writer, which the caller must flush.
 func (b *benchmark) connect(ctx context.Context) (*client.Conn, *bufio.Writer, error) {
-	c, err := client.DialUnmanaged(ctx, b.target)
+	c, err := client.DialWithoutGoroutines(ctx, b.target)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -183,7 +183,7 @@ func (b *benchmark) subscribe(c *client.Conn, destination string, headers ...fra
 	}
 	var f frame.Frame
 	if err := c.Decoder.Decode(&f); err != nil {
-		return client.ReadError(err)
+		return client.TranslateReadError(err)
 	}
 	if f.Command != frame.Receipt {
 		return fmt.Errorf("subscribing to %s: %w", destination, client.UnexpectedFrameError(&f))

@@ -59,11 +59,11 @@ func NewCommand(p cli.Process) *cobra.Command {
 	flags.StringVar(&o.ackMode, "ack", "auto", "`mode` of those who receive: auto, client or client-individual")
 	flags.StringVar(&o.destination, "destination", "", "`destination` to use, instead of a new one")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		headers, err := clientFlags.Headers()
+		headers, err := clientFlags.ParseHeaders()
 		if err == nil {
 			err = o.validate()
 		}
-		target, err := clientFlags.Resolve(p, err)
+		target, err := clientFlags.ResolveTarget(p, err)
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
@@ -120,9 +120,9 @@ type Report struct {
 	MaxPendingReceipts int     `json:"receipts"`
 	SendSeconds        float64 `json:"seconds"`
 
-	Sent              uint64  `json:"sent"`
-	Received          uint64  `json:"received"`
-	Missing           uint64  `json:"missing"` // deliveries or replies that did not arrive in time
+	SentCount         uint64  `json:"sent"`
+	ReceivedCount     uint64  `json:"received"`
+	MissingCount      uint64  `json:"missing"` // deliveries or replies that did not arrive in time
 	SentPerSecond     float64 `json:"sent_per_second"`
 	ReceivedPerSecond float64 `json:"received_per_second"`
 
@@ -144,17 +144,17 @@ type Latency struct {
 func (b *benchmark) showProgress(ctx context.Context, p cli.Process) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	var lastSent, lastReceived uint64
+	var previousSentCount, previousReceivedCount uint64
 	for {
 		select {
 		case <-ctx.Done():
 			// Erase the progress line. The write fails only if the terminal has been closed.
-			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearRight)
+			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearToEndOfLine)
 			return
 		case <-ticker.C:
 		}
 		sent, received := b.sentCount.Load(), b.receivedCount.Load()
-		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearRight, time.Since(b.startTime).Seconds(), sent-lastSent, received-lastReceived)
-		lastSent, lastReceived = sent, received
+		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearToEndOfLine, time.Since(b.startTime).Seconds(), sent-previousSentCount, received-previousReceivedCount)
+		previousSentCount, previousReceivedCount = sent, received
 	}
 }

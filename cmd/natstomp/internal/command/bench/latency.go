@@ -43,15 +43,15 @@ func (h *latencyHistogram) percentiles() *Latency {
 	if h.counts == nil {
 		return nil
 	}
-	percentile := func(p float64) float64 {
-		return milliseconds(min(time.Duration(h.counts.ValueAtPercentile(p)), h.max))
+	percentileMillis := func(p float64) float64 {
+		return toMilliseconds(min(time.Duration(h.counts.ValueAtPercentile(p)), h.max))
 	}
 	return &Latency{
-		P50: percentile(50), P90: percentile(90), P99: percentile(99), P999: percentile(99.9), Max: milliseconds(h.max),
+		P50: percentileMillis(50), P90: percentileMillis(90), P99: percentileMillis(99), P999: percentileMillis(99.9), Max: toMilliseconds(h.max),
 	}
 }
 
-// milliseconds converts d to milliseconds, rounded to three decimals.
-func milliseconds(d time.Duration) float64 {
+// toMilliseconds converts d to milliseconds, rounded to three decimals.
+func toMilliseconds(d time.Duration) float64 {
 	return float64(d.Round(time.Microsecond).Microseconds()) / 1000
 }

@@ -36,7 +36,7 @@ func TestLatencyOutOfRange(t *testing.T) {
 	var h latencyHistogram
 	h.record(-time.Second)
 	h.record(2 * maxTrackedLatency)
-	if p := h.percentiles(); h.counts.TotalCount() != 2 || p.P50 != 0 || p.Max != milliseconds(2*maxTrackedLatency) {
+	if p := h.percentiles(); h.counts.TotalCount() != 2 || p.P50 != 0 || p.Max != toMilliseconds(2*maxTrackedLatency) {
 		t.Errorf("got %d values, %+v", h.counts.TotalCount(), p)
 	}
 }

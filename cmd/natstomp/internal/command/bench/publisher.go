@@ -22,7 +22,7 @@ type publisher struct {
 	writer           *bufio.Writer
 	replyTo          string
 	pendingResponses chan struct{} // holds one token per outstanding RECEIPT or reply; nil if none are expected
-	readDone         chan error    // receives the result of readLoop
+	readLoopResult   chan error    // receives the result of readLoop
 }
 
 // runPublisher connects, sends for --duration and disconnects.
@@ -31,21 +31,21 @@ func (b *benchmark) runPublisher(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := &publisher{benchmark: b, conn: c, writer: w, readDone: make(chan error, 1)}
-	var reader sync.WaitGroup
-	defer reader.Wait()
+	p := &publisher{benchmark: b, conn: c, writer: w, readLoopResult: make(chan error, 1)}
+	var readLoopGroup sync.WaitGroup
+	defer readLoopGroup.Wait()
 	defer c.Socket.Close()
-	maxPending := b.maxPendingReceipts
+	maxPendingResponses := b.maxPendingReceipts
 	if b.pattern == "rpc" {
-		maxPending = max(maxPending, 1)
+		maxPendingResponses = max(maxPendingResponses, 1)
 		if err := p.subscribeToReplies(); err != nil {
 			return err
 		}
 	}
-	if maxPending > 0 {
-		p.pendingResponses = make(chan struct{}, maxPending)
+	if maxPendingResponses > 0 {
+		p.pendingResponses = make(chan struct{}, maxPendingResponses)
 	}
-	reader.Go(func() { p.readDone <- p.readLoop() })
+	readLoopGroup.Go(func() { p.readLoopResult <- p.readLoop() })
 	if err := p.sendForDuration(ctx); err != nil {
 		return err
 	}
@@ -91,8 +91,8 @@ func (p *publisher) sendForDuration(ctx context.Context) error {
 }
 
 // waitToSend blocks until message n may be sent. It enforces three limits: the outstanding RECEIPTs or replies
-// (--receipts), the send rate (--rate), and the messages in flight (maxBacklog). Buffered frames are flushed before
-// waiting.
+// (--receipts), the send rate (--rate), and the messages in flight (maxInFlightPerSubscriber). Buffered frames are
+// flushed before waiting.
 func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) error {
 	if p.pendingResponses != nil {
 		select {
@@ -103,7 +103,7 @@ func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) erro
 			}
 			select {
 			case p.pendingResponses <- struct{}{}:
-			case err := <-p.readDone:
+			case err := <-p.readLoopResult:
 				return errors.Join(err, client.ErrClosed)
 			case <-ctx.Done():
 				return ctx.Err()
@@ -114,7 +114,7 @@ func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) erro
 		return p.messagesPerSecond > 0 && time.Since(start) < time.Duration(n)*time.Second/time.Duration(p.messagesPerSecond)
 	}
 	isBacklogFull := func() bool {
-		return p.pattern != "rpc" && p.inFlightCount() > p.maxBacklog*uint64(max(p.subscriberCount, 1))
+		return p.pattern != "rpc" && p.inFlightCount() > p.maxInFlightPerSubscriber*uint64(max(p.subscriberCount, 1))
 	}
 	if !isAheadOfRate() && !isBacklogFull() {
 		return ctx.Err()
@@ -135,7 +135,7 @@ func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) erro
 // server's error if one arrives, and err otherwise.
 func (p *publisher) explainWriteError(err error) error {
 	select {
-	case readErr := <-p.readDone:
+	case readErr := <-p.readLoopResult:
 		if readErr != nil {
 			return readErr
 		}
@@ -151,17 +151,17 @@ func (p *publisher) readLoop() error {
 	var f frame.Frame
 	for {
 		if err := p.conn.Decoder.Decode(&f); err != nil {
-			return client.ReadError(err)
+			return client.TranslateReadError(err)
 		}
 		switch {
 		case f.Command == frame.Receipt && f.Get("receipt-id") == "bye":
 			return nil
 		case f.Command == frame.Receipt:
-			sentAt, err := strconv.ParseInt(f.Get("receipt-id"), 10, 64)
+			sentAtNanos, err := strconv.ParseInt(f.Get("receipt-id"), 10, 64)
 			if err != nil {
 				return fmt.Errorf("RECEIPT of %q: %w", f.Get("receipt-id"), err)
 			}
-			stats.receiptLatency.record(time.Since(p.startTime) - time.Duration(sentAt))
+			stats.receiptLatency.record(time.Since(p.startTime) - time.Duration(sentAtNanos))
 		case f.Command == frame.Message:
 			if reason := f.Get("x-error"); reason != "" {
 				return errors.New("a request was answered by x-error " + reason)
@@ -176,15 +176,15 @@ func (p *publisher) readLoop() error {
 
 // disconnect waits for outstanding replies, sends DISCONNECT and waits for its RECEIPT, all within --timeout.
 func (p *publisher) disconnect(ctx context.Context) error {
-	timeout := time.NewTimer(p.drainTimeout)
-	defer timeout.Stop()
+	drainTimer := time.NewTimer(p.drainTimeout)
+	defer drainTimer.Stop()
 	for p.replyTo != "" && len(p.pendingResponses) > 0 {
 		select {
 		case <-time.After(pollInterval):
-		case <-timeout.C:
+		case <-drainTimer.C:
 			// Replies that never arrive are not an error. The report counts them as missing.
 			return nil
-		case err := <-p.readDone:
+		case err := <-p.readLoopResult:
 			return err
 		}
 	}
@@ -192,9 +192,9 @@ func (p *publisher) disconnect(ctx context.Context) error {
 		return p.explainWriteError(err)
 	}
 	select {
-	case err := <-p.readDone:
+	case err := <-p.readLoopResult:
 		return err
-	case <-timeout.C:
+	case <-drainTimer.C:
 		return fmt.Errorf("no RECEIPT of DISCONNECT within --timeout (%v)", p.drainTimeout)
 	case <-ctx.Done():
 		return ctx.Err()

@@ -31,14 +31,14 @@ func (b *benchmark) runSubscriber(ctx context.Context, subscribeResult chan<- er
 	if err != nil {
 		return nil
 	}
-	c.BeforeRead(w.Flush)
+	c.SetBeforeReadHook(w.Flush)
 	var stats workerStats
 	defer b.mergeStats(&stats)
 	var f frame.Frame
 	var buf []byte
 	for {
 		if err := c.Decoder.Decode(&f); err != nil {
-			return client.ReadError(err)
+			return client.TranslateReadError(err)
 		}
 		if f.Command != frame.Message {
 			return client.UnexpectedFrameError(&f)

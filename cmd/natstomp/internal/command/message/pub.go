@@ -21,7 +21,7 @@ const maxPendingReceipts = 256
 // NewPubCommand returns the pub command, which sends messages.
 func NewPubCommand(p cli.Process) *cobra.Command {
 	var f client.Flags
-	var count int
+	var messageCount int
 	var noReceipt bool
 	c := &cobra.Command{
 		Use:   "pub DEST [BODY]",
@@ -30,16 +30,16 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 			"Without BODY it is empty; with - it is what stdin holds. It exits with 1 when the server refuses.",
 		Example: "  natstomp pub /topic/greetings hello\n  natstomp pub /queue/orders -H content-type:text/plain -H table:7 'two teas'\n" +
 			"  echo hello | natstomp pub --url ws://127.0.0.1:15674/stomp /topic/greetings -",
-		Args: destinationArgs(1, 2),
+		Args: requireDestinationArgs(1, 2),
 	}
-	c.Flags().IntVar(&count, "count", 1, "how many `times` to send it")
+	c.Flags().IntVar(&messageCount, "count", 1, "how many `times` to send it")
 	c.Flags().BoolVar(&noReceipt, "no-receipt", false, "ask for no RECEIPT for each message, only for one at the end")
 	f.Register(c, 30*time.Second, "how long to wait for the server altogether")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		headers, err := f.Headers("reply-to")
-		target, err := f.Resolve(p, err)
-		if err == nil && count < 1 {
-			err = fmt.Errorf("--count %d is less than 1", count)
+		headers, err := f.ParseHeaders("reply-to")
+		target, err := f.ResolveTarget(p, err)
+		if err == nil && messageCount < 1 {
+			err = fmt.Errorf("--count %d is less than 1", messageCount)
 		}
 		if err != nil {
 			return cli.NewUsageError(c, err)
@@ -50,7 +50,7 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 		}
 		sendFrame := frame.Frame{Command: frame.Send, Headers: append([]frame.Header{client.Header("destination", args[0])}, headers...), Body: body}
 		return f.WithConn(c.Context(), target, func(ctx context.Context, conn *client.Conn) error {
-			if err := publish(ctx, conn, sendFrame, count, !noReceipt); err != nil {
+			if err := publish(ctx, conn, sendFrame, messageCount, !noReceipt); err != nil {
 				return fmt.Errorf("sending to %s: %w", args[0], err)
 			}
 			return nil
@@ -59,21 +59,21 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// publish sends the frame count times, then disconnects and waits until the server has processed all frames.
-func publish(ctx context.Context, c *client.Conn, f frame.Frame, count int, wantReceipts bool) error {
-	pendingReceipts := 0
+// publish sends the frame messageCount times, then disconnects and waits until the server has processed all frames.
+func publish(ctx context.Context, c *client.Conn, f frame.Frame, messageCount int, wantReceipts bool) error {
+	pendingReceiptCount := 0
 	awaitReceipt := func() error {
 		if _, err := c.Receive(ctx); err != nil {
 			return err
 		}
-		pendingReceipts--
+		pendingReceiptCount--
 		return nil
 	}
-	for n := range count {
+	for n := range messageCount {
 		sendFrame := f
 		if wantReceipts {
 			sendFrame.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], client.Header("receipt", strconv.Itoa(n+1)))
-			pendingReceipts++
+			pendingReceiptCount++
 		}
 		if err := c.Send(sendFrame); err != nil {
 			if _, receiveErr := c.Receive(ctx); receiveErr != nil {
@@ -81,13 +81,13 @@ func publish(ctx context.Context, c *client.Conn, f frame.Frame, count int, want
 			}
 			return err
 		}
-		if pendingReceipts >= maxPendingReceipts {
+		if pendingReceiptCount >= maxPendingReceipts {
 			if err := awaitReceipt(); err != nil {
 				return err
 			}
 		}
 	}
-	for pendingReceipts > 0 {
+	for pendingReceiptCount > 0 {
 		if err := awaitReceipt(); err != nil {
 			return err
 		}
@@ -111,8 +111,9 @@ func readBody(p cli.Process, args []string) ([]byte, error) {
 	return body, nil
 }
 
-// destinationArgs returns a validator for commands that take minArgs to maxArgs arguments, starting with a destination.
-func destinationArgs(minArgs, maxArgs int) cobra.PositionalArgs {
+// requireDestinationArgs returns a validator for commands that take minArgs to maxArgs arguments, starting with a
+// destination.
+func requireDestinationArgs(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) < minArgs {
 			return cli.NewUsageError(c, errors.New("a destination is missing, such as /queue/orders"))

@@ -17,9 +17,9 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// RequestGrace is how long the request command keeps waiting after --timeout, so that the server's own timeout error
-// can arrive and be shown to the user.
-const RequestGrace = 2 * time.Second
+// RequestGracePeriod is how long the request command keeps waiting after --timeout, so that the server's own timeout
+// error can arrive and be shown to the user.
+const RequestGracePeriod = 2 * time.Second
 
 // NewRequestCommand returns the request command, which sends a request and prints the reply.
 func NewRequestCommand(p cli.Process) *cobra.Command {
@@ -31,13 +31,13 @@ func NewRequestCommand(p cli.Process) *cobra.Command {
 			"reply-to is an address of its own, and shows the first message that comes there. BODY is as in pub. It exits with 1 when\n" +
 			"there is no reply, and says why.",
 		Example: "  natstomp request /query/stock tea\n  natstomp request /command/reindex --timeout 5s --output json",
-		Args:    destinationArgs(1, 2),
+		Args:    requireDestinationArgs(1, 2),
 	}
 	f.Register(c, 30*time.Second, "how long to wait for the reply")
-	f.RegisterOutput(c)
+	f.RegisterOutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		headers, err := f.Headers()
-		target, err := f.Resolve(p, err)
+		headers, err := f.ParseHeaders()
+		target, err := f.ResolveTarget(p, err)
 		if err == nil && f.Timeout < time.Millisecond {
 			err = errors.New("--timeout is less than 1ms")
 		}
@@ -48,13 +48,13 @@ func NewRequestCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		f.TimeoutGrace = RequestGrace
+		f.TimeoutGracePeriod = RequestGracePeriod
 		return f.WithConn(c.Context(), target, func(ctx context.Context, conn *client.Conn) error {
 			reply, err := sendRequest(ctx, conn, args[0], headers, body, f.Timeout)
 			if err != nil {
 				return fmt.Errorf("requesting %s: %w", args[0], err)
 			}
-			return printMessage(p.Stdout, f.Output, reply)
+			return printMessage(p.Stdout, f.OutputFormat, reply)
 		})
 	}
 	return c

@@ -43,15 +43,15 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 			"wanted. It says on stderr when it is subscribed.",
 		Example: "  natstomp sub '/topic/greetings/>'\n  natstomp sub /queue/orders --count 1 --timeout 5s --output json\n" +
 			"  natstomp sub /topic/prices -H x-group:workers",
-		Args: destinationArgs(1, 1),
+		Args: requireDestinationArgs(1, 1),
 	}
 	c.Flags().IntVar(&s.maxMessages, "count", 0, "how many `messages` to show before it ends; 0 for all")
 	c.Flags().StringVar(&s.ackMode, "ack", "client-individual", "`mode`: auto, client or client-individual. With auto the server takes for\n"+
 		"done what it has sent, shown or not")
 	s.flags.Register(c, 0, "how long to wait for a message; 0 for ever")
-	s.flags.RegisterOutput(c)
+	s.flags.RegisterOutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		headers, err := s.flags.Headers()
+		headers, err := s.flags.ParseHeaders()
 		switch {
 		case err != nil:
 		case s.maxMessages < 0:
@@ -59,7 +59,7 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 		case s.ackMode != "auto" && s.ackMode != "client" && s.ackMode != "client-individual":
 			err = fmt.Errorf("--ack %q is not auto, client or client-individual", s.ackMode)
 		}
-		target, err := s.flags.Resolve(p, err)
+		target, err := s.flags.ResolveTarget(p, err)
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
@@ -75,7 +75,7 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 }
 
 func (s *subscriber) run(ctx context.Context, target client.Target, destination string, headers []frame.Header) error {
-	c, err := client.Dial(ctx, target, s.flags.Heartbeat)
+	c, err := client.Dial(ctx, target, s.flags.HeartbeatInterval)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -151,21 +151,21 @@ func (s *subscriber) cancelOnOutputClose(ctx context.Context) (context.Context, 
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
+	var pipeWatcherGroup sync.WaitGroup
+	pipeWatcherGroup.Go(func() {
 		if s.pipe.waitClosed(ctx) == nil {
 			cancel(errOutputClosed)
 		}
 	})
 	return ctx, func() {
 		cancel(nil)
-		watcher.Wait()
+		pipeWatcherGroup.Wait()
 	}
 }
 
 // printAndWaitUntilRead prints a message. If stdout is a pipe, it then waits until the message has been read.
 func (s *subscriber) printAndWaitUntilRead(ctx context.Context, f *frame.Frame) error {
-	err := printMessage(s.Stdout, s.flags.Output, f)
+	err := printMessage(s.Stdout, s.flags.OutputFormat, f)
 	if errors.Is(err, syscall.EPIPE) {
 		return errOutputClosed
 	}

@@ -32,11 +32,11 @@ func NewCommand(p cli.Process) *cobra.Command {
 
 const modelFlagUsage = "Casbin model `file`; without one the one that is built in"
 
-// resolvePolicyFiles returns the paths of the policy file and the model file. If policy is empty, the policy path comes
-// from the configuration. The model path comes from the configuration only if both arguments are empty.
-func resolvePolicyFiles(source *settings.Source, policy, model string) (string, string, error) {
-	if policy != "" {
-		return policy, model, nil
+// resolvePolicyFiles returns the paths of the policy file and the model file. If policyFile is empty, the policy path
+// comes from the configuration. The model path comes from the configuration only if both arguments are empty.
+func resolvePolicyFiles(source *settings.Source, policyFile, modelFile string) (string, string, error) {
+	if policyFile != "" {
+		return policyFile, modelFile, nil
 	}
 	config, err := source.Config()
 	switch {
@@ -46,28 +46,28 @@ func resolvePolicyFiles(source *settings.Source, policy, model string) (string, 
 		return "", "", errors.New("no policy is named, and that of the configuration is in the bucket natstomp_policy (authz.kv)")
 	case config.Authz.Policy == "":
 		return "", "", errors.New("no policy is named, and the configuration has no authz.policy")
-	case model == "":
-		model = config.Authz.Model
+	case modelFile == "":
+		modelFile = config.Authz.Model
 	}
-	return config.Authz.Policy, model, nil
+	return config.Authz.Policy, modelFile, nil
 }
 
-// loadPolicy returns an authorizer for the policy file. An empty model selects the built-in model. Errors in the policy
-// are printed to stderr.
-func loadPolicy(p cli.Process, policy, model string) (*authz.Authorizer, error) {
+// loadPolicy returns an authorizer for the policy file. An empty modelFile selects the built-in model. Errors in the
+// policy are printed to stderr.
+func loadPolicy(p cli.Process, policyFile, modelFile string) (*authz.Authorizer, error) {
 	config := authz.Config{Model: policies.DefaultModel}
-	if model != "" {
-		text, err := os.ReadFile(filepath.Clean(model))
+	if modelFile != "" {
+		text, err := os.ReadFile(filepath.Clean(modelFile))
 		if err != nil {
-			return nil, fmt.Errorf("%s: cannot be read: %s", model, cli.FileErrorReason(err))
+			return nil, fmt.Errorf("%s: cannot be read: %s", modelFile, cli.FileErrorReason(err))
 		}
 		config.Model = string(text)
 	}
 	authorizer, err := authz.New(config)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", model, err)
+		return nil, fmt.Errorf("%s: %w", modelFile, err)
 	}
-	err = authz.NewPolicyFile(authorizer, policy).Reload()
+	err = authz.NewPolicyFile(authorizer, policyFile).Reload()
 	var policyErr *authz.PolicyError
 	if errors.As(err, &policyErr) {
 		_, _ = fmt.Fprintln(p.Stderr, policyErr)
@@ -107,7 +107,7 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 				checkErr = err
 			default:
 				status := authorizer.Status()
-				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.RuleCount, "rule"), cli.Plural(status.RoleBindingCount, "role line"))
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.FormatCount(status.RuleCount, "rule"), cli.FormatCount(status.RoleBindingCount, "role line"))
 			}
 		}
 		return checkErr
@@ -161,13 +161,13 @@ func parseAccessRequest(words []string, source *settings.Source) (request access
 // splitAccessRequest splits a request from a test file into words. The last word, a destination or a channel, may
 // contain spaces.
 func splitAccessRequest(text string) []string {
-	action, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
-	rest = strings.TrimSpace(rest)
-	resource, channel, hasChannel := strings.Cut(rest, " ")
+	action, textAfterAction, _ := strings.Cut(strings.TrimSpace(text), " ")
+	textAfterAction = strings.TrimSpace(textAfterAction)
+	resource, channel, hasChannel := strings.Cut(textAfterAction, " ")
 	if hasChannel && authz.CheckResource(resource) == nil {
 		return []string{action, resource, strings.TrimSpace(channel)}
 	}
-	return []string{action, rest}
+	return []string{action, textAfterAction}
 }
 
 func (request accessRequest) String() string { return strings.Join(request.args, " ") }

@@ -14,7 +14,7 @@ import (
 )
 
 func newExplainCommand(p cli.Process) *cobra.Command {
-	var policy, model, identity string
+	var policyFileFlag, modelFileFlag, identity string
 	var roles []string
 	var showAllRules, askRunningNode bool
 	c := &cobra.Command{
@@ -31,8 +31,8 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 			"  natstomp policy explain --running --identity anna write /queue/orders/new",
 		Args: requireAccessRequestArgs,
 	}
-	c.Flags().StringVar(&policy, "policy", "", "policy `file`; without one authz.policy of the configuration")
-	c.Flags().StringVar(&model, "model", "", modelFlagUsage)
+	c.Flags().StringVar(&policyFileFlag, "policy", "", "policy `file`; without one authz.policy of the configuration")
+	c.Flags().StringVar(&modelFileFlag, "model", "", modelFlagUsage)
 	c.Flags().StringVar(&identity, "identity", "", "`name` of the session; without one it has no login")
 	c.Flags().StringArrayVar(&roles, "role", nil, "`name` of a role that the session comes with, without role:; may be repeated")
 	c.Flags().BoolVar(&showAllRules, "all", false, "show also the rules that are for others")
@@ -53,7 +53,7 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
-		file, modelFile, err := resolvePolicyFiles(source, policy, model)
+		file, modelFile, err := resolvePolicyFiles(source, policyFileFlag, modelFileFlag)
 		if err != nil {
 			return err
 		}
@@ -94,7 +94,7 @@ func formatExplanation(explanation authz.Explanation, file string, showAllRules 
 		fmt.Fprintf(&b, "  %s:%d: %v\n    %s\n", file, other.Line, other.Rule, other.Reason)
 	}
 	if hiddenRuleCount > 0 {
-		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.Plural(hiddenRuleCount, "rule"))
+		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.FormatCount(hiddenRuleCount, "rule"))
 	}
 	return b.String()
 }

@@ -31,19 +31,19 @@ func newTestCommand(p cli.Process) *cobra.Command {
 	}
 	source := settings.AddFlags(c, p)
 	c.RunE = func(_ *cobra.Command, args []string) error {
-		failures := 0
+		failureCount := 0
 		for _, file := range args {
 			t := testRunner{Process: p, file: file, source: source}
 			if err := t.run(); err != nil {
 				return err
 			}
-			failures += t.failureCount
+			failureCount += t.failureCount
 			if t.failureCount == 0 {
-				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s\n", file, cli.Plural(t.decisionCount, "decision"))
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s\n", file, cli.FormatCount(t.checkedDecisionCount, "decision"))
 			}
 		}
-		if failures > 0 {
-			return fmt.Errorf("%s not as the table says", cli.Plural(failures, "decision"))
+		if failureCount > 0 {
+			return fmt.Errorf("%s not as the table says", cli.FormatCount(failureCount, "decision"))
 		}
 		return nil
 	}
@@ -53,16 +53,16 @@ func newTestCommand(p cli.Process) *cobra.Command {
 // testRunner runs the test cases of one YAML file and counts the results.
 type testRunner struct {
 	cli.Process
-	file                        string
-	source                      *settings.Source
-	decisionCount, failureCount int
+	file                               string
+	source                             *settings.Source
+	checkedDecisionCount, failureCount int
 }
 
 // testFile is the YAML format of a policy test file.
 type testFile struct {
-	Policy string     `yaml:"policy"`
-	Model  string     `yaml:"model"`
-	Tests  []testCase `yaml:"tests"`
+	PolicyFile string     `yaml:"policy"`
+	ModelFile  string     `yaml:"model"`
+	Tests      []testCase `yaml:"tests"`
 }
 
 type testCase struct {
@@ -97,10 +97,10 @@ func (t *testRunner) run() error {
 	if err := decoder.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("%s: %w", t.file, err)
 	}
-	if f.Policy == "" || len(f.Tests) == 0 {
+	if f.PolicyFile == "" || len(f.Tests) == 0 {
 		return fmt.Errorf("%s: needs a policy and tests", t.file)
 	}
-	authorizer, err := loadPolicy(t.Process, t.resolvePath(f.Policy), t.resolvePath(f.Model))
+	authorizer, err := loadPolicy(t.Process, t.resolvePath(f.PolicyFile), t.resolvePath(f.ModelFile))
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (t *testRunner) resolvePath(file string) string {
 func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error {
 	session, err := authorizer.NewSession(test.Identity.text, test.Roles)
 	if test.WantLoginRefused || err != nil {
-		t.decisionCount++
+		t.checkedDecisionCount++
 		switch {
 		case err == nil:
 			t.reportFailure(test.Identity.line, test, "is let in, want refused")
@@ -143,7 +143,7 @@ func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error
 			if err != nil {
 				return fmt.Errorf("%s:%d: %q: %w", t.file, text.line, text.text, err)
 			}
-			t.decisionCount++
+			t.checkedDecisionCount++
 			if explanation := request.explain(session); explanation.Allowed != group.wantAllowed {
 				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), want %s", request, formatDecision(explanation.Allowed), explanation.Reason, formatDecision(group.wantAllowed)))
 			}

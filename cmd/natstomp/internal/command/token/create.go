@@ -96,13 +96,13 @@ func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now tim
 		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, jwtConfig.MaxTokenLifetime)
 	}
 	// Index 0 exists, because the configuration is only valid if ClientIDClaims is not empty.
-	nameClaim := jwtConfig.ClientIDClaims[0]
+	clientIDClaim := jwtConfig.ClientIDClaims[0]
 	if slices.Contains(jwtConfig.ClientIDClaims, "sub") {
-		nameClaim = "sub"
+		clientIDClaim = "sub"
 	}
 	now = now.Truncate(time.Second)
 	return key.Sign(auth.TokenSpec{
-		Name: f.clientID, NameClaim: nameClaim,
+		Name: f.clientID, NameClaim: clientIDClaim,
 		Roles: f.roles, RolesClaim: jwtConfig.RolesClaim,
 		Issuer: jwtConfig.Issuer, Audience: jwtConfig.Audience,
 		IssuedAt: now, Expires: now.Add(f.expiresIn),

@@ -39,10 +39,10 @@ func newInspectCommand(p cli.Process) *cobra.Command {
 		enc := json.NewEncoder(p.Stdout)
 		enc.SetIndent("", "  ")
 		return enc.Encode(struct {
-			Verified bool              `json:"verified"`
-			Header   json.RawMessage   `json:"header"`
-			Claims   json.RawMessage   `json:"claims"`
-			Times    map[string]string `json:"times,omitempty"`
+			Verified          bool              `json:"verified"`
+			Header            json.RawMessage   `json:"header"`
+			Claims            json.RawMessage   `json:"claims"`
+			TimestampsByClaim map[string]string `json:"times,omitempty"`
 		}{false, header, claims, formatTimeClaims(claims)})
 	}
 	return c

@@ -70,7 +70,7 @@ func FuzzChannels(f *testing.F) {
 		if err != nil {
 			return
 		}
-		identityIsToken := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
+		isOneSubjectToken := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
 		patternTokens, channelTokens := strings.Split(pattern, "."), strings.Split(channel, ".")
 		hasPlaceholder := false
 		for i := range patternTokens {
@@ -78,13 +78,13 @@ func FuzzChannels(f *testing.F) {
 				patternTokens[i], hasPlaceholder = identity, true
 			}
 		}
-		if got, want := s.Allowed(authz.Read, "events", channel), tokensCover(patternTokens, channelTokens) && (identityIsToken || !hasPlaceholder); got != want {
+		if got, want := s.Allowed(authz.Read, "events", channel), tokensCover(patternTokens, channelTokens) && (isOneSubjectToken || !hasPlaceholder); got != want {
 			t.Errorf("allow %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
 		if err := a.Load("p", []byte("p, *, events, >, read, allow\np, *, events, "+pattern+", read, deny\n")); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := s.Allowed(authz.Read, "events", channel), !tokensOverlap(patternTokens, channelTokens) && (identityIsToken || !hasPlaceholder); got != want {
+		if got, want := s.Allowed(authz.Read, "events", channel), !tokensOverlap(patternTokens, channelTokens) && (isOneSubjectToken || !hasPlaceholder); got != want {
 			t.Errorf("deny %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
 	})

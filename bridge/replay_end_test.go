@@ -85,7 +85,7 @@ func TestBrowseRange(t *testing.T) {
 	for _, tt := range []struct {
 		firstSequence                          uint64
 		limit                                  int
-		wantFirstBodyNumber, wantEndBodyNumber int
+		wantFirstBodyNumber, wantEndBodyNumber int // message bodies are numbers; the end is exclusive
 	}{
 		{0, 100, 1, 101}, {150, 0, 150, 201}, {64, 65, 64, 129}, {200, 10, 200, 201}, {201, 10, 0, 0},
 	} {

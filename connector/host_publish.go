@@ -18,7 +18,7 @@ import (
 // maxRetainedBufferSize is the largest encoding buffer, in bytes, that a pipeClient retains between frames.
 const maxRetainedBufferSize = 64 << 10
 
-// maxIdlePipeClients is the maximum number of idle pipeClients that the Server retains for reuse.
+// maxIdlePipeClients is the maximum number of idle in-process clients that the Server retains for reuse.
 const maxIdlePipeClients = 16
 
 // ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.

@@ -12,7 +12,7 @@ const maxRoles = 256
 // claims holds the claims of a verified token.
 type claims map[string]any
 
-// time returns the named claim, such as "exp", as a time. checkTimeClaims must have validated the claim.
+// timeClaim returns the named claim, such as "exp", as a time. checkTimeClaims must have validated the claim.
 func (c claims) timeClaim(name string) time.Time {
 	seconds, _ := c[name].(float64)
 	wholeSeconds, fraction := math.Modf(seconds)

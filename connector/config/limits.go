@@ -58,13 +58,13 @@ type Limits struct {
 	// the passcode header. Default 16 KiB.
 	Passcode Size `yaml:"passcode"`
 	// FrameBeforeConnect is the maximum size of a frame before the client is connected. It must not be less than
-	// passcode. Default 32 KiB.
+	// limits.passcode. Default 32 KiB.
 	FrameBeforeConnect Size `yaml:"frame_before_connect"`
 	// Body is the maximum body size of a SEND frame, up to 30MiB. If the NATS server has a lower limit, that limit
 	// applies. Default 4 MiB.
 	Body Size `yaml:"body"`
 	// PendingBytes is the maximum amount of data that can wait to be written to a connection. It must not be less than
-	// body. Default 16 MiB.
+	// limits.body. Default 16 MiB.
 	PendingBytes Size `yaml:"pending_bytes"`
 	// SlowConsumer is the action taken when topic messages exceed pending_bytes: close closes the connection, and drop
 	// discards the newest message. Default close.

@@ -195,8 +195,8 @@ func (c *txClient) readAndCheckCommitted(clients []*txClient) error {
 			return fmt.Errorf("got from the topic %q, want %q", got, other.committedBodies)
 		}
 	}
-	// Begin and abort the transaction tx-1 once more. BEGIN would fail if tx-1 were still open, and waiting for the
-	// receipts collects any extra messages.
+	// Check that tx-1 is closed by beginning it again, which fails for an open transaction. Any unexpected message that
+	// arrives before the receipts is recorded, and fails the check below.
 	if err := c.sendAndConfirm(stompclient.New("BEGIN", "transaction", "tx-1"), stompclient.New("ABORT", "transaction", "tx-1")); err != nil {
 		return err
 	}

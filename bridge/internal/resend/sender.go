@@ -149,8 +149,8 @@ type Sender struct {
 	// gotResponseSinceLastCheck is true if an item has received its final response since processQueue last ran. It is
 	// guarded by mu.
 	gotResponseSinceLastCheck bool
-	// lastProgressAt is roughly when an item last received its final response, or when sending started if that is
-	// later. It is guarded by mu.
+	// lastProgressAt is the approximate time of the last progress. Progress means that sending started, or that an item
+	// received its final response. It is guarded by mu.
 	lastProgressAt  time.Time
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item

@@ -25,7 +25,7 @@ type requestCase struct {
 	wantStatus               int
 }
 
-// stubServer implements the methods of admin.ServerName that these tests call.
+// stubServer implements the methods of admin.Server that these tests call.
 type stubServer struct{ admin.Server }
 
 func (stubServer) CheckReady() error                        { return nil }

@@ -19,7 +19,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// populatedServer is an admin.ServerName whose responses have a value in every field.
+// populatedServer is an admin.Server whose responses have a value in every field.
 type populatedServer struct{ stubServer }
 
 func newPopulated[T any]() (v T) {
@@ -95,7 +95,7 @@ func (populatedServer) LogLevel() (string, error)                 { return "info
 func (populatedServer) SetLogLevel(context.Context, string) error { return nil }
 func (populatedServer) Drain(context.Context) (int, error)        { return 1, nil }
 
-// closedTailSubscription is an admin.TailTopic that has already ended.
+// closedTailSubscription is an admin.TailSubscription that has already ended.
 type closedTailSubscription struct{}
 
 func (closedTailSubscription) Done() <-chan struct{} {

@@ -69,7 +69,7 @@ type Config struct {
 	LogLevel *slog.LevelVar
 }
 
-// Operator implements admin.ServerName. Requests that concern other nodes go through NATS. Its methods are safe for
+// Operator implements admin.Server. Requests that concern other nodes go through NATS. Its methods are safe for
 // concurrent use.
 type Operator struct {
 	cfg Config
@@ -165,7 +165,7 @@ func requestFromAllNodes[T any](
 	return results, append([]string{}, unresponsiveNodes...), nil
 }
 
-// Started implements admin.ServerName.
+// CheckStarted implements admin.Server.
 func (o *Operator) CheckStarted() error {
 	if !o.cfg.Node.IsStarted() {
 		return ErrNotStarted
@@ -173,10 +173,10 @@ func (o *Operator) CheckStarted() error {
 	return nil
 }
 
-// Ready implements admin.ServerName.
+// CheckReady implements admin.Server.
 func (o *Operator) CheckReady() error { return o.cfg.Node.Ready() }
 
-// Checks implements admin.ServerName.
+// ReadinessChecks implements admin.Server.
 func (o *Operator) ReadinessChecks() []admin.ReadinessCheck { return o.cfg.Node.Checks() }
 
 // nodeName returns the name of this node, or "" if the server has not been started.
@@ -187,7 +187,7 @@ func (o *Operator) nodeName() string {
 	return o.nodeGroup.Name()
 }
 
-// Connections implements admin.ServerName.
+// Connections implements admin.Server.
 func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (admin.ConnectionPage, error) {
 	if !q.AllNodes {
 		return q.Merge([]admin.ConnectionPage{q.FilterAndSort(o.LocalConnections())}, nil), nil
@@ -199,7 +199,7 @@ func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (ad
 	return q.Merge(pages, unresponsiveNodes), nil
 }
 
-// Sessions implements admin.ServerName.
+// LocalConnections implements admin.Server.
 func (o *Operator) LocalConnections() []admin.Connection {
 	connections := o.cfg.Sessions.Connections()
 	for i := range connections {
@@ -218,7 +218,7 @@ func (o *Operator) Kick(ctx context.Context, id, errorText string) (found bool, 
 	return slices.Contains(results, true), unresponsiveNodes, err
 }
 
-// Disconnect implements admin.ServerName.
+// Disconnect implements admin.Server.
 func (o *Operator) Disconnect(ctx context.Context, id string) error {
 	found, unresponsiveNodes, err := o.Kick(ctx, id, "disconnected by an operator")
 	switch {

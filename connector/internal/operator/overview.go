@@ -12,7 +12,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Overview implements admin.ServerName.
+// Overview implements admin.Server.
 func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	overview := o.cfg.Node.Describe()
 	overview.Checks, overview.ConnectionsByTransport = admin.ToCheckResults(o.cfg.Node.Checks()), map[string]int{}
@@ -29,7 +29,7 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	return overview
 }
 
-// Settings implements admin.ServerName.
+// Settings implements admin.Server.
 func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settings) }
 
 // localTopics returns the topics that clients of this node are subscribed to, with their subscriber and drop counts.
@@ -57,7 +57,7 @@ func (o *Operator) localTopics() []admin.Topic {
 	return topics
 }
 
-// Topics implements admin.ServerName.
+// Topics implements admin.Server.
 func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
 	topicsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]admin.Topic](ctx, o, topicsRequestName, nil)
 	if err != nil {
@@ -66,7 +66,7 @@ func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicP
 	return q.Merge(topicsPerNode, unresponsiveNodes), nil
 }
 
-// Tail implements admin.ServerName.
+// TailTopic implements admin.Server.
 func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessage func(admin.Message)) (admin.TailSubscription, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted

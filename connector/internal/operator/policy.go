@@ -12,7 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// Policy implements admin.ServerName.
+// Policy implements admin.Server.
 func (o *Operator) Policy() admin.PolicyStatus {
 	if o.cfg.Env.Authorizer == nil {
 		return admin.PolicyStatus{}
@@ -28,7 +28,7 @@ func (o *Operator) Policy() admin.PolicyStatus {
 	return p
 }
 
-// Explain implements admin.ServerName.
+// Explain implements admin.Server.
 func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	action, ok := authz.ParseAction(q.Action)
 	if !ok {
@@ -54,7 +54,7 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	return session.Explain(action, resource, channel), nil
 }
 
-// LogLevel implements admin.ServerName.
+// LogLevel implements admin.Server.
 func (o *Operator) LogLevel() (string, error) {
 	if o.cfg.LogLevel == nil {
 		return "", &admin.StatusError{Status: http.StatusConflict, Text: "the log is the host program's, and so is its level"}
@@ -63,7 +63,7 @@ func (o *Operator) LogLevel() (string, error) {
 	return strings.ToLower(string(text)), err
 }
 
-// SetLogLevel implements admin.ServerName.
+// SetLogLevel implements admin.Server.
 func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 	if _, err := o.LogLevel(); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 	return nil
 }
 
-// Drain implements admin.ServerName.
+// Drain implements admin.Server.
 func (o *Operator) Drain(ctx context.Context) (int, error) {
 	if !o.cfg.Node.IsStarted() {
 		return 0, ErrNotStarted

@@ -78,7 +78,7 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 	return usage
 }
 
-// Queues implements admin.ServerName.
+// Queues implements admin.Server.
 func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	usagePerNode, unresponsiveNodes, err := requestFromAllNodes[map[string]queueUsage](ctx, o, queuesRequestName, nil)
 	if err != nil {
@@ -176,7 +176,7 @@ func conflictError(format string, args ...any) error {
 	return &admin.StatusError{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
 }
 
-// Queue implements admin.ServerName.
+// Queue implements admin.Server.
 func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, error) {
 	route, err := o.resolveQueue(name)
 	if err != nil {
@@ -207,7 +207,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	return detail, nil
 }
 
-// PurgeQueue implements admin.ServerName.
+// PurgeQueue implements admin.Server.
 func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) {
 	route, err := o.resolveManagedQueue(name)
 	if err != nil {
@@ -221,7 +221,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 	return n, nil
 }
 
-// DeleteQueue implements admin.ServerName. It refuses to delete a queue that is declared in the configuration or has
+// DeleteQueue implements admin.Server. It refuses to delete a queue that is declared in the configuration or has
 // consumers, because that queue would be recreated.
 func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error) {
 	route, err := o.resolveManagedQueue(name)
@@ -259,7 +259,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	return purgedCount, conflictError("%q is empty now, but somebody uses it, here or on NATS, so it was not deleted", name)
 }
 
-// Redrive implements admin.ServerName.
+// Redrive implements admin.Server.
 func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResult, error) {
 	route, err := o.resolveManagedQueue(name)
 	if err != nil {
@@ -280,7 +280,7 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, HasMore: result.HasMoreMessages}, err
 }
 
-// Messages implements admin.ServerName.
+// PeekMessages implements admin.Server.
 func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (admin.MessageList, error) {
 	route, err := o.resolveQueue(name)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// Refusals implements admin.ServerName.
+// Refusals implements admin.Server.
 func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
 	refusalsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]admin.Refusal](ctx, o, refusalsRequestName, nil)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 )
 
 // tokenRefreshDestination is the special destination to which a client sends a new token. It is not routed.
-const tokenRefreshDestination = "/$auth/refresh"
+const tokenRefreshDestination = "/$auth/refresh" //nolint:gosec // This is a destination name, not a credential.
 
 // expiryCheckInterval is the longest time between two comparisons of the credentials' expiry with the wall clock.
 const expiryCheckInterval = 30 * time.Second

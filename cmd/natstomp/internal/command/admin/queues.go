@@ -50,7 +50,7 @@ type queueInfo struct {
 	MessagesInPerSecond  float64    `json:"in_per_second"`
 	MessagesOutPerSecond float64    `json:"out_per_second"`
 	DeadLetterCount      uint64     `json:"dead_letters"`
-	StatusRemark         string     `json:"remark"`
+	Warning              string     `json:"remark"`
 }
 
 // fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
@@ -138,7 +138,7 @@ func printQueueTable(w io.Writer, queues []queueInfo, now time.Time) error {
 			size = "-"
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
-			q.Name, q.MessageCount, q.UnackedCount, q.ConsumerCount, oldestMessageAge, size, percentFull, q.MessagesInPerSecond, q.MessagesOutPerSecond, q.DeadLetterCount, cmp.Or(q.StatusRemark, "-"))
+			q.Name, q.MessageCount, q.UnackedCount, q.ConsumerCount, oldestMessageAge, size, percentFull, q.MessagesInPerSecond, q.MessagesOutPerSecond, q.DeadLetterCount, cmp.Or(q.Warning, "-"))
 	}
 	return table.Flush()
 }
@@ -185,8 +185,8 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
 	printRow("queue", "%s", q.Name)
 	printRow("destination", "%s", q.Destination)
-	if q.StatusRemark != "" {
-		printRow("remark", "%s", q.StatusRemark)
+	if q.Warning != "" {
+		printRow("remark", "%s", q.Warning)
 	}
 	printRow("messages", "%d, %d of them held by clients", q.MessageCount, q.UnackedCount)
 	if q.OldestMessageAt != nil {

@@ -90,21 +90,21 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if len(s.OfflineNATSServers) > 0 {
 		printRow("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.OfflineNATSServers, ", "))
 	}
-	queuesWithRemarks := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.StatusRemark == "" })
-	slices.SortStableFunc(queuesWithRemarks, func(a, b queueInfo) int {
-		return cmp.Or(cmp.Compare(remarkPriority[b.StatusRemark], remarkPriority[a.StatusRemark]), cmp.Compare(b.MessageCount, a.MessageCount))
+	queuesWithWarnings := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Warning == "" })
+	slices.SortStableFunc(queuesWithWarnings, func(a, b queueInfo) int {
+		return cmp.Or(cmp.Compare(warningPriority[b.Warning], warningPriority[a.Warning]), cmp.Compare(b.MessageCount, a.MessageCount))
 	})
 	if s.queuesErr != nil {
 		printRow("queues\tNATS does not tell; are enough of its servers up? (%v)", s.queuesErr)
 	} else {
-		printRow("queues\t%d, %d to look at", len(s.Queues), len(queuesWithRemarks))
+		printRow("queues\t%d, %d to look at", len(s.Queues), len(queuesWithWarnings))
 	}
 	if s.refusalsErr != nil {
 		printRow("errors\tnot known, the log has them (%v)", s.refusalsErr)
 	}
-	if len(queuesWithRemarks) > 0 {
+	if len(queuesWithWarnings) > 0 {
 		printRow("")
-		if err := printQueueTable(table, queuesWithRemarks[:min(len(queuesWithRemarks), maxStatusRows)], now); err != nil {
+		if err := printQueueTable(table, queuesWithWarnings[:min(len(queuesWithWarnings), maxStatusRows)], now); err != nil {
 			return err
 		}
 	}
@@ -118,6 +118,6 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	return table.Flush()
 }
 
-// remarkPriority ranks the warnings that the admin API can report for a queue (queueInfo.StatusRemark). The status
+// warningPriority ranks the warnings that the admin API can report for a queue (queueInfo.Warning). The status
 // command lists the queues with higher-ranked warnings first.
-var remarkPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}
+var warningPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}

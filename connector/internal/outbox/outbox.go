@@ -177,11 +177,13 @@ func (o *Outbox[S]) Abandon() []AutoAck[S] {
 	return unsentAutoAcks
 }
 
-// BurstTotals returns the number of bytes and frames in a burst.
-func BurstTotals(burst []Chunk) (size int, frames traffic.SentFrameCounts) {
+// CountBurst adds the bytes and frames of a written burst to counters.
+func CountBurst(counters *traffic.Counters, burst []Chunk) {
+	var frames traffic.SentFrameCounts
+	size := 0
 	for i := range burst {
 		size += len(burst[i].Data)
-		frames.Add(burst[i].Frames)
+		frames.Add(&burst[i].Frames)
 	}
-	return size, frames
+	counters.CountWritten(size, &frames)
 }

@@ -36,7 +36,7 @@ func BenchmarkCounting(b *testing.B) {
 			burst[i].Frames.Count(frame.Message, 25)
 		}
 		for b.Loop() {
-			t.CountWritten(outbox.BurstTotals(burst))
+			outbox.CountBurst(&t, burst)
 		}
 	})
 	b.Run("stored send", func(b *testing.B) {
@@ -53,7 +53,7 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	burst := make([]outbox.Chunk, 2)
 	if n := testing.AllocsPerRun(100, func() {
 		counters.CountReceived(frame.Send)
-		counters.CountWritten(outbox.BurstTotals(burst))
+		outbox.CountBurst(&counters, burst)
 		timer.ObservePublish(time.Now(), nil)
 		m.CountError("syntax")
 	}); n != 0 {

@@ -137,7 +137,7 @@ func (c *Conn) abortStalledConn() {
 // afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
 // deliveries in the batch and wakes the pull subscriptions.
 func (c *Conn) afterWrite(burst []outbox.Chunk, writtenAt time.Time) {
-	c.traffic.CountWritten(outbox.BurstTotals(burst))
+	outbox.CountBurst(&c.traffic, burst)
 	c.mu.Lock()
 	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
 	for _, a := range autoAcks {

@@ -28,7 +28,7 @@ type SentFrameCounts [numServerCommands]uint32
 func (s *SentFrameCounts) Count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
 
 // Add adds the counts of other to s.
-func (s *SentFrameCounts) Add(other SentFrameCounts) {
+func (s *SentFrameCounts) Add(other *SentFrameCounts) {
 	for i, n := range other {
 		s[i] += n
 	}
@@ -53,7 +53,7 @@ func (t *Counters) CountReceived(c frame.Command) {
 }
 
 // CountWritten counts the bytes and frames that have been written to the socket.
-func (t *Counters) CountWritten(size int, frames SentFrameCounts) {
+func (t *Counters) CountWritten(size int, frames *SentFrameCounts) {
 	t.BytesOut.Add(uint64(size))
 	for i, n := range frames {
 		if n > 0 {

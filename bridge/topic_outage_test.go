@@ -22,8 +22,8 @@ func (node *externalNode) makeTopicStored(topic string) {
 func withTopicStore(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
 
 // TestStoredTopicSendDuringOutage checks that non-durable subscribers receive the messages sent to a stored topic
-// during an outage. NATS sees these messages for the first time after the reconnect. The bridge must therefore not mark
-// them as repeats, which non-durable subscribers would skip.
+// during an outage. Non-durable subscribers skip messages that the bridge marks as resent. These messages have never
+// reached NATS, so they must not get that mark.
 func TestStoredTopicSendDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// subjectPrefixes returns the subject prefix of each pattern in c.
+// subjectPrefixes returns the NATS subject prefix for each kind of destination in c.
 func subjectPrefixes(c router.Config) map[router.Pattern]string {
 	return map[router.Pattern]string{
 		router.Events: c.Subjects.Topic, router.Store: c.Subjects.Store, router.Queues: c.Subjects.Queue,

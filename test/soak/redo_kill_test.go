@@ -182,7 +182,7 @@ func (p *redoWorkload) runWorker(srv *testserver.Server) error {
 			}
 			job = &f
 		}
-		frames, err := framesForJob(*job)
+		frames, err := workerResponseFrames(*job)
 		if err != nil {
 			return err
 		}
@@ -207,8 +207,8 @@ func (p *redoWorkload) runWorker(srv *testserver.Server) error {
 	}
 }
 
-// framesForJob returns the frames with which a worker processes the MESSAGE f.
-func framesForJob(f stompclient.Frame) ([]stompclient.Frame, error) {
+// workerResponseFrames returns the frames with which a worker processes the MESSAGE f.
+func workerResponseFrames(f stompclient.Frame) ([]stompclient.Frame, error) {
 	n, err := strconv.Atoi(string(f.Body))
 	if shouldDeadLetter(n) {
 		return []stompclient.Frame{rig.Frame("NACK", "id", f.Get("ack"), "requeue", "false", "receipt", "done")}, err

@@ -182,7 +182,7 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(760)
-		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedLongPause {
+		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ReasonLongPause {
 			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.lastReleaseMayCloseAny, f.shedSizes, f.shedReasons)
 		}
 		close(cancel)

@@ -42,12 +42,12 @@ const (
 type ShedReason uint8
 
 const (
-	// ShedIneffectivePause means that publishers have been paused for a second and memory is still short.
-	ShedIneffectivePause ShedReason = iota
-	// ShedNearLimit means that memory use is close to the limit although publishers are paused.
-	ShedNearLimit
-	// ShedLongPause means that publishers have been paused for so long that even active clients may be closed.
-	ShedLongPause
+	// ReasonIneffectivePause means that publishers have been paused for a second and memory is still short.
+	ReasonIneffectivePause ShedReason = iota
+	// ReasonNearLimit means that memory use is close to the limit although publishers are paused.
+	ReasonNearLimit
+	// ReasonLongPause means that publishers have been paused for so long that even active clients may be closed.
+	ReasonLongPause
 )
 
 // Config configures a Guard. All fields are required.
@@ -240,12 +240,12 @@ func (g *Guard) applyThresholds(now time.Time, usedBytes uint64) {
 	case now.Sub(g.lastShedAttemptAt) < minShedInterval, now.Sub(g.processResumedAt) < shedStalledConnsDelay:
 	case usedBytes >= g.thresholdBytes(shedMemoryRatio) || now.Sub(g.lastPauseOrShedAt) >= shedStalledConnsDelay:
 		g.lastShedAttemptAt = now
-		reason := ShedIneffectivePause
+		reason := ReasonIneffectivePause
 		switch {
 		case now.Sub(laterTime(g.pausedAt, g.processResumedAt)) >= shedSlowConnsDelay:
-			reason = ShedLongPause
+			reason = ReasonLongPause
 		case usedBytes >= g.thresholdBytes(shedMemoryRatio):
-			reason = ShedNearLimit
+			reason = ReasonNearLimit
 		}
 		if g.cfg.Shed(usedBytes-g.thresholdBytes(resumeMemoryRatio), reason) > 0 {
 			g.lastPauseOrShedAt, g.usedBytesAtShed, g.lastGC = now, usedBytes, time.Time{}

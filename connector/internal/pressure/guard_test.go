@@ -229,13 +229,13 @@ func TestShedReasonEscalates(t *testing.T) {
 	for range 240 { // 240 polls, 50 ms apart, take 12 s.
 		f.pollWithUsage(770)
 	}
-	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ShedIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ShedLongPause {
-		t.Errorf("got %v, want ShedIneffectivePause first and ShedLongPause last", f.shedReasons)
+	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ReasonIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ReasonLongPause {
+		t.Errorf("got %v, want ReasonIneffectivePause first and ReasonLongPause last", f.shedReasons)
 	}
 	f = newFixture()
 	f.pollWithUsage(800)
-	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.ShedNearLimit {
-		t.Errorf("near the limit: got %v, want ShedNearLimit", f.shedReasons)
+	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.ReasonNearLimit {
+		t.Errorf("near the limit: got %v, want ReasonNearLimit", f.shedReasons)
 	}
 }
 

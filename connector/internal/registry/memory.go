@@ -39,8 +39,8 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 		},
 		Shed: func(targetBytes uint64, reason pressure.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
-			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ShedLongPause)
-			if freedBytes == 0 && reason == pressure.ShedLongPause {
+			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ReasonLongPause)
+			if freedBytes == 0 && reason == pressure.ReasonLongPause {
 				log.logMemoryExhausted()
 			}
 			return uint64(freedBytes)

@@ -43,13 +43,13 @@ func (c *Conn) RecordPauseStart() {
 	c.mu.Lock()
 	c.bytesWrittenAtPause = c.outbox.BytesWritten
 	c.mu.Unlock()
-	c.StalledOutboxBytes(now, pressure.ShedIneffectivePause)
+	c.StalledOutboxBytes(now, pressure.ReasonIneffectivePause)
 	c.StalledInputBytes(now)
 }
 
 // StalledOutboxBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
 //
-// With pressure.ShedLongPause, a slow client also counts as stopped. A client is slow if its outbox holds more bytes
+// With pressure.ReasonLongPause, a slow client also counts as stopped. A client is slow if its outbox holds more bytes
 // than it has read since publishers were paused.
 func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int {
 	c.mu.Lock()
@@ -60,10 +60,10 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int
 	}
 	isStalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.UnackedTCPBytes(c.netConn)), now) >= stallTimeout
 	switch reason {
-	case pressure.ShedNearLimit:
+	case pressure.ReasonNearLimit:
 		isStalled = isStalled || pendingBytes >= urgentBacklogBytes && c.pullSubCount.Load() == 0 &&
 			now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
-	case pressure.ShedLongPause:
+	case pressure.ReasonLongPause:
 		isStalled = isStalled || c.outbox.BytesWritten-c.bytesWrittenAtPause < uint64(pendingBytes)
 	}
 	if !isStalled {

@@ -24,12 +24,12 @@ func (c *Conn) Unacked() (messages, bytes int) {
 	return c.unackedCount, c.unackedBytes
 }
 
-// FireExpiryTimer runs the check for expired credentials now, as if its timer had fired early. If remaining is not 0,
+// FireExpiryTimer runs the check for expired credentials now, as if its timer had fired early. If expiresIn is not 0,
 // it first sets the credentials to expire after that time.
-func (c *Conn) FireExpiryTimer(remaining time.Duration) {
-	if remaining != 0 {
+func (c *Conn) FireExpiryTimer(expiresIn time.Duration) {
+	if expiresIn != 0 {
 		c.mu.Lock()
-		c.authIdentity.Expires = time.Now().Add(remaining)
+		c.authIdentity.Expires = time.Now().Add(expiresIn)
 		c.mu.Unlock()
 	}
 	c.checkExpiry()

@@ -54,8 +54,10 @@ func (r *Registry) Sample() metrics.Sample {
 	r.mu.Lock()
 	trafficTotals := r.closedConnTraffic
 	for c := range r.conns {
-		c.AddToSample(&m)
+		// This loop mostly waits for cache misses. It is faster if the counters are read before AddToSample takes the
+		// connection's lock (see BenchmarkScrape).
 		trafficTotals.Add(c.Traffic(), c.Transport())
+		c.AddToSample(&m)
 	}
 	for transport, n := range r.acceptedByTransport {
 		m.AcceptedConns[traffic.Transport(transport).String()] = n

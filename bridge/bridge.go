@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -77,6 +78,8 @@ type Bridge struct {
 	Streams *stream.Client
 	// RPC handles requests, replies and reply addresses.
 	RPC *rpc.Node
+	// Warnings holds the problems of this node that need an operator's attention.
+	Warnings *warning.Set
 
 	// Counters reported by Stats.
 	expiredOnSendCount         atomic.Uint64 // messages that had already expired when they were sent
@@ -93,7 +96,7 @@ func New(cfg Config) *Bridge {
 	}
 	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
 	cfg.DropCheckInterval = cmp.Or(cfg.DropCheckInterval, defaultDropCheckInterval)
-	b := &Bridge{cfg: cfg, log: cfg.Logger}
+	b := &Bridge{cfg: cfg, log: cfg.Logger, Warnings: warning.NewSet(cfg.Logger)}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() },

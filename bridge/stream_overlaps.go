@@ -3,12 +3,13 @@ package bridge
 import (
 	"context"
 
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
 )
 
-// WarnAboutOverlappingStreams logs a warning if another application's stream captures all the subjects of queues or of
-// stored topics. An audit stream on ">" is an example. JetStream does not allow overlapping streams, so natstomp cannot
-// create its own streams while that stream exists.
+// WarnAboutOverlappingStreams raises a warning if another application's stream captures all the subjects of queues or
+// of stored topics. An audit stream on ">" is an example. JetStream does not allow overlapping streams, so natstomp
+// cannot create its own streams while that stream exists.
 func (b *Bridge) WarnAboutOverlappingStreams(ctx context.Context) error {
 	sampleQueueRoute, err := b.cfg.Router.Parse("/queue/x", router.Send)
 	if err != nil {
@@ -24,8 +25,10 @@ func (b *Bridge) WarnAboutOverlappingStreams(ctx context.Context) error {
 			return err
 		}
 		if coversWholeFilter {
-			b.log.Warn("another application's stream captures subjects that natstomp needs, so "+required.consequence+"; narrow the subjects of that stream",
-				"stream", name, "needed", required.filter)
+			b.Warnings.Raise(warning.OverlappingStream, required.filter, "the stream "+name+" of another application captures "+
+				required.filter+", so "+required.consequence+"; narrow the subjects of that stream")
+		} else {
+			b.Warnings.Clear(warning.OverlappingStream, required.filter)
 		}
 	}
 	return nil

@@ -79,11 +79,11 @@ func (n adminNode) Checks() []admin.ReadinessCheck         { return n.server.rea
 func (n adminNode) Sample() metrics.Sample                 { return n.server.sampleMetrics() }
 func (n adminNode) Drain(ctx context.Context) (int, error) { return n.server.drain(ctx) }
 
-// Describe returns the node's version, limits, readiness, listeners and NATS server for the admin API's overview.
+// Describe returns the node's version, limits, readiness, warnings, listeners and NATS server for the admin API.
 func (n adminNode) Describe() admin.Overview {
 	cfg := &n.server.cfg
 	overview := admin.Overview{
-		Version: cfg.Version, Listeners: []admin.Listener{},
+		Version: cfg.Version, Listeners: []admin.Listener{}, Warnings: []admin.Warning{},
 		MaxConnections: cfg.Limits.Connections, MemoryLimitBytes: uint64(cfg.MemoryLimit), AuthMode: cfg.Auth.Mode,
 	}
 	if !n.IsStarted() {
@@ -99,6 +99,9 @@ func (n adminNode) Describe() admin.Overview {
 	}
 	for _, l := range status.Listeners {
 		overview.Listeners = append(overview.Listeners, admin.Listener(l))
+	}
+	for _, w := range n.server.bridge.Warnings.List() {
+		overview.Warnings = append(overview.Warnings, admin.Warning{Kind: string(w.Kind), Key: w.Key, Text: w.Text, Since: w.Since})
 	}
 	return overview
 }

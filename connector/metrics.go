@@ -43,6 +43,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.QueueTotals = s.adminService.QueueTotals()
+		m.WarningsByKind = s.bridge.Warnings.CountByKind()
 		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {
 			m.NATSConnsByRole[role] = metrics.NATSConnState{Connected: c.IsConnected(), Reconnects: c.Stats().Reconnects}

@@ -56,6 +56,14 @@ groups:
           summary: "{{ $value }} NATS server(s) not responding"
           description: "Storing messages requires a majority of the NATS servers to be running. Run 'natstomp status' to see which servers are not responding."
 
+      - alert: NatstompNodeWarning
+        expr: natstomp_warnings > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a warning of the kind {{ $labels.kind }}"
+          description: "Run 'natstomp status' on that node to see what is wrong and what to do."
+
       - alert: NatstompQueueNearlyFull
         expr: max by (job) (natstomp_queues_fullest_ratio) > 0.8
         for: 5m

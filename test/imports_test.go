@@ -87,7 +87,7 @@ var allowedImports = map[string][]string{
 	},
 	"bridge": {
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
-		"router", "router/selector",
+		"bridge/warning", "router", "router/selector",
 	},
 	"bridge/broker":          {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":          {"bridge/broker", "bridge/message", "bridge/stream", "router"},

@@ -314,6 +314,16 @@ components:
         checks:
           type: array
           items: {type: object, properties: {name: {type: string}, ok: {type: boolean}, reason: {type: string}}}
+        warnings:
+          type: array
+          description: Problems that need an operator's attention but do not affect readiness. At most 100 of each kind.
+          items:
+            type: object
+            properties:
+              kind: {type: string}
+              key: {type: string, description: "The affected object, such as a stream or a queue"}
+              text: {type: string, description: What is wrong and what to do}
+              since: {type: string, format: date-time}
         listeners:
           type: array
           items: {type: object, properties: {name: {type: string}, address: {type: string}}}

@@ -13,6 +13,7 @@ type Overview struct {
 	StartedAt      time.Time     `json:"started_at"`
 	NotReadyReason string        `json:"not_ready"` // Why the node cannot serve clients; empty if it can.
 	Checks         []CheckResult `json:"checks"`
+	Warnings       []Warning     `json:"warnings"`
 	Listeners      []Listener    `json:"listeners"`
 	NATS           NATSInfo      `json:"nats"`
 	AuthMode       string        `json:"auth_mode"`
@@ -25,6 +26,14 @@ type Overview struct {
 	Samples []MetricsSample `json:"samples"`
 	// Caller is the sender of the request.
 	Caller Caller `json:"caller"`
+}
+
+// Warning is a problem of a node that needs an operator's attention. It does not affect the node's readiness.
+type Warning struct {
+	Kind  string    `json:"kind"`
+	Key   string    `json:"key"`  // The affected object, such as a stream or a queue.
+	Text  string    `json:"text"` // What is wrong and what to do.
+	Since time.Time `json:"since"`
 }
 
 // Listener is the name and the address of a listening socket.

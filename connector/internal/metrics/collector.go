@@ -41,6 +41,7 @@ var (
 	policyReloadsDesc        = newDesc("policy_reloads_total", "Total attempts to load a policy, by result.", "result")
 	authReloadFailedDesc     = newDesc("settings_refused", "1 if the latest policy or authentication file failed to load, otherwise 0.")
 	storeAlarmDesc           = newDesc("store_alarm", "1 if messages cannot be stored, otherwise 0.")
+	warningsDesc             = newDesc("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
 	deadLettersDesc          = newDesc("dead_letters_total", "Total messages moved to a dead-letter queue, by reason.", "reason")
 	lateAcksDesc             = newDesc("late_acks_total", "Total ACKs and NACKs that arrived after the message had been redelivered to another consumer.")
 	expiredMessagesDesc      = newDesc("expired_messages_total", "Total expired queue messages that natstomp discarded on send or on delivery. Excludes messages that JetStream expired.")
@@ -61,7 +62,7 @@ var serverDescs = []*prometheus.Desc{
 	connectionsDesc, acceptedConnsDesc, rejectedConnsDesc, framesReceivedDesc, framesSentDesc, bytesReceivedDesc, bytesSentDesc, deliveriesDesc, subscriptionsDesc,
 	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
 	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, publishRetriesDesc, lostStreamsDesc,
-	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc,
+	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc,
 }
 
 // Describe implements prometheus.Collector.
@@ -112,6 +113,9 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitCounter(policyReloadsDesc, s.Policy.RejectedCount, "refused")
 	emitGauge(authReloadFailedDesc, boolToFloat(s.AuthReloadFailed))
 	emitGauge(storeAlarmDesc, boolToFloat(s.StoreUnavailable))
+	for kind, n := range s.WarningsByKind {
+		emitGauge(warningsDesc, float64(n), kind)
+	}
 	emitLabeledCounters(deadLettersDesc, s.DeadLettersByReason)
 	emitCounter(lateAcksDesc, s.LateAcks)
 	emitCounter(expiredMessagesDesc, s.ExpiredMessages)

@@ -42,6 +42,8 @@ type Sample struct {
 	AuthReloadFailed bool
 	// StoreUnavailable is true if some or all queues cannot store messages.
 	StoreUnavailable bool
+	// WarningsByKind is the number of current node warnings, by kind.
+	WarningsByKind map[string]int
 	// DeadLettersByReason counts messages that went to a dead-letter queue, by reason.
 	DeadLettersByReason map[string]uint64
 	// LateAcks counts ACKs and NACKs for messages that had already been redelivered to another consumer.

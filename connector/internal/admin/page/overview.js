@@ -64,19 +64,27 @@ function renderDetails(overview) {
   ];
 }
 
-// overviewView shows failed checks, current problems, the charts and the node's details.
+// maxWarnings limits the number of node warnings on the page.
+const maxWarnings = 10;
+
+// overviewView shows failed checks, the node's warnings, current problems, the charts and the node's details.
 export function overviewView() {
   const charts = new Charts(chartSpecs);
   const failedChecks = h("ul", { class: "failed-checks" });
   const details = h("div", { class: "columns" }), problems = problemsPanel();
-  let detailsText = "";
+  let detailsText = "", alarmsText = "";
   const draw = () => {
     const { overview, points } = node;
     if (!overview) return;
     charts.update(points, timeSpan, overview);
-    const failed = overview.checks.filter((check) => !check.ok);
-    setChildren(failedChecks, failed.map((check) => h("li", { class: "alarm" }, h("b", {}, check.name), " ", check.reason)));
-    failedChecks.hidden = failed.length === 0;
+    const alarms = [
+      ...overview.checks.filter((check) => !check.ok).map((check) => [check.name, check.reason]),
+      ...overview.warnings.slice(0, maxWarnings).map((warning) => ["warning", warning.text]),
+    ];
+    if (overview.warnings.length > maxWarnings) alarms.push(["warning", `and ${overview.warnings.length - maxWarnings} more`]);
+    if (alarms.join() !== alarmsText) setChildren(failedChecks, alarms.map(([name, text]) => h("li", { class: "alarm" }, h("b", {}, name), " ", text)));
+    alarmsText = alarms.join();
+    failedChecks.hidden = alarms.length === 0;
     const newDetails = renderDetails(overview);
     const newDetailsText = newDetails.map((element) => element.textContent).join();
     if (newDetailsText !== detailsText) setChildren(details, newDetails); // Redrawing would clear the text selection.

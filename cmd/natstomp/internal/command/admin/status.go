@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// maxStatusRows limits the number of queues and the number of errors that the status command prints.
+// maxStatusRows limits the number of queues, errors and warnings of one kind that the status command prints.
 const maxStatusRows = 10
 
 // NewStatusCommand returns the status command, which summarizes the health of a node.
@@ -24,9 +24,9 @@ func NewStatusCommand(p cli.Process) *cobra.Command {
 		Use:   "status",
 		Short: "Show the health of a running node",
 		Long: `Show the health of a running node. Run this command first when you troubleshoot.
-It shows whether the node is ready, which NATS servers are offline and which
-queues have warnings. It also lists the latest ERROR frames that any node sent
-to clients.
+It shows whether the node is ready, which problems need your attention, which
+NATS servers are offline and which queues have warnings. It also lists the
+latest ERROR frames that any node sent to clients.
 
 The exit code is 0 whenever the node responds, even if the node is not ready.`,
 		Example: "  natstomp status",
@@ -51,6 +51,7 @@ type serverStatus struct {
 	StartedAt      time.Time `json:"started_at"`
 	NotReadyReason string    `json:"not_ready"`
 	Checks         []struct{ Name, Reason string }
+	Warnings       []struct{ Kind, Text string }
 	NATS           struct{ Mode, Version, Server, Address, Durability string }
 
 	Queues             []queueInfo
@@ -94,6 +95,9 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if len(s.OfflineNATSServers) > 0 {
 		printRow("offline\tNATS server %s (queues have fewer replicas than configured)", strings.Join(s.OfflineNATSServers, ", "))
 	}
+	for _, text := range s.warningTexts() {
+		printRow("warning\t%s", text)
+	}
 	queuesWithWarnings := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Warning == "" })
 	slices.SortStableFunc(queuesWithWarnings, func(a, b queueInfo) int {
 		return cmp.Or(cmp.Compare(warningPriority[b.Warning], warningPriority[a.Warning]), cmp.Compare(b.MessageCount, a.MessageCount))
@@ -120,6 +124,22 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 			refusal.RemoteHost, refusal.Node, sanitizeForTerminal(refusal.Text))
 	}
 	return table.Flush()
+}
+
+// warningTexts returns the texts of the node's warnings, at most maxStatusRows of each kind. The admin API sorts the
+// warnings by kind.
+func (s *serverStatus) warningTexts() []string {
+	var texts []string
+	countByKind := map[string]int{}
+	for i, w := range s.Warnings {
+		countByKind[w.Kind]++
+		if omitted := countByKind[w.Kind] - maxStatusRows; omitted <= 0 {
+			texts = append(texts, sanitizeForTerminal(w.Text))
+		} else if i+1 == len(s.Warnings) || s.Warnings[i+1].Kind != w.Kind {
+			texts = append(texts, fmt.Sprintf("and %d more of the kind %s, see the log", omitted, w.Kind))
+		}
+	}
+	return texts
 }
 
 // warningPriority ranks the warnings that the admin API can report for a queue (queueInfo.Warning). The status

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -35,7 +36,7 @@ const (
 	// durableConsumerPrefix is the prefix of the consumer names of durable subscriptions.
 	durableConsumerPrefix = "d_"
 	// Consumer metadata keys for a durable subscription's owner, name, start position and filters.
-	identityMetadataKey      = "natstomp_identity"
+	identityMetadataKey      = share.IdentityMetadataKey
 	durableNameMetadataKey   = "natstomp_name"
 	startPositionMetadataKey = "natstomp_start"
 	selectorMetadataKey      = "natstomp_selector"
@@ -45,15 +46,18 @@ const (
 	routingPatternMetadataKey = "natstomp_pattern"
 )
 
-// DurableID identifies a durable subscription by its owner and name.
+// DurableID identifies a durable subscription by its identity and name.
 type DurableID struct {
-	// Identity is the owner of the subscription.
+	// Identity is the user who can attach to the subscription.
 	Identity string
 	// Name is the name that the client chose.
 	Name string
 	// IsVirtualTopicQueue is true if the subscription implements a consumer queue of an ActiveMQ-style virtual topic.
-	// Such a subscription has no owner, and Name is the queue's channel.
+	// Such a subscription has no Identity, and Name is the queue's channel.
 	IsVirtualTopicQueue bool
+	// Owner is the user whose share a new subscription counts towards (see package share), or empty. Only
+	// SubscribeDurable uses it, and it does not distinguish subscriptions.
+	Owner string
 }
 
 // consumerName returns the name of the subscription's JetStream consumer, which is a hash of owner and name.
@@ -173,6 +177,9 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, filters [
 		if value != "" {
 			cfg.Metadata[key] = value
 		}
+	}
+	if id.Owner != "" {
+		cfg.Metadata[share.OwnerMetadataKey] = id.Owner
 	}
 	stream.SetFilters(&cfg, filters)
 	startPosition.Apply(&cfg)

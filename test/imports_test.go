@@ -61,6 +61,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/session": {
 		"authz", "bridge", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
+		"bridge/share",
 		"bridge/user", "connector/auth", "connector/config", "connector/frame", "connector/internal/ackwindow",
 		"connector/internal/admin", "connector/internal/backend", "connector/internal/clienterr",
 		"connector/internal/headers", "connector/internal/listen", "connector/internal/loglimit",

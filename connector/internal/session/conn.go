@@ -57,8 +57,8 @@ type Conn struct {
 	connected bool
 	sessionID string
 	// userName is the client's identity. Each user has a separate namespace for durable subscription names and
-	// x-dedup-id values.
-	userName              string
+	// x-dedup-id values. shareOwner owns the queues and durable subscriptions that the client creates (package share).
+	userName, shareOwner  string
 	handshake             webSocketHandshake       // login data from the WebSocket's HTTP request; cleared after CONNECT
 	subs                  map[string]*subscription // keyed by subscription id; see subscriptionKey
 	subsByIndex           map[uint32]*subscription

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -65,6 +66,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	}
 	c.connected = true
 	c.sessionID, c.userName = c.authIdentity.SessionName(), c.authIdentity.Name
+	c.shareOwner = share.OwnerForLogin(c.userName, c.authIdentity.Source != auth.SourceNone)
 	c.version = version
 	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // Show the authenticated name, because the login header is not verified.

@@ -49,6 +49,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
+	id.Owner = c.shareOwner // Not part of s.durable, which is compared with ids that have no Owner.
 	return c.subscribePull(f, s, func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
@@ -113,7 +114,7 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic rout
 			return err
 		}
 	}
-	id := bridge.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true}
+	id := bridge.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.shareOwner}
 	return c.subscribePull(f, s, func(_ router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {

@@ -1,0 +1,38 @@
+// Package share divides limits.queues and limits.durables among the users, so that one user cannot use up a limit that
+// all of them depend on (limits.user_share).
+//
+// The user who causes a queue or a durable subscription to be created is its owner. The owner is recorded in the
+// metadata of the JetStream stream or consumer, so all nodes see it, also after a restart. An empty string stands for
+// no owner, to which no share applies. That is the case for the host application, for operators, and for clients whose
+// names are not verified.
+//
+// This package is not a supported API and may change in any release.
+package share
+
+import "cmp"
+
+const (
+	// OwnerMetadataKey is the key of the owner in the metadata of a queue's stream or a durable subscription's
+	// consumer. It is absent if there is no owner. Use [Owner] to read it.
+	OwnerMetadataKey = "natstomp_owner"
+	// IdentityMetadataKey is the consumer metadata key of the identity that can attach to a durable subscription. The
+	// value is empty for the queue of a virtual topic, and is not verified if logins are off.
+	IdentityMetadataKey = "natstomp_identity"
+	// Anonymous is the owner that stands for all clients that logged in without a name. No user can have this name.
+	Anonymous = "*"
+)
+
+// OwnerForLogin returns the owner of the queues and durable subscriptions that a client creates. isVerified is false if
+// the client could choose its name freely.
+func OwnerForLogin(name string, isVerified bool) string {
+	if !isVerified {
+		return ""
+	}
+	return cmp.Or(name, Anonymous)
+}
+
+// Owner returns the owner of a queue or a durable subscription, given the metadata of its stream or consumer. A durable
+// subscription that was created while logins were off belongs to the identity that can attach to it.
+func Owner(metadata map[string]string) string {
+	return cmp.Or(metadata[OwnerMetadataKey], metadata[IdentityMetadataKey])
+}

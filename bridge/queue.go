@@ -26,7 +26,7 @@ const (
 	// of subscriptions.
 	maxWaitingPulls = 65_536
 	// DeadLetterPrefix is the prefix of the channels of dead-letter queues.
-	DeadLetterPrefix = "dlq."
+	DeadLetterPrefix = router.DeadLetterPrefix
 )
 
 // ErrQueueLimit means that creating another queue would exceed QueueConfig.MaxQueues.

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/router"
 )
 
 // startUsageTrackingAndExpiry begins to track which queues other nodes use, and starts the loop that deletes expired
@@ -93,7 +92,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 	if channel == "" || !strings.HasPrefix(streamConfig.Name, queueStreamPrefix) {
 		return nil, false
 	}
-	route, err := qm.b.cfg.Router.Parse("/queue/"+channel, router.Send)
+	route, err := qm.b.cfg.Router.ParseQueueName(channel)
 	if err != nil || QueueStream(channel) != streamConfig.Name {
 		return nil, false // The stream has a queue's metadata, but not that queue's stream name.
 	}

@@ -17,8 +17,9 @@
 //   - Pattern and Channel, which determine the permissions, come from the same tokens as Subject. Two spellings of a
 //     channel therefore always get the same authorization decision.
 //   - Routes that differ in pattern or channel never share a subject, unless bindings assign them the same subject.
-//   - A subject is safe to write to a NATS protocol line. It has at most 1,024 bytes and contains no spaces, control
-//     characters or empty tokens. It contains a wildcard only if Route.Wildcard is true.
+//   - A subject is safe to write to a NATS protocol line. It has at most 1,024 bytes (2,052 for a dead-letter queue)
+//     and contains no spaces, control characters or empty tokens. It contains a wildcard only if Route.Wildcard is
+//     true.
 //
 // Package connector parses the destination of each SEND and SUBSCRIBE. Package bridge uses the resulting Route, and
 // calls [Router.Destination] and [Router.IsReserved] for the messages of wildcard subscriptions. This package imports

@@ -11,23 +11,35 @@ const (
 	maxDestinationLength = 512 // In bytes.
 	maxChannelTokens     = 32  // The maximum number of tokens in a channel.
 
-	stackBufferSize  = 128   // The size in bytes of the stack buffers in which names are built.
-	maxSubjectLength = 1_024 // In bytes. A subject can reach this length because each space is escaped as "%20".
+	stackBufferSize = 128 // The size in bytes of the stack buffers in which names are built.
+	// maxSubjectLength is in bytes. A subject can reach this length because each space is escaped as "%20". Dead-letter
+	// queues are exempt. Their subjects can be about twice as long, which still fits in a line of the NATS protocol.
+	maxSubjectLength = 1_024
 )
 
 // Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrBadDestination].
 func (r *Router) Parse(destination string, use Use) (route Route, err error) {
-	if err := r.parse(&route, destination, use); err != nil {
+	if err := r.parse(&route, destination, use, maxDestinationLength); err != nil {
 		return Route{}, newError(destination, err)
+	}
+	return route, nil
+}
+
+// ParseQueueName is like Parse for a SEND to "/queue/" + name, but that prefix does not count towards the length limit.
+// It therefore accepts the channel of every queue, even if a client created the queue with a shorter prefix or none.
+func (r *Router) ParseQueueName(name string) (route Route, err error) {
+	prefix := patternNames[Queues].prefix
+	if err := r.parse(&route, prefix+name, Send, len(prefix)+maxDestinationLength); err != nil {
+		return Route{}, newError(prefix+name, err)
 	}
 	return route, nil
 }
 
 // parse implements Parse. It fills in route through a pointer for speed. Copying a Route out of each helper function
 // would take a fifth of the parsing time.
-func (r *Router) parse(route *Route, destination string, use Use) error {
-	if len(destination) > maxDestinationLength {
-		return fmt.Errorf("it is %d bytes long, but the limit is %d", len(destination), maxDestinationLength)
+func (r *Router) parse(route *Route, destination string, use Use, maxLength int) error {
+	if len(destination) > maxLength && CountedLength(destination) > maxDestinationLength {
+		return fmt.Errorf("it is %d bytes long, but the limit is %d", len(destination), maxLength)
 	}
 	if err := checkCharacters(destination); err != nil {
 		return err
@@ -161,7 +173,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 	b := append(stackBuf[:0], prefix...)
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
-		if n > maxChannelTokens {
+		if n > maxChannelTokens && (n > maxChannelTokens+1 || !isDeadLetterChannel(pattern, string(b[len(prefix):]))) {
 			return "", false, errTooManyTokens
 		}
 		var token string
@@ -207,7 +219,7 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWil
 		route.LeadingWildcard = subject[0] == '*' || subject[0] == '>'
 	}
 	r.applyBinding(route)
-	if len(route.Subject) > maxSubjectLength {
+	if len(route.Subject) > maxSubjectLength && !isDeadLetterChannel(pattern, route.Channel) {
 		return errSubjectTooLong
 	}
 	return nil

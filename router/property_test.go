@@ -41,7 +41,12 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		t.Helper()
 		t.Fatalf("Parse(%q, %v): got %+v, want %s", destination, use, route, want)
 	}
-	if len(destination) > 512 || !utf8.ValidString(destination) {
+	// The limits for a dead-letter queue apply to the name of its source.
+	name, maxSubjectLength, length := route.Channel, 1024, len(destination)
+	if source, ok := strings.CutPrefix(name, "dlq."); ok && route.Pattern == router.Queues {
+		name, maxSubjectLength, length = source, 2052, len(source)
+	}
+	if length > 512 || !utf8.ValidString(destination) {
 		fail("an error")
 	}
 	prefix, hasSubject := subjectPrefixes(c)[route.Pattern]
@@ -55,14 +60,14 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		fail("the subject to be prefix and channel")
 	case !hasSubject && route.Subject != "":
 		fail("no subject")
-	case len(route.Subject) > 1024:
-		fail("at most 1024 bytes")
+	case len(route.Subject) > maxSubjectLength:
+		fail("a shorter subject")
 	case strings.ContainsFunc(route.Channel, func(c rune) bool { return c == '/' || unicode.IsControl(c) }):
 		fail("no slash or control character")
 	case strings.Contains(route.Subject, " "):
 		fail("no space in the subject")
 	}
-	tokens := strings.Split(route.Channel, ".")
+	tokens := strings.Split(name, ".")
 	hasWildcard := false
 	for i, token := range tokens {
 		switch {

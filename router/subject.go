@@ -76,20 +76,36 @@ func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) 
 	if strings.HasPrefix(route.Channel, exchangeSubjectPrefix) {
 		return exchangeDestination(route, subject)
 	}
+	channel, ok := r.deliveryChannel(route, subject)
+	if !ok || route.Pattern < Events || route.Pattern > Queries {
+		return "", false
+	}
+	return formatDestination(route.Pattern, channel, useDots)
+}
+
+// deliveryChannel returns the channel of a message that a wildcard subscription to route received on subject.
+func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 	if route.Binding == nil {
-		return r.Destination(route.Pattern, subject, useDots)
+		if _, _, isExchange := ExchangeOf(route); isExchange {
+			return unescapeSpaces(subject), true
+		}
+		return r.Channel(route.Pattern, subject)
 	}
 	b := r.findParsedBinding(route.Binding)
 	rest, ok := strings.CutPrefix(subject, route.Binding.Subject)
 	if b == nil || !ok || rest == "" || rest[0] != '.' {
 		return "", false
 	}
-	return formatDestination(b.pattern, b.channel+unescapeSpaces(rest), useDots)
+	return b.channel + unescapeSpaces(rest), true
 }
 
 // formatDestination returns the destination for a channel, or false if the channel cannot be written as one.
 func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
-	if !allTokensNonEmpty(channel) || hasSpaceAtTokenEdge(channel) || strings.IndexByte(channel, '/') >= 0 || len(channel) > maxDestinationLength || checkCharacters(channel) != nil {
+	maxLength := maxDestinationLength
+	if isDeadLetterChannel(p, channel) {
+		maxLength += len(DeadLetterPrefix)
+	}
+	if !allTokensNonEmpty(channel) || hasSpaceAtTokenEdge(channel) || strings.IndexByte(channel, '/') >= 0 || len(channel) > maxLength || checkCharacters(channel) != nil {
 		return "", false
 	}
 	prefix := patternNames[p].prefix

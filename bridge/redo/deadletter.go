@@ -155,15 +155,10 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	if err != nil {
 		return send, err
 	}
-	channel := deadLetter.SourceRoute.Channel
-	if deadLetter.SourceRoute.Wildcard {
-		if channel, ok = l.cfg.Router.Channel(deadLetter.SourceRoute.Pattern, m.Subject); !ok {
-			return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
-		}
+	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, m.Subject)
+	if !ok {
+		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
-	if send.Route, err = l.cfg.Router.Parse("/queue/"+bridge.DeadLetterPrefix+channel, router.Send); err != nil {
-		return send, err
-	}
-	send.StoredHeaders, send.Body = message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), deadLetter.SourceRoute.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
+	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
 	return send, l.cfg.Bridge.EnsureQueue(send.Route, true)
 }

@@ -140,11 +140,10 @@ func DeclaredQueueRoute(r *router.Router, name string) (router.Route, error) {
 // QueueRoute returns the route of a queue, given its destination or its channel. It returns an error if name is not a
 // valid queue.
 func QueueRoute(r *router.Router, name string) (router.Route, error) {
-	destination := name
-	if !strings.HasPrefix(name, "/") {
-		destination = "/queue/" + name
+	if queueName, ok := strings.CutPrefix(name, "/queue/"); ok || !strings.HasPrefix(name, "/") {
+		return r.ParseQueueName(queueName)
 	}
-	route, err := r.Parse(destination, router.Send)
+	route, err := r.Parse(name, router.Send)
 	if err == nil && route.Pattern != router.Queues {
 		err = fmt.Errorf("%s is not a queue", name)
 	}

@@ -194,7 +194,7 @@ func (c *Conn) cacheRoute(destination []byte, route router.Route) {
 // parseDestination parses a destination and checks it against limits.destination. It rejects a SUBSCRIBE to /command or
 // /query unless STOMP responders are enabled. A SEND to /user gets the route of this connection's user.
 func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Route, error) {
-	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit {
+	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit && router.CountedLength(string(destination)) > limit {
 		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
 	route, err := c.env.Router.Parse(string(destination), use)

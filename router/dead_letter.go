@@ -1,0 +1,52 @@
+package router
+
+import "strings"
+
+// DeadLetterPrefix is the prefix of the channels of dead-letter queues. It does not count towards the limits on the
+// length of a name and the number of its tokens, so every destination can have a dead-letter queue.
+const DeadLetterPrefix = deadLetterToken + "."
+
+const deadLetterToken = "dlq"
+
+func isDeadLetterChannel(p Pattern, channel string) bool {
+	return p == Queues && strings.HasPrefix(channel, DeadLetterPrefix)
+}
+
+// CountedLength returns the number of bytes of destination that count towards a length limit. For a dead-letter queue,
+// only the name after "/queue/dlq/" counts. For any other destination, all bytes count.
+func CountedLength(destination string) int {
+	firstSegment, path, _ := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
+	firstToken, sourcePath, _ := cutToken(path)
+	if patternForPrefix(firstSegment) == Queues && firstToken == deadLetterToken {
+		return len(sourcePath)
+	}
+	return len(destination)
+}
+
+// invalidCharacterReplacer replaces the characters that a NATS subject can contain, but a queue name cannot.
+var invalidCharacterReplacer = strings.NewReplacer(",", "_", "?", "_", "*", "_", ">", "_")
+
+// DeadLetterQueue returns the dead-letter queue for a message that a subscription to source received on a NATS subject.
+// origin is the message's destination, with slashes as separators. ok is false if the subscription cannot have
+// delivered a message on that subject.
+//
+// A wildcard subscription can receive messages from NATS clients on subjects that are not valid queue names. Such a
+// name is shortened to the limits, and its invalid characters are replaced with "_".
+func (r *Router) DeadLetterQueue(source Route, subject string) (queue Route, origin string, ok bool) {
+	channel := source.Channel
+	if source.Wildcard {
+		if channel, ok = r.deliveryChannel(source, subject); !ok {
+			return Route{}, "", false
+		}
+	}
+	name := strings.TrimRight(strings.ToValidUTF8(channel[:min(len(channel), maxDestinationLength)], ""), ". ")
+	tokens := strings.Split(invalidCharacterReplacer.Replace(name), ".")
+	tokens = tokens[:min(len(tokens), maxChannelTokens)]
+	for i, token := range tokens {
+		if natsWildcard(token) != "" {
+			tokens[i] = "_"
+		}
+	}
+	queue, err := r.ParseQueueName(DeadLetterPrefix + strings.Join(tokens, "."))
+	return queue, source.Prefix() + strings.ReplaceAll(channel, ".", "/"), err == nil
+}

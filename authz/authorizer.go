@@ -74,11 +74,11 @@ func (snap *snapshot) decide(r accessRequest) bool {
 	if snap.policy == nil {
 		return false
 	}
-	allowed, _, err := snap.policy.decide(r)
+	d, err := snap.policy.decide(r)
 	if err != nil {
 		snap.log.Error("failed to evaluate policy; denying access", "resource", r.resource, "action", r.action.String(), "err", err)
 	}
-	return allowed && err == nil
+	return d.allowed
 }
 
 // New returns an Authorizer that denies all requests until [Authorizer.Load] succeeds. It returns an error if the model

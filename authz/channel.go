@@ -9,7 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// These constants limit the size of a channel. Package router enforces the same limits.
+// These constants limit the size of a channel. The prefix of a dead-letter queue does not count. Package router
+// enforces the same limits.
 const (
 	maxChannelLength = 512
 	maxChannelTokens = 32
@@ -37,6 +38,7 @@ func chanMatch(channel, ruleChannel, identity string) bool {
 // channels, and pattern must match all of them. If matchOnOverlap is true, matching one channel of the set is enough.
 // matchChannel does not allocate.
 func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
+	wholeChannel := channel
 	for {
 		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
 		channelToken, channelRest, channelHasMore := strings.Cut(channel, ".")
@@ -54,8 +56,12 @@ func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
 			if !matchOnOverlap {
 				return false
 			}
-		case patternToken == identityPlaceholder && channelToken == identity,
-			patternToken != identityPlaceholder && channelToken == patternToken:
+		case patternToken == identityPlaceholder && channelToken == identity:
+			// In an allow rule, the placeholder never matches a reserved token. A deny rule still applies.
+			if !matchOnOverlap && isReservedToken(wholeChannel, len(wholeChannel)-len(channel)) {
+				return false
+			}
+		case patternToken != identityPlaceholder && channelToken == patternToken:
 		case channelToken != "*" || !matchOnOverlap:
 			return false
 		}
@@ -77,6 +83,7 @@ func hasOuterSpace(token string) bool { return token[0] == ' ' || token[len(toke
 // isChannel reports whether s is a channel that package router could return for a SEND or SUBSCRIBE. It does not
 // allocate.
 func isChannel(s string) bool {
+	s = strings.TrimPrefix(s, deadLetterPrefix)
 	if s == "" || len(s) > maxChannelLength || checkCharacters(s) != nil {
 		return false
 	}
@@ -112,6 +119,7 @@ func CheckResource(resource string) error {
 
 // checkPattern validates the channel of a rule. Where possible, the error suggests the correct spelling.
 func checkPattern(pattern string) error {
+	pattern = strings.TrimPrefix(pattern, deadLetterPrefix)
 	switch {
 	case len(pattern) > maxChannelLength:
 		return fmt.Errorf("is too long (%d bytes, the limit is %d)", len(pattern), maxChannelLength)

@@ -12,6 +12,8 @@
 //     rule must cover every channel that the subscription matches, while a deny rule only needs to overlap with it.
 //   - Role resolution. The subjects of a session are its identity, the roles from its login, and the roles that the
 //     policy's g lines add.
+//   - Derived queues. A rule that denies a destination also denies the queues that receive its messages: its
+//     dead-letter queue, and the consumer queues of a virtual topic.
 //   - A rule index, so that Casbin only sees the rules that could match. Casbin's cost grows with the number of rules,
 //     and a possible deny rule forces it to evaluate all of them.
 //   - A decision cache per session. Casbin's cached enforcer is not used, because it retains the results of an old

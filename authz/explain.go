@@ -40,16 +40,19 @@ func (s *Session) Explain(a Action, resource, channel string) Explanation {
 		return result
 	}
 	r := accessRequest{v.subjects, resource, channel, a}
-	allowed, ruleIndex, err := p.decide(r)
-	result.Allowed = allowed && err == nil
-	if ruleIndex >= 0 {
-		result.Rule = &p.rules[ruleIndex]
+	d, err := p.decide(r)
+	result.Allowed = d.allowed
+	if d.ruleIndex >= 0 {
+		result.Rule = &p.rules[d.ruleIndex]
 	}
 	result.Reason = p.decisionReason(r, result, err)
+	if d.source != nil {
+		result.Reason = fmt.Sprintf("line %d denies %s %s, whose messages this queue receives", result.Rule.Line, d.source.resource, d.source.channel)
+	}
 	for i := range p.rules {
-		if i != ruleIndex {
+		if i != d.ruleIndex {
 			otherRule := NonDecidingRule{Rule: p.rules[i]}
-			otherRule.Matched, otherRule.Reason = p.explainRule(r, i, result)
+			otherRule.Matched, otherRule.Reason = p.explainRuleWithSources(r, i, result)
 			result.OtherRules = append(result.OtherRules, otherRule)
 		}
 	}
@@ -71,6 +74,18 @@ func (p *compiledPolicy) decisionReason(r accessRequest, result Explanation, err
 		return "no rule denies the request"
 	}
 	return "no rule allows the request"
+}
+
+// explainRuleWithSources is like explainRule, but a deny rule also matches if it applies to a source of the queue.
+func (p *compiledPolicy) explainRuleWithSources(r accessRequest, ruleIndex int, result Explanation) (matched bool, reason string) {
+	if p.rules[ruleIndex].Effect == effectDeny {
+		for _, source := range r.sourceRequests() {
+			if matched, reason := p.explainRule(source, ruleIndex, result); matched {
+				return true, reason
+			}
+		}
+	}
+	return p.explainRule(r, ruleIndex, result)
 }
 
 // explainRule explains why the rule at ruleIndex did not decide the request r. It reports whether the rule matches the
@@ -114,6 +129,8 @@ func channelMismatchReason(rule *Rule, r accessRequest) string {
 	switch {
 	case rule.hasPlaceholder() && !isToken(r.subjects.identity):
 		return fmt.Sprintf("uses %s, which requires an identity that is a single channel token", identityPlaceholder)
+	case rule.hasPlaceholder() && matchChannel(strings.ReplaceAll(rule.Channel, identityPlaceholder, r.subjects.identity), r.channel, "", false):
+		return fmt.Sprintf("uses %s, which does not match the reserved token %s", identityPlaceholder, r.subjects.identity)
 	case rule.Effect == effectDeny && hasWildcard:
 		return fmt.Sprintf("does not overlap %s", r.channel)
 	case hasWildcard && matchChannel(rule.Channel, r.channel, r.subjects.identity, true):

@@ -72,6 +72,9 @@ func FuzzChannels(f *testing.F) {
 		}
 		isOneSubjectToken := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
 		patternTokens, channelTokens := strings.Split(pattern, "."), strings.Split(channel, ".")
+		if identity == "dlq" || identity == "Consumer" || identity == "stomp" {
+			return // The reference implementation does not know the reserved tokens.
+		}
 		hasPlaceholder := false
 		for i := range patternTokens {
 			if patternTokens[i] == "{sub}" {

@@ -70,9 +70,36 @@ func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 	return nil
 }
 
-// decide reports whether the policy allows the request r. A request is denied if its channel is invalid or its
-// evaluation fails. ruleIndex is the index of the deciding rule, or -1 if no rule decided.
-func (p *compiledPolicy) decide(r accessRequest) (allowed bool, ruleIndex int, err error) {
+// decision is the result of evaluating a request.
+type decision struct {
+	allowed   bool
+	ruleIndex int // The index of the deciding rule, or -1 if no rule decided.
+	// source is the request that the deciding rule denies, if that is not the evaluated request itself.
+	source *accessRequest
+}
+
+// decide evaluates the request r. A queue that receives the messages of another destination needs its own permission,
+// and is also denied if a rule denies the same action on that source.
+func (p *compiledPolicy) decide(r accessRequest) (decision, error) {
+	allowed, ruleIndex, err := p.evaluate(r)
+	if err != nil || !allowed {
+		return decision{ruleIndex: ruleIndex}, err
+	}
+	for _, source := range r.sourceRequests() {
+		isSourceAllowed, i, err := p.evaluate(source)
+		if err != nil {
+			return decision{ruleIndex: -1}, err
+		}
+		if !isSourceAllowed && i >= 0 && p.rules[i].Effect == effectDeny {
+			return decision{ruleIndex: i, source: &source}, nil
+		}
+	}
+	return decision{allowed: true, ruleIndex: ruleIndex}, nil
+}
+
+// evaluate reports whether the rules for the channel of r allow the request. A request is denied if its channel is
+// invalid or its evaluation fails. ruleIndex is the index of the deciding rule, or -1 if no rule decided.
+func (p *compiledPolicy) evaluate(r accessRequest) (allowed bool, ruleIndex int, err error) {
 	if r.subjects.denyAll || !isChannel(r.channel) {
 		return false, -1, nil
 	}

@@ -1,0 +1,43 @@
+package authz
+
+import "strings"
+
+// These prefixes mark the channels whose messages belong to other destinations. Package router defines the same names.
+const (
+	deadLetterPrefix   = "dlq."
+	virtualQueuePrefix = "Consumer."
+	virtualTopicPrefix = "VirtualTopic."
+	exchangePrefix     = "stomp.exchange."
+)
+
+// sourceRequests returns the requests for the same action on the destinations from which the queue of r receives its
+// messages. The result is empty unless r is about a dead-letter queue or the consumer queue of a virtual topic.
+func (r accessRequest) sourceRequests() (requests []accessRequest) {
+	if r.resource != "queues" {
+		return nil
+	}
+	channel, isDeadLetterQueue := strings.CutPrefix(r.channel, deadLetterPrefix)
+	if isDeadLetterQueue {
+		// A queue shares its dead-letter queue with the durable subscriptions to the topics of the same name.
+		for _, resource := range []string{"queues", "events", "events_store"} {
+			requests = append(requests, accessRequest{r.subjects, resource, channel, r.action})
+		}
+	}
+	if consumerAndTopic, ok := strings.CutPrefix(channel, virtualQueuePrefix); ok {
+		if _, topic, _ := strings.Cut(consumerAndTopic, "."); strings.HasPrefix(topic, virtualTopicPrefix) {
+			requests = append(requests, accessRequest{r.subjects, "events", topic, r.action})
+		}
+	}
+	return requests
+}
+
+// isReservedToken reports whether the token at the given byte offset of channel is a reserved first token, either of
+// the channel or of the source of a dead-letter queue. An identity with that name must not own such channels.
+func isReservedToken(channel string, offset int) bool {
+	if offset != 0 && channel[:offset] != deadLetterPrefix {
+		return false
+	}
+	token, _, _ := strings.Cut(channel[offset:], ".")
+	return token == deadLetterPrefix[:len(deadLetterPrefix)-1] || token == virtualQueuePrefix[:len(virtualQueuePrefix)-1] ||
+		strings.HasPrefix(channel[offset:], exchangePrefix)
+}

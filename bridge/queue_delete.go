@@ -155,7 +155,8 @@ func (q *queue) lastUseTime() time.Time {
 }
 
 // deleteUnusedQueue deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the
-// queue is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
+// queue is deleted with its messages, provided that its idle expiry still equals expectedExpiry. A dead-letter
+// queue must always be empty.
 //
 // SENDs and SUBSCRIBEs that arrive on any node during the deletion wait for it to finish, and then recreate the queue.
 // On this node, q.stream.PublishWindow blocks them. On other nodes, the lock taken by lockForDeletion blocks them.
@@ -202,7 +203,7 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 		return nil, err
 	case qm.usageTracker.isInUse(q, onlyIfEmpty, shortUsageResponseTimeout):
 		err = ErrInUse
-	case onlyIfEmpty:
+	case onlyIfEmpty || isDeadLetterChannel(q.channel):
 		err = qm.removeSubjectIfEmpty(ctx, q)
 	}
 	if err != nil {
@@ -226,6 +227,10 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	}
 	if info.Config.Metadata[channelMetadataKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
+	}
+	if isDeadLetterChannel(q.channel) && info.State.Msgs > 0 {
+		q.markUsed() // A dead-letter queue expires only when it is empty. Check it again after another expiry period.
+		return ErrInUse
 	}
 	// Take the queue's expiry from the stream's metadata. The value in memory may be wrong: it can be left over from a
 	// failed SUBSCRIBE, or from a deleted queue of the same name.

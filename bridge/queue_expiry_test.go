@@ -91,3 +91,30 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)
 	}
 }
+
+// TestDeadLetterQueueExpiresOnlyWhenEmpty checks that an idle expiry does not delete dead letters, and that it applies
+// again after they have been consumed.
+func TestDeadLetterQueueExpiresOnlyWhenEmpty(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, func(cfg *bridge.Config) {
+		cfg.ExpiryCheckInterval = shortPollInterval
+		withExpiry(100 * time.Millisecond)(cfg)
+	})
+	// The subscription keeps the queue from expiring before the message is stored.
+	idleConsumer := newFakeConsumer(0)
+	sub := node.subscribe("/queue/dlq/x", idleConsumer)
+	node.mustSend("/queue/dlq/x", "letter")
+	node.ackAllAndStop(sub, idleConsumer)
+	for range 2 {
+		node.mustSend("/queue/later", "1")
+		poll.True(t, "a queue that became idle later is deleted", func() bool { return !node.queueExists("later") })
+	}
+	if !node.queueExists("dlq.x") {
+		t.Fatal("the dead-letter queue was deleted with its message")
+	}
+	c := newFakeConsumer(1)
+	sub = node.subscribe("/queue/dlq/x", c)
+	c.expectBodies(t, "letter")
+	node.ackAllAndStop(sub, c)
+	poll.True(t, "the empty dead-letter queue is deleted", func() bool { return !node.queueExists("dlq.x") })
+}

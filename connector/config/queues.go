@@ -40,7 +40,8 @@ type Queues struct {
 	// no dot, and a final > matches the rest of the name.
 	AutoDelete []string `yaml:"auto_delete"`
 	// Expires is how long a queue can be without a consumer before natstomp deletes the queue and its messages. The
-	// minimum is 1 s. 0 keeps queues forever. Queues listed in queues.declare never expire. Default 0.
+	// minimum is 1 s. 0 keeps queues forever. Queues listed in queues.declare never expire, and a dead-letter
+	// queue expires only when it is empty. Default 0.
 	Expires time.Duration `yaml:"expires"`
 	// Settings are the overrides for individual queues. Only the first entry that matches a queue applies. If a field
 	// of that entry is omitted or 0, the queue uses the general setting, such as queues.max_bytes.

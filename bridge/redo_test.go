@@ -2,6 +2,7 @@ package bridge_test
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"net"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -25,6 +27,31 @@ func (node *testNode) newRedoLog(log *logBuffer) *redo.Log {
 	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), ApplyTimeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
 	return r
+}
+
+// storeDeadLetter stores a message in /queue/dlq/x as if it had been dead-lettered from /queue/x.
+func (node *testNode) storeDeadLetter(body string) {
+	node.t.Helper()
+	route := node.route("/queue/dlq/x", router.Send)
+	if err := node.EnsureQueue(route, true); err != nil {
+		node.t.Fatal(err)
+	}
+	m := &nats.Msg{Subject: route.Subject, Header: message.DeadLetterHeaders(nil, "nack", "/queue/x"), Data: []byte(body)}
+	if _, err := node.js.PublishMsg(node.t.Context(), m); err != nil {
+		node.t.Fatal(err)
+	}
+}
+
+// TestRedriveReportsUnexaminedMessages checks that a redrive that runs out of time says so, even if it moved nothing.
+func TestRedriveReportsUnexaminedMessages(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.storeDeadLetter("letter")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(ctx, "dlq.x"); err != nil || result != (redo.RedriveResult{HasMoreMessages: true}) {
+		t.Errorf("got %+v, %v, want more messages and none moved", result, err)
+	}
 }
 
 // slowPullConn is a connection to NATS that delays each pull request by 1.5 s, which is longer than nats.go waits for
@@ -53,7 +80,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOnServer(t, srv, nil)
-	node.mustSend("/queue/dlq/x", "1")
+	node.storeDeadLetter("1")
 	node.broker = inProcessBroker(t, slowPullConn{provider: srv})
 	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != 1 {
 		t.Errorf("got %+v, %v, want 1 moved", result, err)
@@ -74,7 +101,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			})
 			const deadLetterCount = 110
 			for range deadLetterCount {
-				node.mustSend("/queue/dlq/x", "letter")
+				node.storeDeadLetter("letter")
 			}
 			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
@@ -93,7 +120,7 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(*bridge.Config) {})
 	for range 3 {
-		node.mustSend("/queue/dlq/x", "letter")
+		node.storeDeadLetter("letter")
 	}
 	c, err := node.js.Consumer(t.Context(), bridge.QueueStream("dlq.x"), stream.DurableName)
 	if err != nil {

@@ -35,20 +35,26 @@ func DLQChannel(queue router.Route) string {
 
 // RedriveResult is the outcome of a call to Redrive.
 type RedriveResult struct {
-	// MovedCount is the number of messages that were moved back to their queues.
+	// MovedCount is the number of messages that were moved back to their queue.
 	MovedCount int
-	// SkippedCount is the number of messages that were left in the dead-letter queue because they came from a topic or
-	// a bound queue. Sending them there again would deliver them a second time to the other subscribers.
+	// SkippedCount is the number of messages that were left in the dead-letter queue because they did not come from
+	// its queue. Some came from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a
+	// second time. The others were sent directly to the dead-letter queue.
 	SkippedCount int
-	// HasMoreMessages is true if the context ended before all messages were examined.
+	// HasMoreMessages is true if the context ended before all messages were examined. The next call examines the
+	// skipped messages again, so repeating a call that moved no message is unlikely to help.
 	HasMoreMessages bool
 }
 
-// Redrive moves the messages of the dead-letter queue with the given channel back to their original queues. They keep
+// Redrive moves the dead letters in the dead-letter queue with the given channel back to their queue. They keep
 // their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes the current batch
 // and returns. It ignores messages that are unacked at a client or waiting for a delay.
 func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
 	rd := &redriver{consumerFetcher: consumerFetcher{log: l}}
+	// Parsing fails for the consumer queue of a virtual topic.
+	if queue, err := l.cfg.Router.ParseQueueName(strings.TrimPrefix(channel, bridge.DeadLetterPrefix)); err == nil && queue.Binding == nil {
+		rd.queue, rd.queueDestination = queue, queue.Prefix()+strings.ReplaceAll(queue.Channel, ".", "/")
+	}
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
 		if rd.dlq, err = l.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
 			return err
@@ -75,7 +81,7 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 	// again, and the loop would otherwise never end.
 	for remainingCount := int(dlqState.Msgs); remainingCount > 0; {
 		if ctx.Err() != nil {
-			result.HasMoreMessages = result.MovedCount > 0
+			result.HasMoreMessages = true
 			break
 		}
 		fetchedCount, movedCount, err := rd.redriveBatch(min(remainingCount, maxDeadLetterBatchMessages, max(maxDeadLetterBatchBytes/averageMessageBytes, 1)))
@@ -92,6 +98,8 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 type redriver struct {
 	consumerFetcher
 	dlq               jetstream.Stream
+	queue             router.Route // the queue to which dead letters are moved
+	queueDestination  string       // the origin that its dead letters record; empty if no message can be moved
 	skippedDeliveries []stream.Delivery
 }
 
@@ -106,7 +114,7 @@ func (rd *redriver) close() error {
 	return err
 }
 
-// redriveBatch fetches up to maxMessages dead letters and moves those that came from a queue. It returns how many it
+// redriveBatch fetches up to maxMessages dead letters and moves those that came from the queue. It returns how many it
 // fetched and how many it moved.
 func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int, err error) {
 	tx := Transaction{DedupIDRetention: redriveDedupIDRetention, OldestDeliveryAt: time.Now()}
@@ -115,14 +123,13 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int,
 		info, _ := message.ParseAckSubject(deadLetter.Reply)
 		fetchedCount++
 		d := stream.Delivery{Reply: deadLetter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(deadLetter.Data)}
-		originRoute, ok := rd.log.originQueue(deadLetter)
-		if !ok {
+		if !rd.isMovable(deadLetter) {
 			rd.skippedDeliveries = append(rd.skippedDeliveries, d)
 			continue
 		}
 		tx.DedupIDs = append(tx.DedupIDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
-		tx.Sends = append(tx.Sends, bridge.Send{Route: originRoute, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data})
+		tx.Sends = append(tx.Sends, bridge.Send{Route: rd.queue, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data})
 	}
 	if err != nil {
 		return fetchedCount, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.Requeue(tx.Acks))
@@ -164,15 +171,8 @@ func (l *Log) commitRedrive(tx Transaction) (movedCount int, err error) {
 	return movedCount, nil
 }
 
-// originQueue returns the queue to which a dead letter is moved back. It returns false if the dead letter cannot be
-// moved back. A message that a client sent directly to a dead-letter queue has no recorded origin, and goes to the
-// corresponding main queue.
-func (l *Log) originQueue(deadLetter *nats.Msg) (router.Route, bool) {
-	sourceDestination := message.DeadLetterSource(deadLetter.Header)
-	if sourceDestination == "" {
-		channel, _ := l.cfg.Router.Channel(router.Queues, deadLetter.Subject)
-		sourceDestination = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterPrefix)
-	}
-	route, err := l.cfg.Router.Parse(sourceDestination, router.Send)
-	return route, err == nil && route.Pattern == router.Queues && route.Binding == nil
+// isMovable reports whether natstomp moved the message here from the queue that the redrive fills. STOMP clients cannot
+// set the header that records the origin, so a message that a client sent to the dead-letter queue is never movable.
+func (rd *redriver) isMovable(deadLetter *nats.Msg) bool {
+	return rd.queueDestination != "" && message.DeadLetterSource(deadLetter.Header) == rd.queueDestination
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -26,10 +28,16 @@ func TestKillDuringRedrive(t *testing.T) {
 	survivingNode := testserver.Start(t, "--nats-url", n.url())
 	_, js := connectNative(t, n.url())
 	c := rig.Connect(t, survivingNode.TCPAddr)
+	c.Subscribe("create", "/queue/dlq/steps")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "create")
 	deadLetterCount := 0
 	addDeadLetters := func() {
 		for range 3 {
-			c.SendFrameWithReceipt(rig.Send("/queue/dlq/steps", strconv.Itoa(deadLetterCount)))
+			// Store the dead letter directly. A consumer of the queue would also receive the redriven messages.
+			m := &nats.Msg{Subject: "stomp.queue.dlq.steps", Header: nats.Header{"Nats-Stomp-Dead-From": {"/queue/steps"}}, Data: []byte(strconv.Itoa(deadLetterCount))}
+			if _, err := js.PublishMsg(t.Context(), m); err != nil {
+				t.Fatal(err)
+			}
 			deadLetterCount++
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -155,5 +157,66 @@ func TestRedriveSkipsTopicMessages(t *testing.T) {
 	c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/dlq/mixed"))
 	if f := c.ReadAny(); string(f.Body) != "event" || f.Get("x-dead-letter-from") != "/topic/mixed" {
 		t.Errorf("got %s, want the message of the topic", f)
+	}
+}
+
+// TestRedriveSkipsMessagesThatClientsSent checks that a message that was sent directly to a dead-letter queue never
+// enters another queue, even if its headers claim that it is a dead letter.
+func TestRedriveSkipsMessagesThatClientsSent(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t), t}
+	c := rig.Connect(t, n.TCPAddr)
+	c.Publish("/queue/dlq/payroll", "plain")
+	for _, header := range [][]string{
+		{"x-dead-letter-from", "/queue/payroll", "x-dead-letter-reason", "nack"},
+		{"Nats-Stomp-Dead-From", "/queue/payroll", "Nats-Stomp-Dead-Reason", "nack"},
+		{"nats-stomp-dead-from", "/queue/payroll"},
+		{"Stomp-Headers", "Nats-Stomp-Dead-From=%2Fqueue%2Fpayroll"},
+		{"x", "y\r\nNats-Stomp-Dead-From: /queue/payroll"},
+	} {
+		c.Publish("/queue/dlq/payroll", "forged", header...)
+	}
+	// A native client can set any header, but must not reach a different queue through this dead-letter queue.
+	_, js := natstest.Connect(t, n.NATSURL)
+	if _, err := js.PublishMsg(t.Context(), &nats.Msg{Subject: "stomp.queue.dlq.payroll", Header: nats.Header{"Nats-Stomp-Dead-From": {"/queue/other"}}}); err != nil {
+		t.Fatal(err)
+	}
+	createDeadLetters(t, n.TCPAddr, "/queue/payroll", 1)
+	if out := n.run("queues", "redrive", "payroll"); !strings.Contains(out, "Moved 1 dead letter back to queue payroll. Skipped 7 ") {
+		t.Errorf("got %s", out)
+	}
+	c.Publish("/queue/payroll", "last")
+	c.Subscribe("s", "/queue/payroll")
+	c.ExpectMessage("0")
+	c.ExpectMessage("last")
+}
+
+// TestRedriveLongestNames checks that the dead letters of queues with the longest possible names survive a restart, and
+// can be read and redriven.
+func TestRedriveLongestNames(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t), t}
+	// A destination without a prefix is a queue, so the name alone can have 512 bytes. A space takes 3 bytes of the
+	// 1,024 that a NATS subject may have.
+	names := []string{"t" + strings.Repeat(".t", 31), strings.Repeat("b", 512), "s" + strings.Repeat(" ", 336) + "sss"}
+	for _, name := range names {
+		createDeadLetters(t, n.TCPAddr, name, 1)
+	}
+	if err := errors.Join(n.Stop(), n.Restart()); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		if got := n.countDeadLetters(name); got != 1 {
+			t.Fatalf("%s: got %d dead letters, want 1", name, got)
+		}
+		c := rig.Connect(t, n.TCPAddr)
+		c.Subscribe("b", "/queue/dlq/"+name, "browser", "true")
+		c.ExpectMessage("0")
+		c.ExpectMessage("")
+		if out := n.run("queues", "redrive", name); !strings.Contains(out, "Moved 1 dead letter ") {
+			t.Fatalf("%s: got %s", name, out)
+		}
+		c.Subscribe("s", name)
+		c.ExpectMessage("0")
 	}
 }

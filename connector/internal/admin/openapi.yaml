@@ -152,8 +152,8 @@ paths:
                 type: object
                 properties:
                   messages: {type: integer}
-                  stayed: {type: integer, description: The number of dead letters that were skipped because they came from a topic. Moving them would send duplicates to the topic's other subscribers.}
-                  more: {type: boolean, description: True if the request ran out of time. Repeat the request to move the remaining messages.}
+                  stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic or a bound queue, or were sent directly to the dead-letter queue."}
+                  more: {type: boolean, description: True if the request ran out of time before it had examined all messages. Repeat the request as long as it moves messages.}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/overview:
     get:

@@ -127,10 +127,9 @@ type RedriveResult struct {
 	// MovedCount is the number of dead letters moved back to their queue.
 	MovedCount int `json:"messages"`
 	// SkippedCount is the number of dead letters that were left in the dead-letter queue because they came from a
-	// topic. Republishing such a message to its topic would deliver a duplicate to the subscribers that already
-	// processed it.
+	// topic or a bound queue, or were sent directly to the dead-letter queue.
 	SkippedCount int `json:"stayed"`
-	// HasMore is true if the request ran out of time before all dead letters were moved.
+	// HasMore is true if the request ran out of time before it had examined all dead letters.
 	HasMore bool `json:"more"`
 }
 

@@ -141,12 +141,14 @@ export function queueView(name) {
       title: `Redrive ${name}?`, text: `${pluralize(deadLetterCount(), "dead letter")} will be moved back to the original queue and redelivered.`, action: "Redrive",
     }, redriveRequest, async (response) => {
       let moved = response.messages;
-      while (response.more) {
+      while (response.more && response.messages > 0) {
         setText(notice, `${pluralize(moved, "message")} moved so far.`);
         response = await fetchJSON(...redriveRequest);
         moved += response.messages;
       }
-      return `${pluralize(moved, "message")} moved back to the original queue.${response.stayed ? ` Skipped ${pluralize(response.stayed, "topic message")}, because the topic's other subscribers would receive duplicates.` : ""}`;
+      const skipped = response.stayed ? ` Skipped ${pluralize(response.stayed, "message")} that came from a topic or a bound queue, or directly from a client.` : "";
+      const unfinished = response.more ? " The redrive ran out of time before it had examined all messages." : "";
+      return `${pluralize(moved, "message")} moved back to the original queue.${skipped}${unfinished}`;
     }),
   }, "Redrive");
   const actions = h("div", { class: "actions", hidden: true }, redriveButton, purgeButton, deleteButton);

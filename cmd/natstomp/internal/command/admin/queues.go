@@ -295,7 +295,8 @@ Each message is moved only once, even if a failure interrupts the command.
 The command skips a dead letter if a consumer has received it but has not yet
 acknowledged it, or if it is waiting for redelivery. The command also skips dead
 letters that came from a topic or from a queue listed in destinations.bindings.
-Moving those messages back would send duplicates to other subscribers.`,
+Moving those messages back would send duplicates to other subscribers. A message
+that a client sent directly to the dead-letter queue is never moved.`,
 		Example: "  natstomp queues redrive orders.eu",
 		Args:    requireQueueNameArg,
 	}
@@ -308,17 +309,22 @@ Moving those messages back would send duplicates to other subscribers.`,
 			More bool
 		}
 		movedCount := 0
-		for result.More = true; result.More; movedCount += result.Messages {
+		for canContinue := true; canContinue; canContinue = result.More && result.Messages > 0 {
 			if _, err := api.do(http.MethodPost, queueAPIPath(args[0])+"/redrive", &result); err != nil {
 				return err
 			}
+			movedCount += result.Messages
 		}
 		text := fmt.Sprintf("Moved %s back to queue %s.", cli.FormatCount(movedCount, "dead letter"), args[0])
 		if result.Stayed > 0 {
-			text += fmt.Sprintf(" Skipped %s from topics, because other subscribers would receive duplicates.",
+			text += fmt.Sprintf(" Skipped %s that came from a topic or a bound queue, or directly from a client.",
 				cli.FormatCount(result.Stayed, "dead letter"))
 		}
 		_, err := fmt.Fprintln(api.Stdout, text)
+		if result.More {
+			return errors.New("the redrive ran out of time before it reached a dead letter that can be moved; " +
+				"consume the skipped messages and try again")
+		}
 		return err
 	})
 }

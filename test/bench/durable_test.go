@@ -130,7 +130,8 @@ func queueNames(queueCount int) (names []string) {
 	return names
 }
 
-func startNatstomp(b *testing.B, dir string) durableServer {
+// startFsyncServer starts natstomp with durability "fsync" and its data below dir.
+func startFsyncServer(b *testing.B, dir string) *testserver.Server {
 	b.Helper()
 	var srv *testserver.Server
 	_, err := testserver.StartOnServerCore(func() (err error) {
@@ -145,6 +146,12 @@ func startNatstomp(b *testing.B, dir string) durableServer {
 			b.Error(err)
 		}
 	})
+	return srv
+}
+
+func startNatstomp(b *testing.B, dir string) durableServer {
+	b.Helper()
+	srv := startFsyncServer(b, dir)
 	return durableServer{"natstomp", func(p *pipeline, storedCounter *messageCounter, queueCount, maxInFlight int) error {
 		return connectSTOMPProducer(p, storedCounter, srv.TCPAddr, "", queueCount, maxInFlight)
 	}}

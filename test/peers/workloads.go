@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,11 +9,9 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/natstomp/natstomp/test/commitload"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -23,8 +20,6 @@ const (
 	bodySize = 256 // in bytes
 	// responseTimeout limits the wait for a RECEIPT, and for the last messages of a run.
 	responseTimeout = time.Minute
-	// transactionClientCount is the number of connections that commit transactions at the same time.
-	transactionClientCount = 8
 )
 
 // runFunc puts load on a broker for the given time, and returns the number of operations per second. It returns
@@ -48,8 +43,10 @@ var workloads = []workload{
 	{"Persistent queue, 1 send in flight", "messages", true, overTCP(persistentQueue + " --receipts 1")},
 	{"Non-persistent queue", "messages", false, overTCP("--pattern queue")},
 	{"Request/reply through a queue", "requests", false, overTCP("--pattern rpc")},
-	{"Transaction on 1 queue", "commits", false, transactions(1)},
-	{"Transaction on 2 queues", "commits", true, transactions(2)},
+	{"Transaction on 1 queue", "commits", false, transactions(commitload.OneSend)},
+	{"Transaction on 2 queues", "commits", true, transactions(commitload.TwoQueues)},
+	{"Transaction with an ACK and a SEND", "commits", false, transactions(commitload.AckAndSend)},
+	{"Transaction with 5 SENDs", "commits", false, transactions(commitload.FiveSends)},
 }
 
 const persistentQueue = "--pattern queue --ack client-individual --header persistent:true"
@@ -97,48 +94,16 @@ func runBenchCommand(ctx context.Context, url string, duration time.Duration, ar
 	return result.ReceivedPerSecond, nil
 }
 
-// transactions returns a workload in which each transaction sends one persistent message to each of queueCount queues.
-// Every client waits for the receipt of its COMMIT before it begins the next transaction.
-func transactions(queueCount int) runFunc {
+// transactions returns a workload in which eight clients commit transactions of the given kind.
+func transactions(kind commitload.Transaction) runFunc {
 	return func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
-		queuePrefix := "/queue/bench-" + rand.Text() + "-"
-		var commitCount atomic.Int64
-		clients, ctx := errgroup.WithContext(ctx)
-		start := time.Now()
-		for range transactionClientCount {
-			clients.Go(func() error {
-				conn, _, err := connect(b)
-				if err != nil {
-					return err
-				}
-				defer conn.Close() //nolint:errcheck // Every transaction has been confirmed or has failed.
-				for n := 0; n == 0 || time.Since(start) < duration; n++ {
-					if err := errors.Join(ctx.Err(), commit(conn, strconv.Itoa(n), queuePrefix, queueCount)); err != nil {
-						return err
-					}
-					commitCount.Add(1)
-				}
-				return nil
-			})
+		load, err := commitload.Connect(ctx, b.tcpAddress, kind)
+		if err != nil {
+			return 0, err
 		}
-		err := clients.Wait()
-		return float64(commitCount.Load()) / time.Since(start).Seconds(), err
+		rate, err := load.Run(ctx, duration)
+		return rate, errors.Join(err, load.Close())
 	}
-}
-
-// commit sends a whole transaction in one write, and waits for the receipt of its COMMIT.
-func commit(conn *stompclient.Conn, id, queuePrefix string, queueCount int) error {
-	frames := stompclient.New("BEGIN", "transaction", id).Encode(conn.Version())
-	for i := range queueCount {
-		send := stompclient.New("SEND", "destination", queuePrefix+strconv.Itoa(i), "transaction", id, "persistent", "true")
-		frames = append(frames, send.WithBody(make([]byte, bodySize)).Encode(conn.Version())...)
-	}
-	frames = append(frames, stompclient.New("COMMIT", "transaction", id, "receipt", id).Encode(conn.Version())...)
-	if err := conn.Write(frames); err != nil {
-		return err
-	}
-	_, err := conn.Expect("RECEIPT", responseTimeout)
-	return err
 }
 
 // connect logs in as guest, and returns the connection and the broker's CONNECTED frame.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -112,17 +113,20 @@ func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscriptio
 	}
 }
 
-// newTailResponseLine converts a message to a tailResponseLine, truncating its body.
+// newTailResponseLine converts a message to a tailResponseLine, truncating its body. A truncated body is
+// a copy, because a slice would keep the whole body in memory while the line is buffered.
 func newTailResponseLine(m Message) tailResponseLine {
 	l := tailResponseLine{At: time.Now().UTC(), Message: m, Size: len(m.BinaryBody)}
 	if m.Body != nil {
 		l.Size = len(*m.Body)
 		if l.Size > maxTailBodyBytes {
 			// ToValidUTF8 drops a character that the truncation cut in half.
-			truncatedBody := strings.ToValidUTF8((*m.Body)[:maxTailBodyBytes], "")
+			truncatedBody := strings.ToValidUTF8(strings.Clone((*m.Body)[:maxTailBodyBytes]), "")
 			l.Body = &truncatedBody
 		}
 	}
-	l.BinaryBody = m.BinaryBody[:min(len(m.BinaryBody), maxTailBodyBytes)]
+	if len(m.BinaryBody) > maxTailBodyBytes {
+		l.BinaryBody = bytes.Clone(m.BinaryBody[:maxTailBodyBytes])
+	}
 	return l
 }

@@ -139,7 +139,7 @@ func (b *Broker) connectEmbedded() error {
 // that a publish during an outage fails instead of being queued.
 func (b *Broker) commonOptions(r Role) []nats.Option {
 	return []nats.Option{
-		nats.Name("natstomp-" + r.String()),
+		nats.Name(r.ConnName()),
 		nats.MaxReconnects(-1),
 		nats.ReconnectBufSize(-1),
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {

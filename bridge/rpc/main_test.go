@@ -27,7 +27,7 @@ type testNode struct {
 	*rpc.Node
 	t      testing.TB
 	broker *broker.Broker
-	nc     *nats.Conn // a connection that the node does not use
+	nc     *nats.Conn // a connection on which the node neither sends nor receives requests
 	js     jetstream.JetStream
 	router *router.Router
 }
@@ -55,7 +55,7 @@ func newTestNode(t testing.TB) *testNode {
 // startNode starts a node on an existing broker.
 func startNode(t testing.TB, b *broker.Broker, r *router.Router) *testNode {
 	t.Helper()
-	node := &testNode{t: t, broker: b, nc: b.WildcardConn.Conn, js: b.JS, router: r}
+	node := &testNode{t: t, broker: b, nc: b.ControlConn.Conn, js: b.JS, router: r}
 	node.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), MaxReplyTimeout: 30 * time.Second})
 	if err := node.Start(); err != nil {
 		t.Fatal(err)

@@ -78,7 +78,7 @@ type Backend interface {
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
 	MoveToDLQ(deadLetter redo.DeadLetter)
 
-	// Request sends a request to /command or /query.
+	// Request sends a request to /command or /query. It may block briefly; see rpc.Node.Request.
 	Request(req rpc.Request) (PendingRequest, error)
 	// Serve registers a responder, and calls onReady when NATS has confirmed or refused its subscription.
 	Serve(route router.Route, deliveryOpts message.DeliveryOptions, r rpc.Responder, onReady func(error)) Service

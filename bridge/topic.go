@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -163,19 +162,22 @@ func (t *topic) unsubscribe(s *TopicSubscription) {
 	}
 }
 
-// connForSubscription returns the NATS connection for a subscription. Subjects that start with a wildcard use a
-// separate connection.
-func (f *topicFanout) connForSubscription(hasLeadingWildcard bool) *broker.Conn {
-	if hasLeadingWildcard {
-		return f.b.cfg.Broker.WildcardConn
+// listen creates a NATS subscription that calls t.dispatch. Subjects that start with a wildcard use a separate
+// connection.
+func (t *topic) listen(queueGroup string, onSubscribed func(error)) *nats.Subscription {
+	b := t.fanout.b
+	conn := b.cfg.Broker.DataConn
+	if t.hasLeadingWildcard {
+		conn = b.cfg.Broker.WildcardConn
+		b.RPC.AnnounceWildcardSubscription()
 	}
-	return f.b.cfg.Broker.DataConn
+	return b.Streams.ListenOn(conn, t.subject, queueGroup, t.dispatch, onSubscribed)
 }
 
 // subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may
 // unsubscribe in the meantime. In that case it closes the new NATS subscription again.
 func (t *topic) subscribe() {
-	sub := t.fanout.b.Streams.ListenOn(t.fanout.connForSubscription(t.hasLeadingWildcard), t.subject, "", t.dispatch, t.handleSubscribeResult)
+	sub := t.listen("", t.handleSubscribeResult)
 	t.fanout.mu.Lock()
 	t.sub = sub
 	isClosed := t.isClosed

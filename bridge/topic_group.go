@@ -26,12 +26,19 @@ func (b *Bridge) joinQueueGroup(route router.Route, queueGroup string, deliveryO
 	m := &queueGroupMember{b: b, receiver: r}
 	t := &topic{fanout: b.topicFanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
 	t.receiverGroups.Store(&[]receiverGroup{{deliveryOpts: deliveryOpts, receivers: []TopicReceiver{m}}})
-	sub := b.Streams.ListenOn(b.topicFanout.connForSubscription(route.LeadingWildcard), route.Subject, queueGroup, t.dispatch, onSubscribed)
+	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
+	// member on /topic/> also matches requests, exchanges and internal subjects, and drops their messages. The prefixes
+	// keep it out of the groups that are meant to receive those messages.
+	prefix := "natstomp.topic."
+	if b.cfg.Router.IsReserved(route.Subject) {
+		prefix = "natstomp.exchange."
+	}
+	sub := t.listen(prefix+queueGroup, onSubscribed)
 	m.mu.Lock()
 	m.sub = sub
 	hasLeft := m.hasLeft
 	m.mu.Unlock()
-	// If leave was called while ListenOn was running, it found no NATS subscription to close. Call it again now.
+	// If leave was called while listen was running, it found no NATS subscription to close. Call it again now.
 	if hasLeft {
 		m.leave()
 	}

@@ -90,6 +90,9 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 // checks that the existing consumer matches the request.
 func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, selector string) (*stream.Consumer, error) {
 	st, err := b.streamForDurable(route, id, startPosition)
+	if err == nil && st.IsOperatorManaged {
+		err = b.Streams.Retry(st.CheckRetention)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/native"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -53,6 +54,7 @@ type storedTopics struct {
 	configuredSubjects     atomic.Pointer[[]string] // the configured topics, except those that another stream stores
 	indexReloadSemaphore   chan struct{}            // capacity 1; serializes reloadSubjectIndex
 	topicsChangedSub       *nats.Subscription
+	nativeRequests         *native.Watcher
 	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDroppedMessages last polled it
 
 	// isIndexRefreshPending is true while a call of refreshSubjectIndex is scheduled, and isSubjectPrunePending while a
@@ -71,7 +73,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 			b: b, name: durableTopicsStreamName, description: "natstomp topics with durable subscriptions",
 			permanentSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
 		},
-		indexReloadSemaphore: make(chan struct{}, 1),
+		indexReloadSemaphore: make(chan struct{}, 1), nativeRequests: native.NewWatcher(b.cfg.Broker, b.Warnings),
 	}
 }
 
@@ -136,6 +138,7 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.StartGoroutine(t.watchDroppedMessages)
+	t.b.Streams.StartGoroutine(func() { t.nativeRequests.Run(t.b.Streams.Lifetime()) })
 	t.topicsChangedSub, err = t.b.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) {
 		if t.isIndexRefreshPending.CompareAndSwap(false, true) {
 			t.b.Streams.StartGoroutine(t.refreshSubjectIndex)
@@ -351,6 +354,7 @@ func (t *storedTopics) reloadSubjectIndex() error {
 		}
 	}
 	t.subjectIndex.Store(index)
+	t.nativeRequests.SetStoredSubjects(subjectsByStream[durableTopicsStreamName])
 	for _, st := range t.b.Streams.KnownStreams() {
 		if subjects, isTopicStream := subjectsByStream[st.Name]; isTopicStream {
 			st.SetSubjects(subjects)
@@ -400,7 +404,7 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startP
 	name, _, err := t.b.findDurable(route, id)
 	switch {
 	case err == nil:
-		return t.streamByName(name)
+		return t.streamByName(name, route.Binding)
 	case !errors.Is(err, ErrNoDurable):
 		return nil, err
 	case route.LeadingWildcard:
@@ -415,10 +419,12 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startP
 	case err != nil:
 		return nil, err
 	case coversWholeFilter:
-		return t.streamByName(name)
+		return t.streamByName(name, route.Binding)
 	case name != "":
 		t.b.log.Warn("rejected durable subscription because another stream stores some of its topics", "subject", route.Subject, "stream", name)
 		return nil, ErrStreamOverlap
+	case route.Binding != nil && route.Binding.Stream != "":
+		return nil, bindingError(route.Binding, jetstream.ErrStreamNotFound)
 	case allowDurable != nil && !allowDurable(route.Subject):
 		return nil, ErrDurableNotAllowed
 	case startPosition != nil && startPosition.Kind != stream.StartNew:
@@ -427,15 +433,19 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startP
 	return t.durableTopicsStream.open()
 }
 
-// streamByName returns a stream that stores topics, whether or not natstomp created it.
-func (t *storedTopics) streamByName(name string) (*stream.Stream, error) {
+// streamByName returns a stream that stores a topic. The topic's binding, which may be nil, must name any stream that
+// natstomp did not create.
+func (t *storedTopics) streamByName(name string, binding *router.Binding) (*stream.Stream, error) {
 	switch name {
 	case topicsStreamName:
 		return t.configuredTopicsStream.open()
 	case durableTopicsStreamName:
 		return t.durableTopicsStream.open()
 	}
-	return t.b.bindings.resolveStream(&router.Binding{Stream: name})
+	if binding == nil || binding.Stream != name {
+		return nil, fmt.Errorf("%w: %s", ErrStreamNotBound, name)
+	}
+	return t.b.bindings.resolveStream(binding)
 }
 
 // ensureSubjects makes the DURABLE_TOPICS stream store the subjects that match a durable subscription's filters.
@@ -445,9 +455,6 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) err
 	index := t.subjectIndex.Load()
 	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
 		return nil
-	}
-	if t.b.cfg.Broker.IsExternal() && filtersChanged {
-		t.b.log.Warn("storing topic for a durable subscription; native NATS requests on its subjects will also receive a JetStream acknowledgment", "subjects", filters)
 	}
 	err := t.updateSubjects(&t.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
 		return extendSubjectsToCoverFilters(currentSubjects, filters), nil

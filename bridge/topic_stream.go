@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -141,7 +140,7 @@ func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 }
 
 // adoptExistingStream prepares an existing stream for use. If natstomp created the stream, adoptExistingStream updates
-// its settings. Any other stream is either used unchanged or rejected with ErrForeignStore.
+// its settings. Any other stream is rejected with ErrForeignStore.
 func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jetstream.StreamConfig) error {
 	stream, err := s.b.cfg.Broker.JS.Stream(ctx, s.name)
 	if err != nil {
@@ -153,8 +152,6 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 		desiredConfig.Subjects = currentConfig.Subjects
 	}
 	switch {
-	case !isCreatedByNatstomp && !s.hasDynamicSubjects && slices.Contains(currentConfig.Subjects, desiredConfig.Subjects[0]):
-		return nil
 	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
 	case s.b.cfg.Broker.IsExternal():

@@ -188,7 +188,7 @@ func invalidDestinationCases() []invalidCase {
 		{"binding to an empty token", withBinding(connector.Binding{Destination: "/topic/a", Subject: "a..b"}), wantErrorPaths(bindingPath + ".subject")},
 		{"consumer without stream", withBinding(connector.Binding{Destination: "/queue/a", Subject: "a", Consumer: "c"}), wantErrorPaths(bindingPath + ".consumer")},
 		{"names", withBinding(connector.Binding{Destination: "/queue/a", Stream: "a.b", Consumer: "c d"}), wantErrorPaths(bindingPath+".stream", bindingPath+".consumer")},
-		{"topic with a stream", withBinding(connector.Binding{Destination: "/topic/a", Subject: "a", Stream: "S"}), wantErrorPaths(bindingPath + ".stream")},
+		{"topic with a consumer", withBinding(connector.Binding{Destination: "/topic/a", Subject: "a", Stream: "S", Consumer: "c"}), wantErrorPaths(bindingPath + ".consumer")},
 		{"query with a stream", withBinding(connector.Binding{Destination: "/query/a", Stream: "S"}), wantErrorPaths(bindingPath+".stream", bindingPath+".subject")},
 		{"store without a stream", withBinding(connector.Binding{Destination: "/topic-store/a", Subject: "a"}), wantErrorPaths(bindingPath + ".stream")},
 		{"prefix without a subject", withBinding(connector.Binding{Destination: "/queue/a/", Stream: "S"}), wantErrorPaths(bindingPath + ".subject")},

@@ -15,10 +15,10 @@ type Binding struct {
 	// end with a slash.
 	Subject string
 	// Stream is the JetStream stream that holds the messages. It is required for /topic-store/ destinations, optional
-	// for /queue/ destinations, and not allowed for others.
+	// for /queue/ destinations, and optional for /topic/ destinations, whose durable subscriptions then read from it.
 	Stream string
-	// Consumer is a durable consumer of Stream that all subscribers share. It is not allowed if Destination ends with a
-	// slash.
+	// Consumer is a durable consumer of Stream that all subscribers share. It is not allowed for a /topic/
+	// destination, or if Destination ends with a slash.
 	Consumer string
 }
 
@@ -117,7 +117,7 @@ func (r *Router) parseBinding(b Binding) (parsedBinding, error) {
 // validate returns an error if the binding lacks a required field, or sets a field that its kind of destination does
 // not support.
 func (b *parsedBinding) validate(r *Router) error {
-	usesStream := b.pattern == Store || b.pattern == Queues
+	usesStream := b.pattern == Store || b.pattern == Queues || b.pattern == Events
 	switch {
 	case b.pattern > Queries:
 		return fmt.Errorf("%q cannot be bound, because this destination type does not support bindings", b.Destination)
@@ -125,11 +125,13 @@ func (b *parsedBinding) validate(r *Router) error {
 		return fmt.Errorf("%q cannot be bound to a stream, because this destination type does not use streams", b.Destination)
 	case b.Consumer != "" && b.Stream == "":
 		return fmt.Errorf("consumer %q requires a stream", b.Consumer)
+	case b.Consumer != "" && b.pattern == Events:
+		return fmt.Errorf("%q cannot be bound to a consumer, because each subscriber of a topic receives all messages", b.Destination)
 	case b.Consumer != "" && b.matchesByPrefix:
 		return fmt.Errorf("consumer %q can be bound only to a single destination, not to all destinations under %q", b.Consumer, b.Destination)
 	case b.pattern == Store && b.Stream == "":
 		return fmt.Errorf("%q requires a stream", b.Destination)
-	case b.Subject == "" && (b.matchesByPrefix || b.Stream == ""):
+	case b.Subject == "" && (b.matchesByPrefix || b.Stream == "" || b.pattern == Events):
 		return fmt.Errorf("%q requires a subject", b.Destination)
 	case b.Subject == "":
 		return nil

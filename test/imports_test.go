@@ -88,13 +88,14 @@ var allowedImports = map[string][]string{
 	},
 	"bridge": {
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
-		"bridge/warning", "router", "router/selector",
+		"bridge/native", "bridge/warning", "router", "router/selector",
 	},
 	"bridge/broker":          {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":          {"bridge/broker", "bridge/message", "bridge/stream", "router"},
 	"bridge/internal/resend": {"bridge/broker"},
 	"bridge/message":         {"connector/frame", "router", "router/selector"},
 	"bridge/monitor":         {"bridge/broker", "router"},
+	"bridge/native":          {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":           {"bridge/broker"},
 	"bridge/redo": {
 		"bridge", "bridge/broker", "bridge/message", "bridge/stream", "router",

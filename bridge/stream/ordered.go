@@ -276,7 +276,7 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	}
 	SetFilters(&cfg, o.filterSubjects)
 	// Read the stream's creation time, to detect whether another node has recreated the stream.
-	info, err := o.client.StreamInfo(ctx, o.stream.Name)
+	info, err := o.stream.infoForReading(ctx)
 	if err != nil {
 		return err
 	}

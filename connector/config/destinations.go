@@ -62,7 +62,8 @@ type Binding struct {
 	Destination string `yaml:"destination"`
 	// Subject is the NATS subject that the destination maps to.
 	Subject string `yaml:"subject"`
-	// Stream is the JetStream stream that stores the destination's messages.
+	// Stream is the JetStream stream that stores the destination's messages. For a /topic destination, this allows
+	// durable subscriptions to read from the stream.
 	Stream string `yaml:"stream"`
 	// Consumer is the name of an existing JetStream consumer of the binding's stream. All STOMP subscribers of the
 	// destination share the messages of this JetStream consumer.

@@ -132,6 +132,12 @@ var clientErrorsByCause = []struct {
 	{bridge.ErrStreamOverlap, &Error{
 		Text: "some of the matching topics are stored in another NATS stream; use separate durable subscriptions for those topics and for the rest",
 	}},
+	{bridge.ErrStreamNotBound, &Error{
+		Text: "another application's NATS stream stores this topic; a durable subscription needs an entry in destinations.bindings that names that stream",
+	}},
+	{stream.ErrRetention, &Error{
+		Text: "the destination is bound to a NATS stream with work-queue or interest retention, which can be read only through an existing consumer (see destinations.bindings)",
+	}},
 	{bridge.ErrForeignStore, &Error{
 		Text: "stored topics are not available because another application uses the NATS stream name that natstomp needs",
 	}},

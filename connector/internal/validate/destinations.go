@@ -106,12 +106,14 @@ func (v *validator) checkBindingFields(path string, b config.Binding, p router.P
 	isPrefix := strings.HasSuffix(b.Destination, "/")
 	isStored := p == router.Queues || p == router.Store
 	switch {
-	case b.Stream != "" && p != 0 && !isStored:
-		v.addQuotedError(path+".stream", b.Stream, "cannot be used with this destination type", "only /queue and /topic-store destinations can be bound to a stream")
+	case b.Stream != "" && p != 0 && p != router.Events && !isStored:
+		v.addQuotedError(path+".stream", b.Stream, "cannot be used with this destination type", "only /queue, /topic and /topic-store destinations can be bound to a stream")
 	case b.Stream == "" && p == router.Store:
 		v.addError(path+".stream", "", "is required", "set it to the stream that stores the messages")
 	}
 	switch {
+	case b.Consumer != "" && b.Stream != "" && p == router.Events:
+		v.addQuotedError(path+".consumer", b.Consumer, "cannot be used with a topic", "bind a /queue or /topic-store destination to the consumer")
 	case b.Consumer != "" && isPrefix:
 		v.addQuotedError(path+".consumer", b.Consumer, "cannot be used with a destination that ends in a slash", "bind a single destination to the consumer")
 	case b.Subject == "" && (isPrefix || p != 0 && !isStored):

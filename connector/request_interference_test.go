@@ -1,0 +1,176 @@
+package connector_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+)
+
+// startOnExternalNATS starts a node on the NATS server at url, and waits until the node is ready.
+func startOnExternalNATS(t *testing.T, url string, configure func(*connector.Config)) *rig.Server {
+	t.Helper()
+	s := rig.Start(t, func(c *connector.Config) {
+		c.NATS = connector.DefaultConfig().NATS
+		c.NATS.URL, c.NATS.Replicas = url, "1"
+		configure(c)
+	})
+	poll.Until(t, s.Ready)
+	return s
+}
+
+// startWithNATSPort starts a node with an embedded NATS server, and connects a native client to that server.
+func startWithNATSPort(t *testing.T, configure func(*connector.Config)) (*rig.Server, *nats.Conn) {
+	t.Helper()
+	s := rig.Start(t, func(c *connector.Config) {
+		c.NATS.Embedded.Listen = "127.0.0.1:0"
+		configure(c)
+	})
+	nc, _ := natstest.Connect(t, "nats://"+s.Status().NATS.ClientAddress)
+	return s, nc
+}
+
+// startEchoService starts a native responder that replies with the body of the request.
+func startEchoService(t *testing.T, nc *nats.Conn, subject, queueGroup string) {
+	t.Helper()
+	_, err := nc.QueueSubscribe(subject, queueGroup, func(m *nats.Msg) { _ = m.Respond(m.Data) })
+	if err == nil {
+		err = nc.Flush()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// connectRequester connects a client that is subscribed to /reply/r.
+func connectRequester(t *testing.T, s *rig.Server) *rig.Client {
+	t.Helper()
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("r", "/reply/r")
+	return c
+}
+
+// expectRequestOutcome sends a request and checks the x-error header of its response.
+func expectRequestOutcome(t *testing.T, c *rig.Client, destination, wantError string) {
+	t.Helper()
+	c.Publish(destination, "x", "reply-to", "/reply/r", "timeout", "5000")
+	if got := c.ExpectFrame("MESSAGE").Get("x-error"); got != wantError {
+		t.Fatalf("%s: got x-error %q, want %q", destination, got, wantError)
+	}
+}
+
+func TestSubscriberGroupTakesNoRequestsFromResponders(t *testing.T) {
+	t.Parallel()
+	s, nc := startWithNATSPort(t, func(*connector.Config) {})
+	subscriber, requester := rig.Connect(t, s.ListenerAddr("tcp")), connectRequester(t, s)
+	for _, group := range []string{"stomp", "q"} {
+		startEchoService(t, nc, "stomp.query."+group, group)
+		subscriber.Subscribe(group, "/topic/>", "x-group", group)
+		for range 30 {
+			expectRequestOutcome(t, requester, "/query/"+group, "")
+		}
+	}
+}
+
+func TestTopicGroupTakesNoMessagesFromAnExchangeGroup(t *testing.T) {
+	t.Parallel()
+	s := rig.Start(t, nil)
+	rig.Connect(t, s.ListenerAddr("tcp")).Subscribe("1", "/topic/>", "x-group", "workers")
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("1", "/exchange/logs/a", "x-group", "workers")
+	for range 30 {
+		c.Publish("/exchange/logs/a", "x")
+		c.ExpectMessage("x")
+	}
+}
+
+func TestWildcardSubscriberDoesNotDelayNoResponder(t *testing.T) {
+	t.Parallel()
+	for name, subscribe := range map[string]func(*testing.T, *rig.Server){
+		"all topics": func(t *testing.T, s *rig.Server) { rig.Connect(t, s.ListenerAddr("tcp")).Subscribe("1", "/topic/>") },
+		"group": func(t *testing.T, s *rig.Server) {
+			rig.Connect(t, s.ListenerAddr("tcp")).Subscribe("1", "/topic/*/*/stock", "x-group", "g")
+		},
+		"live tail": func(t *testing.T, s *rig.Server) {
+			resp, err := http.Get("http://" + s.ListenerAddr("admin") + "/api/v1/tail?destination=/topic/%3E") //nolint:noctx // closed below
+			if err != nil || resp.StatusCode != http.StatusOK {
+				t.Fatal(resp, err)
+			}
+			t.Cleanup(func() { _ = resp.Body.Close() })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, nc := startWithNATSPort(t, func(c *connector.Config) {
+				c.Listeners.Admin.Address, c.RPC.StompResponders = "127.0.0.1:0", true
+				c.Destinations.Bindings = []connector.Binding{{Destination: "/query/bound", Subject: "shop.get.stock"}}
+			})
+			subscribe(t, s)
+			requester := connectRequester(t, s)
+			for _, destination := range []string{"/query/stock", "/command/stock", "/query/bound"} {
+				expectRequestOutcome(t, requester, destination, "no responder")
+			}
+			startEchoService(t, nc, "stomp.query.stock", "")
+			expectRequestOutcome(t, requester, "/query/stock", "")
+
+			responder := rig.Connect(t, s.ListenerAddr("tcp"))
+			responder.Subscribe("1", "/command/stock")
+			requester.Publish("/command/stock", "request", "reply-to", "/reply/r")
+			responder.Publish(responder.ExpectMessage("request").Get("reply-to"), "reply")
+			requester.ExpectMessage("reply")
+			responder.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+			poll.True(t, "NATS has removed the responder", func() bool {
+				requester.Publish("/command/stock", "x", "reply-to", "/reply/r", "timeout", "500")
+				return requester.ExpectFrame("MESSAGE").Get("x-error") == "no responder"
+			})
+		})
+	}
+}
+
+// overviewText returns the response of the admin API's overview endpoint, which has the node's warnings.
+func overviewText(t *testing.T, s *rig.Server) string {
+	t.Helper()
+	return rig.HTTPGet(t, "http://"+s.ListenerAddr("admin")+"/api/v1/overview")
+}
+
+func TestDurableSubscriptionOnTheSubjectOfANativeServiceRaisesAWarning(t *testing.T) {
+	t.Parallel()
+	const kind = "native_requests"
+	configure := func(c *connector.Config) {
+		c.Listeners.Admin.Address, c.Destinations.DurableTopics = "127.0.0.1:0", []string{"/topic/>"}
+	}
+	check := func(t *testing.T, s *rig.Server, c *rig.Client) {
+		c.Subscribe("d", "/topic/shop/>", "durable", "true")
+		poll.True(t, "the warning is shown and logged", func() bool {
+			overview := overviewText(t, s)
+			return strings.Contains(overview, kind) && strings.Contains(overview, "shop.") && strings.Contains(s.Log.String(), kind)
+		})
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "d", "durable", "true")
+		poll.True(t, "the warning is cleared", func() bool { return !strings.Contains(overviewText(t, s), kind) })
+	}
+	t.Run("embedded", func(t *testing.T) {
+		t.Parallel()
+		s, nc := startWithNATSPort(t, configure)
+		startEchoService(t, nc, "shop.stock", "q")
+		c := rig.Connect(t, s.ListenerAddr("tcp"))
+		c.Subscribe("live", "/topic/news")
+		c.Subscribe("harmless", "/topic/news", "durable", "true") // No native client subscribes to this topic.
+		check(t, s, c)
+		if log := s.Log.String(); strings.Contains(log, "subjects news") {
+			t.Errorf("got a warning about a topic without native subscribers:\n%s", log)
+		}
+	})
+	t.Run("external", func(t *testing.T) {
+		t.Parallel()
+		url := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}).ClientURL()
+		s := startOnExternalNATS(t, url, configure)
+		check(t, s, rig.Connect(t, s.ListenerAddr("tcp")))
+	})
+}

@@ -1,0 +1,134 @@
+package shares_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/stompclient"
+)
+
+func TestMain(m *testing.M) { rig.Main(m, nil) }
+
+// The servers of these tests allow limit queues and durable subscriptions. With the default of limits.user_share, one
+// user may have perUser of them.
+const limit, perUser = 4, 3
+
+// node is a server whose Login hook accepts every client under the name in its login header.
+type node struct {
+	*rig.Server
+	t *testing.T
+}
+
+// startNode starts a node. If configure is not nil, it can change the configuration.
+func startNode(t *testing.T, configure func(*connector.Config)) node {
+	t.Helper()
+	return node{t: t, Server: rig.Start(t, func(cfg *connector.Config) {
+		cfg.Limits.Queues, cfg.Limits.Durables = limit, limit
+		cfg.NATS.Embedded.Listen = "127.0.0.1:0"
+		cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
+			return &connector.User{Name: l.Name}, nil
+		}
+		if configure != nil {
+			configure(cfg)
+		}
+	})}
+}
+
+// startNodes starts two nodes on one external NATS server.
+func startNodes(t *testing.T) ([]node, jetstream.JetStream) {
+	t.Helper()
+	url := natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, JetStream: true}).ClientURL()
+	nodes := make([]node, 2)
+	for i := range nodes {
+		nodes[i] = startNode(t, func(cfg *connector.Config) {
+			cfg.NATS = connector.DefaultConfig().NATS
+			cfg.NATS.URL, cfg.NATS.Replicas = url, "1"
+			cfg.Queues.MaxBytes, cfg.Store.MaxBytes = 8<<20, 8<<20
+		})
+		poll.Until(t, "the node is ready", func() bool { return nodes[i].Ready() == nil })
+	}
+	_, js := natstest.Connect(t, url)
+	return nodes, js
+}
+
+func (n node) login(user string) *rig.Client {
+	n.t.Helper()
+	return rig.Connect(n.t, n.ListenerAddr("tcp"), "login", user)
+}
+
+// accept checks that the user gets a RECEIPT for f.
+func (n node) accept(user string, f stompclient.Frame) {
+	n.t.Helper()
+	c := n.login(user)
+	c.SendFrameWithReceipt(f)
+	_ = c.Close() // The server may already have sent a MESSAGE, so DISCONNECT would not be answered first.
+}
+
+// refuse checks that the user gets an ERROR with the given text for the last of the frames.
+func (n node) refuse(user, text string, frames ...stompclient.Frame) {
+	n.t.Helper()
+	c := n.login(user)
+	for _, f := range frames[:len(frames)-1] {
+		c.SendFrame(f)
+	}
+	c.SendFrame(withReceipt(frames[len(frames)-1]))
+	c.ExpectError(text)
+}
+
+func withReceipt(f stompclient.Frame) stompclient.Frame {
+	f.Headers = append(f.Headers, stompclient.New("", "receipt", "r").Headers...)
+	return f
+}
+
+// fillShare has the user create as many queues as the share allows, each with a message.
+func (n node) fillShare(user string) {
+	n.t.Helper()
+	for i := range perUser {
+		n.accept(user, rig.Send(fmt.Sprint("/queue/full/", i), "x"))
+	}
+}
+
+// createIdleQueue has the user create an empty queue without subscribers.
+func (n node) createIdleQueue(user, destination string) {
+	n.t.Helper()
+	c := n.login(user)
+	c.Subscribe("s", destination)
+	c.SendWithReceipt("DISCONNECT")
+}
+
+func (n node) jetStream() jetstream.JetStream {
+	n.t.Helper()
+	_, js := natstest.Connect(n.t, "nats://"+n.Status().NATS.ClientAddress)
+	return js
+}
+
+// checkOwner checks the owner that is recorded for a queue. The owner "missing" stands for a queue that does not exist.
+func checkOwner(t *testing.T, js jetstream.JetStream, channel, want string) {
+	t.Helper()
+	got := "missing"
+	if s, err := js.Stream(t.Context(), rig.QueueStream(channel)); err == nil {
+		got = s.CachedInfo().Config.Metadata["natstomp_owner"]
+	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+		t.Fatal(err)
+	}
+	if got != want {
+		t.Errorf("owner of queue %s: got %q, want %q", channel, got, want)
+	}
+}
+
+func durable(prefix string, i int) stompclient.Frame {
+	return rig.Subscribe("s", prefix+"news", "durable-subscription-name", fmt.Sprint("d", i))
+}
+
+func virtualTopicQueue(i int) stompclient.Frame {
+	return rig.Subscribe("s", fmt.Sprintf("/queue/Consumer.c%d.VirtualTopic.news", i))
+}

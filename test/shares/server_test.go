@@ -54,7 +54,7 @@ func startNodes(t *testing.T) ([]node, jetstream.JetStream) {
 			cfg.NATS.URL, cfg.NATS.Replicas = url, "1"
 			cfg.Queues.MaxBytes, cfg.Store.MaxBytes = 8<<20, 8<<20
 		})
-		poll.Until(t, "the node is ready", func() bool { return nodes[i].Ready() == nil })
+		poll.Until(t, nodes[i].Ready)
 	}
 	_, js := natstest.Connect(t, url)
 	return nodes, js

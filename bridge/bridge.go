@@ -10,7 +10,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/clusterlock"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
@@ -36,6 +38,9 @@ type Config struct {
 	// DropCheckInterval is how often the Bridge polls the stream of durable subscriptions for evicted messages and
 	// deleted subscriptions. The default is 10 s.
 	DropCheckInterval time.Duration
+	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see package
+	// share). The default, 0, means no shares, as does 1.
+	UserShare float64
 	// Queues configures /queue.
 	Queues QueueConfig
 	// Store configures /topic-store.
@@ -71,8 +76,9 @@ type Bridge struct {
 	storeStream *topicStream // the stream behind /topic-store
 	bindings    *bindingResolver
 
-	storedTopics         *storedTopics
-	clusterLockSemaphore chan struct{} // capacity 1; serializes this node's calls of withClusterLock
+	storedTopics *storedTopics
+	locker       *clusterlock.Locker
+	shareGate    share.Gate
 
 	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
 	Streams *stream.Client
@@ -94,6 +100,9 @@ func New(cfg Config) *Bridge {
 	if cfg.AuditLogger == nil {
 		cfg.AuditLogger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Queues.Settings == nil {
+		cfg.Queues.Settings = func(string) QueueSettings { return QueueSettings{} }
+	}
 	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
 	cfg.DropCheckInterval = cmp.Or(cfg.DropCheckInterval, defaultDropCheckInterval)
 	b := &Bridge{cfg: cfg, log: cfg.Logger, Warnings: warning.NewSet(cfg.Logger)}
@@ -105,7 +114,10 @@ func New(cfg Config) *Bridge {
 	b.queues = newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
-	b.storedTopics, b.clusterLockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
+	b.storedTopics, b.locker = newStoredTopics(b), clusterlock.New(cfg.Broker, b.Streams, cfg.Logger)
+	if cfg.Broker.IsExternal() {
+		b.shareGate.Lock = b.locker.Lock
+	}
 	b.bindings = &bindingResolver{b: b}
 	return b
 }
@@ -144,7 +156,7 @@ func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 		watermarks = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()
-	b.queues.usageTracker.stop()
+	b.queues.usageTracker.Stop()
 	b.RPC.Stop()
 	b.storedTopics.stop()
 	return watermarks

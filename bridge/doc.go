@@ -12,7 +12,7 @@
 //	/topic-store     topic_stream*.go, durable.go (durable subscriptions, also on /topic)
 //	/queue           queue.go (lookup, SUBSCRIBE), queue_config.go (stream and consumer settings), queue_create.go,
 //	                 queue_recover.go (startup and shutdown), queue_delete.go (expiry and eviction),
-//	                 queue_usage.go (finding out which nodes use a queue)
+//	                 queue_owner.go (limits.user_share); packages queuetable and queueusage
 //	bindings         binding.go
 //	/command, /query package rpc, which also handles /reply
 //

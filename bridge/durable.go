@@ -167,9 +167,6 @@ func consumerFilters(cfg jetstream.ConsumerConfig) []string {
 // createDurable creates the consumer of a durable subscription and records the non-empty entries of filterMetadata in
 // its metadata. If another node created the consumer first, createDurable returns that consumer.
 func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, startPosition *stream.StartPosition, filterMetadata map[string]string) (jetstream.Consumer, error) {
-	if err := b.checkDurableLimit(ctx, streamName); err != nil {
-		return nil, err
-	}
 	if startPosition == nil {
 		startPosition = &stream.StartPosition{}
 	}
@@ -186,11 +183,36 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, filters [
 	}
 	stream.SetFilters(&cfg, filters)
 	startPosition.Apply(&cfg)
-	c, err := b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
+	var c jetstream.Consumer
+	err := b.shareGate.Create(ctx, b.durableQuota(streamName, id.Owner), cfg.Durable, func() (err error) {
+		if err = b.checkDurableLimit(ctx, streamName); err == nil {
+			c, err = b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
+		}
+		return err
+	})
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
 		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, cfg.Durable)
 	}
 	return c, err
+}
+
+// durableQuota returns the owner's share of the durable subscriptions of a stream.
+func (b *Bridge) durableQuota(streamName, owner string) share.Quota {
+	return share.Quota{
+		Set: "durable subscriptions of " + streamName, Owner: owner, Limit: share.Limit(owner, b.cfg.Store.MaxDurables, b.cfg.UserShare), Err: share.ErrDurables,
+		Count: func(ctx context.Context) (int, error) {
+			names, err := b.consumerNames(ctx, streamName)
+			return len(names), err
+		},
+		ListOwned: func(ctx context.Context) (names []string, err error) {
+			err = b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
+				if share.Owner(info.Config.Metadata) == owner {
+					names = append(names, info.Name)
+				}
+			})
+			return names, err
+		},
+	}
 }
 
 // checkDurableLimit returns ErrDurableLimit if the stream already has the maximum number of durable subscriptions.

@@ -24,7 +24,7 @@ func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r st
 // StoreOnce stores messages in a queue unless an earlier call used the same id. The done callback reports whether the
 // id had been used before.
 func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, err error)) {
-	q, err := b.queues.getOrCreateQueue(sends[0].Route, true)
+	q, err := b.queues.getOrCreateQueue(sends[0].Route, "", 0)
 	if err != nil {
 		done(false, err)
 		return
@@ -52,7 +52,7 @@ func (b *Bridge) Dispatch(m *nats.Msg) {
 
 // ExpireQueue deletes a known queue as if it had expired, unless it is in use.
 func (b *Bridge) ExpireQueue(channel string) error {
-	q := b.queues.findKnownQueue(channel)
+	q := b.queues.table.Get(channel)
 	if q == nil {
 		return nil
 	}

@@ -184,7 +184,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	pullCount := node.countPulls()
 	consumer := newFakeConsumer(200)
 	var subs []*stream.Subscription
-	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), false); err != nil {
+	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	for range consumerCount {

@@ -3,9 +3,6 @@ package bridge
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +14,9 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queuetable"
+	"github.com/natstomp/natstomp/bridge/queueusage"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -25,12 +25,14 @@ const (
 	// maxWaitingPulls is the maximum number of open pull requests on a consumer. It is higher than any realistic number
 	// of subscriptions.
 	maxWaitingPulls = 65_536
+	// maxCreationAttempts limits how often a caller makes room for a queue and finds that another node has taken it.
+	maxCreationAttempts = 10
 	// DeadLetterPrefix is the prefix of the channels of dead-letter queues.
 	DeadLetterPrefix = router.DeadLetterPrefix
 )
 
 // ErrQueueLimit means that creating another queue would exceed QueueConfig.MaxQueues.
-var ErrQueueLimit = errors.New("too many queues")
+var ErrQueueLimit = queuetable.ErrLimit
 
 // ErrStreamNameTaken means that a queue cannot be created because a different stream already has its stream's name.
 var ErrStreamNameTaken = errors.New("stream name is already in use")
@@ -38,18 +40,12 @@ var ErrStreamNameTaken = errors.New("stream name is already in use")
 // queueManager tracks the queues known to this node, creates them on first use and deletes them when they expire.
 type queueManager struct {
 	b                    *Bridge
-	usageTracker         *queueUsageTracker
+	table                *queuetable.Table[*queue]
+	usageTracker         *queueusage.Tracker
 	creationSingleflight singleflight.Group // merges concurrent attempts to create the same queue
 	expiryLoopWG         sync.WaitGroup
 	ctx                  context.Context // cancelled when this node should stop deleting queues
 	stopDeletions        context.CancelFunc
-	activeDeletionCount  atomic.Int64 // number of queues that this node is deleting
-	// evictionFailedAt is when this node last failed to make room under MaxQueues by deleting an empty ordinary queue,
-	// in Unix nanoseconds. dlqEvictionFailedAt is the same for dead-letter queues.
-	evictionFailedAt, dlqEvictionFailedAt atomic.Int64
-
-	mu              sync.Mutex
-	queuesByChannel map[string]*queue // guarded by mu
 }
 
 // queue is the work-queue stream of one channel, with the durable consumer that all its subscriptions share.
@@ -60,6 +56,10 @@ type queue struct {
 	consumer *stream.Consumer
 	settings QueueSettings
 	isReady  atomic.Bool // true if the queue's stream and consumer existed when last checked
+	// owner holds a string: the owner in the stream's metadata, or the owner for whom the stream is about to be created.
+	owner atomic.Value
+	// creationCount and deletionCount are the numbers of goroutines that are creating and deleting the queue.
+	creationCount, deletionCount atomic.Int32
 	// requestedExpiryMillis is how long the queue may be unused before it is deleted, in milliseconds. The value comes
 	// from a SUBSCRIBE or from the stream's metadata. 0 means that no expiry was requested.
 	requestedExpiryMillis atomic.Int64
@@ -72,23 +72,29 @@ type queue struct {
 
 func newQueueManager(b *Bridge) *queueManager {
 	ctx, cancel := context.WithCancel(b.Streams.Lifetime())
-	return &queueManager{b: b, usageTracker: newQueueUsageTracker(b), ctx: ctx, stopDeletions: cancel, queuesByChannel: make(map[string]*queue)}
+	qm := &queueManager{b: b, ctx: ctx, stopDeletions: cancel}
+	qm.table = queuetable.New(queuetable.Config[*queue]{
+		MaxQueues: b.cfg.Queues.MaxQueues, UserShare: b.cfg.UserShare, Evict: qm.evictQueue, EvictionTimeout: b.cfg.PublishTimeout,
+	})
+	qm.usageTracker = queueusage.New(queueusage.Config{
+		Broker: b.cfg.Broker, Streams: b.Streams, OnUsed: qm.handleUseByOtherNode, OnDeleted: qm.handleDeletionByOtherNode, DeletionTimeout: deletionTimeout,
+	})
+	return qm
 }
 
-func (qm *queueManager) newQueue(channel, subject string) *queue {
+func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 	st := stream.NewStream(qm.b.Streams, QueueStream(channel))
 	q := &queue{
 		stream:   st,
 		channel:  channel,
 		subject:  subject,
+		settings: qm.b.cfg.Queues.Settings(channel),
 		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
 	st.EnsureExists = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
-	if settings := qm.b.cfg.Queues.Settings; settings != nil {
-		q.settings = settings(channel)
-	}
 	q.consumer.IsRecreatedWithStream, q.consumer.Policy = true, q.settings.Policy
+	q.owner.Store(owner)
 	q.markUsed()
 	return q
 }
@@ -101,114 +107,86 @@ func (q *queue) markUsed() {
 	q.lastUsedAt = q.unusedSince
 }
 
-// EnsureQueue creates the route's queue and its consumer if they do not exist, and blocks until they do. If
-// enforceQueueLimit is set, QueueConfig.MaxQueues applies.
-func (b *Bridge) EnsureQueue(route router.Route, enforceQueueLimit bool) error {
-	_, err := b.queues.getOrCreateQueue(route, enforceQueueLimit)
+// EnsureQueue creates the route's queue and its consumer if they do not exist, and blocks until they do. A new queue
+// belongs to owner, which may be empty (see package share). If there is no room for it, the error wraps ErrQueueLimit
+// or share.ErrQueues.
+func (b *Bridge) EnsureQueue(route router.Route, owner string) error {
+	_, err := b.queues.getOrCreateQueue(route, owner, 0)
 	return err
 }
 
 // getOrCreateQueue returns the route's queue. It blocks while the queue is created on NATS.
-func (qm *queueManager) getOrCreateQueue(route router.Route, enforceQueueLimit bool) (*queue, error) {
-	q, err := qm.lookupOrRegister(route, enforceQueueLimit)
-	if err != nil {
-		return nil, err
+//
+// If idleExpiry is positive and this call creates the queue, the queue is deleted after being unused for that long. An
+// existing queue gets no expiry, because it may hold the messages of other clients.
+func (qm *queueManager) getOrCreateQueue(route router.Route, owner string, idleExpiry time.Duration) (*queue, error) {
+	for attempt := 1; ; attempt++ {
+		q, err := qm.lookupOrRegister(route, owner)
+		if err != nil || q.isReady.Load() {
+			return q, err
+		}
+		if idleExpiry > 0 {
+			q.requestedExpiryMillis.CompareAndSwap(0, max(idleExpiry.Milliseconds(), 1))
+		}
+		// After share.ErrQueues, the table knows the owner's queues on other nodes, so the next attempt can evict one.
+		// The error may also be that of another user who tried to create the same queue at the same time.
+		if err := qm.ensureExists(q, owner); !errors.Is(err, share.ErrQueues) || attempt == maxCreationAttempts {
+			return q, err
+		}
 	}
-	return q, qm.ensureExists(q)
 }
 
 // lookupOrRegister returns the queue object that this node keeps in memory for the route, and registers a new object if
-// there is none. It does not create the queue on NATS. If the queue limit is reached, it tries to make room by deleting
-// an empty, unused queue.
-func (qm *queueManager) lookupOrRegister(route router.Route, enforceQueueLimit bool) (*queue, error) {
-	for {
-		qm.mu.Lock()
-		q := qm.queuesByChannel[route.Channel]
-		isAtLimit := enforceQueueLimit && q == nil && qm.isAtQueueLimit(route.Channel)
-		if q == nil && !isAtLimit {
-			q = qm.newQueue(route.Channel, route.Subject)
-			qm.queuesByChannel[route.Channel] = q
-		}
-		qm.mu.Unlock()
-		if !isAtLimit {
-			return q, nil
-		}
-		if !qm.evictQueue(route.Channel) {
-			return nil, fmt.Errorf("%w (the limit is %d)", ErrQueueLimit, qm.b.cfg.Queues.MaxQueues)
+// there is none. It does not create the queue on NATS. At a limit, it tries to make room by deleting an empty, unused
+// queue.
+func (qm *queueManager) lookupOrRegister(route router.Route, owner string) (*queue, error) {
+	if q := qm.table.Get(route.Channel); q != nil {
+		return q, nil
+	}
+	kind := queueKind(route.Channel, qm.b.cfg.Queues.Settings(route.Channel))
+	if qm.b.cfg.Broker.IsExternal() && qm.table.Share(kind, owner) > 0 {
+		// Another node may have created the queue. Using it then needs no room in the owner's share.
+		if s, err := qm.b.Streams.FindStream(QueueStream(route.Channel)); err == nil {
+			qm.registerDiscovered(s.CachedInfo())
+		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return nil, err
 		}
 	}
-}
-
-// isAtQueueLimit reports whether adding a queue for the channel would exceed QueueConfig.MaxQueues. The caller holds
-// qm.mu.
-func (qm *queueManager) isAtQueueLimit(channel string) bool {
-	limit := qm.b.cfg.Queues.MaxQueues
-	if limit == 0 || len(qm.queuesByChannel) < limit {
-		return false
-	}
-	queueCount := 0
-	for _, q := range qm.queuesByChannel {
-		if q.sharesLimitWith(channel) {
-			queueCount++
-		}
-	}
-	return queueCount >= limit
-}
-
-// sharesLimitWith reports whether q counts towards the same MaxQueues limit as the given channel's queue. Dead-letter
-// queues and ordinary queues are counted separately, so that neither kind can use up the limit of the other. Declared
-// queues are not counted.
-func (q *queue) sharesLimitWith(channel string) bool {
-	return !q.settings.IsDeclared && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
+	return qm.table.GetOrAdd(qm.ctx, route.Channel, kind, owner, func() *queue { return qm.newQueue(route.Channel, route.Subject, owner) })
 }
 
 func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
 
-// ensureExists creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one
-// attempt.
-func (qm *queueManager) ensureExists(q *queue) error {
-	if q.isReady.Load() {
-		return nil
-	}
-	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.EnsureExists) })
+// ensureExists creates the queue's stream and consumer if they are missing. Concurrent callers share one attempt, and a
+// new stream belongs to the owner that the first of them passed.
+func (qm *queueManager) ensureExists(q *queue, owner string) error {
+	q.creationCount.Add(1)
+	defer q.creationCount.Add(-1)
+	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) {
+		if !q.stream.IsKnownToExist() {
+			q.owner.Store(owner)
+		}
+		return nil, qm.b.Streams.Retry(q.stream.EnsureExists)
+	})
 	if err != nil && !q.stream.IsKnownToExist() && q.stream.PublishWindow.MarkDeletedIfUnused() {
 		qm.unregister(q) // The queue was never created, so it must not count towards QueueConfig.MaxQueues.
 	}
 	return err
 }
 
-// unregister removes q from this node's map of queues. The queue must no longer exist on NATS and must have no local
+// unregister removes q from this node's table of queues. The queue must no longer exist on NATS and must have no local
 // subscriptions. Callers that still hold q will see that it is deleted and look the queue up again.
 func (qm *queueManager) unregister(q *queue) {
-	qm.mu.Lock()
-	if qm.queuesByChannel[q.channel] == q {
-		delete(qm.queuesByChannel, q.channel)
-	}
-	qm.mu.Unlock()
+	qm.table.Remove(q.channel, q)
 	q.stream.SetDeleted()
-}
-
-func (qm *queueManager) knownQueues() []*queue {
-	qm.mu.Lock()
-	defer qm.mu.Unlock()
-	return slices.Collect(maps.Values(qm.queuesByChannel))
 }
 
 // addSubscription returns the route's queue, creating it if necessary, and counts one more subscription on it. The
 // caller must call removeSubscription afterwards.
-//
-// If idleExpiry is positive and this call creates the queue, the queue is deleted after being unused for that long. An
-// existing queue gets no expiry, because it may hold the messages of other clients.
-func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Duration) (*queue, error) {
+func (qm *queueManager) addSubscription(route router.Route, opts QueueOptions) (*queue, error) {
 	for {
-		q, err := qm.lookupOrRegister(route, true)
+		q, err := qm.getOrCreateQueue(route, opts.Owner, opts.IdleExpiry)
 		if err != nil {
-			return nil, err
-		}
-		if !q.isReady.Load() && idleExpiry > 0 {
-			q.requestedExpiryMillis.CompareAndSwap(0, max(idleExpiry.Milliseconds(), 1))
-		}
-		if err := qm.ensureExists(q); err != nil {
 			return nil, err
 		}
 		if !q.stream.PublishWindow.AddSubscription() {
@@ -229,7 +207,7 @@ func (qm *queueManager) addSubscription(route router.Route, idleExpiry time.Dura
 // check before they delete the queue. Another node may have begun the deletion just before. After subscribing,
 // announceQueueUse therefore checks that the queue exists, and recreates it if necessary.
 func (qm *queueManager) announceQueueUse(q *queue) error {
-	isFirstUse, err := qm.usageTracker.updateUsageSubscription(q)
+	isFirstUse, err := qm.usageTracker.Update(q.stream)
 	if err != nil || !isFirstUse {
 		return err
 	}
@@ -268,9 +246,9 @@ func (qm *queueManager) removeSubscription(q *queue) {
 	if q.stream.PublishWindow.RemoveSubscription(); !q.stream.PublishWindow.IsUnused() {
 		return
 	}
-	_, err := qm.usageTracker.updateUsageSubscription(q)
+	_, err := qm.usageTracker.Update(q.stream)
 	if err == nil && q.idleExpiry() > 0 {
-		err = qm.usageTracker.publishNotice(noticeQueueUsed, q.channel)
+		err = qm.usageTracker.AnnounceUse(q.channel)
 	}
 	if err != nil {
 		qm.b.log.Debug("failed to notify other nodes that a queue is no longer in use", "stream", q.stream.Name, "err", err)
@@ -284,6 +262,8 @@ type QueueOptions struct {
 	IdleExpiry time.Duration
 	// Priority ranges from 0 to 9. On a prioritized queue, subscriptions with a higher value are served first.
 	Priority int
+	// Owner owns the queue if this subscription creates it (see package share). It may be empty.
+	Owner string
 }
 
 // SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
@@ -297,7 +277,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 		}
 		return consumer.Subscribe(options, r)
 	}
-	q, err := b.queues.addSubscription(route, opts.IdleExpiry)
+	q, err := b.queues.addSubscription(route, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/queuetable"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -96,6 +98,9 @@ func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
 	if expiryMillis := q.requestedExpiryMillis.Load(); expiryMillis > 0 {
 		c.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
+	}
+	if owner := q.Owner(); owner != "" && q.Kind() != queuetable.Declared {
+		c.Metadata[share.OwnerMetadataKey] = owner
 	}
 	return c
 }

@@ -31,7 +31,7 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 		t.Fatalf("got %q, want one", got)
 	}
 	for range 2 { // Try twice, to check that the first failure did not register the queue as usable.
-		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), false); !errors.Is(err, bridge.ErrStreamNameTaken) {
+		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), ""); !errors.Is(err, bridge.ErrStreamNameTaken) {
 			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrStreamNameTaken)
 		}
 		if err := node.send(collidingQueue, "stray"); !errors.Is(err, bridge.ErrStreamNameTaken) {

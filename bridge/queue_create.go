@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -46,15 +47,23 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	if info != nil || err != nil {
 		return info, err
 	}
-	if err := qm.usageTracker.waitForNotices(); err != nil {
+	if err := qm.usageTracker.WaitForNotices(); err != nil {
 		return nil, err
 	}
-	if qm.usageTracker.isOtherNodeDeleting(q.channel) {
+	if qm.usageTracker.IsOtherNodeDeleting(q.channel) {
 		// Another node is deleting the queue, so the caller must try again later. If a stream is created while
 		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
 		return nil, stream.ErrStreamBeingDeleted
 	}
-	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q))
+	var s jetstream.Stream
+	cfg := qm.streamConfig(q)
+	err = qm.b.shareGate.Create(ctx, qm.quota(q.Kind(), share.Owner(cfg.Metadata)), cfg.Name, func() (err error) {
+		s, err = qm.b.cfg.Broker.JS.CreateStream(ctx, cfg)
+		return err
+	})
+	if errors.Is(err, share.ErrQueues) {
+		q.isReady.Store(false) // If the queue existed before, let the next user recreate it within its own share.
+	}
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	}
@@ -82,6 +91,7 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 		return err
 	}
 	q.loadExpiry(existingConfig.Metadata)
+	q.owner.Store(share.Owner(existingConfig.Metadata))
 	if want := qm.b.cfg.Broker.Replicas(); existingConfig.Replicas < want {
 		qm.b.log.Warn("existing queue has fewer replicas than new queues", "stream", q.stream.Name, "replicas", existingConfig.Replicas, "new_queue_replicas", want)
 	}

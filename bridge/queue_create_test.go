@@ -30,7 +30,7 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, node := range nodes {
 			wg.Go(func() {
-				if err := node.EnsureQueue(node.route("/queue/"+name, router.Send), false); err != nil {
+				if err := node.EnsureQueue(node.route("/queue/"+name, router.Send), ""); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			})

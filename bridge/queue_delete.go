@@ -12,6 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/queueusage"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -35,9 +37,6 @@ const (
 	// subjectRemovalDelay is how long to wait after removing a stream's subject. The delay lets the server store a
 	// message that it accepted just before the removal.
 	subjectRemovalDelay = 100 * time.Millisecond
-	// evictionRetryDelay applies when the queue limit is reached and no empty queue could be deleted to make room. The
-	// node waits this long before it searches for an empty queue again.
-	evictionRetryDelay = time.Second
 )
 
 // ErrInUse means that a queue was not deleted because it is in use or not empty.
@@ -78,7 +77,7 @@ func (qm *queueManager) runExpiryLoop() {
 				qm.b.log.Debug("failed to discover queues created by other nodes", "err", err)
 			}
 		}
-		expiredQueues := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.hasExpired() })
+		expiredQueues := slices.DeleteFunc(qm.table.All(), func(q *queue) bool { return !q.hasExpired() })
 		forEachParallel(expiredQueues, func(q *queue) {
 			idleExpiry := q.idleExpiry()
 			if idleExpiry == 0 {
@@ -104,55 +103,49 @@ func (qm *queueManager) announceUsedQueues(tickNumber int) {
 	if !qm.b.cfg.Broker.IsExternal() {
 		return // With an embedded NATS server, no other node outlives a crash of this node, so no notices are needed.
 	}
-	for _, q := range qm.knownQueues() {
+	for _, q := range qm.table.All() {
 		idleExpiry := q.idleExpiry()
 		ticksPerUsageNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryCheckInterval), 1)
 		if idleExpiry > 0 && tickNumber%ticksPerUsageNotice == 0 && !q.stream.PublishWindow.IsUnused() {
 			// The error can be ignored. Publishing fails when NATS is unavailable, and without NATS no other node can
 			// delete the queue.
-			_ = qm.usageTracker.publishNotice(noticeQueueUsed, q.channel)
+			_ = qm.usageTracker.AnnounceUse(q.channel)
 		}
 	}
 }
 
-// evictQueue is called when the queue limit is reached. It deletes the least recently used empty queue to make room for
-// the channel's queue. It returns true if there may be room now.
-func (qm *queueManager) evictQueue(channel string) bool {
-	lastFailureTime := &qm.evictionFailedAt
-	if isDeadLetterChannel(channel) {
-		lastFailureTime = &qm.dlqEvictionFailedAt
-	}
-	if time.Since(time.Unix(0, lastFailureTime.Load())) < evictionRetryDelay {
-		return false
-	}
-	hasConcurrentDeletion := qm.activeDeletionCount.Load() > 0
-	evictionCandidates := slices.DeleteFunc(qm.knownQueues(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.PublishWindow.IsUnused() })
-	slices.SortFunc(evictionCandidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
-	start := time.Now()
-	for _, q := range evictionCandidates {
-		if qm.deleteUnusedQueue(q, true, 0) == nil {
-			qm.b.log.Info("deleted an empty queue to stay within limits.queues", "stream", q.stream.Name, "new_stream", QueueStream(channel))
-			return true
-		}
-		if qm.ctx.Err() != nil || time.Since(start) > qm.b.cfg.PublishTimeout {
-			hasConcurrentDeletion = false
-			break
+// evictQueue deletes an empty, unused queue to make room for another. If owner is not empty, the queue must belong to
+// that owner.
+func (qm *queueManager) evictQueue(q *queue, owner string) error {
+	if owner != "" {
+		ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
+		defer cancel()
+		// The owner in memory can be that of a deleted queue of the same name.
+		if info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name); err == nil {
+			if q.loadOwner(info.Config.Metadata); share.Owner(info.Config.Metadata) != owner || info.State.Msgs > 0 {
+				return ErrInUse
+			}
+		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return err
 		}
 	}
-	// Another goroutine was deleting a queue, which may also make room. Let the caller check the limit again shortly.
-	if hasConcurrentDeletion {
-		qm.b.Streams.Sleep(deletionPollInterval)
-		return true
+	err := qm.deleteUnusedQueue(q, true, 0)
+	if err == nil {
+		qm.b.log.Info("deleted an empty queue to stay within limits.queues", "stream", q.stream.Name, "owner", q.Owner())
 	}
-	lastFailureTime.Store(time.Now().UnixNano())
-	return false
+	return err
 }
 
-func (q *queue) lastUseTime() time.Time {
+// LastUse implements queuetable.Queue.
+func (q *queue) LastUse() (at time.Time, isIdle bool) {
+	isIdle = q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.lastUsedAt
+	return q.lastUsedAt, isIdle
 }
+
+// IsBeingDeleted implements queuetable.Queue.
+func (q *queue) IsBeingDeleted() bool { return q.deletionCount.Load() > 0 }
 
 // deleteUnusedQueue deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the
 // queue is deleted with its messages, provided that its idle expiry still equals expectedExpiry. A dead-letter
@@ -176,8 +169,8 @@ func (qm *queueManager) deleteUnusedQueue(q *queue, onlyIfEmpty bool, expectedEx
 	}
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
-	qm.activeDeletionCount.Add(1)
-	defer qm.activeDeletionCount.Add(-1)
+	q.deletionCount.Add(1)
+	defer q.deletionCount.Add(-1)
 	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
 	q.stream.PublishWindow.Open()
 	// Releasing the deletion lock is slow. It is done last, so that it does not delay this node's blocked SENDs.
@@ -201,7 +194,7 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case qm.usageTracker.isInUse(q, onlyIfEmpty, shortUsageResponseTimeout):
+	case qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, queueusage.ShortResponseTimeout):
 		err = ErrInUse
 	case onlyIfEmpty || isDeadLetterChannel(q.channel):
 		err = qm.removeSubjectIfEmpty(ctx, q)
@@ -217,9 +210,9 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
-	timeout := usageResponseTimeout
+	timeout := queueusage.ResponseTimeout
 	if onlyIfEmpty {
-		timeout = shortUsageResponseTimeout
+		timeout = queueusage.ShortResponseTimeout
 	}
 	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	if err != nil {
@@ -246,7 +239,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qm.usageTracker.isInUse(q, onlyIfEmpty, timeout):
+	case c.CachedInfo().NumWaiting > 0 || qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, timeout):
 		q.recordUseElsewhere(true)
 		return ErrInUse
 	case !onlyIfEmpty && q.recordUseElsewhere(false):
@@ -347,7 +340,7 @@ func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) erro
 // failed attempt may have deleted the stream and thereby released the lock. Another node could then recreate the queue,
 // and a retry would delete the new queue.
 func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
-	if err := qm.usageTracker.publishNoticeAndFlush(noticeQueueDeleting, q.channel); err != nil {
+	if err := qm.usageTracker.AnnounceDeleting(q.channel); err != nil {
 		return err
 	}
 	if err := qm.b.cfg.Broker.DeleteWatermark(q.stream.Name); err != nil {
@@ -362,27 +355,18 @@ func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 		qm.b.deletedQueueCount.Add(1)
 		qm.unregister(q)
 	}
-	return errors.Join(err, qm.usageTracker.publishNoticeAndFlush(noticeQueueDeleted, q.channel))
+	return errors.Join(err, qm.usageTracker.AnnounceDeleted(q.channel))
 }
 
 // DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (b *Bridge) DeleteQueue(route router.Route) error {
-	q, err := b.queues.lookupOrRegister(route, false)
-	if err != nil {
-		return err
-	}
+	q := b.queues.table.Add(route.Channel, b.queues.newQueue(route.Channel, route.Subject, ""))
 	return b.queues.deleteUnusedQueue(q, true, 0)
-}
-
-func (qm *queueManager) findKnownQueue(channel string) *queue {
-	qm.mu.Lock()
-	defer qm.mu.Unlock()
-	return qm.queuesByChannel[channel]
 }
 
 // handleUseByOtherNode records that another node used the channel's queue until now.
 func (qm *queueManager) handleUseByOtherNode(channel string) {
-	if q := qm.findKnownQueue(channel); q != nil {
+	if q := qm.table.Get(channel); q != nil {
 		q.markUsed()
 	}
 }
@@ -390,7 +374,7 @@ func (qm *queueManager) handleUseByOtherNode(channel string) {
 // handleDeletionByOtherNode reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the
 // queue.
 func (qm *queueManager) handleDeletionByOtherNode(channel string) {
-	q := qm.findKnownQueue(channel)
+	q := qm.table.Get(channel)
 	if q == nil {
 		return
 	}

@@ -45,7 +45,7 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	srv := startExternalNATS(t)
 	survivingNode, crashingNode := newExternalNode(t, srv, withExpiry(expiry)), newExternalNode(t, srv, withExpiry(expiry))
 	consumer := newFakeConsumer(0) // This consumer sends no pull requests, so JetStream does not see it as a user of the queue.
-	if err := survivingNode.EnsureQueue(survivingNode.route("/queue/x", router.Send), true); err != nil {
+	if err := survivingNode.EnsureQueue(survivingNode.route("/queue/x", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	sub := crashingNode.subscribe("/queue/x", consumer)
@@ -81,7 +81,7 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 		}
 	}
 	node.mustSend("/queue/orders", "1")
-	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), true); err != nil {
+	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	// The limit is reached, so creating this queue must delete /queue/empty. That must work although the bridge has

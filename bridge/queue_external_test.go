@@ -80,7 +80,7 @@ func TestHalfDeletedQueueIsEvicted(t *testing.T) {
 	t.Parallel()
 	srv := startExternalNATS(t)
 	crashedNode := newExternalNode(t, srv, nil)
-	if err := crashedNode.EnsureQueue(crashedNode.route("/queue/left", router.Send), false); err != nil {
+	if err := crashedNode.EnsureQueue(crashedNode.route("/queue/left", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	crashedNode.removeSubject("left")

@@ -14,16 +14,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // startUsageTrackingAndExpiry begins to track which queues other nodes use, and starts the loop that deletes expired
 // queues. With an embedded NATS server it also recovers the queues among the given streams.
 func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	if err := qm.usageTracker.start(); err != nil {
+	if err := qm.usageTracker.Start(); err != nil {
 		return err
 	}
-	qm.b.Streams.StartGoroutine(qm.usageTracker.respondToUsageRequests)
 	if !qm.b.cfg.Broker.IsExternal() {
 		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
@@ -53,7 +53,7 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 			firstErr.CompareAndSwap(nil, &err)
 			return
 		}
-		qm.registerExisting(q)
+		qm.table.Add(q.channel, q)
 	})
 	if err := firstErr.Load(); err != nil {
 		return *err
@@ -96,23 +96,12 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 	if err != nil || QueueStream(channel) != streamConfig.Name {
 		return nil, false // The stream has a queue's metadata, but not that queue's stream name.
 	}
-	q := qm.newQueue(channel, route.Subject)
-	q.stream.SetCreationTime(info)
+	q := qm.newQueue(channel, route.Subject, share.Owner(streamConfig.Metadata))
 	q.loadExpiry(streamConfig.Metadata)
 	if q.lastUsedAt = info.Created; info.State.LastTime.After(info.Created) {
 		q.lastUsedAt = info.State.LastTime
 	}
 	return q, true
-}
-
-// registerExisting adds a queue that exists on NATS to this node's map of queues, unless the channel is already in the
-// map.
-func (qm *queueManager) registerExisting(q *queue) {
-	qm.mu.Lock()
-	defer qm.mu.Unlock()
-	if qm.queuesByChannel[q.channel] == nil {
-		qm.queuesByChannel[q.channel] = q
-	}
 }
 
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
@@ -153,18 +142,25 @@ func (b *Bridge) InitExternal(ctx context.Context) error {
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
 	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
 	for _, info := range streams {
-		if q := qm.findKnownQueue(info.Config.Metadata[channelMetadataKey]); q != nil {
-			if q.stream.IsKnownToExist() && q.stream.Name == info.Config.Name {
-				q.loadExpiry(info.Config.Metadata) // Another node may have changed the stream's idle expiry.
-			}
-			continue
-		}
-		if q, ok := qm.queueFromStream(info); ok {
-			q.wasUsedElsewhere = true // Assume that the queue's creator still uses it.
-			qm.registerExisting(q)
-		}
+		qm.registerDiscovered(info)
 	}
 	return err
+}
+
+// registerDiscovered registers the queue that a stream represents, or updates the queue if it is already known.
+func (qm *queueManager) registerDiscovered(info *jetstream.StreamInfo) {
+	if q := qm.table.Get(info.Config.Metadata[channelMetadataKey]); q == nil {
+		if q, ok := qm.queueFromStream(info); ok {
+			q.stream.SetCreationTime(info)
+			q.wasUsedElsewhere = true // Assume that the queue's creator still uses it.
+			qm.table.Add(q.channel, q)
+		}
+	} else if q.stream.Name == info.Config.Name {
+		if q.stream.IsKnownToExist() {
+			q.loadExpiry(info.Config.Metadata) // Another node may have changed the stream's idle expiry.
+		}
+		q.loadOwner(info.Config.Metadata)
+	}
 }
 
 // forEachParallel calls f for each item, with a bounded number of calls running at once. It speeds up operations that
@@ -234,7 +230,7 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	forEachParallel(nonQueueStreams, func(name string) {
 		updateWatermark(name, previousWatermarks[name], b.hasConsumerBelowWatermark(ctx, name, previousWatermarks[name]))
 	})
-	forEachParallel(b.queues.knownQueues(), func(q *queue) {
+	forEachParallel(b.queues.table.All(), func(q *queue) {
 		maxDeliveredSeq, isKnown := b.queues.finalWatermark(ctx, q)
 		updateWatermark(q.stream.Name, maxDeliveredSeq, isKnown)
 	})

@@ -242,7 +242,7 @@ func TestQueueLimit(t *testing.T) {
 	sub := node.subscribe("/queue/used", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for _, q := range []string{"kept", "old", "new"} {
-		if err := node.EnsureQueue(node.route("/queue/"+q, router.Send), false); err != nil {
+		if err := node.EnsureQueue(node.route("/queue/"+q, router.Send), ""); err != nil {
 			t.Fatal(err)
 		}
 	}

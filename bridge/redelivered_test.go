@@ -59,7 +59,7 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	// Register the queue on one node after the other, so that nodeA creates it and nodeB finds it.
 	for _, node := range []*testNode{nodeA, nodeB} {
-		if err := node.EnsureQueue(node.route(queue, router.Send), false); err != nil {
+		if err := node.EnsureQueue(node.route(queue, router.Send), ""); err != nil {
 			t.Fatal(err)
 		}
 	}

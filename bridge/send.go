@@ -48,6 +48,8 @@ type SendOptions struct {
 	DedupID string
 	// Identity identifies the sender. Messages of different senders are never duplicates, even with the same DedupID.
 	Identity string
+	// Owner owns the queue if this SEND creates it (see package share). It may be empty.
+	Owner string
 }
 
 // Send is a SEND to a queue or a stored topic.
@@ -165,7 +167,7 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 		done(err)
 		return
 	}
-	st, subject, err := b.reservePublishCapacity(s.Route, 1, size)
+	st, subject, err := b.reservePublishCapacity(s.Route, s.Options.Owner, 1, size)
 	if err != nil {
 		done(err)
 		return
@@ -241,7 +243,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 		done(err)
 		return nil, nil, 0
 	}
-	st, subject, err := b.reservePublishCapacity(sends[0].Route, len(sends)+extraMessageCount, size)
+	st, subject, err := b.reservePublishCapacity(sends[0].Route, sends[0].Options.Owner, len(sends)+extraMessageCount, size)
 	if err != nil {
 		done(err)
 		return nil, nil, 0
@@ -249,7 +251,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 	msgs := make([]*nats.Msg, len(sends))
 	for i := range sends {
 		if i > 0 {
-			if _, subject, err = b.resolveStreamAndSubject(sends[i].Route); err != nil {
+			if _, subject, err = b.resolveStreamAndSubject(sends[i].Route, sends[i].Options.Owner); err != nil {
 				st.PublishWindow.Release(len(sends)+extraMessageCount, size)
 				done(err)
 				return nil, nil, 0
@@ -263,9 +265,9 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time
 // reservePublishCapacity returns the stream and subject for a SEND to the route. It blocks while too many messages to
 // that stream are waiting for their PubAcks, and then counts messageCount more as in flight. If the stream is deleted
 // during the wait, it starts again with the recreated stream.
-func (b *Bridge) reservePublishCapacity(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
+func (b *Bridge) reservePublishCapacity(route router.Route, owner string, messageCount, size int) (*stream.Stream, string, error) {
 	for {
-		st, subject, err := b.resolveStreamAndSubject(route)
+		st, subject, err := b.resolveStreamAndSubject(route, owner)
 		if err != nil || st.PublishWindow.Acquire(messageCount, size) {
 			return st, subject, err
 		}
@@ -278,7 +280,7 @@ func (b *Bridge) CheckDelay(s *Send) error {
 	case s.Options.Delay == 0:
 	case s.Route.Binding != nil:
 		return ErrDelayUnsupported
-	case b.cfg.Queues.Settings != nil:
+	default:
 		if maxAge := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; maxAge > 0 && s.Options.Delay >= maxAge {
 			return ErrDelayExceedsMaxAge
 		}
@@ -287,8 +289,9 @@ func (b *Bridge) CheckDelay(s *Send) error {
 }
 
 // MaxAge returns how long the route's stream retains a message, or 0 for forever. It creates the stream if necessary.
-func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration, error) {
-	st, _, err := b.resolveStreamAndSubject(route)
+// A new queue belongs to owner.
+func (b *Bridge) MaxAge(ctx context.Context, route router.Route, owner string) (time.Duration, error) {
+	st, _, err := b.resolveStreamAndSubject(route, owner)
 	if err != nil {
 		return 0, err
 	}
@@ -300,8 +303,8 @@ func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration,
 }
 
 // resolveStreamAndSubject returns the stream and subject in which a SEND to the route is stored. It creates the stream
-// if necessary.
-func (b *Bridge) resolveStreamAndSubject(route router.Route) (st *stream.Stream, subject string, err error) {
+// if necessary. A new queue belongs to owner.
+func (b *Bridge) resolveStreamAndSubject(route router.Route, owner string) (st *stream.Stream, subject string, err error) {
 	switch {
 	case route.Pattern == router.Events:
 		st, err = b.storedTopics.streamForSubject(route.Subject)
@@ -312,7 +315,7 @@ func (b *Bridge) resolveStreamAndSubject(route router.Route) (st *stream.Stream,
 		st, err = b.storeStream.open()
 		return st, route.Subject, err
 	}
-	q, err := b.queues.getOrCreateQueue(route, true)
+	q, err := b.queues.getOrCreateQueue(route, owner, 0)
 	if err != nil {
 		return nil, "", err
 	}

@@ -289,7 +289,7 @@ func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(
 func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, currentSubjects []string) ([]string, error)) error {
 	subjectsChanged := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
-		return t.b.withClusterLock(ctx, "topics", func() error {
+		return t.b.locker.Do(ctx, "topics", func() error {
 			info, err := t.b.Streams.StreamInfo(ctx, s.name)
 			if err != nil {
 				return err

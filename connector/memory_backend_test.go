@@ -299,7 +299,7 @@ type memoryQueueSubscription struct {
 }
 
 func (b *MemoryBackend) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, _ int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
-	if opts != (bridge.QueueOptions{}) {
+	if opts != (bridge.QueueOptions{Owner: opts.Owner}) {
 		return nil, errUnsupportedInMemory
 	}
 	ctx, cancel := context.WithCancel(context.Background())

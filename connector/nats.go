@@ -98,7 +98,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 		return err
 	}
 	for _, route := range declaredQueues {
-		if err := s.bridge.EnsureQueue(route, false); err != nil {
+		if err := s.bridge.EnsureQueue(route, ""); err != nil {
 			return fmt.Errorf("queues.declare: %w", err)
 		}
 	}
@@ -195,6 +195,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		AuditLogger:    s.auditLog,
 		PublishTimeout: s.cfg.NATS.PublishTimeout,
 		RequestTimeout: s.cfg.RPC.Timeout,
+		UserShare:      s.cfg.Limits.UserShare,
 		Queues: bridge.QueueConfig{
 			MaxQueues:     s.cfg.Limits.Queues,
 			Settings:      resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),

@@ -234,6 +234,8 @@ func invalidLimitCases() []invalidCase {
 		{"both unacked off", func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = 0, 0 }, wantErrorPaths("limits.unacked")},
 		{"rpc pending", func(c *connector.Config) { c.Limits.RPCPending = 0 }, wantErrorPaths("limits.rpc_pending")},
 		{"queues", func(c *connector.Config) { c.Limits.Queues = -1 }, wantErrorPaths("limits.queues")},
+		{"user_share of 0", func(c *connector.Config) { c.Limits.UserShare = 0 }, wantErrorPaths("limits.user_share")},
+		{"user_share in percent", func(c *connector.Config) { c.Limits.UserShare = 90 }, wantErrorPaths("limits.user_share")},
 		{"durables", func(c *connector.Config) { c.Limits.Durables = -1 }, wantErrorPaths("limits.durables")},
 		{"no destination", func(c *connector.Config) { c.Limits.Destination = 0 }, wantErrorPaths("limits.destination")},
 		{"destination", func(c *connector.Config) { c.Limits.Destination = 513 }, wantErrorPaths("limits.destination")},

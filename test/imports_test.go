@@ -40,7 +40,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/clienterr": {
 		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
-		"router/exchange",
+		"bridge/share", "router/exchange",
 	},
 	"connector/internal/headers": {
 		"bridge", "bridge/stream", "connector/frame", "connector/internal/clienterr",
@@ -87,18 +87,22 @@ var allowedImports = map[string][]string{
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
 	"bridge": {
+		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
 		"bridge/native", "bridge/warning", "router", "router/selector",
 	},
 	"bridge/broker":          {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":          {"bridge/broker", "bridge/message", "bridge/stream", "router"},
+	"bridge/clusterlock":     {"bridge/broker", "bridge/stream"},
 	"bridge/internal/resend": {"bridge/broker"},
 	"bridge/message":         {"connector/frame", "router", "router/selector"},
 	"bridge/monitor":         {"bridge/broker", "router"},
 	"bridge/native":          {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":           {"bridge/broker"},
+	"bridge/queuetable":      {"bridge/share"},
+	"bridge/queueusage":      {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
-		"bridge", "bridge/broker", "bridge/message", "bridge/stream", "router",
+		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
 	"bridge/rpc": {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"bridge/stream": {
@@ -112,6 +116,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
+		"bridge/clusterlock", "bridge/queueusage",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
 	},

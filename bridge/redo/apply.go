@@ -30,7 +30,7 @@ func (l *Log) prepareDestinations(sends []bridge.Send) error {
 			err = l.cfg.Bridge.Streams.CheckMessageSize(s.NATSHeaders(), len(s.Body), true)
 		}
 		if _, isQueueCounted := bytesByQueue[s.Route.Channel]; !isQueueCounted && err == nil && s.Route.Pattern == router.Queues {
-			err = l.cfg.Bridge.EnsureQueue(s.Route, true)
+			err = l.cfg.Bridge.EnsureQueue(s.Route, s.Options.Owner)
 			bytesByQueue[s.Route.Channel] = messageOverheadBytes
 		}
 		if err != nil {
@@ -115,7 +115,7 @@ func (l *Log) storeMessages(ctx context.Context, rec *redoRecord, isRecovery boo
 // JetStream would store the messages a second time.
 func (l *Log) isOlderThanStreamMaxAge(ctx context.Context, rec *redoRecord, batch []bridge.Send) bool {
 	route := batch[0].Route
-	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
+	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route, batch[0].Options.Owner)
 	if err != nil || maxAge == 0 || time.Since(rec.createdAt) < maxAge {
 		// Store the batch. This also applies if the stream's max_age could not be read, because a duplicate is better
 		// than a lost message.

@@ -1,6 +1,7 @@
 package redo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,8 @@ type DeadLetter struct {
 	stream.Delivery
 	// SourceRoute is the destination of the subscription that received the message.
 	SourceRoute router.Route
+	// Owner owns a new dead-letter queue, unless the source is a queue that has an owner (see package share).
+	Owner string
 	// Reason is recorded in the headers of the dead letter.
 	Reason DeadLetterReason
 	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
@@ -160,5 +163,6 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
-	return send, l.cfg.Bridge.EnsureQueue(send.Route, true)
+	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
+	return send, l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner)
 }

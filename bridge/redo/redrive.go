@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -118,6 +119,8 @@ func (rd *redriver) close() error {
 // fetched and how many it moved.
 func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int, err error) {
 	tx := Transaction{DedupIDRetention: redriveDedupIDRetention, OldestDeliveryAt: time.Now()}
+	// If the queue was deleted, it is recreated for the owner of the dead-letter queue.
+	options := bridge.SendOptions{Owner: share.Owner(rd.dlq.CachedInfo().Config.Metadata)}
 	deadLetters, err := rd.fetch(maxMessages)
 	for _, deadLetter := range deadLetters {
 		info, _ := message.ParseAckSubject(deadLetter.Reply)
@@ -129,7 +132,7 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int,
 		}
 		tx.DedupIDs = append(tx.DedupIDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
-		tx.Sends = append(tx.Sends, bridge.Send{Route: rd.queue, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data})
+		tx.Sends = append(tx.Sends, bridge.Send{Route: rd.queue, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data, Options: options})
 	}
 	if err != nil {
 		return fetchedCount, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.Requeue(tx.Acks))

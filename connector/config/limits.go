@@ -46,6 +46,11 @@ type Limits struct {
 	// Durables is the maximum number of durable subscriptions per JetStream stream. By default, all /topic destinations
 	// share one stream, and all /topic-store destinations share another. 0 means no limit. Default 1,000.
 	Durables int `yaml:"durables"`
+	// UserShare is the fraction of limits.queues and limits.durables that one logged-in user may use. The result is
+	// rounded down, but is at least 1. It applies separately to queues, dead-letter queues and durable subscriptions.
+	// To make room for a new queue, natstomp deletes only the empty queues of the same user. The value must be greater
+	// than 0. 1 turns shares off. Default 0.9.
+	UserShare float64 `yaml:"user_share"`
 	// Destination is the maximum length of a destination in bytes, from 1 to 512. Default 512.
 	Destination int `yaml:"destination"`
 	// ID is the maximum length in bytes of a subscription ID, a receipt ID or a transaction name. Default 1,024.
@@ -99,6 +104,7 @@ func DefaultLimits() Limits {
 		RPCPending:         1_024,
 		Queues:             1_000,
 		Durables:           1_000,
+		UserShare:          0.9,
 		Destination:        512,
 		ID:                 1_024,
 		Headers:            64,

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -102,6 +103,7 @@ var clientErrorsByCause = []struct {
 		reason: "store",
 	}},
 	{bridge.ErrQueueLimit, &Error{Text: "cannot create the queue because limits.queues has been reached", reason: "queue_limit"}},
+	{share.ErrQueues, &Error{Text: "cannot create the queue because this user has reached limits.user_share of the queues", reason: "queue_limit"}},
 	{bridge.ErrStreamNameTaken, &Error{Text: "cannot create the queue because its NATS stream name is already in use; choose another queue name"}},
 	{stream.ErrDenied, &Error{Text: "natstomp has no permission on the NATS server to use this destination"}},
 	{stream.ErrNoStorage, &Error{Text: "NATS does not have enough storage for another queue; each queue reserves queues.max_bytes"}},
@@ -120,6 +122,9 @@ var clientErrorsByCause = []struct {
 		Text: "the durable subscription already exists with a different selector; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
 	{bridge.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
+	{share.ErrDurables, &Error{
+		Text: "cannot create the durable subscription because this user has reached limits.user_share of the durable subscriptions",
+	}},
 	{bridge.ErrTopicNotStored, &Error{
 		Text: "headers x-start, x-stream-offset, x-end and x-limit require a stored topic; use /topic-store or a topic listed in destinations.stored_topics",
 	}},

@@ -18,7 +18,9 @@ const (
 
 // SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests.
 // Deduplication ids are separate for each user, so a result with such an id also holds userName, the sender's name.
-func SendOptions(f *frame.Frame, userName string) (opts bridge.SendOptions, err error) {
+// The owner is recorded if the SEND creates the queue.
+func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOptions, err error) {
+	opts.Owner = owner
 	hasOptions := false
 	for _, h := range f.Headers {
 		switch string(h.Name) {

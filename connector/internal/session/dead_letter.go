@@ -83,7 +83,7 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason
 	if done == nil {
 		done = func(error) {}
 	}
-	env.Backend.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: s.route, Reason: reason, Done: func(err error) {
+	env.Backend.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.shareOwner, Reason: reason, Done: func(err error) {
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)

@@ -52,7 +52,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	}
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 	if route.Pattern == router.Queues {
-		if s.Options, err = headers.SendOptions(f, c.userName); err != nil {
+		if s.Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err != nil {
 			return err
 		}
 	}
@@ -109,7 +109,7 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 // headers are valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
 func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
-	if options, err := headers.SendOptions(f, c.userName); err == nil {
+	if options, err := headers.SendOptions(f, c.userName, c.shareOwner); err == nil {
 		s.Options = options
 	}
 	return s

@@ -79,7 +79,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 		if t.Route.Pattern == router.Queues {
 			var err error
-			if sends[i].Options, err = headers.SendOptions(f, c.userName); err != nil {
+			if sends[i].Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err != nil {
 				return err
 			}
 		}

@@ -249,6 +249,7 @@ type pullOpener func(router.Route, message.DeliveryOptions, int, stream.AckTimeo
 
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
 func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
+	options.Owner = c.shareOwner
 	return func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {

@@ -1,6 +1,7 @@
 package validate
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
@@ -35,6 +36,9 @@ func (v *validator) checkLimits(l config.Limits) {
 	checkMin(v, "limits.rpc_pending", l.RPCPending, 1, requiredHint)
 	checkMin(v, "limits.queues", l.Queues, 0, "0 means no limit")
 	checkMin(v, "limits.durables", l.Durables, 0, "0 means no limit")
+	if isValid := l.UserShare > 0 && l.UserShare <= 1; !isValid { // NaN fails both comparisons.
+		v.addError("limits.user_share", fmt.Sprint(l.UserShare), "must be greater than 0 and at most 1", "1 turns shares off")
+	}
 	checkRange(v, "limits.destination", l.Destination, 1, maxDestinationBytes, "a destination must fit in a NATS subject")
 	checkMin(v, "limits.id", l.ID, 1, requiredHint)
 	checkMin(v, "limits.headers", l.Headers, 1, requiredHint)

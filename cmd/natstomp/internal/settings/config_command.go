@@ -141,7 +141,7 @@ func redactURLs(urls string) string {
 func scalarNode(text string, t reflect.Type) any {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
 	switch {
-	case t.Kind() == reflect.Bool || typeName(t) == "duration" || typeName(t) == "size" || typeName(t) == "integer":
+	case t.Kind() == reflect.Bool || typeName(t) == "duration" || typeName(t) == "size" || typeName(t) == "integer" || typeName(t) == "number":
 	default:
 		n.Style = yaml.DoubleQuotedStyle
 	}

@@ -250,7 +250,7 @@ func (f *fileParser) readScalar(n *yaml.Node, v reflect.Value, path string, isSe
 		return false
 	}
 	if kind := v.Kind(); n.Tag == "!!str" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 &&
-		(kind == reflect.Bool || kind == reflect.Int) {
+		(kind == reflect.Bool || kind == reflect.Int || kind == reflect.Float64) {
 		f.addError(line, path, quoteValue(n.Value, isSecret), "is a string, but must be of type "+typeName(v.Type()), "remove the quotes")
 		return false
 	}

@@ -49,6 +49,7 @@ func TestFileErrors(t *testing.T) {
 		{"text for number", "limits: {id: many}\n", []string{`file:1: limits.id: "many" is not an integer`}},
 		{"quoted number", "limits: {id: '5'}\n", []string{`file:1: limits.id: "5" is a string, but must be of type integer (remove the quotes)`}},
 		{"fraction", "limits: {id: 5.5}\n", []string{`file:1: limits.id: "5.5" is not an integer`}},
+		{"percentage", "limits: {user_share: 90%}\n", []string{`file:1: limits.user_share: "90%" is not a decimal number (example: 0.5)`}},
 		{"octal number", "limits: {id: 010}\n", []string{`file:1: limits.id: "010" is not an integer`}},
 		{"hexadecimal number", "limits: {id: 0x10}\n", []string{`file:1: limits.id: "0x10" is not an integer`}},
 		{"huge number", "limits: {id: 99999999999999999999}\n", []string{`file:1: limits.id: "99999999999999999999" is too large`}},

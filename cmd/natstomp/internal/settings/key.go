@@ -106,6 +106,8 @@ func typeName(t reflect.Type) string {
 		return "bool"
 	case t.Kind() == reflect.Int:
 		return "integer"
+	case t.Kind() == reflect.Float64:
+		return "number"
 	}
 	return "string"
 }

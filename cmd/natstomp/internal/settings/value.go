@@ -42,6 +42,11 @@ func parseText(t reflect.Type, text string) (any, error) {
 			return nil, err
 		}
 		*p = n
+	case *float64:
+		if !decimalNumberPattern.MatchString(text) {
+			return nil, errors.New("is not a decimal number (example: 0.5)")
+		}
+		*p, _ = strconv.ParseFloat(text, 64) // A number that is out of range yields infinity, which validation rejects.
 	case *string:
 		*p = text
 	default:
@@ -94,6 +99,9 @@ func parseBool(text string) (bool, error) {
 // decimalIntegerPattern matches decimal integers. It rejects numbers such as 010 and 0x10, which YAML would read as
 // octal or hexadecimal.
 var decimalIntegerPattern = regexp.MustCompile(`^-?(0|[1-9][0-9]*(_[0-9]+)*)$`)
+
+// decimalNumberPattern matches numbers such as 1, 0.5 and .5, but not the other forms that strconv accepts, such as NaN.
+var decimalNumberPattern = regexp.MustCompile(`^-?[0-9]*\.?[0-9]+(e[-+]?[0-9]+)?$`)
 
 func parseInt(text string) (int, error) {
 	if !decimalIntegerPattern.MatchString(text) {

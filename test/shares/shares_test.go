@@ -108,7 +108,7 @@ func TestSharesSurviveRestart(t *testing.T) {
 	start := func() node {
 		maxBytes += 1 << 20
 		return startNode(t, func(cfg *connector.Config) {
-			cfg.NATS.Embedded.StoreDir, cfg.Queues.MaxBytes, cfg.Queues.AutoDelete = storeDir, maxBytes, []string{"/queue/full/0"}
+			cfg.NATS.Embedded.StoreDir, cfg.Queues.MaxBytes, cfg.Queues.AutoDelete = storeDir, maxBytes, []string{"full.0"}
 		})
 	}
 	n := start()

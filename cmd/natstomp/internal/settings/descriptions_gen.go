@@ -100,6 +100,7 @@ var descriptions = map[string]string{
 	"limits.rpc_pending":              "The maximum number of requests per connection that are waiting for a reply. The limit applies separately to the requests that a client has sent and to the requests that it has received.",
 	"limits.queues":                   "The maximum number of queues that natstomp creates on first use. Queues listed in queues.declare do not count. 0 means no limit.",
 	"limits.durables":                 "The maximum number of durable subscriptions per JetStream stream. By default, all /topic destinations share one stream, and all /topic-store destinations share another. 0 means no limit.",
+	"limits.user_share":               "The fraction of limits.queues and limits.durables that one logged-in user may use. The result is rounded down, but is at least 1. It applies separately to queues, dead-letter queues and durable subscriptions. To make room for a new queue, natstomp deletes only the empty queues of the same user. The value must be greater than 0. 1 turns shares off.",
 	"limits.destination":              "The maximum length of a destination in bytes, from 1 to 512.",
 	"limits.id":                       "The maximum length in bytes of a subscription ID, a receipt ID or a transaction name.",
 	"limits.headers":                  "The maximum number of headers in a frame.",

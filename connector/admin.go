@@ -12,30 +12,55 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/operator"
 	"github.com/natstomp/natstomp/connector/internal/session"
+	"github.com/natstomp/natstomp/connector/localtoken"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// withAdminAuth wraps next in a handler that decides which requests may use the admin listener. If the setting
-// listeners.admin.tokens is not empty, operators can authenticate with one of those tokens.
-func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
+// localOperatorName is the operator's name in the audit log for requests with the token from the token file.
+const localOperatorName = "(token file)"
+
+// openAdminListener opens the admin listener. If admin tokens are configured, it also writes the token file for the
+// natstomp command, before it serves the first request.
+func (s *Server) openAdminListener() error {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.
 	listenHost, _, _ := net.SplitHostPort(cfg.Address)
 	accessGuard := admin.AccessGuard{ListenerHost: listenHost, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure}
-	if len(cfg.Tokens) > 0 {
-		operators, err := auth.NewOperators(cfg.Tokens)
-		if err != nil {
-			return nil, err
-		}
-		accessGuard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
-			name, role, err := operators.Authenticate(ctx, token, clientIP)
-			if err != nil {
-				s.env.Logs.LogLimiter.Logger(s.log, clientIP).Warn("admin authentication failed", "remote", clientIP.String())
-			}
-			return name, role == auth.RoleOperate, err
-		}
+	spec := adminListenSpec(cfg)
+	if len(cfg.Tokens) == 0 {
+		return s.openHTTPListener(spec, accessGuard.Handler(s.adminService.Handler()))
 	}
-	return accessGuard.Handler(next), nil
+	operators, err := auth.NewOperators(cfg.Tokens)
+	if err != nil {
+		return err
+	}
+	localToken := localtoken.New()
+	accessGuard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
+		if localToken.Matches(token) {
+			return localOperatorName, true, nil
+		}
+		name, role, err := operators.Authenticate(ctx, token, clientIP)
+		if err != nil && ctx.Err() == nil {
+			s.env.Logs.AuditLimiter.Logger(s.auditLog, clientIP).Warn("admin.auth_failed", "remote", clientIP.String())
+		}
+		return name, role == auth.RoleOperate, err
+	}
+	if len(s.cfg.AdminTokenDirs) > 0 {
+		spec.whileServing = func(address net.Addr) func() { return s.writeTokenFile(localToken, address) }
+	}
+	return s.openHTTPListener(spec, localToken.AnswerChallenges(accessGuard.Handler(s.adminService.Handler())))
+}
+
+// writeTokenFile writes the token file of the admin listener at address, and returns a function that removes the file.
+// A failure is only logged, because the configured tokens still work.
+func (s *Server) writeTokenFile(token localtoken.Token, address net.Addr) (remove func()) {
+	path, err := token.WriteFile(s.cfg.AdminTokenDirs, address.String())
+	if err != nil {
+		s.log.Warn("failed to write the admin token file; admin commands need --admin-token-file", "err", err)
+		return func() {}
+	}
+	s.log.Info("wrote the admin token file", "path", path)
+	return func() { token.RemoveFile(path) }
 }
 
 // initAuthentication creates the client authenticator, the login throttle and the log limiter for failed logins.

@@ -20,6 +20,9 @@ type listenSpec struct {
 	// needsWriteStallTimeout is true for TLS and WebSocket listeners. Their underlying TCP sockets are wrapped so that
 	// a write fails if it blocks for longer than limits.write_stall.
 	needsWriteStallTimeout bool
+	// whileServing may be nil. It is called with the bound address before the listener is served, and the function that
+	// it returns is called when serving has ended.
+	whileServing func(address net.Addr) (cleanup func())
 }
 
 func tlsListenSpec(l config.TLSListener) listenSpec {
@@ -50,8 +53,8 @@ func adminListenSpec(l config.AdminListener) listenSpec {
 	}
 }
 
-// bindSocket opens the TCP socket for spec. Depending on spec, it adds PROXY protocol parsing, a timeout for blocked
-// writes (limits.write_stall) and TLS.
+// bindSocket opens the TCP socket for spec. It adds the limit on connections that have not logged in and, depending on
+// spec, PROXY protocol parsing, a timeout for blocked writes (limits.write_stall) and TLS.
 func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 	log := s.log.With("listener", spec.name)
 	loggerForConn := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }
@@ -67,6 +70,7 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 		return nil, fmt.Errorf("listeners.%s.address: %w; choose another address with --listeners-%s-address",
 			spec.name, err, spec.name)
 	}
+	l = s.sessions.LimitPending(l)
 	if len(spec.ProxyProtocol) > 0 {
 		l = listen.WithProxyProtocol(l, mustParseNetworks(spec.ProxyProtocol), loggerForConn)
 	}

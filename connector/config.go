@@ -77,6 +77,10 @@ type Config struct {
 	// Audit receives the audit log, which records logins, rejected requests and operator actions. Each record has the
 	// attribute stream=audit. Default nil: the records go to Logger.
 	Audit *slog.Logger `yaml:"-"`
+	// AdminTokenDirs lists directories for the token file, which gives the natstomp command full access to the admin
+	// listener. If listeners.admin.tokens is set, Start writes the file (mode 0600) to the first directory that it can
+	// create or write to, and Shutdown removes it. Default none: no file is written.
+	AdminTokenDirs []string `yaml:"-"`
 	// Settings is the effective configuration as the admin API shows it to operators. It is only used for display.
 	// Default none.
 	Settings []Setting `yaml:"-"`

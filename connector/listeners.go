@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -10,8 +11,10 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
 // hostAppListenerName is the name of the listeners that the host application passes to Serve.
@@ -48,11 +51,7 @@ func (s *Server) openListeners() error {
 		errs = append(errs, s.openHTTPListener(wsListenSpec("wss", cfg.WSS), s.newWebSocketMux(cfg.WSS)))
 	}
 	if isEnabled(cfg.Admin.Address) {
-		handler, err := s.withAdminAuth(s.adminService.Handler())
-		if err == nil {
-			err = s.openHTTPListener(adminListenSpec(cfg.Admin), handler)
-		}
-		errs = append(errs, err)
+		errs = append(errs, s.openAdminListener())
 	}
 	return errors.Join(errs...)
 }
@@ -74,7 +73,14 @@ func (s *Server) openListener(spec listenSpec, serve func(net.Listener)) error {
 	s.mu.Lock()
 	s.listeners = append(s.listeners, namedListener{spec.name, l})
 	s.mu.Unlock()
-	s.wg.Go(func() { serve(l) })
+	cleanup := func() {}
+	if spec.whileServing != nil {
+		cleanup = spec.whileServing(l.Addr())
+	}
+	s.wg.Go(func() {
+		defer cleanup()
+		serve(l)
+	})
 	return nil
 }
 
@@ -83,6 +89,7 @@ func (s *Server) openHTTPListener(spec listenSpec, handler http.Handler) error {
 	httpServer := &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: s.cfg.Limits.ConnectTimeout,
+		ConnContext:       httpConnContext,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    maxHTTPHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.log.With("listener", spec.name).Handler(), slog.LevelWarn),
@@ -95,6 +102,14 @@ func (s *Server) openHTTPListener(spec listenSpec, handler http.Handler) error {
 			s.log.Error("listener failed", "listener", spec.name, "err", err)
 		}
 	})
+}
+
+// httpConnContext stores in ctx what the HTTP handlers need to know about the socket of a request.
+func httpConnContext(ctx context.Context, nc net.Conn) context.Context {
+	if listen.IsProxied(nc) {
+		ctx = admin.WithProxiedConn(ctx)
+	}
+	return pending.ConnContext(ctx, nc)
 }
 
 // newWebSocketMux returns the handler for the WebSocket and SockJS paths of a listener.

@@ -125,3 +125,18 @@ func TestClientsBehindProxies(t *testing.T) {
 		t.Errorf("without a header: got %s", resp.Status)
 	}
 }
+
+// TestProxyHeaderCannotClaimLocalAccess checks that a connection with a PROXY header is never a local caller of the
+// admin listener, even if the header names a loopback address or no address.
+func TestProxyHeaderCannotClaimLocalAccess(t *testing.T) {
+	t.Parallel()
+	srv := rig.Start(t, func(c *connector.Config) {
+		c.Listeners.Admin = connector.AdminListener{Address: "127.0.0.1:0", ProxyProtocol: []string{"127.0.0.0/8"}}
+	})
+	for _, header := range []string{"PROXY TCP4 127.0.0.1 127.0.0.1 4711 8161\r\n", "PROXY UNKNOWN\r\n"} {
+		got := rig.HTTPGet(t, "http://"+startProxy(t, header, srv.ListenerAddr("admin"))+"/api/v1/connections")
+		if !strings.Contains(got, "requires an admin token") {
+			t.Errorf("%q: got %s", header, got)
+		}
+	}
+}

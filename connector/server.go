@@ -20,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/operator"
+	"github.com/natstomp/natstomp/connector/internal/pending"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
@@ -85,7 +86,7 @@ func New(cfg Config) (*Server, error) {
 	if s.env, err = s.newSessionEnv(); err != nil {
 		return nil, err
 	}
-	s.sessions = registry.New(s.env)
+	s.sessions = registry.New(s.env, pending.Limit(cfg.Limits.Connections))
 	if err := errors.Join(s.initAuthentication(), s.initAuthorization()); err != nil {
 		return nil, err
 	}

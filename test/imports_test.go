@@ -7,10 +7,10 @@ package test
 // connector/config, which import no other package of the module and may be used from anywhere. No package below
 // connector imports connector itself, so a session cannot reach the Server.
 var allowedImports = map[string][]string{
-	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/logqueue"},
+	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/localtoken", "connector/logqueue"},
 	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame"},
 	"cmd/natstomp/internal/command/admin": {
-		"authz", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings",
+		"authz", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector/localtoken",
 	},
 	"cmd/natstomp/internal/command/bench": {
 		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/client", "connector/frame",
@@ -31,9 +31,10 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"authz", "bridge", "bridge/broker", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
-		"connector/config", "connector/frame", "connector/internal/...", "connector/logqueue", "connector/resolve",
+		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},
+	"connector/internal/admin": {"connector/internal/pending"},
 	"connector/internal/backend": {
 		"bridge", "bridge/broker", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
 		"connector/frame", "router",
@@ -45,6 +46,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/headers": {
 		"bridge", "bridge/stream", "connector/frame", "connector/internal/clienterr",
 	},
+	"connector/internal/listen": {"connector/internal/pending"},
 	"connector/internal/operator": {
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
@@ -57,6 +59,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/registry": {
 		"bridge/redo", "bridge/user", "connector/config", "connector/frame", "connector/internal/admin",
 		"connector/internal/backend", "connector/internal/clienterr", "connector/internal/metrics",
+		"connector/internal/listen", "connector/internal/pending", "connector/internal/socket",
 		"connector/internal/pressure", "connector/internal/session", "connector/internal/traffic", "router",
 	},
 	"connector/internal/session": {

@@ -82,3 +82,6 @@ func (s FairSemaphore) Release() { s.release() }
 
 // LoopbackAddr is a client address for tests.
 var LoopbackAddr = netip.MustParseAddr("127.0.0.1")
+
+// BlockPasswordChecks occupies all slots for bcrypt comparisons, as a flood of wrong tokens does.
+func (o *Operators) BlockPasswordChecks() { o.users.bcryptSemaphore = newFairSemaphore(0) }

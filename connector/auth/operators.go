@@ -20,7 +20,7 @@ const (
 	RoleOperate = "operate" // may read and make changes
 )
 
-// Operators authenticates the users of the admin API who connect from other machines. It is safe for concurrent use.
+// Operators authenticates the users of the admin API. It is safe for concurrent use.
 type Operators struct{ users *userStore }
 
 // NewOperators parses entries of the form "name:bcrypt hash:role".
@@ -29,7 +29,10 @@ func NewOperators(tokenEntries []string) (*Operators, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &userStore{now: time.Now, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
+	// The clock stands still, so a verified token stays cached. The tokens cannot change while the process runs, and a
+	// cached token does not have to wait behind an attacker's guesses.
+	frozenClock := func() time.Time { return time.Time{} }
+	u := &userStore{now: frozenClock, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // Never fails.
 	return &Operators{u}, u.replaceUsers(operatorsByName)
 }
@@ -58,7 +61,8 @@ func parseOperators(tokenEntries []string) (map[string]user, error) {
 }
 
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
-// "name:secret". Unless the token is cached, the check takes about 100 ms for each operator that is tried.
+// "name:secret". A token that has been accepted before is accepted at once. Any other check takes about 100 ms for each
+// operator that is tried, and waits for its turn. The error is a *RefusedError.
 func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr netip.Addr) (name, role string, err error) {
 	o.users.mu.Lock()
 	names := slices.Sorted(maps.Keys(o.users.usersByName))
@@ -66,6 +70,11 @@ func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr n
 	givenName, secret, hasName := strings.Cut(token, ":")
 	if _, isKnownName := slices.BinarySearch(names, givenName); hasName && isKnownName {
 		names, token = []string{givenName}, secret
+	}
+	if i := slices.IndexFunc(names, func(name string) bool {
+		return o.users.isCached(name, o.users.digest(Credentials{Login: name, Passcode: token}))
+	}); i >= 0 {
+		names = names[i : i+1]
 	}
 	err = newRefusedError(CodeBadPasscode, "unknown admin token")
 	for _, name := range names {

@@ -1,9 +1,11 @@
 package auth_test
 
 import (
+	"context"
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/auth"
 )
@@ -33,5 +35,24 @@ func TestOperators(t *testing.T) {
 		if err := auth.CheckOperators(bad); err == nil || strings.Contains(err.Error(), "$2a$") {
 			t.Errorf("%q: got %v", bad, err)
 		}
+	}
+}
+
+// TestAcceptedAdminTokenDoesNotWait checks that a token that has been accepted once needs no further bcrypt comparison,
+// not even with the hashes of the other operators.
+func TestAcceptedAdminTokenDoesNotWait(t *testing.T) {
+	t.Parallel()
+	o, err := auth.NewOperators([]string{"ann:" + bcryptHash(t, "one") + ":read", "ben:" + bcryptHash(t, "two") + ":operate"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := o.Authenticate(t.Context(), "two", auth.LoopbackAddr); err != nil {
+		t.Fatal(err)
+	}
+	o.BlockPasswordChecks()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if name, _, err := o.Authenticate(ctx, "two", auth.LoopbackAddr); name != "ben" || ctx.Err() != nil {
+		t.Errorf("got %q, %v, and the context error %v", name, err, ctx.Err())
 	}
 }

@@ -7,7 +7,8 @@ import (
 // Limits bounds the memory and time that clients can use. 0 means no limit only where a field's comment says so. The
 // other limits cannot be disabled, because they bound the memory that a client can make natstomp use.
 type Limits struct {
-	// Connections is the maximum number of open connections on one node. 0 means no limit. Default 10,000.
+	// Connections is the maximum number of logged-in connections on one node. Connections that have not logged in yet
+	// have a separate limit. 0 means no limit. Default 10,000.
 	Connections int `yaml:"connections"`
 	// ConnectionsPerUser is the maximum number of open connections per user on one node. Anonymous connections are not
 	// counted. 0 means no limit. Default 0.

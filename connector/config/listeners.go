@@ -55,9 +55,9 @@ type TLSListener struct {
 	ProxyProtocol []string `yaml:"proxy_protocol"`
 }
 
-// AdminListener configures the HTTP listener for operators. Requests from the local machine have full access. Requests
-// from other machines can read the health probes and the metrics, and need a token or a client certificate for all
-// other endpoints.
+// AdminListener configures the HTTP listener for operators. Every caller can read the health probes and the metrics,
+// and needs a token or a client certificate for all other endpoints. If no tokens are configured, requests from the
+// local machine have full access without credentials.
 type AdminListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
@@ -67,12 +67,11 @@ type AdminListener struct {
 	// start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are
 	// treated as direct clients. Default none.
 	ProxyProtocol []string `yaml:"proxy_protocol"`
-	// Tokens are the admin tokens, which give access to the admin listener from other machines. Each entry has the form
+	// Tokens are the admin tokens, which give access to the admin listener. Each entry has the form
 	// name:bcrypt-hash:role and contains the hash of one token. The role is "read" (view only) or "operate" (full
-	// access). Default none.
+	// access). Once a token is configured, callers on the same machine need credentials too. Default none.
 	Tokens []string `yaml:"tokens" secret:"true"`
-	// ProtectMetrics requires an admin token or a client certificate for requests to /metrics from other machines.
-	// Default false.
+	// ProtectMetrics makes /metrics require the same credentials as the admin API. Default false.
 	ProtectMetrics bool `yaml:"protect_metrics"`
 	// CertFile is the path of a PEM file with the server's certificate chain. Setting it enables HTTPS.
 	CertFile string `yaml:"cert_file"`

@@ -39,6 +39,7 @@ type Server struct {
 	dir           string
 	args          []string
 	skipReadyWait bool // Restart returns as soon as the listeners are open, without waiting for readiness.
+	fileLimit     int  // The open-file limit of the process, or 0 to inherit it.
 	cmd           *exec.Cmd
 	exited        chan struct{} // Closed when the process has exited and all of its output is in the log.
 	exitErr       error         // The result of cmd.Wait. Valid after exited is closed.
@@ -54,6 +55,17 @@ func Start(tb testing.TB, args ...string) *Server {
 	tb.Helper()
 	s, err := Launch(natstest.StoreDir(tb), args...)
 	if err != nil {
+		tb.Fatal(err)
+	}
+	s.stopOnCleanup(tb)
+	return s
+}
+
+// StartWithFileLimit is like [Start], but the process may open only fileLimit files.
+func StartWithFileLimit(tb testing.TB, fileLimit int, args ...string) *Server {
+	tb.Helper()
+	s := &Server{dir: natstest.StoreDir(tb), args: args, fileLimit: fileLimit}
+	if err := s.Restart(); err != nil {
 		tb.Fatal(err)
 	}
 	s.stopOnCleanup(tb)
@@ -125,6 +137,9 @@ func (s *Server) Restart() error {
 		"--nats-embedded-store-dir", s.dir,
 		"--nats-embedded-durability", "os",
 	}, s.args...)
+	if s.fileLimit > 0 {
+		binary, args = "sh", append([]string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, s.fileLimit), binary}, args...)
+	}
 	s.cmd = exec.Command(binary, args...)
 	s.cmd.Dir = s.dir
 	s.cmd.Env = serverEnvironment()

@@ -8,11 +8,14 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
-// AccessGuard controls access to the admin listener. Local clients need no credentials. Remote clients can read the
-// health probes and the metrics, and need a token or a certificate for everything else. If tokens are configured,
-// remote clients can also load the web UI's static files, so that the UI can prompt for a token.
+// AccessGuard controls access to the admin listener. Every client can read the health probes and the metrics, and needs
+// a token or a certificate for everything else. There are two exceptions. If no tokens are configured, local clients
+// need no credentials. If tokens are configured, every client can load the web UI's static files, so that the UI can
+// prompt for a token.
 type AccessGuard struct {
 	// ListenerHost is the host part of the admin listener's address. If it is a DNS name, requests may use that name in
 	// their Host header, in addition to localhost and IP addresses.
@@ -23,7 +26,7 @@ type AccessGuard struct {
 	// AuthFailureDelay returns how long to delay the response to an invalid token. It is required if Authenticate is
 	// set.
 	AuthFailureDelay func(clientIP netip.Addr) time.Duration
-	// ProtectMetrics makes remote clients authenticate for /metrics too.
+	// ProtectMetrics makes /metrics require the same credentials as the admin API.
 	ProtectMetrics bool
 }
 
@@ -32,8 +35,10 @@ const (
 	msgUntrustedHostHeader = "the Host header is not allowed: use localhost or the IP address of the admin listener"
 	msgCrossSite           = "cross-origin requests are not allowed to make changes"
 	msgNoCredentials       = "remote access requires an admin token or a client certificate (see listeners.admin.tokens)"
-	msgInvalidToken        = "invalid admin token"
-	msgReadOnlyToken       = "this admin token is read-only"
+	msgTokenRequired       = "this node requires an admin token (see listeners.admin.tokens); " +
+		"pass one with --admin-token-file, or run the command on the node's machine as the user that runs the node"
+	msgInvalidToken  = "invalid admin token"
+	msgReadOnlyToken = "this admin token is read-only"
 )
 
 // Caller identifies the sender of a request.
@@ -42,6 +47,9 @@ type Caller struct {
 	Name     string `json:"name"`
 	ReadOnly bool   `json:"reads_only"` // The caller may not make changes.
 }
+
+// anonymous is the Caller of a public request without credentials.
+var anonymous = Caller{ReadOnly: true}
 
 // callerKey is the context key for a request's Caller.
 type callerKey struct{}
@@ -79,6 +87,12 @@ func (g AccessGuard) Handler(next http.Handler) http.Handler {
 			writeError(w, r, statusErr)
 			return
 		}
+		if caller != anonymous {
+			// The caller has logged in, so a flood of other connections must not end a long request such as a tail.
+			socket := pending.FromContext(r.Context())
+			socket.Hold()
+			defer socket.Release()
+		}
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)))
 	})
 }
@@ -103,8 +117,17 @@ func (g AccessGuard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtecti
 	return ""
 }
 
-// authorize identifies the caller and checks that it may send this request. If tokens are configured, a presented token
-// is checked even for a local client.
+// isPublic reports whether a request needs no credentials, wherever it comes from.
+func (g AccessGuard) isPublic(r *http.Request) bool {
+	if r.URL.Path == "/metrics" {
+		return !g.ProtectMetrics
+	}
+	// The web UI must load without a token, so that it can prompt for one. So must the redirect to it.
+	return g.Authenticate != nil && (isWebUIPath(r.URL.Path) || isRedirectedToWebUI(r))
+}
+
+// authorize identifies the caller and checks that it may send this request. It returns anonymous if the request is
+// admitted only because it is public.
 func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *StatusError) {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
@@ -112,10 +135,12 @@ func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *Statu
 	token := tokenOf(r)
 	if token == "" || g.Authenticate == nil {
 		switch {
-		case isLoopback(r.RemoteAddr) && (g.Authenticate == nil || !isForwarded(r)), r.URL.Path == "/metrics" && !g.ProtectMetrics,
-			// The web UI must load without a token, so that it can prompt for one. So must the redirect to it.
-			g.Authenticate != nil && (isWebUIPath(r.URL.Path) || isRedirectedToWebUI(r)):
+		case g.Authenticate == nil && isLocal(r):
 			return Caller{Name: r.RemoteAddr}, nil
+		case g.isPublic(r):
+			return anonymous, nil
+		case g.Authenticate != nil:
+			return caller, &StatusError{http.StatusUnauthorized, msgTokenRequired}
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgNoCredentials}
 	}
@@ -148,15 +173,24 @@ func tokenOf(r *http.Request) string {
 	return strings.TrimSpace(token)
 }
 
-// isForwarded reports whether the request came through a proxy. Such a request can have a loopback address even though
-// the client is on another machine.
-func isForwarded(r *http.Request) bool {
-	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"} {
-		if r.Header.Get(name) != "" {
-			return true
+// proxiedConnKey is the context key that marks a connection that started with a PROXY header.
+type proxiedConnKey struct{}
+
+// WithProxiedConn marks the context of a connection that started with a PROXY header. Its requests are never local,
+// whichever client address the header claims.
+func WithProxiedConn(ctx context.Context) context.Context {
+	return context.WithValue(ctx, proxiedConnKey{}, true)
+}
+
+// isLocal reports whether the request comes from a loopback address and shows no sign of a proxy. A request through a
+// proxy can have a loopback address even though the client is on another machine.
+func isLocal(r *http.Request) bool {
+	for name := range r.Header {
+		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") {
+			return false
 		}
 	}
-	return false
+	return isLoopback(r.RemoteAddr) && r.Context().Value(proxiedConnKey{}) == nil
 }
 
 // isTrustedHost reports whether host is an IP address, localhost or g.ListenerHost. Any port is ignored. These hosts

@@ -53,6 +53,10 @@ func TestGuard(t *testing.T) {
 		{"a page of this listener", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:http://localhost:8161 Sec-Fetch-Site:same-origin", 200},
 		{"the address bar", "GET", listPath, loopbackListener, localClient, "localhost:8161", "Sec-Fetch-Site:none", 200},
 		// Attacks.
+		{"a proxy on this machine", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-For:127.0.0.1", 401},
+		{"a proxy that sends Forwarded", "GET", listPath, loopbackListener, localClient, "localhost", "Forwarded:for=10.0.0.9", 401},
+		{"a proxy that sends only the scheme", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-Proto:https", 401},
+		{"a proxy with an empty header", "GET", listPath, loopbackListener, localClient, "localhost", "X-Real-Ip:", 401},
 		{"rebinding reads", "GET", listPath, loopbackListener, localClient, "evil.example:8161", "", 403},
 		{"rebinding reads metrics", "GET", "/metrics", loopbackListener, localClient, "evil.example:8161", "", 403},
 		{"rebinding changes", "DELETE", disconnectPath, loopbackListener, localClient, "evil.example:8161", "Origin:http://evil.example:8161", 403},
@@ -131,7 +135,8 @@ func TestGuardTokens(t *testing.T) {
 		{"a file of the web UI", "GET", "/stomp/app.js", publicListener, remoteClient, host, "", 200},
 		{"a path outside the web UI", "GET", "/stomp/..%2fadmin.go", publicListener, remoteClient, host, "", 404},
 		{"a page of another site with a token", "DELETE", disconnectPath, publicListener, remoteClient, host, writeToken + " Origin:https://evil.example", 403},
-		{"this machine", "DELETE", disconnectPath, loopbackListener, localClient, "localhost", "", 200},
+		{"this machine", "DELETE", disconnectPath, loopbackListener, localClient, "localhost", "", 401},
+		{"this machine with a token", "DELETE", disconnectPath, loopbackListener, localClient, "localhost", writeToken, 200},
 		{"this machine with a read-only token", "DELETE", disconnectPath, loopbackListener, localClient, "localhost", readToken, 403},
 		{"this machine with a wrong token", "GET", listPath, loopbackListener, localClient, "localhost", "Authorization:Bearer.eve", 401},
 		{"a proxy on this machine", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-For:10.0.0.9", 401},
@@ -145,7 +150,7 @@ func TestGuardTokens(t *testing.T) {
 	for _, tt := range []requestCase{
 		{"protected metrics", "GET", "/metrics", publicListener, remoteClient, host, "", 401},
 		{"protected metrics with a token", "GET", "/metrics", publicListener, remoteClient, host, readToken, 200},
-		{"protected metrics on this machine", "GET", "/metrics", loopbackListener, localClient, "localhost", "", 200},
+		{"protected metrics on this machine", "GET", "/metrics", loopbackListener, localClient, "localhost", "", 401},
 		{"a probe with protected metrics", "GET", "/readyz", publicListener, remoteClient, host, "", 200},
 	} {
 		if got, text := tt.send(g.Handler(unguardedHandler)); got != tt.wantStatus {

@@ -3,8 +3,9 @@ info:
   title: natstomp admin API
   version: v1
   description: >-
-    The HTTP API of the natstomp admin listener. Local clients need no credentials. Remote clients need an admin token
-    (listeners.admin.tokens) or a client certificate. The probes /livez, /readyz and /startupz are public. /metrics is
+    The HTTP API of the natstomp admin listener. Clients need an admin token (listeners.admin.tokens) or a client
+    certificate. If no admin tokens are configured, local clients need no credentials.
+    The probes /livez, /readyz and /startupz are public. /metrics is
     public unless listeners.admin.protect_metrics is set. If admin tokens are configured, the static files of the web UI
     are also public. An admin token with the role "read" cannot make changes.
 security: [{}, {token: []}]

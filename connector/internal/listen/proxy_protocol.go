@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
 // WithProxyProtocol returns a listener that supports the PROXY protocol, versions 1 and 2, and takes ownership of l.
@@ -20,15 +22,15 @@ import (
 // A connection from one of the trusted networks must start with a PROXY header, and its RemoteAddr is then the client's
 // address from that header. If the header is missing or invalid, the connection is closed and the reason is logged to
 // connLogger(nc). Connections from other addresses are passed through unread. Headers are read concurrently, so a slow
-// proxy does not delay other connections.
+// proxy does not delay other connections. Once the header is read, a pending.Ticket counts toward the client's address.
 func WithProxyProtocol(l net.Listener, trustedNetworks []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
 	return newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
-		tcp, ok := nc.(*net.TCPConn)
+		tcp, ok := TCPSocket(nc)
 		peerAddr, err := netip.ParseAddrPort(nc.RemoteAddr().String())
 		if !ok || err != nil || !slices.ContainsFunc(trustedNetworks, func(n netip.Prefix) bool { return n.Contains(peerAddr.Addr().Unmap()) }) {
 			return nc, nil
 		}
-		clientConn, err := readProxyHeader(ctx, tcp)
+		clientConn, err := readProxyHeader(ctx, nc, tcp)
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
 			// A proxy that disconnects without a header is probably running a health check, so log at debug level only.
@@ -40,8 +42,9 @@ func WithProxyProtocol(l net.Listener, trustedNetworks []netip.Prefix, connLogge
 	})
 }
 
-// readProxyHeader reads the PROXY header and returns a connection that reports the client's address.
-func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
+// readProxyHeader reads the PROXY header and returns a connection that reports the client's address. tcp is the socket
+// under nc.
+func readProxyHeader(ctx context.Context, nc net.Conn, tcp *net.TCPConn) (net.Conn, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		if err := tcp.SetReadDeadline(deadline); err != nil {
 			return nil, err
@@ -57,7 +60,7 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &proxiedConn{TCPConn: tcp, clientAddr: tcp.RemoteAddr()}
+	c := &proxiedConn{TCPConn: tcp, inner: nc, clientAddr: tcp.RemoteAddr()}
 	if c.bytesAfterHeader, err = r.Peek(r.Buffered()); err != nil {
 		return nil, err
 	}
@@ -67,6 +70,7 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 			return nil, errors.New("the PROXY header has no TCP address")
 		}
 		c.clientAddr = clientAddr
+		pending.TicketOf(nc).SetClient(clientAddr.AddrPort().Addr())
 	}
 	return c, tcp.SetReadDeadline(time.Time{})
 }
@@ -76,12 +80,16 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 type proxiedConn struct {
 	*net.TCPConn
 
+	inner            net.Conn // the accepted connection: TCPConn, or a wrapper around it
 	clientAddr       net.Addr
 	bytesAfterHeader []byte // client data that was read along with the PROXY header; used only by the reading goroutine
 }
 
 // RemoteAddr implements net.Conn.
 func (c *proxiedConn) RemoteAddr() net.Addr { return c.clientAddr }
+
+// Close implements net.Conn.
+func (c *proxiedConn) Close() error { return c.inner.Close() }
 
 // Read implements net.Conn.
 func (c *proxiedConn) Read(p []byte) (int, error) {
@@ -107,4 +115,25 @@ func (c *proxiedConn) WriteTo(w io.Writer) (int64, error) {
 }
 
 // NetConn returns the underlying connection. Use it only for socket options.
-func (c *proxiedConn) NetConn() net.Conn { return c.TCPConn }
+func (c *proxiedConn) NetConn() net.Conn { return c.inner }
+
+// IsProxied reports whether nc started with a PROXY header. Its RemoteAddr is then only what the proxy claims.
+func IsProxied(nc net.Conn) bool {
+	_, ok := findLayer[*proxiedConn](nc)
+	return ok
+}
+
+// TCPSocket returns the TCP socket under nc, if there is one.
+func TCPSocket(nc net.Conn) (*net.TCPConn, bool) { return findLayer[*net.TCPConn](nc) }
+
+// findLayer returns the first connection of type T among nc and the connections that it wraps.
+func findLayer[T net.Conn](nc net.Conn) (T, bool) {
+	for {
+		layer, isFound := nc.(T)
+		wrapper, isWrapper := nc.(interface{ NetConn() net.Conn })
+		if isFound || !isWrapper {
+			return layer, isFound
+		}
+		nc = wrapper.NetConn()
+	}
+}

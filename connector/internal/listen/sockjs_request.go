@@ -73,6 +73,7 @@ func (c *httpSession) serveReceivingRequest(w http.ResponseWriter, r *http.Reque
 		_ = fw.write(wholeFrameChunk(refusalFrame)) // Fails only if the client is gone.
 		return
 	}
+	c.sockets.use(receivingSocket, r)
 	keepSession := false
 	defer func() { c.detachReceivingRequest(keepSession) }()
 	if !isFirstRequest || fw.write(wholeFrameChunk(openFrame)) == nil {
@@ -176,6 +177,7 @@ func (c *httpSession) serveSendingRequest(w http.ResponseWriter, r *http.Request
 	var err error
 	select {
 	case c.sendRequestSemaphore <- struct{}{}:
+		c.sockets.use(sendingSocket, r)
 		err = c.forwardBody(r, controller)
 		<-c.sendRequestSemaphore
 	case <-c.sessionEnded:

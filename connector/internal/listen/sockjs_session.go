@@ -38,6 +38,7 @@ type httpSession struct {
 	// decoder decodes the client's request bodies. A request must hold sendRequestSemaphore to use it.
 	decoder      payloadDecoder
 	partialFrame []byte // an incomplete STOMP frame; used only by Write
+	sockets      sessionSockets
 
 	mu                  sync.Mutex
 	receivingRequest    *http.ResponseController // guarded by mu; the open polling or streaming request, or nil
@@ -225,6 +226,7 @@ func (c *httpSession) Close() error {
 		}
 	}
 	defer c.onClose()
+	defer c.sockets.setLoggedIn(false)
 	// Call TakeFirstSendRequest only to release the HTTP request that the session stores. The server remembers a closed
 	// session for a few seconds, which would keep that request in memory.
 	_ = TakeFirstSendRequest(c)

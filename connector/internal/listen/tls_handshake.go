@@ -30,7 +30,7 @@ func (t *TLS) Listen(l net.Listener) net.Listener {
 		}
 		return tlsConn, nil
 	})
-	hl.wg.Go(func() { t.watchFiles(hl.done) })
+	hl.wg.Go(func() { t.watchFiles(hl.closing.Done()) })
 	return hl
 }
 

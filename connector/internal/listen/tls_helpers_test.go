@@ -9,12 +9,14 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/pending"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
@@ -72,7 +74,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 		t.Fatal(err)
 	}
 	s.address = inner.Addr().String()
-	l := s.Listen(inner)
+	l := s.Listen(pending.NewPool(1_024, func(netip.Addr) {}).Listen(inner))
 	var acceptGoroutine, echoGoroutines sync.WaitGroup
 	var acceptedConns []net.Conn
 	acceptGoroutine.Go(func() {

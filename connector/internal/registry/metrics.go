@@ -14,7 +14,7 @@ type rejectReason uint8
 
 const (
 	rejectReasonConnLimit rejectReason = iota // limits.connections is reached; CONNECT gets an ERROR
-	rejectReasonConnFlood                     // too many clients are already above limits.connections; closed at once
+	rejectReasonConnFlood                     // too many connections have not logged in; closed without an ERROR
 	rejectReasonStopping                      // the server is stopping or drained; closed at once
 	numRejectReasons
 )

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -15,23 +16,25 @@ import (
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/pending"
 	"github.com/natstomp/natstomp/connector/internal/session"
+	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-const (
-	// keepAliveInterval is both the idle time before the first TCP keep-alive probe and the time between probes. Three
-	// unanswered probes close the connection.
-	keepAliveInterval = 15 * time.Second
-	// maxOverLimitConns is how many connections above limits.connections may wait for their ERROR frame. Further
-	// connections are closed at once.
-	maxOverLimitConns = 256
-)
+// keepAliveInterval is both the idle time before the first TCP keep-alive probe and the time between probes. Three
+// unanswered probes close the connection.
+const keepAliveInterval = 15 * time.Second
+
+// errConnectionLimit is the ERROR for a CONNECT at limits.connections. Clients may depend on its exact text.
+var errConnectionLimit = clienterr.New("connection_limit", "connection limit reached")
 
 // Registry holds all connections of a server. It enforces the connection limits, finds connections by id and by user,
 // and acts on all of them at once. Its methods are safe for concurrent use.
 type Registry struct {
 	env              *session.Env
+	pending          *pending.Pool                   // the connections that have not logged in
 	wg               sync.WaitGroup                  // waits for the reader goroutine of each connection
 	rejectedByReason [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
@@ -40,8 +43,7 @@ type Registry struct {
 	conns               map[*session.Conn]*connEntry
 	connCountByUser     map[string]int // connections per user; only counted if limits.connections_per_user is set
 	index               sessionIndex
-	connsTowardLimit    int // connections that count against limits.connections
-	inProcessConnCount  int // connections of the host application
+	connsTowardLimit    int // logged-in connections, which count against limits.connections
 	acceptedByTransport [traffic.NumTransports]uint64
 	closedConnTraffic   traffic.CounterTotals // the traffic of connections that have ended
 }
@@ -50,72 +52,70 @@ var _ session.Owner = (*Registry)(nil)
 
 // connEntry is the registry's state for one connection.
 type connEntry struct {
-	ended chan struct{} // closed when the connection has ended and left the registry
+	ended   chan struct{} // closed when the connection has ended and left the registry
+	netConn net.Conn
+	ticket  *pending.Ticket // set before the session starts; nil for the host application
 
 	// Guarded by Registry.mu.
 	countsTowardLimit bool   // the connection counts against limits.connections
 	user              string // the user under whom the connection counts against limits.connections_per_user, or empty
 }
 
-// New returns an empty registry whose connections use env.
-func New(env *session.Env) *Registry {
-	return &Registry{env: env, conns: make(map[*session.Conn]*connEntry), connCountByUser: make(map[string]int), index: newSessionIndex()}
+// New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in.
+func New(env *session.Env, maxPending int) *Registry {
+	r := &Registry{env: env, conns: make(map[*session.Conn]*connEntry), connCountByUser: make(map[string]int), index: newSessionIndex()}
+	r.pending = pending.NewPool(maxPending, func(client netip.Addr) {
+		r.rejectedByReason[rejectReasonConnFlood].Add(1)
+		env.Logs.LogLimiter.Logger(env.Logs.Log, client).Warn("too many connections have not logged in, closed an old one",
+			"remote", client.String(), "limit", maxPending, "limit_per_address", maxPending/2)
+	})
+	return r
 }
 
+// LimitPending returns a listener whose sockets count as connections that have not logged in, from the moment they are
+// accepted. It takes ownership of l, which must be a TCP listener.
+func (r *Registry) LimitPending(l net.Listener) net.Listener { return r.pending.Listen(l) }
+
 // Admit starts a session for a new socket and returns its connection. upgradeRequest is the HTTP request that opened a
-// WebSocket, or nil. A client above limits.connections still gets a session, which responds to CONNECT with an ERROR.
-// Admit closes the socket and returns nil if the server is stopping or too many clients are above the limit.
+// WebSocket, or nil. Until the client has logged in, the session may be aborted to make room for newer connections.
+// Admit closes the socket and returns nil if the server is stopping.
 func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Conn {
-	raw := nc
-	for wrapper, ok := raw.(interface{ NetConn() net.Conn }); ok; wrapper, ok = raw.(interface{ NetConn() net.Conn }) {
-		raw = wrapper.NetConn()
-	}
-	if tcp, ok := raw.(*net.TCPConn); ok {
+	if tcp, ok := listen.TCPSocket(nc); ok {
 		// The error is ignored: if the socket is already broken, the session's first read reports it.
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
 			Enable: true, Idle: keepAliveInterval, Interval: keepAliveInterval, Count: 3,
 		})
 	}
-	r.mu.Lock()
-	c, reason := r.addConn(nc, upgradeRequest)
-	r.mu.Unlock()
+	// Count the session instead of its socket. A session can outlive its socket, and a SockJS session has none.
+	nc = pending.Detach(nc)
+	c, e := r.addConn(nc, upgradeRequest)
 	if c == nil {
-		r.rejectedByReason[reason].Add(1)
+		r.rejectedByReason[rejectReasonStopping].Add(1)
 		_ = nc.Close() // The connection is refused, so an error from Close does not matter.
 		return nil
 	}
+	if c.Transport() != traffic.InProcess {
+		e.ticket = r.pending.Add(socket.RemoteIP(nc), c.Abort)
+	}
 	r.wg.Go(func() {
 		defer r.removeConn(c)
+		defer e.ticket.Remove()
 		c.Serve()
 	})
 	return c
 }
 
-// addConn creates and registers the connection for a new socket. It returns nil and the reason if the socket must be
-// closed at once. The caller holds r.mu.
-func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.Conn, rejectReason) {
-	// Connections of the host application do not count against limits.connections.
-	isInProcess := traffic.TransportOf(nc) == traffic.InProcess
-	limit := r.env.Limits.Connections
-	overLimit := !isInProcess && limit > 0 && r.connsTowardLimit >= limit
-	switch {
-	case r.env.Stopping.Load(), !isInProcess && r.env.Draining.Load():
-		return nil, rejectReasonStopping
-	case overLimit && len(r.conns)-r.connsTowardLimit-r.inProcessConnCount >= maxOverLimitConns:
-		return nil, rejectReasonConnFlood
+// addConn creates and registers the connection for a new socket. It returns nil if the server accepts no connections.
+func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.Conn, *connEntry) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.env.Stopping.Load() || r.env.Draining.Load() && traffic.TransportOf(nc) != traffic.InProcess {
+		return nil, nil
 	}
-	c := session.NewConn(r.env, r, nc, upgradeRequest, overLimit)
-	r.conns[c] = &connEntry{ended: make(chan struct{}), countsTowardLimit: !isInProcess && !overLimit}
+	c, e := session.NewConn(r.env, r, nc, upgradeRequest), &connEntry{ended: make(chan struct{}), netConn: nc}
+	r.conns[c] = e
 	r.acceptedByTransport[c.Transport()]++
-	switch {
-	case isInProcess:
-		r.inProcessConnCount++
-	case overLimit:
-		r.rejectedByReason[rejectReasonConnLimit].Add(1)
-	default:
-		r.connsTowardLimit++
-	}
-	return c, 0
+	return c, e
 }
 
 // removeConn removes a connection that has ended and adds its traffic to the totals.
@@ -125,9 +125,6 @@ func (r *Registry) removeConn(c *session.Conn) {
 	e := r.conns[c]
 	delete(r.conns, c)
 	r.closedConnTraffic.Add(c.Traffic(), c.Transport())
-	if c.Transport() == traffic.InProcess {
-		r.inProcessConnCount--
-	}
 	r.mu.Unlock()
 	r.env.Metrics.ObserveConnDuration(c.Age())
 	close(e.ended)
@@ -173,21 +170,59 @@ func (r *Registry) Connections() []admin.Connection {
 	return descriptions
 }
 
-// AcquireUserSlot implements session.Owner.
-func (r *Registry) AcquireUserSlot(c *session.Conn, user string) error {
-	limit := r.env.Limits.ConnectionsPerUser
-	if limit == 0 || user == "" || c.Transport() == traffic.InProcess {
+// CheckConnectionLimit implements session.Owner.
+func (r *Registry) CheckConnectionLimit(c *session.Conn) error {
+	if c.Transport() == traffic.InProcess {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.connCountByUser[user] >= limit {
-		return clienterr.New("connection_limit",
-			fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit))
+	return r.checkConnectionLimitLocked()
+}
+
+// checkConnectionLimitLocked returns an error, and counts a rejected connection, if the server is at
+// limits.connections. The caller holds r.mu.
+func (r *Registry) checkConnectionLimitLocked() error {
+	if limit := r.env.Limits.Connections; limit > 0 && r.connsTowardLimit >= limit {
+		r.rejectedByReason[rejectReasonConnLimit].Add(1)
+		return errConnectionLimit
 	}
-	r.connCountByUser[user]++
-	r.conns[c].user = user
 	return nil
+}
+
+// AcquireSlots implements session.Owner. Connections of the host application count against no limit.
+func (r *Registry) AcquireSlots(c *session.Conn, user string) error {
+	if c.Transport() == traffic.InProcess {
+		return nil
+	}
+	e, err := r.countLogin(c, user)
+	if err != nil {
+		return err
+	}
+	e.ticket.Remove()
+	listen.MarkLoggedIn(e.netConn)
+	return nil
+}
+
+// countLogin counts c against both connection limits, or against neither if it returns an error.
+func (r *Registry) countLogin(c *session.Conn, user string) (*connEntry, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.checkConnectionLimitLocked(); err != nil {
+		return nil, err
+	}
+	e := r.conns[c]
+	if limit := r.env.Limits.ConnectionsPerUser; limit > 0 && user != "" {
+		if r.connCountByUser[user] >= limit {
+			return nil, clienterr.New("connection_limit",
+				fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit))
+		}
+		r.connCountByUser[user]++
+		e.user = user
+	}
+	e.countsTowardLimit = true
+	r.connsTowardLimit++
+	return e, nil
 }
 
 // ReleaseUserSlot implements session.Owner.

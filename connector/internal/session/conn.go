@@ -32,24 +32,23 @@ import (
 // Conn is the server side of one STOMP connection. The package comment describes its goroutines and its lock.
 type Conn struct {
 	// Initialized by NewConn.
-	env                 *Env
-	owner               Owner
-	netConn             net.Conn
-	transport           traffic.Transport
-	id                  string // shown in the admin API; also the first part of every message id
-	log                 *slog.Logger
-	auditLog            *slog.Logger
-	hooks               *Hooks
-	publicSession       any  // the *connector.Session of this connection, created by Env.NewPublicSession
-	overConnectionLimit bool // the server was at limits.connections, so CONNECT gets an ERROR
-	writerWG            sync.WaitGroup
-	backgroundWG        sync.WaitGroup // the goroutines started by runInBackground
-	writerWakeup        chan struct{}  // signals the writer that the outbox has changed
-	reader              socket.Reader
-	heldMemory          socket.Memory
-	writeStallGuard     socket.StallGuard
-	traffic             traffic.Counters
-	acceptedAt          time.Time
+	env             *Env
+	owner           Owner
+	netConn         net.Conn
+	transport       traffic.Transport
+	id              string // shown in the admin API; also the first part of every message id
+	log             *slog.Logger
+	auditLog        *slog.Logger
+	hooks           *Hooks
+	publicSession   any // the *connector.Session of this connection, created by Env.NewPublicSession
+	writerWG        sync.WaitGroup
+	backgroundWG    sync.WaitGroup // the goroutines started by runInBackground
+	writerWakeup    chan struct{}  // signals the writer that the outbox has changed
+	reader          socket.Reader
+	heldMemory      socket.Memory
+	writeStallGuard socket.StallGuard
+	traffic         traffic.Counters
+	acceptedAt      time.Time
 
 	// The reader goroutine owns the fields in this group. The one exception is subs, which other goroutines may read
 	// while they hold mu. The reader therefore holds mu when it changes subs.
@@ -132,9 +131,12 @@ type Conn struct {
 // Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
 // methods from its reader goroutine and holds no lock while it does.
 type Owner interface {
-	// AcquireUserSlot counts c against limits.connections_per_user, or returns an error if the user has reached it.
-	AcquireUserSlot(c *Conn, user string) error
-	// ReleaseUserSlot undoes AcquireUserSlot. It does nothing if c has no such slot.
+	// CheckConnectionLimit returns an error if limits.connections leaves no room for c.
+	CheckConnectionLimit(c *Conn) error
+	// AcquireSlots counts c, which has logged in, against limits.connections and limits.connections_per_user. It
+	// returns an error if either limit is reached.
+	AcquireSlots(c *Conn, user string) error
+	// ReleaseUserSlot stops counting c against limits.connections_per_user. It does nothing if c has no such slot.
 	ReleaseUserSlot(c *Conn)
 	// ReleaseConnectionSlot stops counting c against limits.connections. It is called when the session is over,
 	// although the socket may still be open.
@@ -146,8 +148,8 @@ type Owner interface {
 }
 
 // NewConn returns the connection for a new socket; Serve runs it. upgradeRequest is the request that opened a
-// WebSocket, or nil. If overLimit is set, the server is at limits.connections, and CONNECT gets an ERROR.
-func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request, overLimit bool) *Conn {
+// WebSocket, or nil.
+func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *Conn {
 	c := &Conn{
 		env:                   env,
 		owner:                 owner,
@@ -157,7 +159,6 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request, o
 		log:                   env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
 		auditLog:              env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
 		hooks:                 &env.Hooks,
-		overConnectionLimit:   overLimit,
 		writerWakeup:          make(chan struct{}, 1),
 		subs:                  make(map[string]*subscription),
 		subsByIndex:           make(map[uint32]*subscription),

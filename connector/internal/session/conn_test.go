@@ -50,7 +50,7 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 	t.Helper()
 	server, client := net.Pipe()
 	t.Cleanup(func() { _ = client.Close() }) // The test may already have closed the pipe.
-	return NewConn(newTestEnv(), stubOwner{}, server, nil, false), client
+	return NewConn(newTestEnv(), stubOwner{}, server, nil), client
 }
 
 // serveAndReadAll serves c until it closes, and returns all that the client received.
@@ -212,7 +212,7 @@ func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 func TestErrorReasons(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]string{
-		errConnectionLimit: "connection_limit", errSlowConsumer: "slow_consumer", errReadTimeout: "internal",
+		errSlowConsumer: "slow_consumer", errReadTimeout: "internal",
 	} {
 		if got := clienterr.Reason(clienterr.From(err)); got != want {
 			t.Errorf("%v: got %s, want %s", err, got, want)

@@ -33,13 +33,13 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	if err := c.env.CheckAvailable(); err != nil {
 		return err
 	}
-	if c.overConnectionLimit {
-		return errConnectionLimit
+	if err := c.owner.CheckConnectionLimit(c); err != nil {
+		return err
 	}
 	if err := c.authenticate(f); err != nil {
 		return err
 	}
-	if err := c.owner.AcquireUserSlot(c, c.User().Name); err != nil {
+	if err := c.owner.AcquireSlots(c, c.User().Name); err != nil {
 		return err
 	}
 	login, _ := f.Lookup("login")

@@ -72,7 +72,7 @@ function showTokenForm() {
       refreshNode();
     },
   }, h("h1", {}, "Log in"),
-  h("p", {}, "Remote access to this node requires an admin token. Admin tokens are configured in ", h("code", {}, "listeners.admin.tokens"), ". The browser remembers your token until you close this tab."),
+  h("p", {}, "This node requires an admin token. Admin tokens are configured in ", h("code", {}, "listeners.admin.tokens"), ". The browser remembers your token until you close this tab."),
   tokenRejected && h("p", { class: "error", role: "alert" }, "The admin token is not valid."),
   h("label", { for: "token" }, "Admin token"), h("div", { class: "input-row" }, input, h("button", {}, "Log in"))));
   input.focus();

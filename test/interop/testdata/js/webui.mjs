@@ -102,6 +102,8 @@ async function searchList(page, viewPath, search, count) {
 }
 
 const page = await openPage({}, /status of 400/); // The tail view is expected to reject a request with status 400.
+// The node requires a token. The last step tests the login form.
+await page.addInitScript(() => { if (location.protocol === "http:") sessionStorage.setItem("natstomp.token", "acts"); });
 
 await step("headers", page, async () => {
   const response = await page.goto(`${task.address}/stomp`);
@@ -251,23 +253,23 @@ await step("configuration", page, async () => {
   assert.doesNotMatch(await page.locator("main").innerText(), /\$2a\$/);
 });
 
-// Simulate a proxy that forwards the requests of a client on another machine.
-const remotePage = await openPage({ extraHTTPHeaders: { "X-Forwarded-For": "192.0.2.1" }, viewport: { width: 400, height: 800 } }, /status of 401/);
+// A page without a stored token must ask for one, even on the node's own machine.
+const loginPage = await openPage({ viewport: { width: 400, height: 800 } }, /status of 401/);
 
-await step("the token is requested once and stored for the tab", remotePage, async () => {
-  await remotePage.goto(`${task.address}/stomp#/queues/bodies`);
-  await typeInto(remotePage.getByLabel("Admin token"), "wrong");
-  await remotePage.keyboard.press("Enter");
-  await waitForText(remotePage, "[role=alert]", "The admin token is not valid.");
-  await typeInto(remotePage.getByLabel("Admin token"), "looks");
-  await remotePage.keyboard.press("Enter");
-  await waitForText(remotePage, ".node-status", "read-only");
-  await waitForText(remotePage, "pre", "pwned");
-  assert.equal(await remotePage.getByRole("button", { name: "Purge" }).count(), 0, "a read-only user is offered the Purge button");
-  await remotePage.reload();
-  await waitForText(remotePage, "pre", "pwned");
-  assert.equal(await remotePage.evaluate(() => localStorage.length + document.cookie.length), 0);
-  assert.ok(await remotePage.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page is wider than the window");
+await step("the token is requested once and stored for the tab", loginPage, async () => {
+  await loginPage.goto(`${task.address}/stomp#/queues/bodies`);
+  await typeInto(loginPage.getByLabel("Admin token"), "wrong");
+  await loginPage.keyboard.press("Enter");
+  await waitForText(loginPage, "[role=alert]", "The admin token is not valid.");
+  await typeInto(loginPage.getByLabel("Admin token"), "looks");
+  await loginPage.keyboard.press("Enter");
+  await waitForText(loginPage, ".node-status", "read-only");
+  await waitForText(loginPage, "pre", "pwned");
+  assert.equal(await loginPage.getByRole("button", { name: "Purge" }).count(), 0, "a read-only user is offered the Purge button");
+  await loginPage.reload();
+  await waitForText(loginPage, "pre", "pwned");
+  assert.equal(await loginPage.evaluate(() => localStorage.length + document.cookie.length), 0);
+  assert.ok(await loginPage.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page is wider than the window");
 });
 
 await browser.close();

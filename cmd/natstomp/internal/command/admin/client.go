@@ -20,18 +20,22 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/localtoken"
 )
 
 const (
 	// requestTimeout limits each request to the admin API.
 	requestTimeout = 10 * time.Second
+	// readinessPath is the path of the readiness probe, which needs no token.
+	readinessPath = "/readyz"
 	// maxResponseSize limits a response of the admin API, in bytes. A list of several hundred thousand connections
 	// fits.
 	maxResponseSize = 256 << 20
 )
 
 // Client calls the admin API of a running node. It takes the address from --admin-url, or else from the same
-// configuration that the serve command uses.
+// configuration that the serve command uses. If the user gives no token, it uses the token file of a node on this
+// machine.
 type Client struct {
 	cli.Process
 	command      *cobra.Command
@@ -159,6 +163,8 @@ func (c *Client) do(method, path string, v any) ([]byte, error) {
 	}
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)
+	} else if path != readinessPath {
+		localtoken.Authorize(request, c.httpClient.Transport, localtoken.Dirs(c.Getenv))
 	}
 	response, err := c.httpClient.Do(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {

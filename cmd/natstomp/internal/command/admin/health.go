@@ -22,7 +22,7 @@ reason and exits with code 1. It needs no admin token.`,
 		Args:    cli.MaxArgs(0),
 	}
 	return withClient(c, p, func(api *Client, _ []string) error {
-		if _, err := api.do(http.MethodGet, "/readyz", nil); err != nil {
+		if _, err := api.do(http.MethodGet, readinessPath, nil); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintln(api.Stdout, "The node is ready.")

@@ -79,19 +79,17 @@ func (p *PendingRequest) Cancel() { p.table.remove(p.replyToken) }
 // is not called. If NATS is unavailable, Done gets the outcome NoResponder.
 //
 // While any node has a topic subscription that starts with a wildcard, Request may block for a round trip to NATS, but
-// at most for a second (see responder_probe.go).
+// at most for a second (see responder_probe.go). The request's timeout starts afterwards.
 func (n *Node) Request(req Request) (*PendingRequest, error) {
 	var probedAt time.Time // when the probe that applies to this request ended; zero if there is none
 	if n.prober.isActive() {
 		if probedAt = n.requests.reusableProbeTime(req.Route.Subject); probedAt.IsZero() {
-			startedAt := time.Now()
 			if !n.prober.mayHaveResponder(req.Route.Subject, min(req.Timeout/2, maxProbeTimeout)) {
 				f := req.responseFormat()
 				req.Done(f.errorResponse(NoResponder))
 				return &PendingRequest{table: n.requests}, nil
 			}
 			probedAt = time.Now()
-			req.Timeout = max(req.Timeout-probedAt.Sub(startedAt), req.Timeout/2)
 		}
 	}
 	// The reply-to and timeout headers are meant for natstomp and are not forwarded.

@@ -64,10 +64,7 @@ type queue struct {
 	// from a SUBSCRIBE or from the stream's metadata. 0 means that no expiry was requested.
 	requestedExpiryMillis atomic.Int64
 
-	mu               sync.Mutex
-	unusedSince      time.Time // guarded by mu; when the queue became idle; the expiry period starts at this time
-	lastUsedAt       time.Time // guarded by mu; at the queue limit, the least recently used empty queue is deleted
-	wasUsedElsewhere bool      // guarded by mu; true if other nodes or native clients used the queue when last checked
+	activity queueusage.Activity
 }
 
 func newQueueManager(b *Bridge) *queueManager {
@@ -95,16 +92,8 @@ func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
 	q.consumer.IsRecreatedWithStream, q.consumer.Policy = true, q.settings.Policy
 	q.owner.Store(owner)
-	q.markUsed()
+	q.activity.MarkUsed()
 	return q
-}
-
-// markUsed records that the queue was in use until now.
-func (q *queue) markUsed() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.unusedSince = time.Now()
-	q.lastUsedAt = q.unusedSince
 }
 
 // EnsureQueue creates the route's queue and its consumer if they do not exist, and blocks until they do. A new queue
@@ -242,7 +231,7 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 // removeSubscription undoes one call of addSubscription. After the last local subscription, this node stops telling
 // other nodes that it uses the queue.
 func (qm *queueManager) removeSubscription(q *queue) {
-	q.markUsed()
+	q.activity.MarkUsed()
 	if q.stream.PublishWindow.RemoveSubscription(); !q.stream.PublishWindow.IsUnused() {
 		return
 	}

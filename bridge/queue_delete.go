@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/queueusage"
@@ -34,13 +32,10 @@ const (
 	// queueCreationGracePeriod is how long a queue's stream may exist without a consumer before it can be deleted.
 	// During that time another node may still be creating the queue.
 	queueCreationGracePeriod = 10 * time.Second
-	// subjectRemovalDelay is how long to wait after removing a stream's subject. The delay lets the server store a
-	// message that it accepted just before the removal.
-	subjectRemovalDelay = 100 * time.Millisecond
 )
 
 // ErrInUse means that a queue was not deleted because it is in use or not empty.
-var ErrInUse = errors.New("queue is in use or not empty")
+var ErrInUse = queueusage.ErrInUse
 
 // idleExpiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
 // subscription ask for an expiry, the shorter time applies.
@@ -58,12 +53,7 @@ func (q *queue) idleExpiry() time.Duration {
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
 	idleExpiry := q.idleExpiry()
-	if idleExpiry == 0 || !q.stream.PublishWindow.IsUnused() {
-		return false
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return time.Since(q.unusedSince) >= idleExpiry
+	return idleExpiry > 0 && q.stream.PublishWindow.IsUnused() && q.activity.IdleTime() >= idleExpiry
 }
 
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
@@ -138,10 +128,7 @@ func (qm *queueManager) evictQueue(q *queue, owner string) error {
 
 // LastUse implements queuetable.Queue.
 func (q *queue) LastUse() (at time.Time, isIdle bool) {
-	isIdle = q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.lastUsedAt, isIdle
+	return q.activity.LastUse(), q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
 }
 
 // IsBeingDeleted implements queuetable.Queue.
@@ -197,7 +184,7 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 	case qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, queueusage.ShortResponseTimeout):
 		err = ErrInUse
 	case onlyIfEmpty || isDeadLetterChannel(q.channel):
-		err = qm.removeSubjectIfEmpty(ctx, q)
+		err = qm.usageTracker.RemoveSubjectIfEmpty(ctx, q.stream)
 	}
 	if err != nil {
 		return unlock, err
@@ -222,7 +209,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
 	if isDeadLetterChannel(q.channel) && info.State.Msgs > 0 {
-		q.markUsed() // A dead-letter queue expires only when it is empty. Check it again after another expiry period.
+		q.activity.MarkUsed() // A dead-letter queue expires only when it is empty. Check it again after another expiry period.
 		return ErrInUse
 	}
 	// Take the queue's expiry from the stream's metadata. The value in memory may be wrong: it can be left over from a
@@ -240,39 +227,14 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	case err != nil:
 		return err
 	case c.CachedInfo().NumWaiting > 0 || qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, timeout):
-		q.recordUseElsewhere(true)
+		q.activity.RecordUseElsewhere(true)
 		return ErrInUse
-	case !onlyIfEmpty && q.recordUseElsewhere(false):
+	case !onlyIfEmpty && q.activity.RecordUseElsewhere(false):
 		return ErrInUse // The queue had users at the previous check. They may be reconnecting, so do not delete it yet.
-	case q.recordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
+	case q.activity.RecordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
 		return ErrInUse
 	}
 	return nil
-}
-
-// recordUseElsewhere records whether other nodes or native clients are using the queue, and returns the value that the
-// previous call recorded. A queue counts as unused only after two calls in a row have recorded no such users.
-func (q *queue) recordUseElsewhere(isUsedElsewhere bool) (wasUsedElsewhere bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	wasUsedElsewhere, q.wasUsedElsewhere = q.wasUsedElsewhere, isUsedElsewhere
-	if wasUsedElsewhere || isUsedElsewhere {
-		q.unusedSince = time.Now()
-		q.lastUsedAt = q.unusedSince
-	}
-	return wasUsedElsewhere
-}
-
-// recordLastDelivery counts the queue's latest delivery as a use of the queue, because a native client may have
-// received that message. It reports whether deliveredAt is later than the last use that this node knew of.
-func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if deliveredAt == nil || !deliveredAt.After(q.unusedSince) {
-		return false
-	}
-	q.unusedSince, q.lastUsedAt = *deliveredAt, *deliveredAt
-	return true
 }
 
 // lockForDeletion keeps all other nodes from using or deleting the queue. It replaces the queue's durable consumer with
@@ -300,40 +262,6 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 		}
 	}
 	return unlock, err
-}
-
-// removeSubjectIfEmpty stops an empty queue from accepting messages, by removing the queue's subject from its stream.
-// The queue must be locked for deletion.
-//
-// The result is nil only if the stream is still empty afterwards. To verify that, removeSubjectIfEmpty publishes a
-// placeholder message, which JetStream accepts only if the stream's last sequence has not changed.
-//
-// If the deletion is abandoned, the node that recreates the consumer restores the subject.
-func (qm *queueManager) removeSubjectIfEmpty(ctx context.Context, q *queue) error {
-	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
-	if err != nil {
-		return err
-	}
-	if info.State.Msgs > 0 {
-		return ErrInUse
-	}
-	configWithoutSubject := info.Config
-	configWithoutSubject.Subjects = []string{q.stream.DedupMarkerSubject(">")}
-	if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, configWithoutSubject); err != nil {
-		return err
-	}
-	qm.b.Streams.Sleep(subjectRemovalDelay)
-	response, err := qm.b.cfg.Broker.DataConn.RequestMsgWithContext(ctx, &nats.Msg{
-		Subject: q.stream.DedupMarkerSubject("empty"),
-		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
-	})
-	if err == nil {
-		err = stream.ParsePubAck(response)
-	}
-	if stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeConflictingWriteInProgress) {
-		return ErrInUse
-	}
-	return err
 }
 
 // deleteStream deletes the stream of a queue that is locked for deletion. It does not retry after an error, because the
@@ -367,7 +295,7 @@ func (b *Bridge) DeleteQueue(route router.Route) error {
 // handleUseByOtherNode records that another node used the channel's queue until now.
 func (qm *queueManager) handleUseByOtherNode(channel string) {
 	if q := qm.table.Get(channel); q != nil {
-		q.markUsed()
+		q.activity.MarkUsed()
 	}
 }
 

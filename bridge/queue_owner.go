@@ -64,7 +64,7 @@ func (qm *queueManager) listOwnedQueues(ctx context.Context, kind queuetable.Kin
 			continue
 		}
 		if q, ok := qm.queueFromStream(info); ok && q.Kind() == kind {
-			q.wasUsedElsewhere = true
+			q.activity.AssumeUseElsewhere()
 			qm.table.Add(q.channel, q).loadOwner(info.Config.Metadata)
 			names = append(names, info.Config.Name)
 		}

@@ -98,8 +98,8 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 	}
 	q := qm.newQueue(channel, route.Subject, share.Owner(streamConfig.Metadata))
 	q.loadExpiry(streamConfig.Metadata)
-	if q.lastUsedAt = info.Created; info.State.LastTime.After(info.Created) {
-		q.lastUsedAt = info.State.LastTime
+	if q.activity.SetLastUse(info.Created); info.State.LastTime.After(info.Created) {
+		q.activity.SetLastUse(info.State.LastTime)
 	}
 	return q, true
 }
@@ -152,7 +152,7 @@ func (qm *queueManager) registerDiscovered(info *jetstream.StreamInfo) {
 	if q := qm.table.Get(info.Config.Metadata[channelMetadataKey]); q == nil {
 		if q, ok := qm.queueFromStream(info); ok {
 			q.stream.SetCreationTime(info)
-			q.wasUsedElsewhere = true // Assume that the queue's creator still uses it.
+			q.activity.AssumeUseElsewhere() // Assume that the queue's creator still uses it.
 			qm.table.Add(q.channel, q)
 		}
 	} else if q.stream.Name == info.Config.Name {

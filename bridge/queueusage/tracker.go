@@ -1,5 +1,6 @@
-// Package queueusage lets the nodes that share a NATS server find out which queues are in use and which are being
-// deleted. It relies on core NATS subscriptions only and stores no state in JetStream.
+// Package queueusage finds out whether a queue is unused, so that it can be deleted. The nodes that share a NATS server
+// tell each other which queues they use and which they are deleting. They do so over core NATS, and store no state in
+// JetStream.
 //
 // This package is not a supported API and may change in any release.
 package queueusage

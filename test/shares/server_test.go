@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	natsserver "github.com/nats-io/nats-server/v2/server"
@@ -46,17 +47,41 @@ func startNode(t *testing.T, configure func(*connector.Config)) node {
 // startNodes starts two nodes on one external NATS server.
 func startNodes(t *testing.T) ([]node, jetstream.JetStream) {
 	t.Helper()
-	url := natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, JetStream: true}).ClientURL()
-	nodes := make([]node, 2)
+	return startNodesOn(t, "1", natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, JetStream: true}))
+}
+
+// startCluster starts three nodes, each on its own server of a NATS cluster.
+func startCluster(t *testing.T) []node {
+	t.Helper()
+	ports := rig.FreePorts(t, 3)
+	routes := natsserver.RoutesFromStr(fmt.Sprintf("nats://127.0.0.1:%d,nats://127.0.0.1:%d,nats://127.0.0.1:%d", ports[0], ports[1], ports[2]))
+	var servers []*natsserver.Server
+	for _, port := range ports {
+		servers = append(servers, natstest.Start(t, &natsserver.Options{
+			ServerName: fmt.Sprint("n", port), Host: "127.0.0.1", Port: -1, JetStream: true, Routes: routes,
+			Cluster: natsserver.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: port},
+		}))
+	}
+	poll.True(t, "the cluster has a leader and all its peers", func() bool {
+		return slices.ContainsFunc(servers, func(s *natsserver.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
+	})
+	nodes, _ := startNodesOn(t, "3", servers...)
+	return nodes
+}
+
+// startNodesOn starts a node for each of the NATS servers, but at least two nodes.
+func startNodesOn(t *testing.T, replicas string, servers ...*natsserver.Server) ([]node, jetstream.JetStream) {
+	t.Helper()
+	nodes := make([]node, max(len(servers), 2))
 	for i := range nodes {
 		nodes[i] = startNode(t, func(cfg *connector.Config) {
 			cfg.NATS = connector.DefaultConfig().NATS
-			cfg.NATS.URL, cfg.NATS.Replicas = url, "1"
+			cfg.NATS.URL, cfg.NATS.Replicas = servers[i%len(servers)].ClientURL(), replicas
 			cfg.Queues.MaxBytes, cfg.Store.MaxBytes = 8<<20, 8<<20
 		})
 		poll.Until(t, nodes[i].Ready)
 	}
-	_, js := natstest.Connect(t, url)
+	_, js := natstest.Connect(t, servers[0].ClientURL())
 	return nodes, js
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const shareError = "limits.user_share"
@@ -200,6 +201,22 @@ func TestRedriveRecreatesQueueForOwnerOfDeadLetterQueue(t *testing.T) {
 	checkOwner(t, js, "idle", "missing")
 }
 
+// TestRecreatedQueueCountsTowardsShare deletes a queue without telling the nodes. The first node still knows the queue,
+// but must not recreate it for an owner whose share has been used up since.
+func TestRecreatedQueueCountsTowardsShare(t *testing.T) {
+	tier.Full(t) // A node waits for a second before it believes that a stream is missing.
+	t.Parallel()
+	nodes, js := startNodes(t)
+	nodes[0].accept("eve", rig.Send("/queue/deleted", "x"))
+	if err := js.DeleteStream(t.Context(), rig.QueueStream("deleted")); err != nil {
+		t.Fatal(err)
+	}
+	nodes[1].fillShare("eve")
+	nodes[0].refuse("eve", shareError, rig.Send("/queue/deleted", "x"))
+	nodes[0].accept("alice", rig.Send("/queue/deleted", "x"))
+	checkOwner(t, js, "deleted", "alice")
+}
+
 func TestAnonymousClientsHaveOneShareTogether(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)
@@ -234,6 +251,7 @@ func TestConcurrentCreationStaysWithinShare(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) []node{
 		"embedded":  func(t *testing.T) []node { return []node{startNode(t, nil)} },
 		"two nodes": func(t *testing.T) []node { nodes, _ := startNodes(t); return nodes },
+		"cluster":   func(t *testing.T) []node { tier.Full(t); return startCluster(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

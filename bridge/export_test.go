@@ -31,7 +31,7 @@ func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, 
 	}
 	msgs := make([]*nats.Msg, len(sends))
 	for i := range sends {
-		msgs[i] = sends[i].natsMessage(q.stream, q.subject, time.Now())
+		msgs[i] = sends[i].natsMessage(q.subject, time.Now())
 	}
 	q.stream.PublishWindow.Acquire(len(msgs)+1, 0)
 	q.stream.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)

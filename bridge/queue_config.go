@@ -86,6 +86,7 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 		Duplicates:         dedupWindow,
 		AllowMsgTTL:        true,
 		AllowAtomicPublish: true,
+		AllowBatchPublish:  !b.cfg.Broker.IsExternal(),
 		AllowDirect:        true,
 	}
 }
@@ -119,6 +120,7 @@ func streamNeedsUpdate(current, desired jetstream.StreamConfig) bool {
 	return !slices.Equal(current.Subjects, desired.Subjects) || current.MaxBytes != desired.MaxBytes || current.MaxAge != desired.MaxAge ||
 		current.Duplicates != desired.Duplicates || current.AllowMsgTTL != desired.AllowMsgTTL ||
 		current.AllowAtomicPublish != desired.AllowAtomicPublish || current.AllowDirect != desired.AllowDirect ||
+		current.AllowBatchPublish != desired.AllowBatchPublish ||
 		current.Metadata[channelMetadataKey] != desired.Metadata[channelMetadataKey] || current.Metadata[expiryMetadataKey] != desired.Metadata[expiryMetadataKey]
 }
 

@@ -33,7 +33,7 @@ func (node *testNode) newRedoLog(log *logBuffer) *redo.Log {
 func (node *testNode) storeDeadLetter(body string) {
 	node.t.Helper()
 	route := node.route("/queue/dlq/x", router.Send)
-	if err := node.EnsureQueue(route, true); err != nil {
+	if err := node.EnsureQueue(route, ""); err != nil {
 		node.t.Fatal(err)
 	}
 	m := &nats.Msg{Subject: route.Subject, Header: message.DeadLetterHeaders(nil, "nack", "/queue/x"), Data: []byte(body)}

@@ -2,7 +2,6 @@ package bridge
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -72,13 +72,14 @@ func (s *Send) NATSHeaders() nats.Header {
 	return message.ToNATSHeader(s.Headers)
 }
 
-// Size returns the size of the message in bytes, as counted against limits.
-func (s *Send) Size() int {
-	size := Size(s.Headers, s.Body)
-	for name, values := range s.StoredHeaders {
-		size += len(name) + len(values[0])
+// spareHeaderBytes returns how many bytes of headers must still fit into the message. A client's message must leave
+// room for the headers that it gets as a dead letter, or it could never leave its queue.
+func (s *Send) spareHeaderBytes() int {
+	const deadLetterHeaderBytes = 1 << 10
+	if s.StoredHeaders != nil {
+		return 0
 	}
-	return size
+	return deadLetterHeaderBytes
 }
 
 // expiresAt returns when a message stored at now expires, in Unix milliseconds, or 0 for never.
@@ -99,8 +100,8 @@ func (o *SendOptions) expiresBeforeDue(now time.Time) bool {
 }
 
 // natsMessage builds the NATS message that is stored for the SEND.
-func (s *Send) natsMessage(st *stream.Stream, subject string, now time.Time) *nats.Msg {
-	m := st.NewMessage(subject, s.NATSHeaders(), s.Body)
+func (s *Send) natsMessage(subject string, now time.Time) *nats.Msg {
+	m := &nats.Msg{Subject: subject, Header: s.NATSHeaders(), Data: s.Body}
 	// Remove the delay headers, so that a client that forwards the message does not delay it again.
 	if s.Options.Delay > 0 {
 		delete(m.Header, "x-delay")
@@ -139,8 +140,8 @@ func (s *Send) msgID() string {
 // CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
 // size.
 func (b *Bridge) CheckSize(s Send) error {
-	needsStorage := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-	return b.Streams.CheckMessageSize(message.ToNATSHeader(s.Headers), len(s.Body), needsStorage)
+	_, err := b.Streams.CheckMessageSize(s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
+	return err
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -158,21 +159,11 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 		done(nil)
 		return
 	}
-	size := s.Size()
-	err := b.CheckDelay(&s)
-	if err == nil {
-		err = b.cfg.Broker.ReserveDiskSpace(size)
-	}
-	if err != nil {
+	if err := b.CheckDelay(&s); err != nil {
 		done(err)
 		return
 	}
-	st, subject, err := b.reservePublishCapacity(s.Route, s.Options.Owner, 1, size)
-	if err != nil {
-		done(err)
-		return
-	}
-	st.Publish(now, size, done, s.natsMessage(st, subject, now))
+	b.publish([]Send{s}, now, done)
 }
 
 // SendBatch stores all the messages atomically. They must belong to one stream (see SameStream). Duplicates and expired
@@ -180,28 +171,37 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 // done as SendQueue does. The caller must not modify the bodies afterwards.
 func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 	now := time.Now()
-	if st, msgs, size := b.prepareBatch(sends, 0, now, done); st != nil {
-		st.Publish(now, size, done, msgs...)
+	sends, err := b.DropExpiredAndDuplicates(sends, now)
+	if err != nil || len(sends) == 0 {
+		done(err)
+		return
+	}
+	b.publish(sends, now, done)
+}
+
+// publish stores messages in one stream. It blocks while too many messages to that stream are waiting for their
+// PubAcks. If the stream is deleted during the wait, it starts again with the recreated stream.
+func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
+	var singleMessage [1]*nats.Msg // saves an allocation for a single message
+	for {
+		batch, err := b.newBatch(singleMessage[:0], sends, now)
+		if err == nil {
+			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes)
+		}
+		switch {
+		case err == nil:
+			batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...)
+			return
+		case !errors.Is(err, window.ErrDeleted):
+			done(err)
+			return
+		}
 	}
 }
 
-// SendOnce is like SendBatch, but stores the batch only once per batchID. It stores an extra message, the marker, which
-// records the batchID and expires after dedupMarkerTTL. While the marker exists, another call with the same batchID
-// stores no messages, and done receives stream.ErrDuplicate.
-//
-// Delays and TTLs count from sentAt. SendOnce returns the stream that holds the marker, or nil if no marker is
-// published.
-func (b *Bridge) SendOnce(batchID string, dedupMarkerTTL time.Duration, sends []Send, sentAt time.Time, done func(error)) *stream.Stream {
-	st, msgs, size := b.prepareBatch(sends, 1, sentAt, done)
-	if st != nil {
-		st.PublishOnce([]string{batchID}, dedupMarkerTTL, size, done, msgs...)
-	}
-	return st
-}
-
-// dropExpiredAndDuplicates returns the messages of a batch that should be stored. It omits expired messages, and
+// DropExpiredAndDuplicates returns the messages of a batch that should be stored. It omits expired messages, and
 // messages whose DedupID occurred earlier in the batch. It returns an error if a message has an invalid delay.
-func (b *Bridge) dropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToStore []Send, err error) {
+func (b *Bridge) DropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToStore []Send, err error) {
 	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
 	for _, s := range sends {
@@ -226,52 +226,37 @@ func (b *Bridge) dropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToS
 	return sendsToStore, nil
 }
 
-// prepareBatch builds the NATS messages of a batch. It returns their stream, the messages and their size in bytes.
-//
-// It counts these messages, plus extraMessageCount, against the stream's limit on unconfirmed messages. If it fails, or
-// if no message needs to be stored, it calls done and returns a nil stream.
-func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
-	sends, err := b.dropExpiredAndDuplicates(sends, now)
-	size := 0
-	for i := range sends {
-		size += sends[i].Size()
-	}
-	if err == nil {
-		err = b.cfg.Broker.ReserveDiskSpace(size)
-	}
-	if err != nil || len(sends) == 0 {
-		done(err)
-		return nil, nil, 0
-	}
-	st, subject, err := b.reservePublishCapacity(sends[0].Route, sends[0].Options.Owner, len(sends)+extraMessageCount, size)
-	if err != nil {
-		done(err)
-		return nil, nil, 0
-	}
-	msgs := make([]*nats.Msg, len(sends))
-	for i := range sends {
-		if i > 0 {
-			if _, subject, err = b.resolveStreamAndSubject(sends[i].Route, sends[i].Options.Owner); err != nil {
-				st.PublishWindow.Release(len(sends)+extraMessageCount, size)
-				done(err)
-				return nil, nil, 0
-			}
-		}
-		msgs[i] = sends[i].natsMessage(st, subject, now)
-	}
-	return st, msgs, size
+// Batch holds the messages for one stream, exactly as they will be stored.
+type Batch struct {
+	Stream   *stream.Stream
+	Messages []*nats.Msg
+	// Bytes is an upper bound on the room that the messages need in the stream.
+	Bytes int
 }
 
-// reservePublishCapacity returns the stream and subject for a SEND to the route. It blocks while too many messages to
-// that stream are waiting for their PubAcks, and then counts messageCount more as in flight. If the stream is deleted
-// during the wait, it starts again with the recreated stream.
-func (b *Bridge) reservePublishCapacity(route router.Route, owner string, messageCount, size int) (*stream.Stream, string, error) {
-	for {
-		st, subject, err := b.resolveStreamAndSubject(route, owner)
-		if err != nil || st.PublishWindow.Acquire(messageCount, size) {
-			return st, subject, err
+// NewBatch builds the NATS messages for one or more SENDs to the same stream, and creates the stream if necessary.
+// Delays and TTLs count from sentAt. It returns an error if a message is too large, or if the disk is full.
+func (b *Bridge) NewBatch(sends []Send, sentAt time.Time) (Batch, error) {
+	return b.newBatch(make([]*nats.Msg, 0, len(sends)+1), sends, sentAt)
+}
+
+// newBatch is like NewBatch, but appends the messages to buf.
+func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batch, error) {
+	batch := Batch{Messages: buf}
+	for i := range sends {
+		st, subject, err := b.resolveStreamAndSubject(sends[i].Route, sends[i].Options.Owner)
+		if err != nil {
+			return Batch{}, err
 		}
+		m := sends[i].natsMessage(subject, sentAt)
+		st.ExpectStream(m)
+		storedBytes, err := b.Streams.CheckMessageSize(m, sends[i].spareHeaderBytes(), true)
+		if err != nil {
+			return Batch{}, err
+		}
+		batch.Stream, batch.Messages, batch.Bytes = st, append(batch.Messages, m), batch.Bytes+storedBytes
 	}
+	return batch, b.cfg.Broker.ReserveDiskSpace(batch.Bytes)
 }
 
 // CheckDelay returns an error if the SEND has a delay that its queue cannot honor.
@@ -288,18 +273,12 @@ func (b *Bridge) CheckDelay(s *Send) error {
 	return nil
 }
 
-// MaxAge returns how long the route's stream retains a message, or 0 for forever. It creates the stream if necessary.
-// A new queue belongs to owner.
-func (b *Bridge) MaxAge(ctx context.Context, route router.Route, owner string) (time.Duration, error) {
-	st, _, err := b.resolveStreamAndSubject(route, owner)
-	if err != nil {
-		return 0, err
+// StreamName returns the name of the stream that stores a queue or /topic-store. The route must not have a binding.
+func StreamName(route router.Route) string {
+	if route.Pattern == router.Store {
+		return storeStreamName
 	}
-	info, err := b.Streams.StreamInfo(ctx, st.Name)
-	if err != nil {
-		return 0, err
-	}
-	return info.Config.MaxAge, nil
+	return QueueStream(route.Channel)
 }
 
 // resolveStreamAndSubject returns the stream and subject in which a SEND to the route is stored. It creates the stream

@@ -71,10 +71,10 @@ func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.Er
 func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {
-	b.SendBatch([]bridge.Send{s}, done)
+	b.CommitBatch([]bridge.Send{s}, done)
 }
 
-func (b *MemoryBackend) SendBatch(sends []bridge.Send, done func(error)) {
+func (b *MemoryBackend) CommitBatch(sends []bridge.Send, done func(error)) {
 	for _, s := range sends {
 		if o := s.Options; s.Route.Pattern != router.Queues || o.Delay > 0 || o.TTL > 0 || o.Expires > 0 || o.DedupID != "" {
 			done(errUnsupportedInMemory)

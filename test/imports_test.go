@@ -90,6 +90,7 @@ var allowedImports = map[string][]string{
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
 	"bridge": {
+		"bridge/internal/window",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
 		"bridge/native", "bridge/warning", "router", "router/selector",
@@ -98,6 +99,7 @@ var allowedImports = map[string][]string{
 	"bridge/browse":          {"bridge/broker", "bridge/message", "bridge/stream", "router"},
 	"bridge/clusterlock":     {"bridge/broker", "bridge/stream"},
 	"bridge/internal/resend": {"bridge/broker"},
+	"bridge/internal/window": {"bridge/broker"},
 	"bridge/message":         {"connector/frame", "router", "router/selector"},
 	"bridge/monitor":         {"bridge/broker", "router"},
 	"bridge/native":          {"bridge/broker", "bridge/warning", "router"},
@@ -105,10 +107,12 @@ var allowedImports = map[string][]string{
 	"bridge/queuetable":      {"bridge/share"},
 	"bridge/queueusage":      {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
+		"bridge/internal/window", "bridge/warning",
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
 	"bridge/rpc": {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"bridge/stream": {
+		"bridge/internal/window",
 		"bridge/broker", "bridge/internal/resend", "bridge/message", "router",
 	},
 	"bridge/user":     {"bridge/broker", "bridge/message", "connector/frame", "router"},
@@ -119,6 +123,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
+		"bridge/internal/window",
 		"bridge/clusterlock", "bridge/queueusage",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",

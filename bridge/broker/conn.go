@@ -82,7 +82,7 @@ func (c *Conn) start(nc *nats.Conn) error {
 	// The inbox prefix must not be the usual "_INBOX", because natstomp treats a message with such a reply subject as a
 	// request. Subscribers of a stored topic would then see this internal inbox in the reply-to header.
 	c.requests.inboxPrefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
-	sub, err := nc.Subscribe(c.requests.inboxPrefix+"*", c.handleResponse)
+	sub, err := nc.Subscribe(c.requests.inboxPrefix+">", c.handleResponse)
 	if err != nil {
 		return err
 	}

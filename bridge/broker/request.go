@@ -89,7 +89,7 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (replySub
 }
 
 func (c *Conn) handleResponse(m *nats.Msg) {
-	if c.IsResponse != nil && !c.IsResponse(m) {
+	if isFastBatchReport(m) || c.IsResponse != nil && !c.IsResponse(m) {
 		return
 	}
 	if c.holdResponseUntilSynced == nil {
@@ -113,7 +113,9 @@ func (c *Conn) isAwaitingResponses() bool {
 
 // completeRequest finishes a request with a response or an error, unless the request is already finished.
 func (r *requestTable) completeRequest(replySubject string, response *nats.Msg, err error) {
-	slotIndexText, _, _ := strings.Cut(replySubject[len(r.inboxPrefix):], "-")
+	// A rejected fast batch gets several responses, so its reply subject must not be reused.
+	replySubject, _, isFastBatch := strings.Cut(replySubject, fastBatchOptions)
+	slotIndexText, _, _ := strings.Cut(strings.TrimPrefix(replySubject, r.inboxPrefix), "-")
 	// A parse error can be ignored. A malformed subject cannot equal the slot's replySubject, so it completes no
 	// request.
 	slotIndex, _ := strconv.ParseUint(slotIndexText, 36, 64)
@@ -122,7 +124,7 @@ func (r *requestTable) completeRequest(replySubject string, response *nats.Msg, 
 		r.mu.Unlock()
 		return
 	}
-	done := r.releaseRequestSlot(int(slotIndex), err == nil && len(response.Data) > 0)
+	done := r.releaseRequestSlot(int(slotIndex), err == nil && len(response.Data) > 0 && !isFastBatch)
 	r.mu.Unlock()
 	if err != nil {
 		response = nil

@@ -35,6 +35,25 @@ const (
 	stompDueHeader = "x-due"
 )
 
+// PossibleDuplicateHeader is the NATS header of a transaction's message that was stored by recovery, and of which an
+// earlier copy may have been consumed. STOMP clients receive such a message with redelivered:true.
+const PossibleDuplicateHeader = "Nats-Stomp-Redelivered"
+
+// BatchPositionHeader is the NATS header of a transaction's message that was stored in a fast batch. Its value is the
+// ID of the transaction, a space, and the position of the message in the batch.
+const BatchPositionHeader = "Nats-Stomp-Batch"
+
+// BatchPosition parses BatchPositionHeader. Positions start at 1; the position is 0 for any other message.
+func BatchPosition(h nats.Header) (id string, position int) {
+	value := LastHeaderValue(h, BatchPositionHeader)
+	if value == "" {
+		return "", 0
+	}
+	id, positionText, _ := strings.Cut(value, " ")
+	position, _ = strconv.Atoi(positionText) // An invalid value from a native publisher counts as 0.
+	return id, position
+}
+
 // DueTimeMillis returns the earliest delivery time of a delayed message, in milliseconds since the Unix epoch. It
 // returns 0 if the message is not delayed.
 func DueTimeMillis(h nats.Header) int64 {

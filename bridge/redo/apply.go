@@ -2,166 +2,114 @@ package redo
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
+	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/router"
 )
 
-// dedupMarkerLocation is the stream and subject of a deduplication marker. A marker is an empty message that is stored
-// together with a transaction's messages to one stream. It keeps those messages from being stored twice.
-type dedupMarkerLocation struct{ stream, subject string }
+// minSafeIdleExpiry is the shortest idle expiry with which a queue is expected to outlast the redo records of its
+// messages, even if their node crashes.
+const minSafeIdleExpiry = time.Minute
 
-// prepareDestinations creates the destination queues and checks that the messages fit within JetStream's size limits.
-// It runs before the transaction is committed, because a committed transaction cannot be rolled back if JetStream
-// rejects a message.
-func (l *Log) prepareDestinations(sends []bridge.Send) error {
-	bytesByQueue := make(map[string]int)
-	for i := range sends {
-		s := &sends[i]
-		err := l.cfg.Bridge.CheckDelay(s)
-		if err == nil {
-			err = l.cfg.Bridge.Streams.CheckMessageSize(s.NATSHeaders(), len(s.Body), true)
-		}
-		if _, isQueueCounted := bytesByQueue[s.Route.Channel]; !isQueueCounted && err == nil && s.Route.Pattern == router.Queues {
-			err = l.cfg.Bridge.EnsureQueue(s.Route, s.Options.Owner)
-			bytesByQueue[s.Route.Channel] = messageOverheadBytes
-		}
-		if err != nil {
-			return err
-		}
-		if s.Route.Pattern == router.Queues {
-			bytesByQueue[s.Route.Channel] += s.Size() + messageOverheadBytes
-		}
-	}
-	for channel, size := range bytesByQueue {
-		err := l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-			info, err := l.cfg.Bridge.Streams.StreamInfo(ctx, bridge.QueueStream(channel))
-			if err == nil && info.Config.MaxBytes > 0 && int64(info.State.Bytes)+int64(size) > info.Config.MaxBytes {
-				err = stream.ErrQueueFull
-			}
-			return err
-		})
-		if err = errors.Join(err, l.cfg.Broker.ReserveDiskSpace(size)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// messageOverheadBytes is the approximate number of bytes that a message uses in a stream in addition to its headers
-// and body.
-const messageOverheadBytes = 300
-
-// apply carries out a committed transaction: it sends the record's acks and stores its messages. It returns the
-// deduplication markers that it wrote. isRecovery is true if the record may have been partly applied before. The acks
-// are sent even if storing fails, so that the acked messages are not redelivered to another client.
-func (l *Log) apply(ctx context.Context, rec *redoRecord, isRecovery bool) ([]dedupMarkerLocation, error) {
+// apply carries out a transaction that this node has just committed: it sends the acks and stores the parts, all
+// concurrently. The acks are sent even if storing fails, so that the acked messages are not redelivered.
+func (l *Log) apply(rec *redoRecord, rs reservations) error {
 	ackResult := make(chan error, 1)
-	if isRecovery {
-		err := l.removeAckedMessages(ctx, rec)
-		if err != nil {
-			l.markRecoveryBehind()
+	l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) { ackResult <- err })
+	var published sync.WaitGroup
+	for i := range rs {
+		p, batch := rs[i].part, rs[i].batch
+		rs[i].isPublished = true
+		published.Add(1)
+		done := func(err error) {
+			p.recordResult(err)
+			published.Done()
 		}
-		ackResult <- err
-	} else {
-		l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) { ackResult <- err })
-	}
-	dedupMarkers, err := l.storeMessages(ctx, rec, isRecovery)
-	return dedupMarkers, errors.Join(err, awaitResults(ctx, ackResult, 1))
-}
-
-// storeMessages stores the messages of a transaction, concurrently and with one atomic batch per stream. Messages to
-// topics are sent last. Their subscribers receive them immediately, and by then the transaction's other messages must
-// be stored.
-func (l *Log) storeMessages(ctx context.Context, rec *redoRecord, isRecovery bool) ([]dedupMarkerLocation, error) {
-	var batches [][]bridge.Send
-	var topicSends []bridge.Send
-	for _, s := range rec.Sends {
-		if s.Route.Pattern == router.Events {
-			topicSends = append(topicSends, s)
+		if _, isFast := rec.fastBatchStarts[p.streamName]; !isFast {
+			batch.Stream.PublishOnce([]string{rec.id}, dedupMarkerTTL, batch.Bytes, done, batch.Messages...)
 			continue
 		}
-		batches = addToStreamBatch(batches, s)
+		// If the batch is incomplete, its messages may be delivered only after finishAttempt has noted their number.
+		resumeDelivery := batch.Stream.PublishFastBatch(rec.id, dedupMarkerTTL, batch.Bytes, done, batch.Messages...)
+		defer resumeDelivery()
 	}
-	if isRecovery {
-		batches = slices.DeleteFunc(batches, func(batch []bridge.Send) bool { return l.isOlderThanStreamMaxAge(ctx, rec, batch) })
+	published.Wait() // Each publish ends within the publish timeout.
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
+	defer cancel()
+	return errors.Join(l.finishAttempt(ctx, rec), awaitResults(ctx, ackResult, 1))
+}
+
+// finishAttempt follows each attempt to store the parts in their streams. It sends the messages to topics, records the
+// progress, and updates the list of waiting transactions. It returns nil if the record is no longer needed.
+func (l *Log) finishAttempt(ctx context.Context, rec *redoRecord) error {
+	isUnfinished := func(p *part) bool { return !p.isFinished() }
+	// Messages to topics are sent last. Their subscribers receive them immediately, and by then the transaction's other
+	// messages must be stored.
+	if i := slices.IndexFunc(rec.parts, isUnfinished); i >= 0 && rec.parts[i].streamName == "" {
+		l.sendTopicMessages(ctx, rec, rec.parts[i])
 	}
-	var dedupMarkers []dedupMarkerLocation
-	done := make(chan error, len(rec.Sends))
-	for _, batch := range batches {
-		targetStream := l.cfg.Bridge.SendOnce(rec.id, dedupMarkerTTL, batch, rec.createdAt, func(err error) { done <- err })
-		if targetStream != nil {
-			dedupMarkers = append(dedupMarkers, dedupMarkerLocation{targetStream.Name, targetStream.DedupMarkerSubject(rec.id)})
+	errs := []error{l.noteProgress(ctx, rec, slices.ContainsFunc(rec.parts, isUnfinished))}
+	for _, p := range rec.parts {
+		errs = append(errs, p.err)
+	}
+	l.updateWaitingRecord(rec)
+	return errors.Join(errs...)
+}
+
+// sendTopicMessages publishes a transaction's messages to stored topics. If the process dies before a progress note is
+// written, recovery publishes them again. The streams drop the second copies, but live subscribers receive them.
+func (l *Log) sendTopicMessages(ctx context.Context, rec *redoRecord, p *part) {
+	done := make(chan error, len(p.sends))
+	for i := range p.sends {
+		l.cfg.Bridge.SendQueue(rec.topicSend(p, i), func(err error) { done <- err })
+	}
+	if p.err = awaitResults(ctx, done, len(p.sends)); p.err == nil {
+		p.markFinished()
+	}
+}
+
+// topicSend returns message i of the part for topics, with a deduplication ID that is the same in each attempt.
+func (rec *redoRecord) topicSend(p *part, i int) bridge.Send {
+	s := p.sends[i]
+	s.Options.DedupID, s.Options.Identity = fmt.Sprint(rec.id, ".", i), ""
+	return s
+}
+
+// noteProgress writes a progress note for each part whose marker does not reliably show its progress. A marker is
+// deleted with its queue. It is therefore enough only if the record will be deleted soon, and the queue will not.
+func (l *Log) noteProgress(ctx context.Context, rec *redoRecord, recordStays bool) error {
+	done, noteCount := make(chan error, len(rec.parts)), 0
+	for i, p := range rec.parts {
+		isNoted := p.progress == nil || p.notedProgress != nil && *p.notedProgress == *p.progress
+		if isNoted || p.hasMarker && !recordStays && !mayExpireSoon(p.batch.Stream) {
+			continue
 		}
-	}
-	if err := awaitResults(ctx, done, len(batches)); err != nil {
-		return nil, err
-	}
-	if len(topicSends) == 0 {
-		return dedupMarkers, nil
-	}
-	return append(dedupMarkers, dedupMarkerLocation{redoStreamName, l.recordStream.DedupMarkerSubject(topicsSentMarkerPrefix + rec.id)}), l.sendTopicMessages(ctx, rec.id, topicSends, isRecovery)
-}
-
-// isOlderThanStreamMaxAge reports whether a transaction is older than the max_age of the stream that batch goes to.
-// Recovery skips such a batch. If the batch was stored before, its deduplication marker has expired by now, so
-// JetStream would store the messages a second time.
-func (l *Log) isOlderThanStreamMaxAge(ctx context.Context, rec *redoRecord, batch []bridge.Send) bool {
-	route := batch[0].Route
-	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route, batch[0].Options.Owner)
-	if err != nil || maxAge == 0 || time.Since(rec.createdAt) < maxAge {
-		// Store the batch. This also applies if the stream's max_age could not be read, because a duplicate is better
-		// than a lost message.
-		return false
-	}
-	l.cfg.Logger.Warn("skipping transaction messages older than max_age; they may already have been stored",
-		"id", rec.id, "destination", route.Prefix()+route.Channel, "messages", len(batch))
-	return true
-}
-
-// topicsSentMarkerPrefix is the ID prefix of topic markers. A topic marker is an empty message in the redo stream,
-// which records that a transaction's topic messages were sent. The prefix keeps these IDs from colliding with the
-// deduplication IDs in Transaction.DedupIDs.
-const topicsSentMarkerPrefix = "topics."
-
-// sendTopicMessages publishes a transaction's messages to stored topics. It then writes a marker message to the redo
-// stream, so that recovery does not publish them again. If the process dies between the two steps, live subscribers
-// receive the messages twice.
-func (l *Log) sendTopicMessages(ctx context.Context, id string, sends []bridge.Send, isRecovery bool) error {
-	if isRecovery {
-		if alreadySent, err := l.WasCommitted(topicsSentMarkerPrefix + id); alreadySent || err != nil {
+		note, err := json.Marshal(p.progress)
+		if err != nil {
 			return err
 		}
+		noteCount++
+		l.recordStream.PublishWindow.Acquire(1, len(note))
+		l.recordStream.Publish(time.Now(), len(note), func(err error) { done <- err }, &nats.Msg{Subject: progressSubject(rec.id, i), Data: note})
 	}
-	done := make(chan error, len(sends))
-	for i, s := range sends {
-		s.Options.DedupID, s.Options.Identity = fmt.Sprint(id, ".", i), ""
-		l.cfg.Bridge.SendQueue(s, func(err error) { done <- err })
-	}
-	if err := awaitResults(ctx, done, len(sends)); err != nil {
-		return err
-	}
-	l.recordStream.PublishWindow.Acquire(1, 0)
-	l.recordStream.PublishOnce([]string{topicsSentMarkerPrefix + id}, dedupMarkerTTL, 0, func(err error) { done <- err })
-	return awaitResults(ctx, done, 1)
+	return awaitResults(ctx, done, noteCount)
 }
 
-// addToStreamBatch appends s to the batch that goes to the same stream, or starts a new batch.
-func addToStreamBatch(batches [][]bridge.Send, s bridge.Send) [][]bridge.Send {
-	for i := range batches {
-		if bridge.SameStream(batches[i][0].Route, s.Route) {
-			batches[i] = append(batches[i], s)
-			return batches
-		}
+// mayExpireSoon reports whether st is a queue with a short idle expiry. st may be nil.
+func mayExpireSoon(st *stream.Stream) bool {
+	if st == nil || st.IdleExpiry == nil {
+		return false
 	}
-	return append(batches, []bridge.Send{s})
+	expiry := st.IdleExpiry()
+	return expiry > 0 && expiry < minSafeIdleExpiry
 }
 
 // awaitResults receives count results and returns their joined errors. stream.ErrDuplicate counts as success.
@@ -178,14 +126,4 @@ func awaitResults(ctx context.Context, results <-chan error, count int) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// purgeSubject deletes all messages on subject from the named stream. A missing stream is not an error.
-func (l *Log) purgeSubject(streamName, subject string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
-	defer cancel()
-	if _, err := l.cfg.Broker.PurgeSubject(ctx, streamName, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return err
-	}
-	return nil
 }

@@ -1,19 +1,27 @@
 // Package redo makes operations atomic that span several JetStream streams, or that combine publishes with acks.
 // JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends to
-// several streams or combines SENDs with ACKs, for moving a message to its dead-letter queue, and for redriving it.
+// several streams or combines SENDs with ACKs, for moving a message to its dead-letter queue, and for redriving it. On
+// the embedded server it also replaces atomic batches, which are slow there.
 //
-// It works like a redo log. [Log.Commit] takes a [Transaction] through these steps:
+// It works like a redo log. The messages of a [Transaction] for one stream are called a part. [Log.Commit] takes these
+// steps:
 //
-//  1. Check that it can succeed: the queues exist and have room, and no other transaction has consumed the messages it
-//     acks (input.go).
+//  1. Make sure that the transaction can be applied. Build and validate the messages, and reserve room for them in
+//     their queues (part.go). Check that no other transaction has consumed the messages that it acks (input.go).
 //  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
 //     the commit point.
-//  3. Apply it: send the acks, and store the messages in one atomic batch per stream (apply.go). Each batch includes a
-//     marker with the record's ID, and JetStream rejects a second batch with the same marker.
-//  4. A little later, delete the record, and after that the markers (recover.go).
+//  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is an
+//     atomic batch on an external server, and a fast batch on the embedded server.
+//  4. A little later, delete the record, and after that the markers (cleanup.go).
 //
-// If a node fails after step 2, any node that finds the record repeats step 3, and the markers prevent duplicates. The
-// exception is stored topics, whose live subscribers can receive a message twice.
+// If a node fails after step 2, any node that finds the record (recover.go) stores what is missing (resume.go). A part
+// with a marker is finished. A fast batch without one may have stopped halfway, so recovery searches the stream for its
+// last message. Where a marker is not enough, a progress note beside the record says how much of a part is stored. If
+// recovery cannot rule out that a message was already stored and consumed, it flags the new copy as redelivered. Live
+// subscribers of stored topics can receive a message twice without that flag.
+//
+// A part can still fail in step 3, for example because a native publisher has filled the queue. The transaction then
+// waits and is retried, and other transactions to that queue are rejected meanwhile (waiting.go).
 //
 // deadletter.go and redrive.go build transactions that move messages to and from dead-letter queues.
 //

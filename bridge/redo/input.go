@@ -85,15 +85,15 @@ func (l *Log) messagesAckedByOrphanRecords(ctx context.Context) (map[ackedMessag
 	if l.isRecoveryCaughtUpSince(time.Now()) {
 		return nil, nil
 	}
-	recordStream, chunkCountByRecordID, err := l.listRecords(ctx)
+	recordStream, records, err := l.listRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
 	ackedByOrphanRecords := make(map[ackedMessageKey]bool)
-	for id, orphan := range l.updateOrphanRecords(chunkCountByRecordID) {
+	for id, orphan := range l.updateOrphanRecords(records) {
 		acks := orphan.acks.Load()
 		if acks == nil {
-			rec, err := l.loadRecord(ctx, recordStream, id, chunkCountByRecordID[id])
+			rec, err := l.loadRecord(ctx, recordStream, id, records[id])
 			if errors.Is(err, jetstream.ErrMsgNotFound) {
 				continue // Another node has completed the record.
 			}
@@ -136,8 +136,7 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 // removeAckedMessages repeats the acks of a transaction during recovery. A plain ack is not enough, because after a
 // crash the consumer may have forgotten that it delivered the message. In a work-queue stream, the message is therefore
 // deleted instead. In any other stream, it is first fetched from the consumer again and then acked.
-func (l *Log) removeAckedMessages(ctx context.Context, rec *redoRecord) error {
-	streams := make(streamCache)
+func (l *Log) removeAckedMessages(ctx context.Context, streams streamCache, rec *redoRecord) error {
 	// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so each
 	// consumer needs to be read only once.
 	for _, d := range slices.Backward(rec.Acks) {

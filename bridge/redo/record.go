@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,29 +16,41 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
-// recordSubjectPrefix is the subject prefix of redo records. It is followed by the record's ID and a chunk number.
-const recordSubjectPrefix = "_natstomp.redo."
+// recordSubjectPrefix is the subject prefix of redo records. It is followed by the record's ID and one more token. That
+// token is a chunk number, or progressTokenPrefix and the index of a part.
+const (
+	recordSubjectPrefix = "_natstomp.redo."
+	progressTokenPrefix = "part"
+)
 
 // reservedHeaderBytes is the number of bytes of max_payload reserved for the headers of a record chunk.
 const reservedHeaderBytes = 1 << 10
 
-// redoRecord is a transaction together with the ID of its redo record.
+// redoRecord is a transaction together with the state of its redo record.
 type redoRecord struct {
 	id        string
 	createdAt time.Time // when Commit was called
+	storedAt  time.Time // when JetStream stored the record; set only if the record was loaded
 	Transaction
+	// parts holds the Sends, grouped by splitIntoParts.
+	parts []*part
+	// fastBatchStarts has an entry for each stream whose part is first sent as a fast batch. The value is a sequence
+	// that the stream had reached before.
+	fastBatchStarts map[string]uint64
 }
 
 // storedRecord is the gob-encoded form of a record. Its field names, and those of the types it contains, are part of
 // the storage format.
 type storedRecord struct {
-	At    time.Time
-	Sends []storedSend
-	Acks  []stream.Delivery
+	At              time.Time
+	Sends           []storedSend
+	Acks            []stream.Delivery
+	FastBatchStarts map[string]uint64
 }
 
 type storedSend struct {
@@ -107,7 +121,7 @@ func (l *Log) hasMessageOnSubject(subject string) (found bool, err error) {
 
 // encodeRecord encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
 func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err error) {
-	stored := storedRecord{At: rec.createdAt, Acks: rec.Acks}
+	stored := storedRecord{At: rec.createdAt, Acks: rec.Acks, FastBatchStarts: rec.fastBatchStarts}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
 		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.NATSHeaders(), Body: s.Body, Options: s.Options})
@@ -123,29 +137,87 @@ func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err err
 	return msgs, size, nil
 }
 
-// loadRecord reads and decodes the record with the given ID, which is stored in numChunks messages.
-func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id string, numChunks int) (*redoRecord, error) {
+// listedRecord describes the messages in the redo stream that belong to one record.
+type listedRecord struct {
+	chunkCount        int
+	partsWithProgress []int // indexes of the parts that have a progress note
+}
+
+// loadRecord reads and decodes the record with the given ID, and its progress notes. It returns
+// jetstream.ErrMsgNotFound if the record has been deleted.
+func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id string, listed listedRecord) (*redoRecord, error) {
 	var b bytes.Buffer
-	for i := range numChunks {
+	rec := &redoRecord{id: id}
+	for i := range max(listed.chunkCount, 1) {
 		m, err := recordStream.GetLastMsgForSubject(ctx, recordSubjectPrefix+id+"."+strconv.Itoa(i))
 		if err != nil {
 			return nil, err
 		}
 		b.Write(m.Data)
+		rec.storedAt = m.Time
 	}
 	var stored storedRecord
 	if err := gob.NewDecoder(&b).Decode(&stored); err != nil {
 		return nil, fmt.Errorf("decoding transaction %s: %w", id, err)
 	}
-	rec := &redoRecord{id: id, createdAt: stored.At, Transaction: Transaction{Acks: stored.Acks}}
+	rec.createdAt, rec.Acks, rec.fastBatchStarts = stored.At, stored.Acks, stored.FastBatchStarts
 	for _, s := range stored.Sends {
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
+	}
+	rec.parts = splitIntoParts(rec.Sends)
+	for i, p := range rec.parts {
+		if !slices.Contains(listed.partsWithProgress, i) {
+			continue
+		}
+		m, err := recordStream.GetLastMsgForSubject(ctx, progressSubject(id, i))
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(m.Data, &p.progress); err != nil {
+			return nil, fmt.Errorf("decoding the progress of transaction %s: %w", id, err)
+		}
+		p.notedProgress = new(*p.progress)
 	}
 	return rec, nil
 }
 
-// recordIDFromSubject returns the record ID in the subject of a chunk.
-func recordIDFromSubject(subject string) string {
-	id, _, _ := strings.Cut(strings.TrimPrefix(subject, recordSubjectPrefix), ".")
-	return id
+// progressSubject returns the subject of the progress notes for one part of a record.
+func progressSubject(id string, partIndex int) string {
+	return recordSubjectPrefix + id + "." + progressTokenPrefix + strconv.Itoa(partIndex)
+}
+
+// listRecords returns the stream of redo records, and its records by ID. It waits until the stream is synced to disk.
+// The server also lists records whose sync has failed, and those must not be applied.
+func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, records map[string]listedRecord, err error) {
+	recordStream, err = l.cfg.Broker.JS.Stream(ctx, redoStreamName)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		l.isOutOfDedupIDs.Store(false)
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := recordStream.Info(ctx, jetstream.WithSubjectFilter(recordSubjectPrefix+">"))
+	if err != nil {
+		return nil, nil, err
+	}
+	// If an operator has limited the stream, keep half of it free for records.
+	usedBytes := int64(info.State.Bytes)
+	l.isOutOfDedupIDs.Store(usedBytes > maxDedupIDBytes || usedBytes > window.FreeBytes(info))
+	if len(info.State.Subjects) == 0 {
+		return recordStream, nil, nil
+	}
+	records = make(map[string]listedRecord)
+	for subject := range info.State.Subjects {
+		lastDot := strings.LastIndexByte(subject, '.')
+		id := strings.TrimPrefix(subject[:lastDot], recordSubjectPrefix)
+		listed := records[id]
+		if indexText, isNote := strings.CutPrefix(subject[lastDot+1:], progressTokenPrefix); !isNote {
+			listed.chunkCount++
+		} else if partIndex, err := strconv.Atoi(indexText); err == nil {
+			listed.partsWithProgress = append(listed.partsWithProgress, partIndex)
+		}
+		records[id] = listed
+	}
+	return recordStream, records, l.cfg.Broker.AwaitDurable(ctx, redoStreamName)
 }

@@ -2,10 +2,10 @@ package redo
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,10 +21,9 @@ import (
 const (
 	// redoStreamName is the name of the stream that holds the redo records.
 	redoStreamName = "natstomp_redo"
-	// maxStreamBytes is the size limit of the redo stream on the embedded server. The stream holds both redo records
-	// and the deduplication IDs of transactions. On any server, transactions with IDs are rejected while the stream is
-	// more than half full, so that room remains for records.
-	maxStreamBytes = 1 << 30
+	// maxDedupIDBytes is the size of the redo stream above which transactions with deduplication IDs are rejected. The
+	// stream has no size limit of its own, so that no client can keep others from writing a redo record.
+	maxDedupIDBytes = 512 << 20
 	// dedupMarkerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker
 	// is deleted soon after its redo record.
 	dedupMarkerTTL = 7 * 24 * time.Hour
@@ -53,25 +52,30 @@ type Config struct {
 	Logger *slog.Logger
 	// LastShutdownWasClean is true if the previous process shut down cleanly.
 	LastShutdownWasClean bool
-	// ApplyTimeout is how long Commit tries to apply a committed transaction. After that, the background recovery takes
-	// over.
+	// ApplyTimeout is how long each step of applying a committed transaction may wait for NATS. After that, the
+	// background recovery takes over.
 	ApplyTimeout time.Duration
 }
 
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
 // left unfinished, and deletes completed ones. Its methods are safe for concurrent use.
 type Log struct {
-	cfg                Config
-	recordStream       *stream.Stream
-	streamOverHalfFull atomic.Bool // the record stream was more than half full at the last scan
+	cfg             Config
+	recordStream    *stream.Stream
+	isOutOfDedupIDs atomic.Bool // the record stream had no room for more deduplication IDs at the last scan
+	recoveryMu      sync.Mutex  // serializes recovery and DropTransaction; locked before mu
+	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
+	startedCleanups []pendingCleanup
 
 	mu                  sync.Mutex
-	recordsInProgress   map[string]bool          // guarded by mu; records that this node applies or has yet to delete
-	orphanRecords       map[string]*orphanRecord // guarded by mu; stored records not in recordsInProgress, by ID
-	pendingCleanups     []pendingCleanup         // guarded by mu; applied transactions that await cleanup
-	queuedDeadLetters   []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
-	isMovingDeadLetters bool                     // guarded by mu; moveDeadLetters is running
-	lastRecoveryScanAt  time.Time                // guarded by mu; time of the last successful scan for records
+	recordIDs           recordIDGenerator           // guarded by mu
+	waitingRecords      map[string]*waitingRecord   // guarded by mu; by ID
+	recordsInProgress   map[string]bool             // guarded by mu; records that this node applies or has yet to delete
+	orphanRecords       map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
+	pendingCleanups     map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
+	queuedDeadLetters   []DeadLetter                // guarded by mu; messages waiting to be dead-lettered
+	isMovingDeadLetters bool                        // guarded by mu; moveDeadLetters is running
+	lastRecoveryScanAt  time.Time                   // guarded by mu; time of the last successful scan for records
 	// recoveryCaughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It
 	// may be in the future. It is guarded by mu.
 	recoveryCaughtUpAt time.Time
@@ -97,7 +101,11 @@ type Transaction struct {
 
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Log {
-	l := &Log{cfg: cfg, recordsInProgress: make(map[string]bool), orphanRecords: make(map[string]*orphanRecord)}
+	l := &Log{
+		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
+		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
+		pendingCleanups: make(map[string][]pendingCleanup),
+	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream
 	l.lifetimeCtx, l.cancelLifetime = context.WithCancel(context.Background())
@@ -108,7 +116,7 @@ func New(cfg Config) *Log {
 // process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
 	if !l.cfg.Broker.IsExternal() {
-		if err := l.recoverOrphanRecords(ctx, 0); err != nil {
+		if err := l.recoverOrphanRecords(ctx, startupScan); err != nil {
 			return err
 		}
 		l.recordRecoveryScan(0)
@@ -119,6 +127,7 @@ func (l *Log) Start(ctx context.Context) error {
 		}
 	}
 	l.wg.Go(l.runRecovery)
+	l.wg.Go(l.runCleanup)
 	return nil
 }
 
@@ -149,45 +158,50 @@ func (l *Log) ensureStream(ctx context.Context) error {
 		// AllowDirect stays off, because a direct read could go to a replica that lacks the latest records.
 		AllowMsgTTL: true, AllowAtomicPublish: true,
 	}
-	if !l.cfg.Broker.IsExternal() {
-		cfg.MaxBytes = maxStreamBytes
-	}
 	return l.recordStream.CreateIfMissing(ctx, cfg, nil)
 }
 
 // Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
-// is committed but cannot be applied within Config.ApplyTimeout, Commit returns nil and recovery applies it later.
+// is committed but cannot be applied now, Commit returns nil and recovery applies it later; see WaitingTransactions.
 //
 // Commit returns stream.ErrDuplicate if a transaction with one of the same IDs was committed before, and
-// ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than
+// ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. It returns stream.ErrQueueFull if a queue
+// has no room, and ErrEarlierTransactionWaits if a destination has a waiting transaction. After any error other than
 // ErrCommitInDoubt, the transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
-	rec := &redoRecord{id: rand.Text(), createdAt: time.Now(), Transaction: tx}
-	if len(tx.DedupIDs) > 0 && l.streamOverHalfFull.Load() {
+	if len(tx.DedupIDs) > 0 && l.isOutOfDedupIDs.Load() {
 		return ErrTooManyIDs
 	}
-	if err := l.prepareDestinations(tx.Sends); err != nil {
+	if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
 		return err
 	}
+	rec, err := l.newRecord(tx)
+	if err != nil {
+		return err
+	}
+	reservations, err := l.reserveRoom(rec)
+	if err != nil {
+		return err
+	}
+	defer reservations.release()
 	if err := l.checkNotAlreadyAcked(tx); err != nil {
 		return err
 	}
-	l.markRecordInProgress(rec.id)
+	if err := l.assignRecordID(rec); err != nil {
+		return err
+	}
 	if err := l.writeRecord(rec); err != nil {
-		l.unmarkRecordInProgress(rec.id)
+		l.unmarkRecordsInProgress(rec.id)
 		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStoreUnavailable) {
 			err = fmt.Errorf("%w: %w", ErrCommitInDoubt, err)
 		}
 		return err
 	}
-	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
-	defer cancel()
-	dedupMarkers, err := l.apply(ctx, rec, false)
-	if err == nil {
-		l.scheduleCleanup(rec, dedupMarkers, true)
+	if err = l.apply(rec, reservations); err == nil {
+		l.scheduleCleanup(rec, true)
 		return nil
 	}
-	l.unmarkRecordInProgress(rec.id)
+	l.unmarkRecordsInProgress(rec.id)
 	l.cfg.Logger.Warn("transaction is committed but not fully applied; will retry", "id", rec.id, "err", err)
 	if l.cfg.Bridge.Streams.Lifetime().Err() != nil {
 		return fmt.Errorf("%w: %w", ErrCommitInDoubt, stream.ErrStopped)
@@ -195,10 +209,32 @@ func (l *Log) Commit(tx Transaction) error {
 	return nil
 }
 
-func (l *Log) markRecordInProgress(id string) {
+// CommitBatch atomically stores messages that belong to one stream, and calls done with the result. It behaves like
+// bridge.Bridge.SendBatch, except that it may call Commit and return that method's errors.
+func (l *Log) CommitBatch(sends []bridge.Send, done func(error)) {
+	// On the embedded server, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
+	// batch reveals that all of its messages were duplicates.
+	needsAtomicBatch := func(s bridge.Send) bool { return s.Route.Binding != nil || s.Options.DedupID != "" }
+	if len(sends) > 1 && !l.cfg.Broker.IsExternal() && !slices.ContainsFunc(sends, needsAtomicBatch) {
+		done(l.Commit(Transaction{Sends: sends}))
+	} else if err := l.checkNoWaitingTransaction(sends); err != nil {
+		done(err)
+	} else {
+		l.cfg.Bridge.SendBatch(sends, done)
+	}
+}
+
+// assignRecordID gives a new record its ID, and marks the record as in progress. It fails once Stop has been called,
+// because Stop deletes the current group of records.
+func (l *Log) assignRecordID(rec *redoRecord) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.recordsInProgress[id] = true
+	if l.lifetimeCtx.Err() != nil {
+		return stream.ErrStopped
+	}
+	rec.id = l.recordIDs.next()
+	l.recordsInProgress[rec.id] = true
+	return nil
 }
 
 func (l *Log) isRecordInProgress(id string) bool {
@@ -207,8 +243,10 @@ func (l *Log) isRecordInProgress(id string) bool {
 	return l.recordsInProgress[id]
 }
 
-func (l *Log) unmarkRecordInProgress(id string) {
+func (l *Log) unmarkRecordsInProgress(ids ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.recordsInProgress, id)
+	for _, id := range ids {
+		delete(l.recordsInProgress, id)
+	}
 }

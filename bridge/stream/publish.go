@@ -14,12 +14,13 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
+	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
 var (
 	// ErrQueueFull means that the stream rejected a message because it has reached its byte or message limit.
-	ErrQueueFull = errors.New("queue full")
+	ErrQueueFull = window.ErrFull
 	// ErrTooLarge means that a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = broker.ErrTooLarge
 	// ErrHeadersTooLarge means that the headers of a message exceed the size that JetStream can store.
@@ -51,27 +52,36 @@ const (
 	// maxTTL is the longest TTL that natstomp passes to JetStream. A longer TTL could overflow JetStream's nanosecond
 	// timestamps, so a message that expires later is stored without a TTL.
 	maxTTL = 100 * 365 * 24 * time.Hour
-	// maxStoredHeaderBytes limits the size of a stored message's headers. It is JetStream's limit of 64 KiB, minus room
-	// for the headers that natstomp and the server add later.
-	maxStoredHeaderBytes = 64<<10 - 1 - 512
-	// reservedHeaderBytes is the number of bytes of max_payload reserved for headers that natstomp adds to a message.
-	reservedHeaderBytes = 2 << 10
+	// maxStoredHeaderBytes is JetStream's limit on the size of a stored message's headers.
+	maxStoredHeaderBytes = 64<<10 - 1
+	// reservedHeaderBytes is kept free in both maxStoredHeaderBytes and max_payload for the headers that this package
+	// and the server add when a message is published.
+	reservedHeaderBytes = 512
+	// storageOverheadBytes is at least what a message needs in a stream besides its subject, headers and body. It
+	// includes the headers that this package adds.
+	storageOverheadBytes = 256
 )
 
-// NewMessage returns the NATS message to publish for a SEND. If the destination is bound to an existing stream, the
-// message gets a Nats-Expected-Stream header, so that no other stream stores it.
-func (st *Stream) NewMessage(subject string, headers nats.Header, body []byte) *nats.Msg {
-	m := &nats.Msg{Subject: subject, Header: headers, Data: body}
+// ExpectStream adds a Nats-Expected-Stream header to m if the destination is bound to an existing stream, so that no
+// other stream stores the message.
+func (st *Stream) ExpectStream(m *nats.Msg) {
 	if st.IsOperatorManaged && st.Name != "" {
 		message.SetHeader(m, nats.ExpectedStreamHdr, st.Name)
 	}
-	return m
 }
 
 // DedupMarkerSubject returns the subject of the deduplication marker that PublishOnce writes for the given ID. The ID
 // ">" gives a wildcard that matches all markers of the stream.
-func (st *Stream) DedupMarkerSubject(id string) string {
-	return dedupMarkerSubjectPrefix + st.Name + "." + id
+func (st *Stream) DedupMarkerSubject(id string) string { return DedupMarkerSubject(st.Name, id) }
+
+// DedupMarkerSubject is like Stream.DedupMarkerSubject, but needs only the stream's name.
+func DedupMarkerSubject(streamName, id string) string {
+	return dedupMarkerSubjectPrefix + streamName + "." + id
+}
+
+// newDedupMarker returns the marker with the given ID.
+func (st *Stream) newDedupMarker(id string, ttl time.Duration) *nats.Msg {
+	return &nats.Msg{Subject: st.DedupMarkerSubject(id), Header: nats.Header{jetstream.MsgTTLHeader: {strconv.Itoa(int(ttl / time.Second))}}}
 }
 
 // SetTTL makes JetStream remove m at expiresAtMillis, in milliseconds since the Unix epoch. The TTL is rounded up to
@@ -90,14 +100,28 @@ func SetID(m *nats.Msg, id string) {
 	message.SetHeader(m, jetstream.MsgIDHeader, clientMessageIDPrefix+id)
 }
 
-// CheckMessageSize returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size.
-// isForStream is true if the message goes to a JetStream stream.
-func (c *Client) CheckMessageSize(h nats.Header, bodyBytes int, isForStream bool) error {
-	headerBytes := headerSize(h)
-	if isForStream && headerBytes > maxStoredHeaderBytes {
-		return fmt.Errorf("%w: %d bytes", ErrHeadersTooLarge, headerBytes)
+// CheckMessageSize returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject m because of its size, or would do so
+// with extraHeaderBytes more bytes of headers. isForStream is true if the message goes to a JetStream stream.
+// storedBytes is an upper bound on the number of bytes that m needs in a stream.
+func (c *Client) CheckMessageSize(m *nats.Msg, extraHeaderBytes int, isForStream bool) (storedBytes int, err error) {
+	headerBytes := headerSize(m.Header)
+	maxHeaderBytes := headerBytes + extraHeaderBytes + reservedHeaderBytes
+	if isForStream && maxHeaderBytes > maxStoredHeaderBytes {
+		return 0, fmt.Errorf("%w: %d bytes", ErrHeadersTooLarge, headerBytes)
 	}
-	if int64(bodyBytes+headerBytes+reservedHeaderBytes) > c.cfg.Broker.DataConn.MaxPayload() {
+	// MaxPayload is 0 until the first connection succeeds.
+	if maxPayload := c.cfg.Broker.DataConn.MaxPayload(); maxPayload > 0 && int64(len(m.Data)+maxHeaderBytes) > maxPayload {
+		return 0, ErrTooLarge
+	}
+	return len(m.Subject) + headerBytes + len(m.Data) + storageOverheadBytes, nil
+}
+
+// CheckMaxMessageSize returns ErrTooLarge if one of msgs exceeds the max_msg_size that an operator has set on a stream.
+func CheckMaxMessageSize(cfg *jetstream.StreamConfig, msgs []*nats.Msg) error {
+	isTooLarge := func(m *nats.Msg) bool {
+		return headerSize(m.Header)+len(m.Data)+reservedHeaderBytes > int(cfg.MaxMsgSize)
+	}
+	if cfg.MaxMsgSize > 0 && slices.ContainsFunc(msgs, isTooLarge) {
 		return ErrTooLarge
 	}
 	return nil
@@ -117,8 +141,9 @@ func headerSize(h nats.Header) int {
 	return size
 }
 
-// publishBatch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It
-// counts against the stream's limit on publishes in flight (see PublishWindow) until finish is called.
+// publishBatch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch.
+// The exception is a fast batch; see PublishFastBatch. A publishBatch counts against the stream's limit on publishes in
+// flight (see PublishWindow) until finish is called.
 type publishBatch struct {
 	resend.RetryState
 	stream                *Stream
@@ -126,6 +151,7 @@ type publishBatch struct {
 	singleMsgBackingArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
 	reservedBytes         int          // bytes reserved with PublishWindow.Acquire
 	hasDedupMarker        bool         // PublishOnce deduplicates the batch, so it needs no message IDs
+	isFastBatch           bool
 	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
 	// dropDuplicates has replaced with this one.
 	wasRetransmitted bool
@@ -141,7 +167,7 @@ type publishBatch struct {
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and reservedBytes bytes from
-// st.PublishWindow; Publish releases them.
+// st.PublishWindow; Publish releases them. The messages must have passed CheckMessageSize.
 //
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.
@@ -166,23 +192,18 @@ func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, r
 	}
 	msgs = slices.Clip(msgs)
 	for _, id := range dedupIDs {
-		msgs = append(msgs, &nats.Msg{
-			Subject: st.DedupMarkerSubject(id),
-			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(dedupMarkerTTL / time.Second))}},
-		})
+		marker := st.newDedupMarker(id, dedupMarkerTTL)
+		message.SetHeader(marker, jetstream.ExpectedLastSubjSeqHeader, "0")
+		msgs = append(msgs, marker)
 	}
 	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
 	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()
 }
 
-// submit checks the headers, assigns message IDs if needed and passes the batch to the stream's sender. It blocks while
-// too many atomic batches are in flight.
+// submit assigns message IDs if needed and passes the batch to the stream's sender. It blocks while too many batches
+// are in flight.
 func (b *publishBatch) submit() {
 	for _, m := range b.msgs {
-		if size := headerSize(m.Header); size > maxStoredHeaderBytes {
-			b.finish(fmt.Errorf("%w: %d bytes", ErrHeadersTooLarge, size))
-			return
-		}
 		if b.stream.sender.Idempotent && !b.hasDedupMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
 			// Give the message a unique ID, so that JetStream stores it only once even if it is sent again.
 			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDGenerator.next())
@@ -192,9 +213,17 @@ func (b *publishBatch) submit() {
 		b.streamSeqBeforeSend = b.stream.lastAckedSeq.Load()
 	}
 	if len(b.msgs) > 1 {
-		b.stream.batchSemaphore <- struct{}{}
+		b.semaphore() <- struct{}{}
 	}
 	b.stream.sender.Send(b)
+}
+
+// semaphore returns the semaphore that limits batches of this kind. A single message does not use it.
+func (b *publishBatch) semaphore() chan struct{} {
+	if b.isFastBatch {
+		return b.stream.fastBatchSemaphore
+	}
+	return b.stream.batchSemaphore
 }
 
 // Transmit implements resend.Resendable. It publishes the batch and decides from the PubAck whether to retry.
@@ -207,19 +236,21 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		}
 	}
 	b.connGenerationAtSend.Store(connGeneration + 1)
-	st.publish(msgs, func(m *nats.Msg, err error) {
+	st.publish(msgs, b.isFastBatch, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
 			b.connGenerationAtSend.Store(0) // The connection was down, so record the batch as not sent.
 		}
-		if err == nil {
+		if err == nil && b.isFastBatch {
+			err = parseFastBatchResponse(m, len(msgs))
+		} else if err == nil {
 			err = ParsePubAck(m)
 		}
 		shouldRetry := isRetryablePublishError(err)
 		switch {
-		case !st.sender.Idempotent:
-			shouldRetry = st.EnsureExists != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
+		case !st.sender.Idempotent:
+			shouldRetry = st.EnsureExists != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		// JetStream reports a duplicate for a batch that was sent more than once. If the duplicate's sequence is higher
 		// than the stream's sequence before the first attempt, an earlier attempt stored this batch. The min covers a
 		// stream that was recreated meanwhile and has restarted at sequence 1.
@@ -233,9 +264,9 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 // Complete implements resend.Resendable.
 func (b *publishBatch) Complete(err error) {
 	if len(b.msgs) > 1 {
-		<-b.stream.batchSemaphore
+		<-b.semaphore()
 	}
-	if HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.StartGoroutine(b.dropDuplicates) {
+	if !b.isFastBatch && HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.StartGoroutine(b.dropDuplicates) {
 		return
 	}
 	if errors.Is(err, ErrNoStream) && b.stream.EnsureExists == nil {
@@ -254,12 +285,16 @@ func (b *publishBatch) finish(err error) {
 	b.done(err)
 }
 
-// publish sends one message, or several as an atomic batch with a new batch ID, and calls done with the response. It
-// does not modify msgs.
-func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
+// publish sends one message, or several as a batch with a new batch ID, and calls done with the response. It does not
+// modify msgs.
+func (st *Stream) publish(msgs []*nats.Msg, isFastBatch bool, done func(*nats.Msg, error)) {
 	c, expectedStream := st.client, ""
 	if st.HasSingleSubject {
 		expectedStream = st.Name
+	}
+	if isFastBatch {
+		c.cfg.Broker.DataConn.StoreFastBatchAsync(expectedStream, msgs, done)
+		return
 	}
 	if len(msgs) == 1 {
 		c.cfg.Broker.DataConn.StoreAsync(expectedStream, msgs[0], done)

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/resend"
+	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -44,11 +45,12 @@ type Stream struct {
 	Name   string // name of the JetStream stream; empty if only the subject is known
 	// IsOperatorManaged is true if the stream is managed outside natstomp and a destination is bound to it in the
 	// configuration. Messages published through this handle must not be stored in any other stream.
-	IsOperatorManaged bool
-	Watermark         Watermark
-	PublishWindow     *PublishWindow
-	batchSemaphore    chan struct{} // semaphore for atomic batches in flight
-	sender            resend.Sender
+	IsOperatorManaged  bool
+	Watermark          Watermark
+	PublishWindow      *window.Window
+	batchSemaphore     chan struct{} // semaphore for atomic batches in flight
+	fastBatchSemaphore chan struct{} // semaphore for fast batches in flight
+	sender             resend.Sender
 	// HasSingleSubject is true if all messages of the stream have the same subject, as in a queue. A publish then
 	// ignores PubAcks that name another stream. Such a PubAck comes from a subscriber to the subject that has stored
 	// the message elsewhere.
@@ -64,7 +66,7 @@ type Stream struct {
 	// because subscribers may have missed it. copyForResend may be nil.
 	copyForResend func(*nats.Msg) *nats.Msg
 
-	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck; tracked only if publishes may be resent
+	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck
 	existenceCheckRunning   atomic.Bool   // verifyExistsAsync is running
 	watermarkRefreshRunning atomic.Bool   // refreshWatermarkAsync is running
 	createdAtNanos          atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
@@ -76,6 +78,8 @@ type Stream struct {
 	recreatedAtNanos           atomic.Int64 // when this node noticed that the stream was recreated, in Unix nanoseconds
 
 	subscribers sync.Map // set of subscriber values that read from the stream
+	// unconfirmedBatches maps the ID of a fast batch to a channel that is closed when its messages may be delivered.
+	unconfirmedBatches sync.Map
 
 	mu       sync.Mutex
 	subjects []string // guarded by mu; the stream's subjects, as last passed to SetSubjects
@@ -95,11 +99,12 @@ type subscriber interface {
 // NewStream returns a handle for the named stream. It does not contact NATS; call EnsureExists or MarkExists next.
 func NewStream(c *Client, name string) *Stream {
 	st := &Stream{
-		client:         c,
-		Name:           name,
-		PublishWindow:  newWindow(maxMessagesInFlightPerStream, maxBytesInFlightPerStream),
-		batchSemaphore: make(chan struct{}, maxBatchesInFlight),
+		client:             c,
+		Name:               name,
+		batchSemaphore:     make(chan struct{}, maxBatchesInFlight),
+		fastBatchSemaphore: make(chan struct{}, maxFastBatchesInFlight),
 	}
+	st.PublishWindow = window.New(st.fetchInfo, c.cfg.PublishTimeout)
 	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
 	}
@@ -141,7 +146,7 @@ func (st *Stream) ExpectDeletion() {
 // subscriptions. Callers must look the stream up again.
 func (st *Stream) SetDeleted() {
 	st.client.streams.CompareAndDelete(st.Name, st) // Keep the entry if a newer Stream has taken over the name.
-	st.PublishWindow.markStreamDeleted()
+	st.PublishWindow.MarkDeleted()
 }
 
 // forEachSubscriber calls f for every subscription that reads from the stream.
@@ -184,6 +189,20 @@ func (st *Stream) RefreshInfo(ctx context.Context) (*jetstream.StreamInfo, error
 		}
 	}
 	return nil, nil
+}
+
+// fetchInfo asks the server for the stream's current info. It recreates a missing stream if natstomp owns it.
+func (st *Stream) fetchInfo() (info *jetstream.StreamInfo, err error) {
+	err = st.client.Retry(func(ctx context.Context) (err error) {
+		info, err = st.client.StreamInfo(ctx, st.Name)
+		if errors.Is(err, jetstream.ErrStreamNotFound) && st.EnsureExists != nil {
+			if err = st.EnsureExists(ctx); err == nil {
+				info, err = st.client.StreamInfo(ctx, st.Name)
+			}
+		}
+		return err
+	})
+	return info, err
 }
 
 func (c *Client) reportDataLoss(streamName, logMessage string) {

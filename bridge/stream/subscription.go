@@ -317,6 +317,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 			s.setPinID(pinID)
 		}
 	}
+	s.stream.awaitBatchConfirmation(m)
 	d := newDelivery(m, info)
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
@@ -331,7 +332,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		s.client.delayedNacks.add(d, time.UnixMilli(dueAtMillis))
 		return
 	}
-	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence()
+	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
 	if !ok || s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) || s.detectAndCountExpiry(m, &meta) || !s.matchesSelector(&s.DeliveryOptions, m, &meta) {

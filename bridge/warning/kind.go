@@ -11,10 +11,14 @@ const (
 	// OverlappingStream means that another application's stream captures subjects that natstomp needs. The key is the
 	// subject filter that natstomp needs.
 	OverlappingStream Kind = "overlapping_stream"
+	// WaitingTransaction means that a committed transaction cannot store some of its messages. The key is the ID of
+	// the transaction.
+	WaitingTransaction Kind = "waiting_transaction"
 )
 
 // kinds lists all kinds.
 var kinds = []Kind{
 	NativeRequests,
 	OverlappingStream,
+	WaitingTransaction,
 }

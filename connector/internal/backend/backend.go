@@ -31,8 +31,6 @@ type Backend interface {
 	CheckSize(s bridge.Send) error
 	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.
 	SendQueue(s bridge.Send, done func(error))
-	// SendBatch atomically stores messages that belong to one stream, and calls done with the result.
-	SendBatch(sends []bridge.Send, done func(error))
 	// NewSender returns a Sender for one connection's messages that bypass JetStream.
 	NewSender() Sender
 
@@ -73,6 +71,8 @@ type Backend interface {
 
 	// Commit atomically applies sends and acks that span several streams.
 	Commit(tx redo.Transaction) error
+	// CommitBatch atomically stores messages that belong to one stream, and calls done with the result.
+	CommitBatch(sends []bridge.Send, done func(error))
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
 	WasCommitted(id string) (bool, error)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.

@@ -95,6 +95,10 @@ var clientErrorsByCause = []struct {
 	clientErr *Error
 }{
 	{stream.ErrQueueFull, errQueueFull},
+	{redo.ErrEarlierTransactionWaits, &Error{
+		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",
+		reason: "queue_full",
+	}},
 	{redo.ErrTooManyIDs, &Error{
 		Text: "the operation failed and had no effect; the server cannot store more x-dedup-id values for COMMIT until older ones expire (see transactions.remember)",
 	}},

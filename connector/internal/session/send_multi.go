@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -135,75 +136,77 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 }
 
 // sendAll sends one message to several destinations. The message is stored atomically in all queues and /store
-// destinations among them. The RECEIPT is sent when all destinations have the message.
+// destinations among them. It is published to the others only after that, so a rejected SEND reaches no destination.
+// The RECEIPT is sent when all destinations have the message.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
-	receiptID := c.receiptIDOf(f)
-	var storedSends []bridge.Send
-	sends = slices.DeleteFunc(sends, func(s bridge.Send) bool {
-		isStored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-		if isStored {
+	var storedSends, liveSends []bridge.Send
+	for _, s := range sends {
+		if s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store {
 			storedSends = append(storedSends, s)
+			continue
 		}
-		return isStored
-	})
+		if len(sends) > 1 {
+			if err := c.env.Backend.CheckSize(s); err != nil {
+				return err
+			}
+		}
+		liveSends = append(liveSends, s)
+	}
+	receiptID := c.receiptIDOf(f)
 	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
-	// The RECEIPT is sent after operationCount calls of done. The initial 1 is for the call at the end of this
-	// function.
-	operationCount := 1
-	if len(storedSends) > 0 {
-		operationCount++
-	}
-	if receiptID != "" {
-		operationCount += len(sends)
-	}
 	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
-	done := stream.CallAfterNResults(operationCount, completeSend)
-	if err := c.storeAll(f, storedSends, done); err != nil {
-		completeSend(err)
+	if len(liveSends) == 0 {
+		c.storeAll(f, storedSends, completeSend)
+		return nil
+	}
+	storeResult := make(chan error, 1)
+	c.storeAll(f, storedSends, func(err error) { storeResult <- err })
+	storeErr := <-storeResult
+	if storeErr != nil && !errors.Is(storeErr, stream.ErrDuplicate) {
+		completeSend(storeErr)
 		return errAlreadyFailed
 	}
-	for _, s := range sends {
-		onPublished := done
-		if receiptID == "" {
-			onPublished = nil
-		}
+	var onPublished func(error)
+	if receiptID != "" {
+		onPublished = stream.CallAfterNResults(len(liveSends), func(err error) { completeSend(cmp.Or(err, storeErr)) })
+	}
+	for _, s := range liveSends {
 		if err := c.publish(s.Route, f, onPublished); err != nil {
 			completeSend(err)
 			return errAlreadyFailed
 		}
 	}
-	done(nil)
+	if receiptID == "" {
+		completeSend(nil)
+	}
 	return nil
 }
 
-// storeAll stores a message atomically in several queues and stored topics. It calls done unless sends is empty or it
-// returns an error.
-func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) error {
-	switch len(sends) {
-	case 0:
-		return nil
-	case 1:
+// storeAll stores a message atomically in any number of queues and /store destinations, and calls done with the result.
+func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
+	switch {
+	case len(sends) == 0:
+		done(nil)
+	case len(sends) == 1:
 		c.env.Backend.SendQueue(sends[0], done)
-		return nil
+	case !slices.ContainsFunc(sends, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, sends[0].Route) }):
+		c.env.Backend.CommitBatch(withCopyOfFrame(sends, f), done)
+	case slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Binding != nil }):
+		done(clienterr.Newf("a SEND to several queues cannot include a destination listed in destinations.bindings; " +
+			"no message was stored"))
+	default:
+		// Commit blocks the reader goroutine, so the client's later frames cannot overtake this SEND.
+		done(c.env.Backend.Commit(redo.Transaction{Sends: withCopyOfFrame(sends, f)}))
 	}
+}
+
+// withCopyOfFrame makes sends refer to a copy of the headers and body of f, and returns them.
+func withCopyOfFrame(sends []bridge.Send, f *frame.Frame) []bridge.Send {
 	clone := f.Clone()
 	for i := range sends {
 		sends[i].Headers, sends[i].Body = clone.Headers, clone.Body
 	}
-	if !slices.ContainsFunc(sends, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, sends[0].Route) }) {
-		c.env.Backend.SendBatch(sends, done)
-		return nil
-	}
-	if slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
-		return clienterr.Newf("a SEND to several queues cannot include a destination listed in destinations.bindings; " +
-			"no message was stored")
-	}
-	// Commit blocks the reader goroutine, so the client's later frames cannot overtake this SEND.
-	if err := c.env.Backend.Commit(redo.Transaction{Sends: sends}); err != nil {
-		return err
-	}
-	done(nil)
-	return nil
+	return sends
 }
 
 // callExchangeHook asks an exchange of the host application for the targets of a message.

@@ -160,8 +160,8 @@ func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
 	return t, nil
 }
 
-// handleCommit handles COMMIT. SENDs to a single stream are stored as one atomic batch. A transaction with only acks
-// applies them in order.
+// handleCommit handles COMMIT. SENDs to a single stream are stored as one batch. A transaction with only acks applies
+// them in order.
 //
 // A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
 // lists all operations and is stored first, so the commit can be completed after a crash.
@@ -426,7 +426,7 @@ func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.
 // but not both. It calls done when JetStream has confirmed all of them.
 func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	if len(p.storedSends) > 0 {
-		c.env.Backend.SendBatch(p.storedSends, done)
+		c.env.Backend.CommitBatch(p.storedSends, done)
 		return
 	}
 	c.sendPlannedAcks(p, p, done)

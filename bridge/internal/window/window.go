@@ -1,8 +1,13 @@
-package stream
+// Package window tracks one node's use of a JetStream stream: its publishes in flight, the room that they need in the
+// stream, and its subscriptions.
+package window
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 const (
@@ -13,25 +18,34 @@ const (
 	maxBytesInFlightPerStream    = 32 << 20
 )
 
-// PublishWindow limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It
+// Window limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It
 // also counts the node's subscriptions to the stream. Its methods are safe for concurrent use.
 //
-// A PublishWindow also makes it safe to delete a stream. First, CloseIfUnused blocks new publishers and subscribers,
+// A Window also makes it safe to delete a stream. First, CloseIfUnused blocks new publishers and subscribers,
 // and Drain waits for the publishes in flight. If the stream is kept after all, Open lets the blocked callers continue.
 // If it is deleted, their calls return false and they must look the stream up again.
-type PublishWindow struct {
-	maxMessages, maxBytes int
+type Window struct {
+	streamInfo func() (*jetstream.StreamInfo, error)
+	timeout    time.Duration
+
+	admission       chan struct{} // capacity 1; held by the call of Admit that is checking the stream's room
+	claimCount      atomic.Int64
+	claimedBytes    atomic.Int64
+	lastMeasurement atomic.Pointer[measurement]
 
 	mu                              sync.Mutex
 	stateChanged                    sync.Cond
-	messagesInFlight, bytesInFlight int  // guarded by mu
-	numSubscriptions                int  // guarded by mu
-	closed                          bool // guarded by mu
-	streamDeleted                   bool // guarded by mu; natstomp has deleted the stream
+	messagesInFlight, bytesInFlight int   // guarded by mu
+	releasedBytes                   int64 // guarded by mu; total of all calls of Release
+	numSubscriptions                int   // guarded by mu
+	closed                          bool  // guarded by mu
+	streamDeleted                   bool  // guarded by mu; natstomp has deleted the stream
 }
 
-func newWindow(maxMessages, maxBytes int) *PublishWindow {
-	w := &PublishWindow{maxMessages: maxMessages, maxBytes: maxBytes}
+// New returns a Window. streamInfo asks the server for the stream's current state. timeout limits how long Admit waits
+// for other publishers.
+func New(streamInfo func() (*jetstream.StreamInfo, error), timeout time.Duration) *Window {
+	w := &Window{streamInfo: streamInfo, timeout: timeout, admission: make(chan struct{}, 1)}
 	w.stateChanged.L = &w.mu
 	return w
 }
@@ -39,10 +53,10 @@ func newWindow(maxMessages, maxBytes int) *PublishWindow {
 // Acquire reserves room for a publish of the given size, and returns false if the stream was deleted. It blocks while
 // too much is in flight, or while natstomp is deciding whether to delete the stream. If no publish is in flight, any
 // size is accepted. Each publish releases its room within the publish timeout.
-func (w *PublishWindow) Acquire(messageCount, byteCount int) bool {
+func (w *Window) Acquire(messageCount, byteCount int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.streamDeleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messageCount > w.maxMessages || w.bytesInFlight+byteCount > w.maxBytes)) {
+	for !w.streamDeleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messageCount > maxMessagesInFlightPerStream || w.bytesInFlight+byteCount > maxBytesInFlightPerStream)) {
 		w.stateChanged.Wait()
 	}
 	if w.streamDeleted {
@@ -54,17 +68,18 @@ func (w *PublishWindow) Acquire(messageCount, byteCount int) bool {
 }
 
 // Release frees space that was reserved with Acquire.
-func (w *PublishWindow) Release(messageCount, byteCount int) {
+func (w *Window) Release(messageCount, byteCount int) {
 	w.mu.Lock()
 	w.messagesInFlight -= messageCount
 	w.bytesInFlight -= byteCount
+	w.releasedBytes += int64(byteCount)
 	w.mu.Unlock()
 	w.stateChanged.Broadcast()
 }
 
 // AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
 // deleted.
-func (w *PublishWindow) AddSubscription() bool {
+func (w *Window) AddSubscription() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.closed && !w.streamDeleted {
@@ -78,14 +93,14 @@ func (w *PublishWindow) AddSubscription() bool {
 }
 
 // RemoveSubscription undoes AddSubscription.
-func (w *PublishWindow) RemoveSubscription() {
+func (w *Window) RemoveSubscription() {
 	w.mu.Lock()
 	w.numSubscriptions--
 	w.mu.Unlock()
 }
 
 // IsUnused reports whether this node has no subscription to the stream.
-func (w *PublishWindow) IsUnused() bool {
+func (w *Window) IsUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.numSubscriptions == 0
@@ -93,7 +108,7 @@ func (w *PublishWindow) IsUnused() bool {
 
 // CloseIfUnused blocks new publishers and subscribers, and reports whether it did so. It fails if the stream has
 // subscriptions on this node, or if the window is already closed or marked as deleted.
-func (w *PublishWindow) CloseIfUnused() bool {
+func (w *Window) CloseIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.streamDeleted || w.numSubscriptions > 0 {
@@ -104,7 +119,7 @@ func (w *PublishWindow) CloseIfUnused() bool {
 }
 
 // Drain waits until no messages are in flight. It returns false if that takes longer than timeout.
-func (w *PublishWindow) Drain(timeout time.Duration) bool {
+func (w *Window) Drain(timeout time.Duration) bool {
 	timedOut := false
 	timer := time.AfterFunc(timeout, func() {
 		w.mu.Lock()
@@ -122,15 +137,15 @@ func (w *PublishWindow) Drain(timeout time.Duration) bool {
 }
 
 // Open undoes CloseIfUnused, so that blocked publishers and subscribers continue.
-func (w *PublishWindow) Open() {
+func (w *Window) Open() {
 	w.mu.Lock()
 	w.closed = false
 	w.mu.Unlock()
 	w.stateChanged.Broadcast()
 }
 
-// markStreamDeleted makes all current and future calls of Acquire and AddSubscription return false.
-func (w *PublishWindow) markStreamDeleted() {
+// MarkDeleted makes all current and future calls of Acquire and AddSubscription return false.
+func (w *Window) MarkDeleted() {
 	w.mu.Lock()
 	w.streamDeleted = true
 	w.mu.Unlock()
@@ -139,7 +154,7 @@ func (w *PublishWindow) markStreamDeleted() {
 
 // MarkDeletedIfUnused marks the stream as deleted if it has no subscriptions and no messages in flight, and reports
 // whether it did so. It also returns false while the window is closed by CloseIfUnused.
-func (w *PublishWindow) MarkDeletedIfUnused() bool {
+func (w *Window) MarkDeletedIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.numSubscriptions > 0 || w.messagesInFlight > 0 {

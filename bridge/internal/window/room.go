@@ -1,0 +1,137 @@
+package window
+
+import (
+	"errors"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+var (
+	// ErrFull means that the stream has no room for the messages.
+	ErrFull = errors.New("queue full")
+	// ErrDeleted means that natstomp has deleted the stream. The caller must look the stream up again.
+	ErrDeleted = errors.New("the stream was deleted")
+)
+
+const (
+	// A measurement of the stream is reused for maxMeasurementAge, as long as at least minSpareBytes appear to be free.
+	// The spare bytes allow for other nodes and native publishers, whose messages a Window does not count.
+	maxMeasurementAge = time.Second
+	minSpareBytes     = 16 << 20
+)
+
+// measurement is the state of the stream at one time.
+type measurement struct {
+	info    *jetstream.StreamInfo
+	takenAt time.Time
+	// releasedBytes is the value of Window.releasedBytes just before the server was asked. Any later publish may be
+	// missing from info.
+	releasedBytes int64
+}
+
+// Claim makes Admit check every publish against the stream's size limit, until endClaim is called. Admit also keeps
+// extraBytes of the stream free during that time. endClaim may be called more than once.
+//
+// To be sure that messages will fit, call Claim(0) and then Admit, and end the claim after they are stored. No other
+// publisher on this node can take their room in between.
+func (w *Window) Claim(extraBytes int) (endClaim func()) {
+	w.claimedBytes.Add(int64(extraBytes))
+	w.claimCount.Add(1)
+	return sync.OnceFunc(func() {
+		w.claimedBytes.Add(-int64(extraBytes))
+		w.claimCount.Add(-1)
+	})
+}
+
+// Admit is like Acquire, but respects claims. byteCount must not be less than the size of the messages in the stream.
+// While the stream has a claim, Admit may block to ask the server for the stream's size, and returns ErrFull if the
+// messages do not fit. Without a claim it leaves that check to JetStream. It returns ErrDeleted where Acquire returns
+// false.
+func (w *Window) Admit(messageCount, byteCount int) error {
+	if w.claimCount.Load() == 0 {
+		if !w.Acquire(messageCount, byteCount) {
+			return ErrDeleted
+		}
+		// A claim that is made from now on sees this publish in flight. One that was made during Acquire may not.
+		if w.claimCount.Load() == 0 {
+			return nil
+		}
+		w.Release(messageCount, byteCount)
+	}
+	select {
+	case w.admission <- struct{}{}:
+		defer func() { <-w.admission }()
+	case <-time.After(w.timeout):
+		return broker.ErrTimeout
+	}
+	err := w.checkRoom(int64(byteCount))
+	if err == nil && !w.Acquire(messageCount, byteCount) {
+		err = ErrDeleted
+	}
+	return err
+}
+
+// LastInfo returns the stream's info from the last time that Admit asked the server, or nil if it never has. The caller
+// must not modify it.
+func (w *Window) LastInfo() *jetstream.StreamInfo {
+	if m := w.lastMeasurement.Load(); m != nil {
+		return m.info
+	}
+	return nil
+}
+
+// checkRoom returns ErrFull if the stream has no room for byteCount more bytes. The caller must hold w.admission.
+func (w *Window) checkRoom(byteCount int64) error {
+	if m := w.lastMeasurement.Load(); m != nil && time.Since(m.takenAt) < maxMeasurementAge && w.freeBytes() >= byteCount+minSpareBytes {
+		return nil
+	}
+	if err := w.measure(); err != nil || w.freeBytes() >= byteCount {
+		return err
+	}
+	// Publishes in flight may be counted twice, because the server may have stored them already. Get an exact figure.
+	w.Drain(w.timeout)
+	if err := w.measure(); err != nil || w.freeBytes() >= byteCount {
+		return err
+	}
+	return ErrFull
+}
+
+func (w *Window) measure() error {
+	// Count as a publish in flight, so that this node does not delete the stream during the request.
+	if !w.Acquire(1, 0) {
+		return ErrDeleted
+	}
+	defer w.Release(1, 0)
+	w.mu.Lock()
+	m := &measurement{takenAt: time.Now(), releasedBytes: w.releasedBytes}
+	w.mu.Unlock()
+	var err error
+	if m.info, err = w.streamInfo(); err == nil {
+		w.lastMeasurement.Store(m)
+	}
+	return err
+}
+
+// freeBytes returns a lower bound on the room in the stream, provided that only this node has published to it since the
+// last measurement.
+func (w *Window) freeBytes() int64 {
+	m := w.lastMeasurement.Load()
+	w.mu.Lock()
+	unmeasuredBytes := w.releasedBytes - m.releasedBytes + int64(w.bytesInFlight)
+	w.mu.Unlock()
+	return FreeBytes(m.info) - unmeasuredBytes - w.claimedBytes.Load()
+}
+
+// FreeBytes returns how many more bytes a stream accepts. The result is math.MaxInt64 if the stream has no size limit
+// or makes room by removing old messages.
+func FreeBytes(info *jetstream.StreamInfo) int64 {
+	if info.Config.MaxBytes <= 0 || info.Config.Discard != jetstream.DiscardNew {
+		return math.MaxInt64
+	}
+	return info.Config.MaxBytes - int64(info.State.Bytes)
+}

@@ -1,0 +1,239 @@
+package redo
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// recordCleanupDelay is how long a redo record is kept after its transaction was applied, which gives JetStream
+	// time to remove the acked messages. After the same delay again, the transaction's deduplication markers are
+	// deleted. recordCleanupDelay must be less than half of recoveryDelay, and more than one second.
+	recordCleanupDelay = 2 * time.Second
+	// multiNodeDedupMarkerRetention is how long a transaction's deduplication markers are kept after its redo record is
+	// deleted, if another node may still be applying that record. The markers keep that node from storing the messages
+	// twice, so the value exceeds the time that applying a record can take.
+	multiNodeDedupMarkerRetention = time.Minute
+	// cleanupInterval is how often applied records and their markers are checked for deletion.
+	cleanupInterval = 500 * time.Millisecond
+)
+
+// recordIDGenerator creates record IDs of the form <group>.<counter>, which sort in the order of their creation. A
+// group is the records that one process creates in one second. One request can delete all records of a group, and one
+// request per stream all their markers.
+type recordIDGenerator struct {
+	startedAt    time.Time
+	processID    string
+	currentGroup string
+	// countByGroup is the number of IDs in each recent group. If a group has no entry, its size is unknown.
+	countByGroup map[string]int
+}
+
+func newRecordIDGenerator() recordIDGenerator {
+	return recordIDGenerator{startedAt: time.Now(), processID: rand.Text()[:12], countByGroup: make(map[string]int)}
+}
+
+func (g *recordIDGenerator) next() string {
+	// Use the monotonic clock, so that a group never becomes current again.
+	second := g.startedAt.Add(time.Since(g.startedAt)).Unix()
+	if group := fmt.Sprintf("%010d-%s", second, g.processID); group != g.currentGroup {
+		g.currentGroup = group
+		oldestToKeep := fmt.Sprintf("%010d", second-60)
+		maps.DeleteFunc(g.countByGroup, func(group string, _ int) bool { return group < oldestToKeep })
+	}
+	g.countByGroup[g.currentGroup]++
+	return fmt.Sprintf("%s.%06d", g.currentGroup, g.countByGroup[g.currentGroup])
+}
+
+// groupOf returns the group of a record ID.
+func groupOf(id string) string {
+	group, _, _ := strings.Cut(id, ".")
+	return group
+}
+
+// adoptRecordIDs counts the records that exist when the embedded server starts, so that they are deleted in groups too.
+func (l *Log) adoptRecordIDs(records map[string]listedRecord) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id := range records {
+		if !strings.HasSuffix(groupOf(id), l.recordIDs.processID) {
+			l.recordIDs.countByGroup[groupOf(id)]++
+		}
+	}
+}
+
+// pendingCleanup tracks the records and the deduplication markers of applied transactions until they are deleted.
+type pendingCleanup struct {
+	idPattern       string   // the ID of one record, or a wildcard that matches a whole group
+	recordIDs       []string // the records to delete; empty once they are deleted
+	markerStreams   []string
+	recordCreatedAt time.Time // when the oldest of the records was created
+	// cleanupDelayStart is when the last transaction was applied, or when the records were deleted. The delay before
+	// the next cleanup step is measured from this time.
+	cleanupDelayStart     time.Time
+	appliedOnlyByThisNode bool // true if no other node can have started to recover a transaction
+}
+
+// scheduleCleanup queues an applied record and its markers for deletion by runDueCleanups.
+func (l *Log) scheduleCleanup(rec *redoRecord, appliedOnlyByThisNode bool) {
+	c := pendingCleanup{
+		idPattern: rec.id, recordIDs: []string{rec.id}, recordCreatedAt: rec.createdAt,
+		cleanupDelayStart: time.Now(), appliedOnlyByThisNode: appliedOnlyByThisNode,
+	}
+	for _, p := range rec.streamParts() {
+		c.markerStreams = append(c.markerStreams, p.streamName)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recordsInProgress[rec.id] = true
+	l.pendingCleanups[groupOf(rec.id)] = append(l.pendingCleanups[groupOf(rec.id)], c)
+}
+
+// runCleanup periodically deletes applied records and their markers, until Stop is called.
+func (l *Log) runCleanup() {
+	for range stream.Ticks(l.lifetimeCtx, cleanupInterval) {
+		l.runDueCleanups(time.Now())
+	}
+}
+
+// takeDueCleanups removes from l.pendingCleanups the groups in which no transaction was applied recently. If all
+// transactions of such a group are applied, it returns one cleanup for the whole group.
+func (l *Log) takeDueCleanups(now time.Time) (due []pendingCleanup) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for group, cleanups := range l.pendingCleanups {
+		if now.Sub(cleanups[len(cleanups)-1].cleanupDelayStart) < recordCleanupDelay {
+			continue
+		}
+		if len(cleanups) > 1 && len(cleanups) == l.recordIDs.countByGroup[group] {
+			cleanups = []pendingCleanup{mergeCleanups(group, cleanups)}
+		}
+		due = append(due, cleanups...)
+		delete(l.pendingCleanups, group)
+		delete(l.recordIDs.countByGroup, group)
+	}
+	return due
+}
+
+// mergeCleanups returns one cleanup that replaces those of all records in a group.
+func mergeCleanups(group string, cleanups []pendingCleanup) pendingCleanup {
+	merged := pendingCleanup{idPattern: group + ".*", recordCreatedAt: cleanups[0].recordCreatedAt, appliedOnlyByThisNode: true}
+	for _, c := range cleanups {
+		merged.recordIDs, merged.markerStreams = append(merged.recordIDs, c.recordIDs...), append(merged.markerStreams, c.markerStreams...)
+		merged.appliedOnlyByThisNode = merged.appliedOnlyByThisNode && c.appliedOnlyByThisNode
+		if c.recordCreatedAt.Before(merged.recordCreatedAt) {
+			merged.recordCreatedAt = c.recordCreatedAt
+		}
+	}
+	slices.Sort(merged.markerStreams)
+	merged.markerStreams = slices.Compact(merged.markerStreams)
+	return merged
+}
+
+// runDueCleanups deletes the applied records whose cleanup delay has passed. A later call deletes their deduplication
+// markers. It must not be called concurrently.
+func (l *Log) runDueCleanups(now time.Time) {
+	cleanups := append(l.startedCleanups, l.takeDueCleanups(now)...)
+	l.startedCleanups = nil
+	// Flush JetStream's data to disk before deleting a record or marker. Otherwise a crash could undo a transaction's
+	// acks after its redo record is gone. A crash could also bring back a record without its deduplication markers, and
+	// recovery would then store its messages twice.
+	syncToDiskOnce := sync.OnceValue(l.cfg.Broker.Sync)
+	for _, c := range cleanups {
+		delay := recordCleanupDelay
+		if len(c.recordIDs) == 0 && !c.appliedOnlyByThisNode {
+			delay = multiNodeDedupMarkerRetention
+		}
+		switch {
+		case now.Sub(c.cleanupDelayStart) < delay || syncToDiskOnce() != nil:
+		case len(c.recordIDs) == 0:
+			for _, name := range c.markerStreams {
+				if err := l.purgeSubject(name, stream.DedupMarkerSubject(name, c.idPattern)); err != nil {
+					l.cfg.Logger.Debug("failed to delete transaction marker; it will expire automatically", "stream", name, "err", err)
+				}
+			}
+			continue
+		// If the purge fails, the records still exist, so their markers are kept too. Without the markers, recovery
+		// would store the messages twice.
+		case l.purgeSubject(redoStreamName, recordSubjectPrefix+c.idPattern+".>") == nil:
+			l.unmarkRecordsInProgress(c.recordIDs...)
+			c.recordIDs, c.cleanupDelayStart = nil, now
+			c.appliedOnlyByThisNode = c.appliedOnlyByThisNode && now.Sub(c.recordCreatedAt) < recoveryDelay
+		}
+		l.startedCleanups = append(l.startedCleanups, c)
+	}
+}
+
+// purgeStaleDedupMarkers deletes the deduplication markers that a killed process left in the streams of the embedded
+// server after it had deleted their records. It runs at startup, before any transaction.
+func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
+	scan, err := l.newRecoveryScan(ctx)
+	if err != nil {
+		return err
+	}
+	var streamNames []string
+	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
+	for info := range streamLister.Info() {
+		if info.Config.Name != redoStreamName && info.State.Msgs > 0 {
+			streamNames = append(streamNames, info.Config.Name)
+		}
+	}
+	for _, name := range streamNames {
+		target, err := scan.findTarget(ctx, name)
+		if err != nil {
+			return err
+		}
+		for _, idPattern := range staleMarkerPatterns(name, target, scan.records) {
+			if err := l.purgeSubject(name, stream.DedupMarkerSubject(name, idPattern)); err != nil {
+				return err
+			}
+		}
+	}
+	return streamLister.Err()
+}
+
+// staleMarkerPatterns returns ID patterns that match exactly those markers in a stream whose records are gone. target
+// is nil if the stream does not exist.
+func staleMarkerPatterns(streamName string, target *targetStream, records map[string]listedRecord) []string {
+	if target == nil {
+		return nil
+	}
+	var staleIDs []string
+	groupHasRecord := make(map[string]bool)
+	for subject := range target.info.State.Subjects {
+		id := strings.TrimPrefix(subject, stream.DedupMarkerSubject(streamName, ""))
+		if _, hasRecord := records[id]; hasRecord {
+			groupHasRecord[groupOf(id)] = true
+		} else {
+			staleIDs = append(staleIDs, id)
+		}
+	}
+	for i, id := range staleIDs {
+		if group := groupOf(id); group != id && !groupHasRecord[group] {
+			staleIDs[i] = group + ".*"
+		}
+	}
+	slices.Sort(staleIDs)
+	return slices.Compact(staleIDs)
+}
+
+// purgeSubject deletes all messages on subject from the named stream. A missing stream is not an error.
+func (l *Log) purgeSubject(streamName, subject string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
+	defer cancel()
+	if _, err := l.cfg.Broker.PurgeSubject(ctx, streamName, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package stream
+
+import (
+	"cmp"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/resend"
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// maxFastBatchesInFlight limits the fast batches in flight to one stream. JetStream's own limit is 1,000.
+const maxFastBatchesInFlight = 500
+
+// IncompleteBatchError means that JetStream has stored only the first messages of a fast batch, and not its marker.
+type IncompleteBatchError struct {
+	// StoredCount is the exact number of stored messages. It may be 0.
+	StoredCount int
+	// Err is the reason why the next message was rejected.
+	Err error
+}
+
+// Error returns the text of e.Err.
+func (e *IncompleteBatchError) Error() string { return e.Err.Error() }
+
+// Unwrap returns e.Err.
+func (e *IncompleteBatchError) Unwrap() error { return e.Err }
+
+// PublishFastBatch stores msgs and then a marker with the given ID, like PublishOnce. It costs the server far less than
+// an atomic batch, but it can stop after any message, and it does not check whether the marker exists. It is only for
+// the embedded server.
+//
+// Each message gets a header with the ID and its position (see message.BatchPosition), so that the rest of an
+// interrupted batch can be found. A consumed message leaves no such trace. This node's subscriptions therefore hold the
+// messages back until the whole batch is confirmed. If done receives an error, they hold them until the caller has
+// recorded the progress elsewhere and calls resumeDelivery, which may be called more than once.
+//
+// If the error is an *IncompleteBatchError, the number of stored messages is known.
+func (st *Stream) PublishFastBatch(id string, dedupMarkerTTL time.Duration, reservedBytes int, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {
+	confirmed := make(chan struct{})
+	st.unconfirmedBatches.Store(id, confirmed)
+	resumeDelivery = sync.OnceFunc(func() {
+		st.unconfirmedBatches.Delete(id)
+		close(confirmed)
+	})
+	for i, m := range msgs {
+		message.SetHeader(m, message.BatchPositionHeader, id+" "+strconv.Itoa(i+1))
+	}
+	b := &publishBatch{
+		RetryState: resend.RetryState{Deadline: time.Now().Add(st.client.cfg.PublishTimeout)},
+		stream:     st, msgs: append(msgs[:len(msgs):len(msgs)], st.newDedupMarker(id, dedupMarkerTTL)), reservedBytes: reservedBytes,
+		hasDedupMarker: true, isFastBatch: true,
+	}
+	b.done = func(err error) {
+		if err == nil {
+			resumeDelivery()
+		}
+		done(err)
+	}
+	b.submit()
+	return resumeDelivery
+}
+
+// parseFastBatchResponse returns nil if the response confirms all messageCount messages of a fast batch.
+func parseFastBatchResponse(response *nats.Msg, messageCount int) error {
+	storedCount, err := broker.FastBatchCount(response), ParsePubAck(response)
+	if err == nil && storedCount == messageCount {
+		return nil
+	}
+	// If the stream fills up after the first message, the final response has a lower count and no error.
+	return &IncompleteBatchError{StoredCount: storedCount, Err: cmp.Or(err, ErrQueueFull)}
+}
+
+// awaitBatchConfirmation blocks while m belongs to a fast batch whose messages are held back; see PublishFastBatch.
+func (st *Stream) awaitBatchConfirmation(m *nats.Msg) {
+	if id, position := message.BatchPosition(m.Header); position > 0 {
+		if confirmed, ok := st.unconfirmedBatches.Load(id); ok {
+			<-confirmed.(chan struct{})
+		}
+	}
+}
+
+// LastKnownSequence returns a sequence that the stream has already reached, without asking the server.
+func (st *Stream) LastKnownSequence() uint64 {
+	sequence := st.lastAckedSeq.Load()
+	if info := st.PublishWindow.LastInfo(); info != nil {
+		sequence = max(sequence, info.State.LastSeq)
+	}
+	return sequence
+}

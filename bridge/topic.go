@@ -2,49 +2,29 @@ package bridge
 
 import (
 	"fmt"
-	"runtime"
 	"runtime/debug"
-	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/fanout"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/router/selector"
 )
 
 const originHeader = message.OriginHeader
 
-const (
-	// cpuCacheBytes is the approximate size in bytes of one core's cache.
-	cpuCacheBytes = 1280 << 10
-	// minSocketWriteBytes is the smallest worthwhile socket write, in bytes. topic.maybeYield does not yield the
-	// processor to the connections' writer goroutines if each receiver would have less than this to write.
-	minSocketWriteBytes = 8 << 10
-)
-
 // TopicReceiver receives the messages of one topic subscription.
-type TopicReceiver interface {
-	// DeliverTopic delivers a message. It must not block, and returns false if the receiver is closed.
-	//
-	// frameTail is the encoded MESSAGE frame from the destination header onwards. DeliverTopic must not modify
-	// frameTail, and may retain it only if isBufferShared is true. senderConnID identifies the sending connection and
-	// may be empty.
-	DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) (accepted bool)
-}
+type TopicReceiver = fanout.Receiver
 
 // TopicSubscription is one receiver's subscription to a topic.
 type TopicSubscription struct {
 	fanout               *topicFanout
 	topic                *topic // nil for a subscription with an x-group, which has its own NATS subscription
-	deliveryOpts         message.DeliveryOptions
-	selector             *cachedSelector
-	receiver             TopicReceiver
+	member               fanout.Member
 	groupMembership      *queueGroupMember // nil unless the subscription has an x-group
 	isOrderedBeforeSends bool
 }
@@ -67,27 +47,13 @@ type topic struct {
 	fanout             *topicFanout
 	subject            string
 	hasLeadingWildcard bool
-	receiverGroups     atomic.Pointer[[]receiverGroup]
+	receivers          *fanout.Set // Add and Remove are called with topicFanout.mu held
 
 	// The following fields are guarded by topicFanout.mu.
 	sub              *nats.Subscription
 	isConfirmed      bool          // the server has confirmed the subscription
 	confirmCallbacks []func(error) // called when the server confirms or rejects the subscription
 	isClosed         bool
-
-	// Only the goroutine that runs dispatch uses the following fields, so they need no lock.
-	encodeBuffer    []byte
-	messageNumber   uint64 // number of messages dispatched so far
-	bytesSinceYield int    // bytes delivered to each receiver since maybeYield last called runtime.Gosched
-}
-
-// receiverGroup holds the receivers of a topic that have the same selector and need identical MESSAGE frames. A group
-// must not be modified once it is in topic.receiverGroups. In that list, groups that differ only in their selector are
-// adjacent, so that dispatch encodes each message only once for all of them.
-type receiverGroup struct {
-	deliveryOpts message.DeliveryOptions
-	selector     *cachedSelector
-	receivers    []TopicReceiver
 }
 
 func newTopicFanout(b *Bridge) *topicFanout {
@@ -101,20 +67,18 @@ func newTopicFanout(b *Bridge) *topicFanout {
 // block. Messages may arrive before the callback. SubscribeTopic normally does not block, but may wait briefly if the
 // route starts with a wildcard (see stream.Client.ListenOn).
 func (b *Bridge) SubscribeTopic(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
-	s := &TopicSubscription{fanout: b.topicFanout, deliveryOpts: deliveryOpts.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
+	s := &TopicSubscription{fanout: b.topicFanout, isOrderedBeforeSends: !route.LeadingWildcard}
 	if queueGroup != "" {
-		s.groupMembership = b.joinQueueGroup(route, queueGroup, s.deliveryOpts, r, onSubscribed)
+		s.groupMembership = b.joinQueueGroup(route, queueGroup, deliveryOpts.ForRoute(route), r, onSubscribed)
 		return s
 	}
 	s.fanout.mu.Lock()
 	t, exists := s.fanout.topicsBySubject[route.Subject]
 	if !exists {
-		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
-		t.receiverGroups.Store(&[]receiverGroup{})
+		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: fanout.New(b.cfg.Router)}
 		s.fanout.topicsBySubject[route.Subject] = t
 	}
-	s.topic = t
-	t.addReceiver(s)
+	s.topic, s.member = t, t.receivers.Add(deliveryOpts.ForRoute(route), r)
 	if t.isConfirmed {
 		s.fanout.mu.Unlock()
 		onSubscribed(nil)
@@ -147,7 +111,7 @@ func (s *TopicSubscription) Close() {
 // topic unconditionally.
 func (t *topic) unsubscribe(s *TopicSubscription) {
 	t.fanout.mu.Lock()
-	if s != nil && !t.removeReceiver(s) {
+	if s != nil && !t.receivers.Remove(s.member) {
 		t.fanout.mu.Unlock()
 		return
 	}
@@ -201,46 +165,6 @@ func (t *topic) handleSubscribeResult(err error) {
 	}
 }
 
-// addReceiver adds the subscription's receiver to the topic. It replaces t.receiverGroups with a modified copy, so that
-// dispatch needs no lock.
-func (t *topic) addReceiver(s *TopicSubscription) {
-	groups := slices.Clone(*t.receiverGroups.Load())
-	s.selector = findOrCreateSelector(groups, s.deliveryOpts.Selector)
-	s.deliveryOpts.Selector = nil
-	insertIndex, hasMatchingGroup := len(groups), false
-	for i, g := range groups {
-		if g.deliveryOpts != s.deliveryOpts {
-			continue
-		}
-		insertIndex = i + 1
-		if hasMatchingGroup = g.selector == s.selector; hasMatchingGroup {
-			groups[i].receivers = append(slices.Clip(g.receivers), s.receiver)
-			break
-		}
-	}
-	if !hasMatchingGroup {
-		groups = slices.Insert(groups, insertIndex, receiverGroup{deliveryOpts: s.deliveryOpts, selector: s.selector, receivers: []TopicReceiver{s.receiver}})
-	}
-	t.receiverGroups.Store(&groups)
-}
-
-// removeReceiver replaces t.receiverGroups with a copy that lacks the receiver of s. It reports whether the topic is
-// now empty.
-func (t *topic) removeReceiver(s *TopicSubscription) (wasLastReceiver bool) {
-	oldGroups := *t.receiverGroups.Load()
-	groups := make([]receiverGroup, 0, len(oldGroups))
-	for _, g := range oldGroups {
-		if g.deliveryOpts == s.deliveryOpts && g.selector == s.selector {
-			g.receivers = slices.DeleteFunc(slices.Clone(g.receivers), func(r TopicReceiver) bool { return r == s.receiver })
-		}
-		if len(g.receivers) > 0 {
-			groups = append(groups, g)
-		}
-	}
-	t.receiverGroups.Store(&groups)
-	return len(groups) == 0
-}
-
 // dispatch delivers a message to the topic's receivers. It runs on the NATS subscription's goroutine, one message at a
 // time. It recovers from a panic, so that later messages are still delivered.
 func (t *topic) dispatch(m *nats.Msg) {
@@ -253,99 +177,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 		return
 	}
 	t.fanout.b.RPC.SetReplyToHeader(m)
-	senderConnID := ""
-	if o := m.Header[originHeader]; len(o) > 0 {
-		senderConnID = o[0]
-	}
-	t.messageNumber++
-	isBufferShared := len(m.Data) >= message.MinSharedBodySize
-	var frameTail []byte // the MESSAGE frame from the destination header onwards
-	// encodedWithOpts is the protocol version and destination name for which frameTail was encoded.
-	var encodedWithOpts *message.DeliveryOptions
-	groups, receiverCount := *t.receiverGroups.Load(), 0
-	for i := range groups {
-		g := &groups[i]
-		if !g.selector.matches(m, t.messageNumber) {
-			continue
-		}
-		if encodedWithOpts == nil || *encodedWithOpts != g.deliveryOpts {
-			encodedWithOpts, frameTail = &g.deliveryOpts, t.encodeFrameTail(&g.deliveryOpts, m, isBufferShared)
-		}
-		if frameTail == nil {
-			continue
-		}
-		for _, r := range g.receivers {
-			r.DeliverTopic(frameTail, isBufferShared, senderConnID)
-		}
-		receiverCount += len(g.receivers)
-	}
-	if !isBufferShared {
-		t.maybeYield(len(frameTail), receiverCount)
-	}
-}
-
-// maybeYield calls runtime.Gosched once the data queued for all receivers is as large as the CPU cache. The
-// connections' writer goroutines can then send the data while it is still cached. Without this call, the writers on a
-// single core would run only when dispatch has no more messages to deliver.
-func (t *topic) maybeYield(size, receiverCount int) {
-	bytesPerReceiver := cpuCacheBytes / max(receiverCount, 1)
-	if bytesPerReceiver < minSocketWriteBytes {
-		return // There are so many receivers that each would get only a tiny socket write per yield.
-	}
-	if t.bytesSinceYield += size; t.bytesSinceYield >= bytesPerReceiver {
-		t.bytesSinceYield = 0
-		runtime.Gosched()
-	}
-}
-
-// encodeFrameTail returns the MESSAGE frame from the destination header onwards, for the protocol version and
-// destination name in opts. It returns nil if the message's subject has no STOMP destination. Unless isBufferShared is
-// set, the result is valid only until the next call.
-func (t *topic) encodeFrameTail(opts *message.DeliveryOptions, m *nats.Msg, isBufferShared bool) []byte {
-	destination, ok := opts.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
-	if !ok {
-		return nil
-	}
-	if isBufferShared {
-		return message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), opts.Version, destination, m, nil)
-	}
-	t.encodeBuffer = message.AppendFrameTail(t.encodeBuffer[:0], opts.Version, destination, m, nil)
-	return t.encodeBuffer
-}
-
-// cachedSelector is a selector shared by receivers of a topic. It caches its result, so that each message is evaluated
-// once.
-type cachedSelector struct {
-	*selector.Selector
-
-	// Only the goroutine that runs topic.dispatch uses the following fields, so they need no lock.
-	lastMessageNumber uint64 // number of the message for which lastResult was computed
-	lastResult        bool
-}
-
-// findOrCreateSelector returns a cachedSelector for s. If one of the groups already uses a selector with the same text,
-// its cachedSelector is reused. The result is nil if s is nil.
-func findOrCreateSelector(groups []receiverGroup, s *selector.Selector) *cachedSelector {
-	if s == nil {
-		return nil
-	}
-	for _, g := range groups {
-		if g.selector != nil && g.selector.String() == s.String() {
-			return g.selector
-		}
-	}
-	return &cachedSelector{Selector: s}
-}
-
-// matches reports whether the selector accepts the message. A nil selector accepts all messages.
-func (c *cachedSelector) matches(m *nats.Msg, messageNumber uint64) bool {
-	if c == nil {
-		return true
-	}
-	if c.lastMessageNumber != messageNumber {
-		c.lastMessageNumber, c.lastResult = messageNumber, message.MatchesSelector(c.Selector, m, nil)
-	}
-	return c.lastResult
+	t.receivers.Dispatch(m)
 }
 
 // Sender publishes one STOMP connection's messages over core NATS, without storing them in a stream. It copies headers

@@ -5,6 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/fanout"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
 )
@@ -24,8 +25,8 @@ type queueGroupMember struct {
 // joinQueueGroup adds r to the queue group on the route's subject. See SubscribeTopic for the callback.
 func (b *Bridge) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *queueGroupMember {
 	m := &queueGroupMember{b: b, receiver: r}
-	t := &topic{fanout: b.topicFanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
-	t.receiverGroups.Store(&[]receiverGroup{{deliveryOpts: deliveryOpts, receivers: []TopicReceiver{m}}})
+	t := &topic{fanout: b.topicFanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: fanout.New(b.cfg.Router)}
+	t.receivers.Add(deliveryOpts, m)
 	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
 	// member on /topic/> also matches requests, exchanges and internal subjects, and drops their messages. The prefixes
 	// keep it out of the groups that are meant to receive those messages.

@@ -159,7 +159,7 @@ func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body
 	topics := slices.Clone(s.backend.topicSubscriptions)
 	s.backend.mu.Unlock()
 	for _, t := range topics {
-		if !matchesSubject(t.subject, m.Subject) || !t.deliveryOpts.Matches(m, nil) {
+		if !matchesSubject(t.subject, m.Subject) || !message.MatchesSelector(t.deliveryOpts.Selector, m, nil) {
 			continue
 		}
 		if destination, ok := t.deliveryOpts.DestinationFor(s.backend.router, m.Subject); ok {

@@ -224,7 +224,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	}
 	s.userRelay = user.New(user.Config{
 		Conn: b.DataConn, Router: s.env.Router, Logger: s.log, AddReplyToHeader: s.bridge.RPC.SetReplyToHeader,
-		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
+		Deliver: s.sessions.EnqueueForUser,
 	})
 	if err == nil {
 		err = errors.Join(s.nodeGroup.Start(), s.userRelay.Start())
@@ -250,6 +250,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 func (s *Server) stopBridge(ctx context.Context) error {
 	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()
+	s.env.Scheduler.Stop()
 	s.nodeGroup.Stop()
 	s.redoLog.Stop()
 	watermarks, timeout := s.bridge.Stop(bridgeCtx), minNATSStopTimeout

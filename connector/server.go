@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/user"
@@ -117,6 +118,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
 		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie, Version: cfg.Version,
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
+		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
 		Hooks:            cfg.Hooks.toSessionHooks(),
 		RouteExchange:    s.callExchangeRouteFunc,

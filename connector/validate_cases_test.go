@@ -224,6 +224,7 @@ func invalidLimitCases() []invalidCase {
 		{"negative heartbeat", func(c *connector.Config) { c.Limits.Heartbeat = -time.Second }, wantErrorPaths("limits.heartbeat")},
 		{"heartbeat in microseconds", func(c *connector.Config) { c.Limits.Heartbeat = 1500 * time.Microsecond }, wantErrorPaths("limits.heartbeat")},
 		{"subscribers", func(c *connector.Config) { c.Limits.Subscribers = -1 }, wantErrorPaths("limits.subscribers")},
+		{"selector_bytes", func(c *connector.Config) { c.Limits.SelectorBytes = 0 }, wantErrorPaths("limits.selector_bytes")},
 		{"subscriptions", func(c *connector.Config) { c.Limits.Subscriptions = -1 }, wantErrorPaths("limits.subscriptions")},
 		{"transactions", func(c *connector.Config) { c.Limits.Transactions = -1 }, wantErrorPaths("limits.transactions")},
 		{"no transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 0 }, wantErrorPaths("limits.transaction_frames")},

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"net/url"
 	"strconv"
+	"sync"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
@@ -21,6 +23,8 @@ type DeliveryOptions struct {
 	Destination string
 	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
 	Selector *selector.Selector
+	// Account is charged with the time that Selector takes. If it is nil, that time is not limited.
+	Account *fairqueue.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
 
@@ -49,26 +53,55 @@ func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (stri
 }
 
 // Matches reports whether m passes the selector. meta is nil for a message that does not come from a stream.
-func (o *DeliveryOptions) Matches(m *nats.Msg, meta *Metadata) bool {
-	return o.Selector == nil || MatchesSelector(o.Selector, m, meta)
+//
+// If the Account has used up its share of time, Matches waits for its turn, so the goroutine must not serve other
+// users. If cancel is closed first, the selector is not evaluated, and isEvaluated is false.
+func (o *DeliveryOptions) Matches(m *nats.Msg, meta *Metadata, cancel <-chan struct{}) (isMatch, isEvaluated bool) {
+	if o.Selector == nil {
+		return true, true
+	}
+	isEvaluated = o.Account.Run(cancel, func() { isMatch = MatchesSelector(o.Selector, m, meta) })
+	return isMatch, isEvaluated
 }
 
-// MatchesSelector reports whether s matches m. The selector sees the headers as they would appear in the MESSAGE frame.
-// meta is nil for a message that does not come from a stream.
+// MatchesSelector reports whether s matches m. A nil s matches all messages. The selector sees the headers as they
+// would appear in the MESSAGE frame. meta is nil for a message that does not come from a stream.
 func MatchesSelector(s *selector.Selector, m *nats.Msg, meta *Metadata) bool {
-	sm := &selectorMessage{msg: m}
-	if meta != nil {
-		// Store a copy of meta. Storing the pointer would make the caller allocate its Metadata on the heap, even for
-		// subscriptions without a selector.
-		sm.meta = new(*meta)
+	if s == nil {
+		return true
 	}
-	return s.Match(sm)
+	sm := selectorMessages.Get().(*selectorMessage)
+	sm.msg, sm.hasMeta = m, meta != nil
+	if meta != nil {
+		sm.meta = *meta // Storing the pointer would make the caller allocate its Metadata on the heap.
+	}
+	isMatch := s.Match(sm)
+	*sm = selectorMessage{}
+	selectorMessages.Put(sm)
+	return isMatch
 }
+
+// MemorySize returns an estimate of the memory that m occupies, in bytes.
+func MemorySize(m *nats.Msg) int {
+	const messageOverheadBytes, headerOverheadBytes = 512, 64
+	size := messageOverheadBytes + len(m.Subject) + len(m.Data)
+	for name, values := range m.Header {
+		for _, value := range values {
+			// A received message has its headers twice: parsed, and in the buffer that also holds the body.
+			size += headerOverheadBytes + 2*(len(name)+len(value))
+		}
+	}
+	return size
+}
+
+// selectorMessages holds values of type *selectorMessage, so that evaluating a selector does not allocate one.
+var selectorMessages = sync.Pool{New: func() any { return new(selectorMessage) }}
 
 // selectorMessage gives a selector access to the headers of a NATS message.
 type selectorMessage struct {
-	msg  *nats.Msg
-	meta *Metadata
+	msg     *nats.Msg
+	meta    Metadata
+	hasMeta bool
 	// formDecodedHeaders caches the decoded value of the NATS header Stomp-Headers.
 	formDecodedHeaders url.Values
 }
@@ -78,11 +111,11 @@ func (sm *selectorMessage) Header(name string) (string, bool) {
 	if isBrokerHeader(name) {
 		return "", false
 	}
-	if sm.meta != nil {
-		if name == "timestamp" {
-			return strconv.FormatInt(sm.meta.Timestamp, 10), true
-		}
-		if expiresAtMillis := sm.meta.ExpiresAtMillis(sm.msg.Header); name == ExpiresHeader && expiresAtMillis > 0 {
+	if sm.hasMeta && name == "timestamp" {
+		return strconv.FormatInt(sm.meta.Timestamp, 10), true
+	}
+	if sm.hasMeta && name == ExpiresHeader {
+		if expiresAtMillis := sm.meta.ExpiresAtMillis(sm.msg.Header); expiresAtMillis > 0 {
 			return strconv.FormatInt(expiresAtMillis, 10), true
 		}
 	}

@@ -161,8 +161,8 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		return true
 	}
 	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
-	if !o.matchesSelector(&o.deliveryOpts, m, &meta) {
-		return true
+	if isMatch, isEvaluated := o.matchesSelector(&o.deliveryOpts, m, &meta); !isMatch {
+		return isEvaluated
 	}
 	if o.isReceiverFull(o.receiver) {
 		// The receiver has no room for this message. Replace the consumer, so that the message is delivered again when

@@ -45,15 +45,15 @@ func (p *pullLoop) nextPullLimits() (messageLimit, byteLimit int) {
 	return max(messageLimit, 0), byteLimit
 }
 
-// matchesSelector reports whether m passes the subscription's selector. It also counts the consecutive messages that do
-// not.
-func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) bool {
-	if opts.Matches(m, meta) {
+// matchesSelector reports whether m passes the subscription's selector, and counts the consecutive messages that do
+// not. isEvaluated is false if the loop was halted first. The message must then be neither delivered nor skipped.
+func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) (isMatch, isEvaluated bool) {
+	if isMatch, isEvaluated = opts.Matches(m, meta, p.stop); isMatch {
 		p.consecutiveSkippedMessages = 0
-		return true
+	} else {
+		p.consecutiveSkippedMessages++
 	}
-	p.consecutiveSkippedMessages++
-	return false
+	return isMatch, isEvaluated
 }
 
 // creditAllowingForSkips returns how many messages and bytes may be requested for the receiver. After a long run of

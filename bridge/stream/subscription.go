@@ -335,7 +335,11 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
-	if !ok || s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) || s.detectAndCountExpiry(m, &meta) || !s.matchesSelector(&s.DeliveryOptions, m, &meta) {
+	isEvaluated := true
+	if ok = ok && !s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) && !s.detectAndCountExpiry(m, &meta); ok {
+		ok, isEvaluated = s.matchesSelector(&s.DeliveryOptions, m, &meta)
+	}
+	if !ok && isEvaluated {
 		// The message is skipped and never reaches the client. Ack it here, or JetStream would redeliver it.
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("failed to send ack; the message will be redelivered", "err", err)
@@ -343,7 +347,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		return
 	}
 	s.encodeBuf = message.AppendFrameTail(s.encodeBuf[:0], s.DeliveryOptions.Version, destination, m, &meta)
-	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
+	if !isEvaluated || s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
 		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
 		// is requeued.

@@ -46,7 +46,8 @@ type Config struct {
 	// AddReplyToHeader is called for each received message. If the message is a request from a native NATS client,
 	// AddReplyToHeader adds a reply-to header, so that a STOMP client can respond.
 	AddReplyToHeader func(*nats.Msg)
-	// Deliver passes a message to its recipients among the clients of this node. It must not block.
+	// Deliver passes a message to its recipients among the clients of this node. It must not block, and may
+	// retain the message.
 	Deliver func(*Message)
 }
 
@@ -157,6 +158,9 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	r.cfg.Deliver(m)
 }
 
+// MemorySize returns an estimate of the memory that m occupies, in bytes.
+func (m *Message) MemorySize() int { return message.MemorySize(&m.msg) }
+
 // EncodeFrameTail encodes m for a subscription whose selector and encoding options are in opts. The result is the
 // MESSAGE frame from the destination header onward, or nil if the subscription should not receive the message. The
 // caller must not modify the result.
@@ -166,10 +170,10 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 // isBufferShared is true if the body is large. The caller should then keep a reference to the result instead of copying
 // it.
 func (m *Message) EncodeFrameTail(opts message.DeliveryOptions, isTopicSubscription bool) (frameTail []byte, isBufferShared bool) {
-	if !opts.Matches(&m.msg, nil) {
+	if !message.MatchesSelector(opts.Selector, &m.msg, nil) {
 		return nil, false
 	}
-	opts.Selector = nil
+	opts.Selector, opts.Account = nil, nil
 	if m.cachedFrameTail == nil || m.cachedOpts != opts {
 		subject := m.Topic
 		if !isTopicSubscription {

@@ -25,6 +25,9 @@ type Limits struct {
 	// as a separate destination. For example, a subscription to /topic/news/* does not count toward the limit of
 	// /topic/news/eu. 0 means no limit. Default 0.
 	Subscribers int `yaml:"subscribers"`
+	// SelectorBytes is the maximum memory that the parsed selectors of a connection may use. A comparison takes about
+	// 300 bytes, and a LIKE about 1,000. Default 2 MiB.
+	SelectorBytes Size `yaml:"selector_bytes"`
 	// Transactions is the maximum number of open transactions per connection. 0 means no limit. Default 16.
 	Transactions int `yaml:"transactions"`
 	// TransactionFrames is the maximum number of frames in one transaction, from 1 to 900. Default 900.
@@ -97,6 +100,7 @@ func DefaultLimits() Limits {
 		ConnectTimeout:     10 * time.Second,
 		Heartbeat:          time.Second,
 		Subscriptions:      256,
+		SelectorBytes:      2 << 20,
 		Transactions:       16,
 		TransactionFrames:  900,
 		TransactionBytes:   16 << 20,

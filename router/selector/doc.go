@@ -17,8 +17,8 @@
 // has no effect because strings are always converted, and the prefix "hyphenated_props:", which allows hyphens in
 // names.
 //
-// The length and nesting depth of a selector are limited. Evaluation time is proportional to the length of the selector
-// times the length of the headers that it names. The package imports only the standard library.
+// The length, the nesting depth and the number of operators of a selector are limited. Only LIKE and comparisons of
+// strings take longer for a longer header, and their time is linear. The package imports only the standard library.
 //
 // This package is not a supported API and may change in any release.
 package selector

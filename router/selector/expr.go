@@ -125,7 +125,7 @@ func (e *betweenExpr) eval(m Message) value {
 // inExpr implements IN.
 type inExpr struct {
 	operand expr
-	values  []string
+	values  []string // Sorted.
 }
 
 func (e *inExpr) eval(m Message) value {
@@ -133,7 +133,8 @@ func (e *inExpr) eval(m Message) value {
 	if v.typ == typeNull {
 		return v
 	}
-	return truthValue(truthFromBool(slices.Contains(e.values, v.text)))
+	_, isListed := slices.BinarySearch(e.values, v.text)
+	return truthValue(truthFromBool(isListed))
 }
 
 // likeExpr implements LIKE.

@@ -6,6 +6,8 @@ type parser struct {
 	lexer
 	lookaheadToken token // The next token to be parsed.
 	nestingDepth   int
+	operatorCount  int
+	likeCount      int
 	err            error
 }
 
@@ -73,6 +75,13 @@ func (p *parser) parseNested(parse func() expr) expr {
 	return parse()
 }
 
+// countOperator counts the operator at offset, and records an error if there are more than MaxOperators.
+func (p *parser) countOperator(offset int) {
+	if p.operatorCount++; p.operatorCount > MaxOperators {
+		p.fail(offset, "the selector has more than %d comparisons and arithmetic operators", MaxOperators)
+	}
+}
+
 func (p *parser) parseOr() expr {
 	offset := p.lookaheadToken.offset
 	e := p.parseAnd()
@@ -118,6 +127,7 @@ func (p *parser) parsePredicate() expr {
 	switch {
 	case t.kind == tokenSymbol && (t.text[0] == '=' || t.text[0] == '<' || t.text[0] == '>'):
 		p.advance()
+		p.countOperator(t.offset)
 		return p.newComparison(t, e, p.parseSum())
 	case p.accept("IS"):
 		isNegated := p.accept("NOT")
@@ -127,6 +137,7 @@ func (p *parser) parsePredicate() expr {
 	negated := p.accept("NOT")
 	switch {
 	case p.accept("BETWEEN"):
+		p.countOperator(t.offset)
 		b := &betweenExpr{operand: p.requireNumber(offset, e)}
 		offset = p.lookaheadToken.offset
 		b.low = p.requireNumber(offset, p.parseSum())

@@ -1,6 +1,9 @@
 package selector
 
-import "unicode/utf8"
+import (
+	"slices"
+	"unicode/utf8"
+)
 
 // parseSum parses an expression with the operators + and -.
 func (p *parser) parseSum() expr {
@@ -26,6 +29,7 @@ func (p *parser) parseProduct() expr {
 // starts at byte leftOffset of the selector.
 func (p *parser) parseArithmetic(leftOffset int, left expr, parseRight func() expr) expr {
 	operator := p.lookaheadToken.text[0]
+	p.countOperator(p.lookaheadToken.offset)
 	p.advance()
 	rightOffset := p.lookaheadToken.offset
 	return &arithmeticExpr{operator: operator, left: p.requireNumber(leftOffset, left), right: p.requireNumber(rightOffset, parseRight())}
@@ -106,12 +110,14 @@ func (p *parser) parseIn(offset int, operand expr) expr {
 	if staticType(operand) != typeNull {
 		p.fail(offset, "the left side of IN must be a header name")
 	}
+	p.countOperator(offset)
 	p.expect("(")
 	e := &inExpr{operand: operand, values: []string{p.parseString()}}
 	for p.accept(",") {
 		e.values = append(e.values, p.parseString())
 	}
 	p.expect(")")
+	slices.Sort(e.values)
 	return e
 }
 
@@ -119,6 +125,10 @@ func (p *parser) parseIn(offset int, operand expr) expr {
 func (p *parser) parseLike(offset int, operand expr) expr {
 	if typ := staticType(operand); typ != typeNull && typ != typeString {
 		p.fail(offset, "the left side of LIKE must be a header name or a string")
+	}
+	p.countOperator(offset)
+	if p.likeCount++; p.likeCount > MaxLikes {
+		p.fail(offset, "the selector has more than %d LIKE operators", MaxLikes)
 	}
 	offset = p.lookaheadToken.offset
 	text, escape := p.parseString(), rune(0)

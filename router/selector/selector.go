@@ -11,6 +11,10 @@ const (
 	MaxLength = 8192
 	// MaxDepth is the maximum nesting depth of parentheses, NOT operators and signs.
 	MaxDepth = 64
+	// MaxOperators is the maximum number of comparisons, arithmetic operators, BETWEENs, INs and LIKEs in a selector.
+	MaxOperators = 500
+	// MaxLikes is the maximum number of LIKE operators in a selector. Each of them may read a whole header.
+	MaxLikes = 100
 )
 
 // Message gives a selector access to the headers of a message.

@@ -168,7 +168,13 @@ func TestLimits(t *testing.T) {
 		{"only NOT", strings.Repeat("NOT ", selector.MaxLength/4), false},
 		{"only signs", strings.Repeat("-", selector.MaxLength), false},
 		{"many terms are not deep", "a" + strings.Repeat(" OR a", 1000), true},
-		{"many summands", "a" + strings.Repeat("+a", 4000) + "=4001", true},
+		{"most operators", "a" + strings.Repeat("+a", selector.MaxOperators-1) + "=1", true},
+		{"too many summands", "a" + strings.Repeat("+a", selector.MaxOperators) + "=1", false},
+		{"too many comparisons", "a=1" + strings.Repeat(" OR a=1", selector.MaxOperators), false},
+		{"too many IN lists", "a=1" + strings.Repeat(" OR a IN('')", selector.MaxOperators), false},
+		{"most LIKEs", "a" + strings.Repeat(" OR a LIKE '%x'", selector.MaxLikes), true},
+		{"too many LIKEs", "a" + strings.Repeat(" OR a NOT LIKE '%x'", selector.MaxLikes+1), false},
+		{"long IN list", "a IN (''" + strings.Repeat(",'x'", 2000) + ")", true},
 		{"longest pattern", "a LIKE '%" + strings.Repeat("x", 255) + "%'", true},
 		{"too long a pattern", "a LIKE '%" + strings.Repeat("x", 256) + "%'", false},
 	} {
@@ -180,7 +186,7 @@ func TestLimits(t *testing.T) {
 			s.Match(parseHeaders("a:1"))
 		}
 	}
-	if s := mustParse(t, "a"+strings.Repeat("+a", 4000)+"=4001"); !s.Match(parseHeaders("a:1")) {
+	if s := mustParse(t, "a"+strings.Repeat("+a", 499)+"=500"); !s.Match(parseHeaders("a:1")) {
 		t.Error("many summands: got no match")
 	}
 }

@@ -107,8 +107,15 @@ func compareValues(l, r *value) (n int, ok bool) {
 	return strings.Compare(l.text, r.text), l.typ == typeString && r.typ == typeString
 }
 
+// maxNumberLength is the length in bytes of the longest string that counts as a number. It bounds the time that a
+// comparison spends on a long header.
+const maxNumberLength = 512
+
 // parseNumber parses s as a decimal number, ignoring surrounding whitespace.
 func parseNumber(s string) (value, bool) {
+	if len(s) > maxNumberLength {
+		return value{}, false
+	}
 	s = strings.Trim(s, whitespace)
 	isInteger, ok := classifyDecimal(s)
 	if !ok {

@@ -10,10 +10,29 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 	"github.com/natstomp/natstomp/connector/internal/session"
+	"github.com/natstomp/natstomp/connector/internal/subquota"
 )
 
-// minPauseLogInterval is the minimum time between two log records that say that publishers were paused.
-const minPauseLogInterval = 10 * time.Second
+const (
+	// minPauseLogInterval is the minimum time between two log records that say that publishers were paused.
+	minPauseLogInterval = 10 * time.Second
+	// All subscriptions together may use 1/subscriptionsDivisor of memory_limit.
+	subscriptionsDivisor = 3
+	// If a long pause cannot be ended in another way, users lose connections until their subscriptions use less than
+	// 1/largeUserDivisor of memory_limit.
+	largeUserDivisor = 16
+	// maxDispatchBacklogBytes limits the messages that wait for selectors or for their delivery to /user, for all users
+	// together. They may also use at most 1/dispatchBacklogDivisor of memory_limit.
+	maxDispatchBacklogBytes, dispatchBacklogDivisor = 128 << 20, 8
+)
+
+// MaxDispatchBacklogBytes returns the size of the queues of package fairqueue for a memory_limit, which may be 0.
+func MaxDispatchBacklogBytes(memoryLimit config.Size) int {
+	if memoryLimit == 0 {
+		return maxDispatchBacklogBytes
+	}
+	return int(min(maxDispatchBacklogBytes, memoryLimit/dispatchBacklogDivisor))
+}
 
 // LimitMemory sets up the enforcement of memory_limit and returns the guard, which the caller starts and stops. It
 // returns nil if limit is 0. Call it before the first Admit.
@@ -25,6 +44,7 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 		return nil
 	}
 	budget := pressure.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
+	r.env.SubscriptionMemory = subquota.NewLedger(int(limit / subscriptionsDivisor))
 	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
 	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
 		Limit:            uint64(limit),
@@ -41,7 +61,9 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
 			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ReasonLongPause)
 			if freedBytes == 0 && reason == pressure.ReasonLongPause {
-				log.logMemoryExhausted()
+				if freedBytes = r.env.SubscriptionMemory.Shed(int(targetBytes), int(limit/largeUserDivisor)); freedBytes == 0 {
+					log.logMemoryExhausted()
+				}
 			}
 			return uint64(freedBytes)
 		},

@@ -76,6 +76,36 @@ func (r *Registry) DeliverToUser(m *user.Message) (acceptedCount int, connected 
 	return acceptedCount, len(conns) > 0
 }
 
+// EnqueueForUser is like DeliverToUser, but leaves the delivery to the recipient's own queue. One goroutine receives
+// the messages for all users, and no user may delay it. If the queue is full, m is dropped.
+func (r *Registry) EnqueueForUser(m *user.Message) {
+	c := r.anyRecipientOf(m)
+	if c == nil || c.WorkAccount().Enqueue(m.MemorySize(), func() { r.DeliverToUser(m) }) {
+		return
+	}
+	// Finding the affected subscriptions takes time too, so it is charged to the user.
+	if !c.WorkAccount().TryRun(func() {
+		for _, c := range r.recipientsOf(m) {
+			c.NotifyUserOverflow(m)
+		}
+	}) {
+		r.env.Stats.SlowConsumerEvents.Add(1)
+	}
+}
+
+// anyRecipientOf returns one of the connections that recipientsOf would return, or nil if there is none.
+func (r *Registry) anyRecipientOf(m *user.Message) *session.Conn {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if m.ToSession {
+		return r.index.byID[m.Recipient]
+	}
+	for c := range r.index.byUser[m.Recipient] {
+		return c
+	}
+	return nil
+}
+
 // Users returns the sorted names of the users that are connected to this node.
 func (r *Registry) Users() []string {
 	r.mu.Lock()

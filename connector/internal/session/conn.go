@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -25,6 +26,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/outbox"
 	"github.com/natstomp/natstomp/connector/internal/receipts"
 	"github.com/natstomp/natstomp/connector/internal/socket"
+	"github.com/natstomp/natstomp/connector/internal/subquota"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
@@ -81,12 +83,14 @@ type Conn struct {
 	frameRate            frameRateCounter
 	maxBodyBytes         int // the body limit that the decoder currently applies
 
-	sender backend.Sender
+	sender             backend.Sender
+	subscriptionMemory subquota.Account
 
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
 	version           frame.Version
-	heartbeatInterval time.Duration // how often the server sends heart-beats; 0 if it sends none
+	workAccount       *fairqueue.Account // shared by the connections of the user
+	heartbeatInterval time.Duration      // how often the server sends heart-beats; 0 if it sends none
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 
@@ -196,6 +200,8 @@ func (c *Conn) Serve() {
 	c.decoder, c.transactions = nil, nil
 	c.heldMemory.ReleaseAll()
 	c.teardown(receiptID, err)
+	c.subscriptionMemory.Close()
+	c.workAccount.Close()
 }
 
 // readLoop handles frames until one fails or the client disconnects. It returns the receipt header of the last frame

@@ -73,6 +73,7 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	}
 	c.loginInfo = loginDetails{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
+	c.openAccounts()
 	if c.transport != traffic.InProcess {
 		c.owner.Register(c, c.userName)
 	}

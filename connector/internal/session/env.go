@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -14,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/subquota"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -36,6 +38,7 @@ type Env struct {
 	Router    *router.Router
 	Exchanges exchange.Set
 	Backend   backend.Backend
+	Scheduler *fairqueue.Scheduler // runs selectors and /user deliveries separately for each user
 
 	// Authentication and authorization.
 	AuthService   *auth.Service
@@ -70,12 +73,13 @@ type Env struct {
 	Stats              Stats
 	MemoryGuard        *pressure.Guard  // nil unless memory_limit is set
 	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	SubscriptionMemory *subquota.Ledger // nil without memory_limit
 	failuresPerMessage failureCounter   // counts the NACKs and ack timeouts of each message
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
 	disconnectsPerMessage failureCounter
 	unprefixedChannels    unprefixedChannels
-	subscriberCounts      subscriberCounts
+	subscriberCounts      subquota.Subscribers
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

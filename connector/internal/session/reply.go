@@ -110,6 +110,9 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 		conn: c, index: c.lastSubIndex, route: route,
 		destination: destinationHeader(route, key, key), key: key, rawDestination: key, isImplicit: true,
 	}
+	if err := s.reserveMemory(false, false); err != nil {
+		return nil, err
+	}
 	s.initFramePrefix()
 	c.registerSubscription(s)
 	c.addReplySub(s)
@@ -145,7 +148,7 @@ func (s *subscription) acceptReply(headersAndBody []byte, isBufferShared bool) b
 		return false
 	}
 	if s.exceedsPendingLimit(len(headersAndBody)) {
-		c.failSlowConsumer()
+		c.failSlowConsumer(errSlowConsumer, "limits.pending_bytes")
 		return false
 	}
 	s.enqueueMessage(headersAndBody, isBufferShared, "")

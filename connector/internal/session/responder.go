@@ -65,7 +65,7 @@ func (s *subscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason str
 		return rpc.ResponderLeft
 	}
 	if s.exceedsPendingLimit(req.Size()) {
-		s.applySlowConsumerPolicy()
+		s.applySlowConsumerPolicy(errSlowConsumer, "limits.pending_bytes")
 		return rpc.ResponderBusy
 	}
 	replyTo := ""

@@ -59,6 +59,14 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
+	if err := s.parseSelector(f); err != nil {
+		return err
+	}
+	isStored, _ := c.wantsStoredMessages(f) // Invalid headers are reported below, where they apply.
+	group, _ := headers.GroupName(f)
+	if err := s.reserveMemory(isStored, group != ""); err != nil {
+		return err
+	}
 	if err := s.acquireSubscriberSlot(); err != nil {
 		return err
 	}
@@ -172,9 +180,6 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 		return err
 	}
 	if err := s.parseNoLocal(f); err != nil {
-		return err
-	}
-	if err := s.parseSelector(f); err != nil {
 		return err
 	}
 	const headerConflictFormat = "headers x-group and %s cannot be used together on SUBSCRIBE; " +

@@ -34,9 +34,6 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 		}
 		return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{}))
 	}
-	if err := s.parseSelector(f); err != nil {
-		return err
-	}
 	start, err := headers.ReplayStart(f)
 	if err != nil {
 		return err

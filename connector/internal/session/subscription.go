@@ -16,7 +16,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
@@ -74,9 +73,9 @@ type subscription struct {
 	rawDestination   string          // the destination as the client wrote it
 
 	// Only the reader goroutine uses the fields in this group.
-	isImplicit            bool                 // created by a reply-to header, not by SUBSCRIBE
-	isCountedAsSubscriber bool                 // the subscription counts against limits.subscribers
-	openedReplyAddress    backend.ReplyAddress // where other connections send replies; see replyAddress
+	isImplicit bool // created by a reply-to header, not by SUBSCRIBE
+	limitUsage
+	openedReplyAddress backend.ReplyAddress // where other connections send replies; see replyAddress
 
 	// Guarded by conn.mu.
 	pull                    backend.Pull
@@ -133,16 +132,7 @@ func (s *subscription) initFramePrefix() {
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
-	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector}
-}
-
-// parseSelector parses the selector header of a topic subscription.
-func (s *subscription) parseSelector(f *frame.Frame) (err error) {
-	text, _ := f.Lookup("selector")
-	if s.selector, err = selector.Parse(string(text)); err != nil {
-		return clienterr.Newf("header selector is invalid at %v", err)
-	}
-	return nil
+	return message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount}
 }
 
 // maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding OriginHeader.
@@ -210,7 +200,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 		return false, false, false
 	}
 	if s.exceedsPendingLimit(len(headersAndBody)) {
-		closed := s.applySlowConsumerPolicy()
+		closed := s.applySlowConsumerPolicy(errSlowConsumer, "limits.pending_bytes")
 		return false, !closed, closed
 	}
 	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
@@ -248,9 +238,9 @@ func (s *subscription) enqueueMessage(headersAndBody []byte, isBufferShared bool
 	c.outbox.Commit(frame.Message, 1, append(b, headersAndBody...))
 }
 
-// applySlowConsumerPolicy drops the current message or closes the connection, as limits.slow_consumer says. It reports
+// applySlowConsumerPolicy drops the current message or calls failSlowConsumer, as limits.slow_consumer says. It reports
 // whether it closed the connection. The caller holds conn.mu.
-func (s *subscription) applySlowConsumerPolicy() (closed bool) {
+func (s *subscription) applySlowConsumerPolicy(err error, auditReason string) (closed bool) {
 	c := s.conn
 	c.env.Stats.SlowConsumerEvents.Add(1)
 	if c.env.Limits.SlowConsumer == "drop" {
@@ -258,15 +248,15 @@ func (s *subscription) applySlowConsumerPolicy() (closed bool) {
 		s.scheduleNotifyDropped()
 		return false
 	}
-	c.failSlowConsumer()
+	c.failSlowConsumer(err, auditReason)
 	return true
 }
 
-// failSlowConsumer discards the outbox and closes the connection with a "slow consumer" ERROR. The caller holds c.mu.
-func (c *Conn) failSlowConsumer() {
-	c.auditLog.Warn("client.slow", "session", c.sessionID, "reason", "limits.pending_bytes")
+// failSlowConsumer discards the outbox and closes the connection with an ERROR for err. The caller holds c.mu.
+func (c *Conn) failSlowConsumer(err error, auditReason string) {
+	c.auditLog.Warn("client.slow", "session", c.sessionID, "reason", auditReason)
 	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
-	c.failLocked(errSlowConsumer, "")
+	c.failLocked(err, "")
 }
 
 // DeliverQueue implements stream.Receiver.

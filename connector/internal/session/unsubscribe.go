@@ -117,13 +117,14 @@ func (c *Conn) removeSubscription(s *subscription) {
 	}
 }
 
-// unregisterSubscription removes s from the connection's maps and from the count for limits.subscribers.
+// unregisterSubscription removes s from the connection's maps, and stops counting it against the limits.
 func (c *Conn) unregisterSubscription(s *subscription) {
 	c.mu.Lock()
 	delete(c.subs, s.key)
 	c.mu.Unlock()
 	delete(c.subsByIndex, s.index)
 	s.releaseSubscriberSlot()
+	c.subscriptionMemory.Remove(s.memoryUsage)
 }
 
 // supportsDurables reports whether destinations of pattern p can have durable subscriptions.

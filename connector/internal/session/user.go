@@ -21,9 +21,6 @@ func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) error {
 	if err := s.parseNoLocal(f); err != nil {
 		return err
 	}
-	if err := s.parseSelector(f); err != nil {
-		return err
-	}
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
@@ -79,9 +76,20 @@ func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
 func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
 	for _, r := range c.recipientsOf(m) {
+		if r.deliveryOpts.Selector != nil && r.sub.IsClosed() {
+			continue // Do not spend time on the selectors of a connection that is closing.
+		}
 		if headersAndBody, shared := m.EncodeFrameTail(r.deliveryOpts, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
 			acceptedCount++
 		}
 	}
 	return acceptedCount
+}
+
+// NotifyUserOverflow applies the slow-consumer policy to the subscriptions that miss m because the queue of the
+// connection's WorkAccount is full.
+func (c *Conn) NotifyUserOverflow(m *user.Message) {
+	for _, r := range c.recipientsOf(m) {
+		r.sub.NotifyOverflow()
+	}
 }

@@ -29,6 +29,7 @@ func (v *validator) checkLimits(l config.Limits) {
 	checkWholeMillis(v, "limits.heartbeat", l.Heartbeat)
 	checkMin(v, "limits.subscriptions", l.Subscriptions, 0, "0 means no limit")
 	checkMin(v, "limits.subscribers", l.Subscribers, 0, "0 means no limit")
+	checkMin(v, "limits.selector_bytes", l.SelectorBytes, 1, requiredHint)
 	checkMin(v, "limits.transactions", l.Transactions, 0, "0 means no limit")
 	checkRange(v, "limits.transaction_frames", l.TransactionFrames, 1, maxTransactionFrames, "a transaction must fit in one JetStream batch")
 	checkMin(v, "limits.transaction_bytes", l.TransactionBytes, 1, requiredHint)

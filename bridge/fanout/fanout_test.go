@@ -1,0 +1,73 @@
+package fanout_test
+
+import (
+	"log/slog"
+	"testing"
+	"testing/synctest"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/fanout"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router/selector"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+type countingReceiver struct{ deliveryCount, overflowCount int }
+
+func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool { r.deliveryCount++; return true }
+func (r *countingReceiver) NotifyOverflow()                        { r.overflowCount++ }
+
+var order = &nats.Msg{Subject: "a", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}}
+
+func addReceiver(t *testing.T, s *fanout.Set, selectorText string, account *fairqueue.Account) (*countingReceiver, fanout.Member) {
+	t.Helper()
+	parsed, err := selector.Parse(selectorText)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := new(countingReceiver)
+	return r, s.Add(message.DeliveryOptions{Version: frame.V12, Destination: "/topic/a", Selector: parsed, Account: account}, r)
+}
+
+// TestBacklog checks which receivers get a message that arrives while one user's queue is blocked.
+func TestBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		scheduler := fairqueue.New(2*message.MemorySize(order), slog.New(slog.DiscardHandler))
+		defer scheduler.Stop()
+		s, eve, release := fanout.New(nil), scheduler.Open("eve"), make(chan struct{})
+		eve.Enqueue(1, func() { <-release })
+		otherUser, _ := addReceiver(t, s, "amount > 1", scheduler.Open("ann"))
+		withoutSelector, _ := addReceiver(t, s, "", eve)
+		delayed, _ := addReceiver(t, s, "amount > 1", eve)
+		removed, member := addReceiver(t, s, "amount > 2", eve)
+		s.Dispatch(order)
+		s.Remove(member)
+		s.Dispatch(order) // The queue is full.
+		addedLater, _ := addReceiver(t, s, "amount > 3", eve)
+		close(release)
+		synctest.Wait()
+		got := [...]countingReceiver{*otherUser, *withoutSelector, *delayed, *removed, *addedLater}
+		if want := [...]countingReceiver{{2, 0}, {2, 0}, {1, 1}, {0, 0}, {0, 0}}; got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+func TestDispatchDoesNotAllocate(t *testing.T) {
+	if tier.Race {
+		t.Skip("sync.Pool drops items at random under the race detector")
+	}
+	// The clock of synctest does not advance, so the account never uses up its share.
+	synctest.Test(t, func(t *testing.T) {
+		s, account := fanout.New(nil), fairqueue.New(1, nil).Open("ann")
+		for _, text := range []string{"", "kind IN ('order', 'offer') AND amount > 100", "kind LIKE '%x'"} {
+			addReceiver(t, s, text, account)
+		}
+		if got := testing.AllocsPerRun(100, func() { s.Dispatch(order) }); got != 0 {
+			t.Errorf("got %v allocations, want none", got)
+		}
+	})
+}

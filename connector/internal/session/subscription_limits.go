@@ -1,0 +1,84 @@
+package session
+
+import (
+	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/subquota"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/selector"
+)
+
+var errDispatchBacklog = clienterr.New("slow_consumer",
+	"slow consumer, the limit on messages that wait for the selectors and /user subscriptions of this user was reached")
+
+// limitUsage records how a subscription counts against the limits, so that UNSUBSCRIBE can undo it.
+type limitUsage struct {
+	isCountedAsSubscriber bool // the subscription counts against limits.subscribers
+	memoryUsage           subquota.Usage
+}
+
+// openAccounts prepares the accounts that are charged with the time and the memory of the connection's subscriptions.
+func (c *Conn) openAccounts() {
+	userName, ledger := c.userName, c.env.SubscriptionMemory
+	if c.transport == traffic.InProcess {
+		userName, ledger = "", nil
+	}
+	c.workAccount = c.env.Scheduler.Open(userName)
+	c.subscriptionMemory.Open(ledger, userName, int(c.env.Limits.SelectorBytes), func(err error) { c.closeWithError(err, true) })
+}
+
+// WorkAccount returns the account that is charged with the deliveries to the connection's user.
+func (c *Conn) WorkAccount() *fairqueue.Account { return c.workAccount }
+
+// parseSelector parses the selector header if the kind of destination supports selectors.
+func (s *subscription) parseSelector(f *frame.Frame) (err error) {
+	if !supportsDurables(s.route.Pattern) && s.route.Pattern != router.User {
+		return nil
+	}
+	text, _ := f.Lookup("selector")
+	if s.selector, err = selector.Parse(string(text)); err != nil {
+		return clienterr.Newf("header selector is invalid at %v", err)
+	}
+	return nil
+}
+
+// reserveMemory counts s against limits.selector_bytes and memory_limit.
+func (s *subscription) reserveMemory(isStored, isGroupMember bool) error {
+	s.memoryUsage = subquota.Estimate(subquota.Subscription{
+		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination), SelectorBytes: s.selector.Size(),
+		IsStored: isStored, IsGroupMember: isGroupMember,
+	})
+	return s.conn.subscriptionMemory.Add(s.memoryUsage)
+}
+
+// acquireSubscriberSlot counts s against limits.subscribers, or returns an error at the limit.
+func (s *subscription) acquireSubscriberSlot() error {
+	c, limit := s.conn, s.conn.env.Limits.Subscribers
+	if limit == 0 || c.transport == traffic.InProcess || s.route.Pattern.IsPrivate() {
+		return nil
+	}
+	if s.isCountedAsSubscriber = c.env.subscriberCounts.Acquire(&s.route, c.userName, limit); !s.isCountedAsSubscriber {
+		return clienterr.Newf("too many subscribers to %s, limits.subscribers is %d", clienterr.Sanitize(s.rawDestination), limit)
+	}
+	return nil
+}
+
+// releaseSubscriberSlot undoes acquireSubscriberSlot. It may be called more than once.
+func (s *subscription) releaseSubscriberSlot() {
+	if s.isCountedAsSubscriber {
+		s.isCountedAsSubscriber = false
+		s.conn.env.subscriberCounts.Release(&s.route, s.conn.userName)
+	}
+}
+
+// NotifyOverflow implements fanout.OverflowReceiver. It treats the subscriber as a slow consumer.
+func (s *subscription) NotifyOverflow() {
+	c := s.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !s.closed && !c.closing.Load() && s.applySlowConsumerPolicy(errDispatchBacklog, "selectors") {
+		c.wakeWriter()
+	}
+}

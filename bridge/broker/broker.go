@@ -131,7 +131,11 @@ func (b *Broker) connectEmbedded() error {
 		}
 	}
 	js, err := jetstream.New(b.ControlConn.Conn)
-	b.JS = newLockedJetStream(js, b.AwaitDurable)
+	b.JS = newLockedJetStream(js, b.AwaitDurable, func(stream string) {
+		if b.syncer != nil {
+			b.syncer.ForgetStream(stream)
+		}
+	})
 	return err
 }
 

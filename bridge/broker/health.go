@@ -100,6 +100,11 @@ func (b *Broker) streamErrors() []string {
 			descriptions = append(descriptions, e.Error)
 		}
 	}
+	if b.syncer != nil {
+		for _, name := range b.syncer.LostStreams() {
+			descriptions = append(descriptions, "the files of stream "+name+" were deleted")
+		}
+	}
 	return descriptions
 }
 

@@ -8,19 +8,21 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// lockedJetStream wraps the JetStream API of the embedded server, for two purposes:
+// lockedJetStream wraps the JetStream API of the embedded server, for three purposes:
 //   - It prevents a consumer from being created while its stream is being updated. In nats-server 2.15, these two
 //     operations have a data race on the stream's configuration.
 //   - It waits until new streams and durable consumers are on disk, so that they are as durable as messages.
+//   - It reports the deletion of a stream, so that the removal of its files is expected.
 type lockedJetStream struct {
 	jetstream.JetStream
 	awaitDurable func(ctx context.Context, stream string) error
+	afterDelete  func(stream string)
 	hashSeed     maphash.Seed
 	streamLocks  [64]sync.RWMutex // each stream uses the lock selected by a hash of its name
 }
 
-func newLockedJetStream(js jetstream.JetStream, awaitDurable func(context.Context, string) error) *lockedJetStream {
-	return &lockedJetStream{JetStream: js, awaitDurable: awaitDurable, hashSeed: maphash.MakeSeed()}
+func newLockedJetStream(js jetstream.JetStream, awaitDurable func(context.Context, string) error, afterDelete func(string)) *lockedJetStream {
+	return &lockedJetStream{JetStream: js, awaitDurable: awaitDurable, afterDelete: afterDelete, hashSeed: maphash.MakeSeed()}
 }
 
 func (s *lockedJetStream) lockFor(stream string) *sync.RWMutex {
@@ -46,6 +48,15 @@ func (s *lockedJetStream) UpdateStream(ctx context.Context, cfg jetstream.Stream
 		err = s.awaitDurable(ctx, cfg.Name)
 	}
 	return st, err
+}
+
+// DeleteStream implements jetstream.JetStream.
+func (s *lockedJetStream) DeleteStream(ctx context.Context, name string) error {
+	err := s.JetStream.DeleteStream(ctx, name)
+	if err == nil {
+		s.afterDelete(name)
+	}
+	return err
 }
 
 // CreateConsumer implements jetstream.JetStream.

@@ -8,7 +8,8 @@
 // and consumers, so a power cut could remove them entirely.
 //
 // syncer.go manages the waiters, and stream.go and dir.go find the changed files. missing_files.go handles streams
-// whose files are not found. aio_linux.go syncs many files at once, and rewrite_linux.go protects compacted blocks.
+// whose files are not found or were deleted. aio_linux.go syncs many files at once, and rewrite_linux.go protects
+// compacted blocks.
 //
 // The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only
 // with a verified server version. The tests in test/powercut check how real file systems behave in a power cut.

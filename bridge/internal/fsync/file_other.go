@@ -30,6 +30,9 @@ func IsOnRAMFileSystem(string) (bool, error) { return false, nil }
 // after a failed fsync.
 func DropPageCache(string) error { return nil }
 
+// hasOpenDeletedBlock always returns false on this platform. See deleted_linux.go.
+func hasOpenDeletedBlock(string) bool { return false }
+
 // compactionGuard is a no-op on this platform. See rewrite_linux.go.
 type compactionGuard struct{}
 

@@ -3,6 +3,10 @@ package fsync
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
 	"time"
 )
 
@@ -59,7 +63,64 @@ func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 			return nil
 		}
 	}
+	if !st.isLost.Load() && hasOpenDeletedBlock(st.dir) {
+		st.isLost.Store(true)
+	}
 	return fmt.Errorf("%s: %w", st.dir, ErrFilesNotFound)
+}
+
+// checkNewestBlock returns fs.ErrNotExist if JetStream is writing to a block that has been deleted. Other files can
+// hide such a deletion: an older block, or a copy that was restored from a backup. Call checkNewestBlock whenever the
+// list of blocks may have changed. The caller must hold st.mu.
+//
+// Normally the newest block is the same file as before, or has a higher number. JetStream itself replaces it only
+// rarely, so only then are the open files of the process searched.
+func (st *trackedStream) checkNewestBlock() error {
+	name := st.blockDir.fileNames[len(st.blockDir.fileNames)-1]
+	previous, current := st.newestBlock, st.blockDir.infoAtLastSync[name]
+	if previous != nil && blockNumber(name) <= blockNumber(previous.Name()) && !os.SameFile(previous, current) && hasOpenDeletedBlock(st.dir) {
+		return fs.ErrNotExist
+	}
+	if current != nil {
+		st.newestBlock = current
+	}
+	return nil
+}
+
+// forgetIfDeleted drops the tracker of a stream whose directory is gone, unless JetStream still uses the stream's
+// files. In that case the tracker is needed to recognize a directory that takes its place.
+func (s *Syncer) forgetIfDeleted(relativePath string, st *trackedStream) {
+	st.mu.Lock()
+	isStillUsed := st.isLost.Load() || st.newestBlock != nil && hasOpenDeletedBlock(st.dir)
+	st.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !isStillUsed && s.streams[relativePath] == st {
+		delete(s.streams, relativePath)
+	}
+}
+
+// ForgetStream tells the Syncer that a stream has been deleted through the JetStream API. The Syncer then need not find
+// out whether the stream's files were deleted by someone else.
+func (s *Syncer) ForgetStream(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.streams, globalAccountStreamsDir+name)
+}
+
+// LostStreams returns the sorted names of the streams whose files were deleted while JetStream was writing to them.
+// Every sync of such a stream fails with ErrFilesNotFound, until ForgetStream is called for it.
+func (s *Syncer) LostStreams() (names []string) {
+	s.mu.Lock()
+	streams := slices.Collect(maps.Values(s.streams))
+	s.mu.Unlock()
+	for _, st := range streams {
+		if st.isLost.Load() {
+			names = append(names, st.name())
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // syncIfPresent syncs a stream that was found by listing the store directory. It ignores missing files, because the

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,12 +22,16 @@ type trackedStream struct {
 	// assumeInMemoryUntil caches the server's response that this is a memory stream, which has no files to sync. Until
 	// this time, the server is not asked again. Only syncAwaitedStream uses the field, so it needs no lock.
 	assumeInMemoryUntil time.Time
+	// isLost is true once JetStream is known to have written messages to a deleted block. From then on, the files do
+	// not match JetStream's state, even if they are restored from a copy.
+	isLost atomic.Bool
 
 	mu                 sync.Mutex
 	configDir          trackedDir             // guarded by mu; the stream's configuration files
 	blockDir           trackedDir             // guarded by mu; the message blocks
 	consumersDir       trackedDir             // guarded by mu; has a subdirectory for each consumer
 	consumerDirsByName map[string]*trackedDir // guarded by mu; each consumer's configuration and state, by name
+	newestBlock        os.FileInfo            // guarded by mu; the newest message block at the last sync; may be nil
 }
 
 // newTrackedStream returns the tracker for the stream in the directory path.
@@ -90,6 +95,9 @@ func (st *trackedStream) sync(includeConsumerState bool) error {
 }
 
 func (st *trackedStream) syncChanges(includeConsumerState bool) error {
+	if st.isLost.Load() {
+		return fs.ErrNotExist
+	}
 	wasListedAgain, err := st.configDir.sync()
 	if err != nil {
 		return err
@@ -118,7 +126,10 @@ func (st *trackedStream) syncBlocks() error {
 	if names := st.blockDir.fileNames; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
 		return fs.ErrNotExist
 	}
-	if err != nil || !wasListedAgain || st.compactionGuard == nil {
+	if err != nil || !wasListedAgain {
+		return err
+	}
+	if err := st.checkNewestBlock(); err != nil || st.compactionGuard == nil {
 		return err
 	}
 	return st.compactionGuard.protectBlockDir(&st.blockDir)

@@ -355,10 +355,15 @@ func (s *Syncer) listStreams() (trackedStreams []*trackedStream, err error) {
 		}
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.streams, func(path string, _ *trackedStream) bool { return !existingPaths[path] })
 	for path := range existingPaths {
 		trackedStreams = append(trackedStreams, s.trackStream(path))
+	}
+	allStreams := maps.Clone(s.streams)
+	s.mu.Unlock()
+	for path, st := range allStreams {
+		if !existingPaths[path] {
+			s.forgetIfDeleted(path, st)
+		}
 	}
 	return trackedStreams, nil
 }

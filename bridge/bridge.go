@@ -108,7 +108,7 @@ func New(cfg Config) *Bridge {
 	b := &Bridge{cfg: cfg, log: cfg.Logger, Warnings: warning.NewSet(cfg.Logger)}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
-		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() },
+		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 	})
 	b.topicFanout = newTopicFanout(b)
 	b.queues = newQueueManager(b)
@@ -132,7 +132,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 	var streams []*jetstream.StreamInfo
 	if !b.cfg.Broker.IsExternal() {
 		var err error
-		if streams, err = b.listStreams(ctx); err != nil {
+		if streams, err = b.listStreams(ctx, ""); err != nil {
 			return err
 		}
 		b.restoreWatermarks(streams)

@@ -92,9 +92,6 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	}
 	q.loadExpiry(existingConfig.Metadata)
 	q.owner.Store(share.Owner(existingConfig.Metadata))
-	if want := qm.b.cfg.Broker.Replicas(); existingConfig.Replicas < want {
-		qm.b.log.Warn("existing queue has fewer replicas than new queues", "stream", q.stream.Name, "replicas", existingConfig.Replicas, "new_queue_replicas", want)
-	}
 	return qm.b.enableStreamFeatures(ctx, existingConfig, q.subject, q.stream.DedupMarkerSubject(">"))
 }
 

@@ -3,8 +3,6 @@ package bridge
 import (
 	"context"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -44,7 +42,7 @@ func (qm *queueManager) quota(kind queuetable.Kind, owner string) share.Quota {
 	return share.Quota{
 		Set: string(kind), Owner: owner, Limit: qm.table.Share(kind, owner), Err: share.ErrQueues,
 		Count: func(ctx context.Context) (count int, err error) {
-			lister := qm.b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
+			lister := qm.b.cfg.Broker.JS.StreamNames(ctx, stream.DedupMarkerWildcard)
 			for range lister.Name() {
 				count++
 			}
@@ -58,7 +56,7 @@ func (qm *queueManager) quota(kind queuetable.Kind, owner string) share.Quota {
 // because one of them may have to be evicted next. A queue can be deleted while it is being listed, so it is not
 // recorded as known to exist. Otherwise its absence would later be reported as data loss.
 func (qm *queueManager) listOwnedQueues(ctx context.Context, kind queuetable.Kind, owner string) (names []string, err error) {
-	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
+	streams, err := qm.b.listStreams(ctx, stream.DedupMarkerWildcard)
 	for _, info := range streams {
 		if share.Owner(info.Config.Metadata) != owner {
 			continue

@@ -66,23 +66,19 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 		names := slices.Sorted(maps.Keys(missingStreams))
 		qm.b.log.Error("streams are missing from the data directory since the last shutdown; their messages are lost", "streams", names)
 		qm.b.cfg.AuditLogger.Error("stream.lost", "streams", names)
+		for _, name := range names {
+			qm.b.Warnings.RaiseLostStream(name)
+		}
 	}
 	return nil
 }
 
-// listStreams returns the streams on NATS. It reads the whole list before it returns, so that the caller's work on each
-// stream does not count towards jetStreamListTimeout. On an error it also returns the streams listed so far.
-func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
+// listStreams returns the streams on NATS that overlap subjectFilter, which may be empty. It omits offline streams.
+func (b *Bridge) listStreams(ctx context.Context, subjectFilter string) ([]*jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, jetStreamListTimeout)
 	defer cancel()
-	lister := b.cfg.Broker.JS.ListStreams(ctx, opts...)
-	for info := range lister.Info() {
-		infos = append(infos, info)
-	}
-	if err := lister.Err(); err != nil {
-		return infos, fmt.Errorf("listing streams: %w", err)
-	}
-	return infos, nil
+	list, err := b.cfg.Broker.ListStreams(ctx, subjectFilter)
+	return list.Streams, err
 }
 
 // queueFromStream returns the queue that a stream represents. It returns false if the stream is not a queue.
@@ -140,7 +136,7 @@ func (b *Bridge) InitExternal(ctx context.Context) error {
 
 // discoverQueues registers the queues that exist on NATS. It does not modify them.
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
-	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
+	streams, err := qm.b.listStreams(ctx, stream.DedupMarkerWildcard)
 	for _, info := range streams {
 		qm.registerDiscovered(info)
 	}

@@ -124,7 +124,13 @@ func (s *topicStream) open() (*stream.Stream, error) {
 			// topics. Add those subjects again, so that pending SENDs can be stored.
 			return s.b.storedTopics.restoreSubjects(ctx, s)
 		}
-		return st, s.b.Streams.Retry(st.EnsureExists)
+		if err := s.b.Streams.Retry(st.EnsureExists); err != nil {
+			return st, err
+		}
+		if err := s.b.cfg.Broker.RecordStream(s.name); err != nil {
+			s.b.log.Warn("failed to record a stream; its loss in a crash would not be noticed", "stream", s.name, "err", err)
+		}
+		return st, nil
 	})
 }
 

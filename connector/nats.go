@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/storecheck"
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -50,7 +51,7 @@ func (s *Server) natsMode() string {
 
 // initNATS checks the capabilities of the NATS server and creates the declared queues. If that fails with an external
 // server, which may be down, initNATS returns nil and retries in the background until serverCtx is done. Clients are
-// rejected until an attempt succeeds.
+// rejected until an attempt succeeds. After that, natstomp's streams are checked until serverCtx is done.
 func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	var declaredQueues []router.Route
 	for _, name := range s.cfg.Queues.Declare {
@@ -68,23 +69,30 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		}
 	})
 	s.updateMaxBodySize()
-	err := s.tryInitNATS(ctx, declaredQueues)
-	if err == nil || !s.broker.IsExternal() {
+	checker := storecheck.New(storecheck.Config{
+		Broker: s.broker, Bridge: s.bridge, Router: s.env.Router, Destinations: s.cfg.Destinations, Logger: s.log,
+	})
+	err := s.tryInitNATS(ctx, declaredQueues, checker)
+	if err != nil && !s.broker.IsExternal() {
 		return err
 	}
 	s.wg.Go(func() {
-		s.retryWithBackoff(serverCtx, "NATS is not ready; retrying", func() error {
-			return s.tryInitNATS(serverCtx, declaredQueues)
-		})
-		if serverCtx.Err() == nil {
+		if err != nil {
+			s.retryWithBackoff(serverCtx, "NATS is not ready; retrying", func() error {
+				return s.tryInitNATS(serverCtx, declaredQueues, checker)
+			})
+			if serverCtx.Err() != nil {
+				return
+			}
 			s.log.Info("NATS is ready", "server", s.broker.ServerName(), "durability", s.broker.Durability())
 		}
+		checker.Run(serverCtx)
 	})
 	return nil
 }
 
 // tryInitNATS is a single attempt of initNATS. On success it sets s.natsInitialized.
-func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route) error {
+func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route, checker *storecheck.Checker) error {
 	ctx, cancel := context.WithTimeout(ctx, natsInitTimeout)
 	defer cancel()
 	if err := s.broker.ProbeJetStream(ctx); err != nil {
@@ -94,7 +102,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route)
 	if err := s.bridge.InitExternal(ctx); err != nil {
 		return err
 	}
-	if err := s.bridge.WarnAboutOverlappingStreams(ctx); err != nil {
+	if err := checker.CheckOverlaps(ctx); err != nil {
 		return err
 	}
 	for _, route := range declaredQueues {

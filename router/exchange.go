@@ -111,3 +111,6 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 	}
 	return "/" + exchangePathPrefix + name + "/" + key, true
 }
+
+// IsExchangeSubject reports whether subject carries the messages of an exchange.
+func IsExchangeSubject(subject string) bool { return strings.HasPrefix(subject, exchangeSubjectPrefix) }

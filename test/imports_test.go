@@ -31,6 +31,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
+		"bridge/storecheck",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},
@@ -114,7 +115,8 @@ var allowedImports = map[string][]string{
 		"bridge/internal/window", "bridge/warning",
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
-	"bridge/rpc": {"bridge/broker", "bridge/message", "connector/frame", "router"},
+	"bridge/rpc":        {"bridge/broker", "bridge/message", "connector/frame", "router"},
+	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
 		"bridge/internal/window",
 		"bridge/broker", "bridge/internal/resend", "bridge/message", "router",
@@ -129,6 +131,7 @@ var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge/internal/window",
 		"bridge/clusterlock", "bridge/queueusage",
+		"bridge/storecheck",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
 		"bridge/fanout",
@@ -169,7 +172,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/monitor"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

@@ -56,6 +56,7 @@ type Broker struct {
 	streamsToRepair []string      // after an unclean stop, the streams that may end in an incomplete atomic batch
 	watermarksMu    sync.Mutex
 	watermarks      DeliveryWatermarks // guarded by watermarksMu once Start has returned
+	recordedStreams []string           // guarded by watermarksMu; the names passed to RecordStream
 	loginOption     nats.Option        // nil if the embedded server requires no login
 
 	// These fields are only set for an external NATS server.
@@ -278,6 +279,9 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 	if b.IsExternal() {
 		return nil
 	}
+	b.watermarksMu.Lock()
+	watermarks.MaxDeliveredSeqByStream = withStreams(watermarks.MaxDeliveredSeqByStream, b.recordedStreams)
+	b.watermarksMu.Unlock()
 	if syncErr != nil {
 		b.log.Error("failed to sync the data directory; recent writes may not be on disk", "err", syncErr)
 		watermarks.WasCleanShutdown = false

@@ -8,6 +8,9 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
@@ -52,6 +55,35 @@ func (b *Broker) DeleteWatermark(stream string) error {
 	delete(maxDeliveredSeqs, stream)
 	b.watermarks.MaxDeliveredSeqByStream = maxDeliveredSeqs
 	return writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: maxDeliveredSeqs})
+}
+
+// RecordStream adds a stream to the file of highest delivered sequences, now and when the Broker stops, so that the
+// next start notices if the stream is missing. Use it for streams that natstomp never deletes. It is a no-op unless the
+// embedded server stores new streams in files.
+func (b *Broker) RecordStream(stream string) error {
+	if b.storeDir == "" || b.Storage() != jetstream.FileStorage {
+		return nil
+	}
+	b.watermarksMu.Lock()
+	defer b.watermarksMu.Unlock()
+	if !slices.Contains(b.recordedStreams, stream) {
+		b.recordedStreams = append(b.recordedStreams, stream)
+	}
+	if _, ok := b.watermarks.MaxDeliveredSeqByStream[stream]; ok {
+		return nil
+	}
+	b.watermarks.MaxDeliveredSeqByStream = withStreams(b.watermarks.MaxDeliveredSeqByStream, b.recordedStreams)
+	return writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: b.watermarks.MaxDeliveredSeqByStream})
+}
+
+// withStreams returns a copy of maxDeliveredSeqs that has an entry for each of the streams. A new entry is 0.
+func withStreams(maxDeliveredSeqs map[string]uint64, streams []string) map[string]uint64 {
+	result := make(map[string]uint64, len(maxDeliveredSeqs)+len(streams))
+	for _, stream := range streams {
+		result[stream] = 0
+	}
+	maps.Copy(result, maxDeliveredSeqs)
+	return result
 }
 
 func readWatermarks(dir string) (DeliveryWatermarks, error) {

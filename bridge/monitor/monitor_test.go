@@ -91,7 +91,7 @@ func TestQueues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if list, err := m.Queues(t.Context()); err != nil || len(list) != 4 {
+	if list, _, err := m.Queues(t.Context()); err != nil || len(list) != 4 {
 		t.Errorf("got %+v, %v, want no bound queue whose consumer is missing", list, err)
 	}
 	// Publish the messages before creating the consumer. A new consumer counts the stored messages immediately, whereas
@@ -102,7 +102,7 @@ func TestQueues(t *testing.T) {
 	if _, err := js.CreateConsumer(t.Context(), "ORDERS", workersConsumerConfig); err != nil {
 		t.Fatal(err)
 	}
-	list, err := m.Queues(t.Context())
+	list, _, err := m.Queues(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestRates(t *testing.T) {
 	m, r, js := startMonitor(t)
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 10)
-	if list, err := m.Queues(t.Context()); err != nil || list[0].StoredPerSecond != 0 || list[0].RemovedPerSecond != 0 {
+	if list, _, err := m.Queues(t.Context()); err != nil || list[0].StoredPerSecond != 0 || list[0].RemovedPerSecond != 0 {
 		t.Errorf("got %+v, %v, want rates of zero", list, err)
 	}
 	start := time.Now()
@@ -134,7 +134,7 @@ func TestRates(t *testing.T) {
 	if n, err := m.Purge(t.Context(), route); err != nil || n != 30 {
 		t.Errorf("got %d, %v, want 30 messages purged", n, err)
 	}
-	list, err := m.Queues(t.Context())
+	list, _, err := m.Queues(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestRates(t *testing.T) {
 	}
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 1)
-	if list, err = m.Queues(t.Context()); err != nil || list[0].StoredPerSecond <= 0 || list[0].RemovedPerSecond != 0 {
+	if list, _, err = m.Queues(t.Context()); err != nil || list[0].StoredPerSecond <= 0 || list[0].RemovedPerSecond != 0 {
 		t.Errorf("after recreating the queue: got %+v, %v", list, err)
 	}
 }

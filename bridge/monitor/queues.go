@@ -88,27 +88,27 @@ const (
 // New returns a Monitor.
 func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 
-// Queues returns all queues with their rates, sorted by channel. If it has not been called within the last minute, it
-// takes an extra 250 ms to measure the rates.
-func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
+// Queues is like List, but also measures the rates. If it has not been called within the last minute, it takes an extra
+// 250 ms for that. The rates are 0 if there is no earlier result to compare with and some streams are offline.
+func (m *Monitor) Queues(ctx context.Context) (queues []Queue, offlineStreams []string, err error) {
 	baseline := m.baselineSnapshot(time.Now())
 	if baseline == nil {
-		queues, err := m.List(ctx)
-		if err != nil {
-			return nil, err
+		if queues, offlineStreams, err = m.List(ctx); err != nil {
+			return nil, nil, err
 		}
-		baseline = m.takeSnapshot(queues)
+		if baseline = m.takeSnapshot(queues); len(offlineStreams) > 0 {
+			return queues, offlineStreams, nil // A second listing would wait for the offline streams again.
+		}
 	}
 	if delay := minRateMeasurementPeriod - time.Since(baseline.takenAt); delay > 0 {
 		select {
 		case <-time.After(delay):
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return nil, nil, ctx.Err()
 		}
 	}
-	queues, err := m.List(ctx)
-	if err != nil {
-		return nil, err
+	if queues, offlineStreams, err = m.List(ctx); err != nil {
+		return nil, nil, err
 	}
 	currentSnapshot := m.takeSnapshot(queues)
 	elapsedSeconds := currentSnapshot.takenAt.Sub(baseline.takenAt).Seconds()
@@ -120,7 +120,7 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 		}
 		q.StoredPerSecond, q.RemovedPerSecond = float64(q.TotalStoredCount-baselineQueue.TotalStoredCount)/elapsedSeconds, float64(q.TotalRemovedCount-baselineQueue.TotalRemovedCount)/elapsedSeconds
 	}
-	return queues, nil
+	return queues, offlineStreams, nil
 }
 
 // baselineSnapshot returns the oldest snapshot that is recent enough for computing rates, or nil.
@@ -150,32 +150,57 @@ func (m *Monitor) takeSnapshot(queues []Queue) *queuesSnapshot {
 	return s
 }
 
-// List returns all queues, sorted by channel, without their rates.
-func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
-	var queues []Queue
-	streams, err := m.listStreams(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("listing queues: %w", err)
+// List returns all queues, sorted by channel, without their rates. The queues of streams for which no NATS server
+// responds are omitted, and offlineStreams holds the sorted names of those streams.
+func (m *Monitor) List(ctx context.Context) (queues []Queue, offlineStreams []string, err error) {
+	var (
+		boundQueues  []Queue
+		offlineBound []string
+		boundErr     error
+		wg           sync.WaitGroup
+	)
+	// Both requests may have to wait for offline streams, so they run at the same time.
+	wg.Go(func() { boundQueues, offlineBound, boundErr = m.listBoundQueues(ctx) })
+	list, err := m.cfg.Broker.ListStreams(ctx, m.cfg.QueueSubjectWildcard)
+	wg.Wait()
+	if err = cmp.Or(err, boundErr); err != nil {
+		return nil, nil, fmt.Errorf("listing queues: %w", err)
 	}
-	for _, info := range streams {
+	for _, info := range list.Streams {
 		if q, ok := m.queueFromStream(info); ok {
 			queues = append(queues, q)
 		}
 	}
 	if err := m.excludeInternalMessages(ctx, queues); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	queues = append(queues, boundQueues...)
+	slices.SortFunc(queues, func(a, b Queue) int { return cmp.Compare(a.Channel, b.Channel) })
+	offlineStreams = slices.Concat(list.Offline, offlineBound)
+	slices.Sort(offlineStreams)
+	return queues, slices.Compact(offlineStreams), nil
+}
+
+// listBoundQueues returns the queues that are bound to existing consumers, and the streams of those that are offline.
+func (m *Monitor) listBoundQueues(ctx context.Context) (queues []Queue, offlineStreams []string, err error) {
+	var streamNames []string
 	for _, route := range m.cfg.BoundQueueRoutes {
+		streamNames = append(streamNames, route.Binding.Stream)
+	}
+	offlineStreams = m.cfg.Broker.LookUpStreams(ctx, streamNames).Offline
+	for _, route := range m.cfg.BoundQueueRoutes {
+		if slices.Contains(offlineStreams, route.Binding.Stream) {
+			continue
+		}
 		q, err := m.fetchBoundQueue(ctx, route)
 		switch {
 		case err == nil:
 			queues = append(queues, q)
 		case !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, jetstream.ErrConsumerNotFound):
-			return nil, fmt.Errorf("looking up the binding for %s: %w", route.Binding.Destination, err)
+			return nil, nil, fmt.Errorf("looking up the binding for %s: %w", route.Binding.Destination, err)
 		}
 	}
-	slices.SortFunc(queues, func(a, b Queue) int { return cmp.Compare(a.Channel, b.Channel) })
-	return queues, nil
+	return queues, offlineStreams, nil
 }
 
 // queueFromStream returns the queue that a stream stores. It returns false if the stream is not a queue.

@@ -31,6 +31,8 @@ type Config struct {
 	PublishTimeout time.Duration
 	// AfterOutage is called after the control connection has reconnected. Calls do not overlap, and may block.
 	AfterOutage func()
+	// OnDataLoss is called with the name of a stream that has lost stored messages. It must not block.
+	OnDataLoss func(streamName string)
 }
 
 // Client holds the state that all streams of a node share: the NATS connections, the resend scheduler, buffered acks,

@@ -207,6 +207,7 @@ func (st *Stream) fetchInfo() (info *jetstream.StreamInfo, err error) {
 
 func (c *Client) reportDataLoss(streamName, logMessage string) {
 	c.lostStreamCount.Add(1)
+	c.cfg.OnDataLoss(streamName)
 	c.log.Warn(logMessage, "stream", streamName)
 	c.cfg.AuditLogger.Warn("stream.lost", "stream", streamName)
 }

@@ -14,6 +14,15 @@ const (
 	// WaitingTransaction means that a committed transaction cannot store some of its messages. The key is the ID of
 	// the transaction.
 	WaitingTransaction Kind = "waiting_transaction"
+	// WeakDurability means that a stream stores its messages less safely than CONNECTED announces. The key is the name
+	// of the stream, as for the next three kinds.
+	WeakDurability Kind = "weak_durability"
+	// OfflineStream means that no NATS server responds for a stream.
+	OfflineStream Kind = "offline_stream"
+	// UnreachableMessages means that a stream holds messages that no destination maps to.
+	UnreachableMessages Kind = "unreachable_messages"
+	// LostStream means that a stream, or some of its messages, has disappeared. See Set.RaiseLostStream.
+	LostStream Kind = "lost_stream"
 )
 
 // kinds lists all kinds.
@@ -21,4 +30,5 @@ var kinds = []Kind{
 	NativeRequests,
 	OverlappingStream,
 	WaitingTransaction,
+	WeakDurability, OfflineStream, UnreachableMessages, LostStream,
 }

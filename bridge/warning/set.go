@@ -57,6 +57,11 @@ func (s *Set) Raise(kind Kind, key, text string) {
 	}
 }
 
+// RaiseLostStream raises a warning of the kind LostStream.
+func (s *Set) RaiseLostStream(name string) {
+	s.Raise(LostStream, name, "stream "+name+" was deleted or has lost messages; restore it from a backup, or have the producers send the messages again")
+}
+
 // put stores a warning if there is room, and reports whether it added a new one.
 func (s *Set) put(kind Kind, key, text string) bool {
 	s.mu.Lock()

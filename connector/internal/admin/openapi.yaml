@@ -97,6 +97,7 @@ paths:
                 type: object
                 properties:
                   absent_servers: {type: array, description: NATS servers that hold queue replicas but are not responding, items: {type: string}}
+                  offline_streams: {type: array, description: Streams for which no NATS server responds. Their queues are not listed., items: {type: string}}
                   queues: {type: array, items: {$ref: "#/components/schemas/Queue"}}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}

@@ -38,6 +38,8 @@ type QueueList struct {
 	Queues []Queue `json:"queues"`
 	// UnresponsiveNATSServers lists the NATS servers that should hold queue replicas but do not respond.
 	UnresponsiveNATSServers []string `json:"absent_servers"`
+	// OfflineStreams lists the streams for which no NATS server responds. Their queues are missing from Queues.
+	OfflineStreams []string `json:"offline_streams"`
 	// UnresponsiveNodes lists the nodes that did not respond. Their consumers and unacked messages are not counted.
 	UnresponsiveNodes []string `json:"silent_nodes"`
 }

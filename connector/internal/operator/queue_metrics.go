@@ -72,7 +72,7 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 	defer close(done)
 	start := time.Now()
 	ctx, cancel := o.bridge.Streams.WithTimeout(queueScanTimeout)
-	queues, err := o.queueMonitor.List(ctx)
+	queues, _, err := o.queueMonitor.List(ctx)
 	cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +115,7 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	if err != nil {
 		return nil, err
 	}
-	queues, err := o.queueMonitor.List(ctx)
+	queues, _, err := o.queueMonitor.List(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -84,7 +84,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	queues, err := o.queueMonitor.Queues(ctx)
+	queues, offlineStreams, err := o.queueMonitor.Queues(ctx)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
@@ -96,6 +96,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		Queues:                  make([]admin.Queue, 0, len(queues)),
 		UnresponsiveNodes:       unresponsiveNodes,
 		UnresponsiveNATSServers: append([]string{}, monitor.AbsentServers(queues)...),
+		OfflineStreams:          append([]string{}, offlineStreams...),
 	}
 	for _, q := range queues {
 		adminQueue := admin.Queue{
@@ -189,6 +190,15 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	index, found := slices.BinarySearchFunc(list.Queues, route.Channel, func(q admin.Queue, channel string) int {
 		return cmp.Compare(q.Name, channel)
 	})
+	streamName := bridge.QueueStream(route.Channel)
+	if route.Binding != nil {
+		streamName = route.Binding.Stream
+	}
+	if slices.Contains(list.OfflineStreams, streamName) {
+		return admin.QueueDetail{}, &admin.StatusError{
+			Status: http.StatusServiceUnavailable, Text: fmt.Sprintf("queue %q is offline, because no NATS server responds for stream %s", name, streamName),
+		}
+	}
 	if !found {
 		return admin.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
 	}

@@ -26,10 +26,11 @@ const clientErrorColumns = [
   { title: "Last seen", number: true, wideScreenOnly: true, cell: (r) => formatTime(r.at) },
 ];
 
-function renderQueueProblems({ queues, absent_servers: absentServers }) {
+function renderQueueProblems({ queues, absent_servers: absentServers, offline_streams: offlineStreams }) {
   const problemQueues = queues.filter((q) => q.remark).sort((a, b) => urgency(b) - urgency(a) || b.messages - a.messages);
   return [
     absentServers.length > 0 && h("p", { class: "alarm" }, `Some queue replicas are offline because these NATS servers are unavailable: ${absentServers.join(", ")}.`),
+    offlineStreams.length > 0 && h("p", { class: "alarm" }, `Queues that are offline and not listed: ${formatCount(offlineStreams.length)}.`),
     problemQueues.length > 0 && h("div", {}, h("h2", {}, "Queues that need attention"), staticTable("Queues that need attention", queueColumns, problemQueues.slice(0, maxRows)),
       problemQueues.length > maxRows && h("p", { class: "empty" }, h("a", { href: "#/queues?sort=remark" }, `Show ${formatCount(problemQueues.length - maxRows)} more`))),
   ];

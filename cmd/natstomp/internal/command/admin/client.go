@@ -196,9 +196,14 @@ func (c *Client) do(method, path string, v any) ([]byte, error) {
 
 // warnUnresponsiveNodes prints a warning about the nodes that did not respond to a cluster-wide request.
 func (c *Client) warnUnresponsiveNodes(nodes []string) {
-	if len(nodes) > 0 {
+	c.warnIncomplete("these nodes did not respond", nodes)
+}
+
+// warnIncomplete prints a warning that the output lacks the data of the named objects, unless there are none.
+func (c *Client) warnIncomplete(reason string, names []string) {
+	if len(names) > 0 {
 		// The write error is ignored, because there is no place besides stderr to report it.
-		_ = cli.WriteWithTimeout(c.Stderr, "warning: the output is incomplete, because these nodes did not respond: "+strings.Join(nodes, ", ")+"\n")
+		_ = cli.WriteWithTimeout(c.Stderr, "warning: the output is incomplete, because "+reason+": "+strings.Join(names, ", ")+"\n")
 	}
 }
 

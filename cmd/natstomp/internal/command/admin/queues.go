@@ -122,6 +122,7 @@ columns:
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		var list struct {
 			Queues            []queueInfo
+			OfflineStreams    []string `json:"offline_streams"`
 			UnresponsiveNodes []string `json:"silent_nodes"`
 		}
 		if printed, err := api.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil || printed {
@@ -131,6 +132,7 @@ columns:
 			return err
 		}
 		api.warnUnresponsiveNodes(list.UnresponsiveNodes)
+		api.warnIncomplete("these streams are offline", list.OfflineStreams)
 		return printQueueTable(api.Stdout, list.Queues, time.Now())
 	})
 }

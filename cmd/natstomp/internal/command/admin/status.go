@@ -56,6 +56,7 @@ type serverStatus struct {
 
 	Queues             []queueInfo
 	OfflineNATSServers []string `json:"absent_servers"`
+	OfflineStreams     []string `json:"offline_streams"`
 	queuesErr          error
 
 	Refusals          []refusalInfo
@@ -104,6 +105,8 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	})
 	if s.queuesErr != nil {
 		printRow("queues\tunavailable, check that a majority of the NATS servers is running (%v)", s.queuesErr)
+	} else if len(s.OfflineStreams) > 0 {
+		printRow("queues\t%d online, %d with warnings; %d offline and not listed", len(s.Queues), len(queuesWithWarnings), len(s.OfflineStreams))
 	} else {
 		printRow("queues\t%d total, %d with warnings", len(s.Queues), len(queuesWithWarnings))
 	}

@@ -1,0 +1,133 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// streamListPageSize is the number of streams in one response to STREAM.LIST.
+	streamListPageSize = 256
+	// maxParallelListRequests limits the concurrent API requests of one call of ListStreams.
+	maxParallelListRequests = 16
+	// offlineRecheckTimeout is how long ListStreams waits for the streams that did not respond to STREAM.LIST.
+	offlineRecheckTimeout = time.Second
+	// streamLookupTimeout is how long LookUpStreams waits for a stream. JetStream waits as long in STREAM.LIST.
+	streamLookupTimeout = 4 * time.Second
+)
+
+// StreamList is the result of ListStreams.
+type StreamList struct {
+	// Streams describes the streams that responded, sorted by name.
+	Streams []*jetstream.StreamInfo
+	// Offline holds the sorted names of the streams for which no NATS server responded.
+	Offline []string
+}
+
+// streamListPage is a response to STREAM.LIST.
+type streamListPage struct {
+	APIResponse
+	Total   int                     `json:"total"`
+	Streams []*jetstream.StreamInfo `json:"streams"`
+	Missing []string                `json:"missing"`
+}
+
+// ListStreams returns the streams that have a subject that overlaps subjectFilter, or all streams if subjectFilter is
+// empty. Unlike the listing in nats.go, it also works if some streams are offline. The call then takes up to 5 s,
+// because JetStream waits for those streams.
+func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamList, error) {
+	pages, err := b.fetchStreamListPages(ctx, subjectFilter)
+	if err != nil {
+		return StreamList{}, fmt.Errorf("listing streams: %w", err)
+	}
+	infoByName, isMissing := map[string]*jetstream.StreamInfo{}, map[string]bool{}
+	for _, page := range pages {
+		for _, info := range page.Streams {
+			infoByName[info.Config.Name] = info
+		}
+		for _, name := range page.Missing {
+			isMissing[name] = true
+			delete(infoByName, name) // JetStream may have listed the stream with an empty state.
+		}
+	}
+	// A stream is also missing from the list if it is being deleted or has just elected a leader.
+	recheckCtx, cancel := context.WithTimeout(ctx, offlineRecheckTimeout)
+	defer cancel()
+	list := b.LookUpStreams(recheckCtx, slices.Collect(maps.Keys(isMissing)))
+	list.Streams = slices.AppendSeq(list.Streams, maps.Values(infoByName))
+	slices.SortFunc(list.Streams, compareStreamNames)
+	return list, ctx.Err()
+}
+
+func compareStreamNames(a, b *jetstream.StreamInfo) int {
+	return cmp.Compare(a.Config.Name, b.Config.Name)
+}
+
+// fetchStreamListPages requests all pages of the stream list. It requests them concurrently, because each page that
+// includes an offline stream takes 4 s.
+func (b *Broker) fetchStreamListPages(ctx context.Context, subjectFilter string) ([]streamListPage, error) {
+	// STREAM.NAMES does not contact the streams. With this offset, it returns only their number.
+	var count struct {
+		APIResponse
+		Total int `json:"total"`
+	}
+	if err := b.CallAPI(ctx, "STREAM.NAMES", map[string]any{"subject": subjectFilter, "offset": 1 << 30}, &count); err != nil {
+		return nil, err
+	}
+	var pages []streamListPage
+	// The loop repeats if so many streams were created in the meantime that there is another page.
+	for total := count.Total; len(pages)*streamListPageSize < total; total = pages[len(pages)-1].Total {
+		firstNewPage := len(pages)
+		pages = append(pages, make([]streamListPage, (total-1)/streamListPageSize+1-len(pages))...)
+		var requests errgroup.Group
+		requests.SetLimit(maxParallelListRequests)
+		for i := firstNewPage; i < len(pages); i++ {
+			requests.Go(func() error {
+				return b.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": subjectFilter, "offset": i * streamListPageSize}, &pages[i])
+			})
+		}
+		if err := requests.Wait(); err != nil {
+			return nil, err
+		}
+	}
+	return pages, nil
+}
+
+// LookUpStreams returns the named streams, and omits those that do not exist. A stream counts as offline if it does not
+// respond within 4 s.
+func (b *Broker) LookUpStreams(ctx context.Context, names []string) StreamList {
+	ctx, cancel := context.WithTimeout(ctx, streamLookupTimeout)
+	defer cancel()
+	var (
+		mu       sync.Mutex
+		list     StreamList // guarded by mu
+		requests errgroup.Group
+	)
+	requests.SetLimit(maxParallelListRequests)
+	for _, name := range names {
+		requests.Go(func() error {
+			s, err := b.JS.Stream(ctx, name)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				list.Streams = append(list.Streams, s.CachedInfo())
+			} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+				list.Offline = append(list.Offline, name)
+			}
+			return nil
+		})
+	}
+	_ = requests.Wait() // Wait cannot fail, because every goroutine of the group returns nil.
+	slices.SortFunc(list.Streams, compareStreamNames)
+	slices.Sort(list.Offline)
+	return list
+}

@@ -76,9 +76,10 @@ type Bridge struct {
 	storeStream *topicStream // the stream behind /topic-store
 	bindings    *bindingResolver
 
-	storedTopics *storedTopics
-	locker       *clusterlock.Locker
-	shareGate    share.Gate
+	storedTopics       *storedTopics
+	locker             *clusterlock.Locker
+	shareGate          share.Gate
+	hasRecoveredQueues bool // set by Start and read by Stop
 
 	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
 	Streams *stream.Client

@@ -28,6 +28,7 @@ func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams
 		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
 		}
+		qm.b.hasRecoveredQueues = true
 	}
 	qm.expiryLoopWG.Go(qm.runExpiryLoop)
 	return nil
@@ -208,8 +209,8 @@ func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 // is not a queue keeps its previous watermark, and is omitted once all its consumers have read past that sequence.
 func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	watermarks := b.Streams.Watermarks()
-	if len(watermarks) == 0 && len(b.cfg.Queues.Watermarks) > 0 && b.cfg.Queues.CleanShutdown {
-		// The watermarks were never restored because startup was aborted. Save the previous run's values again.
+	if !b.hasRecoveredQueues && len(b.cfg.Queues.Watermarks) > 0 && b.cfg.Queues.CleanShutdown {
+		// Startup was aborted before any message could be delivered. Save the previous run's values again.
 		watermarks = maps.Clone(b.cfg.Queues.Watermarks)
 	}
 	var mu sync.Mutex // guards watermarks

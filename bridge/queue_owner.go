@@ -3,6 +3,8 @@ package bridge
 import (
 	"context"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -42,7 +44,7 @@ func (qm *queueManager) quota(kind queuetable.Kind, owner string) share.Quota {
 	return share.Quota{
 		Set: string(kind), Owner: owner, Limit: qm.table.Share(kind, owner), Err: share.ErrQueues,
 		Count: func(ctx context.Context) (count int, err error) {
-			lister := qm.b.cfg.Broker.JS.StreamNames(ctx, stream.DedupMarkerWildcard)
+			lister := qm.b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
 			for range lister.Name() {
 				count++
 			}

@@ -38,8 +38,8 @@ type Config struct {
 	// DropCheckInterval is how often the Bridge polls the stream of durable subscriptions for evicted messages and
 	// deleted subscriptions. The default is 10 s.
 	DropCheckInterval time.Duration
-	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see package
-	// share). The default, 0, means no shares, as does 1.
+	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see
+	// package share). The default, 0, means no shares, as does 1.
 	UserShare float64
 	// Queues configures /queue.
 	Queues QueueConfig

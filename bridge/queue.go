@@ -56,7 +56,7 @@ type queue struct {
 	consumer *stream.Consumer
 	settings QueueSettings
 	isReady  atomic.Bool // true if the queue's stream and consumer existed when last checked
-	// owner holds a string: the owner in the stream's metadata, or the owner for whom the stream is about to be created.
+	// owner holds a string: the owner in the stream's metadata, or the owner for whom the stream is being created.
 	owner atomic.Value
 	// creationCount and deletionCount are the numbers of goroutines that are creating and deleting the queue.
 	creationCount, deletionCount atomic.Int32

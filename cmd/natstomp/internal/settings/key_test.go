@@ -95,6 +95,8 @@ func TestNamesAreUnique(t *testing.T) {
 func sampleValue(t *testing.T, typ reflect.Type) (string, any) {
 	t.Helper()
 	switch typ {
+	case reflect.TypeFor[float64]():
+		return "0.25", 0.25
 	case reflect.TypeFor[string]():
 		return "sample: text", "sample: text"
 	case reflect.TypeFor[connector.Secret]():

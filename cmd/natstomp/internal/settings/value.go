@@ -100,7 +100,7 @@ func parseBool(text string) (bool, error) {
 // octal or hexadecimal.
 var decimalIntegerPattern = regexp.MustCompile(`^-?(0|[1-9][0-9]*(_[0-9]+)*)$`)
 
-// decimalNumberPattern matches numbers such as 1, 0.5 and .5, but not the other forms that strconv accepts, such as NaN.
+// decimalNumberPattern matches numbers such as 1, 0.5 and .5, but not NaN or the other forms of strconv.
 var decimalNumberPattern = regexp.MustCompile(`^-?[0-9]*\.?[0-9]+(e[-+]?[0-9]+)?$`)
 
 func parseInt(text string) (int, error) {

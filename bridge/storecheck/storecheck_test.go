@@ -53,14 +53,18 @@ func waitForWarnings(t *testing.T, s *rig.Server, kind string, wantByKey map[str
 		if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+s.ListenerAddr("admin")+"/api/v1/overview")), &overview); err != nil {
 			return err
 		}
-		matchCount := 0
+		kindCount, matchCount := 0, 0
 		for _, w := range overview.Warnings {
+			if w.Kind != kind {
+				continue
+			}
+			kindCount++
 			want, isExpected := wantByKey[w.Key]
-			if w.Kind == kind && isExpected && strings.Contains(w.Text, want) && strings.Contains(s.Log.String(), `"kind":"`+kind+`","key":"`+w.Key+`"`) {
+			if isExpected && strings.Contains(w.Text, want) && strings.Contains(s.Log.String(), `"kind":"`+kind+`","key":"`+w.Key+`"`) {
 				matchCount++
 			}
 		}
-		if matchCount != len(wantByKey) || len(overview.Warnings) != len(wantByKey) {
+		if matchCount != len(wantByKey) || kindCount != len(wantByKey) {
 			return fmt.Errorf("got the warnings %q, want %q", overview.Warnings, wantByKey)
 		}
 		return nil

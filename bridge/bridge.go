@@ -35,9 +35,9 @@ type Config struct {
 	RequestTimeout time.Duration
 	// ExpiryCheckInterval is how often the Bridge checks for expired queues. The default is 1 s.
 	ExpiryCheckInterval time.Duration
-	// DropCheckInterval is how often the Bridge polls the stream of durable subscriptions for evicted messages and
-	// deleted subscriptions. The default is 10 s.
-	DropCheckInterval time.Duration
+	// DurableCheckInterval is how often the Bridge polls the stream of durable subscriptions for subscriptions that
+	// native clients have deleted. The default is 10 s.
+	DurableCheckInterval time.Duration
 	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see
 	// package share). The default, 0, means no shares, as does 1.
 	UserShare float64
@@ -89,11 +89,10 @@ type Bridge struct {
 	Warnings *warning.Set
 
 	// Counters reported by Stats.
-	expiredOnSendCount         atomic.Uint64 // messages that had already expired when they were sent
-	missingStreamCount         atomic.Uint64 // streams that were missing from the store at startup
-	deletedQueueCount          atomic.Uint64
-	droppedGroupMessageCount   atomic.Uint64
-	droppedDurableMessageCount atomic.Uint64
+	expiredOnSendCount       atomic.Uint64 // messages that had already expired when they were sent
+	missingStreamCount       atomic.Uint64 // streams that were missing from the store at startup
+	deletedQueueCount        atomic.Uint64
+	droppedGroupMessageCount atomic.Uint64
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -105,7 +104,7 @@ func New(cfg Config) *Bridge {
 		cfg.Queues.Settings = func(string) QueueSettings { return QueueSettings{} }
 	}
 	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
-	cfg.DropCheckInterval = cmp.Or(cfg.DropCheckInterval, defaultDropCheckInterval)
+	cfg.DurableCheckInterval = cmp.Or(cfg.DurableCheckInterval, defaultDurableCheckInterval)
 	b := &Bridge{cfg: cfg, log: cfg.Logger, Warnings: warning.NewSet(cfg.Logger)}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
@@ -175,8 +174,8 @@ type Stats struct {
 	// DroppedGroupMessages counts topic messages that were lost because a member of a subscriber group (the x-group
 	// header) unsubscribed while NATS was delivering them to that member.
 	DroppedGroupMessages uint64
-	// DroppedDurableMessages counts topic messages that were removed from a full stream before all durable
-	// subscriptions had received them. All nodes watch the same stream, so their counts must not be added up.
+	// DroppedDurableMessages counts topic messages that this node has dropped from the backlogs of durable
+	// subscriptions, because their stream was full.
 	DroppedDurableMessages uint64
 }
 
@@ -184,7 +183,7 @@ type Stats struct {
 func (b *Bridge) Stats() Stats {
 	s := Stats{
 		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
-		DroppedGroupMessages: b.droppedGroupMessageCount.Load(), DroppedDurableMessages: b.droppedDurableMessageCount.Load(),
+		DroppedGroupMessages: b.droppedGroupMessageCount.Load(), DroppedDurableMessages: b.storedTopics.trimmer.DroppedCount(),
 	}
 	s.ExpiredMessages += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreamCount.Load()

@@ -118,7 +118,7 @@ func (q *queue) loadExpiry(metadata map[string]string) {
 // streamNeedsUpdate reports whether two stream configurations differ in a setting that natstomp manages.
 func streamNeedsUpdate(current, desired jetstream.StreamConfig) bool {
 	return !slices.Equal(current.Subjects, desired.Subjects) || current.MaxBytes != desired.MaxBytes || current.MaxAge != desired.MaxAge ||
-		current.Duplicates != desired.Duplicates || current.AllowMsgTTL != desired.AllowMsgTTL ||
+		current.Duplicates != desired.Duplicates || current.Discard != desired.Discard || current.AllowMsgTTL != desired.AllowMsgTTL ||
 		current.AllowAtomicPublish != desired.AllowAtomicPublish || current.AllowDirect != desired.AllowDirect ||
 		current.AllowBatchPublish != desired.AllowBatchPublish ||
 		current.Metadata[channelMetadataKey] != desired.Metadata[channelMetadataKey] || current.Metadata[expiryMetadataKey] != desired.Metadata[expiryMetadataKey]

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/native"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -54,8 +55,9 @@ type storedTopics struct {
 	configuredSubjects     atomic.Pointer[[]string] // the configured topics, except those that another stream stores
 	indexReloadSemaphore   chan struct{}            // capacity 1; serializes reloadSubjectIndex
 	topicsChangedSub       *nats.Subscription
+	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDeletedDurables last polled it
+	trimmer                *backlog.Trimmer                     // enforces the size limit of durableTopicsStream
 	nativeRequests         *native.Watcher
-	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDroppedMessages last polled it
 
 	// isIndexRefreshPending is true while a call of refreshSubjectIndex is scheduled, and isSubjectPrunePending while a
 	// call of pruneSubjects is scheduled. The flags prevent duplicate calls.
@@ -73,6 +75,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 			b: b, name: durableTopicsStreamName, description: "natstomp topics with durable subscriptions",
 			permanentSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
 		},
+		trimmer:              b.newBacklogTrimmer(),
 		indexReloadSemaphore: make(chan struct{}, 1), nativeRequests: native.NewWatcher(b.cfg.Broker, b.Warnings),
 	}
 }
@@ -137,7 +140,8 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
-	t.b.Streams.StartGoroutine(t.watchDroppedMessages)
+	t.b.Streams.StartGoroutine(t.watchDeletedDurables)
+	t.trimmer.Start()
 	t.b.Streams.StartGoroutine(func() { t.nativeRequests.Run(t.b.Streams.Lifetime()) })
 	t.topicsChangedSub, err = t.b.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) {
 		if t.isIndexRefreshPending.CompareAndSwap(false, true) {
@@ -335,6 +339,7 @@ func (t *storedTopics) reloadSubjectIndex() error {
 		info := jsStream.CachedInfo()
 		if s == &t.durableTopicsStream {
 			t.lastDurableStreamInfo.CompareAndSwap(nil, info)
+			t.trimmer.Wake()
 		}
 		subjectsByStream[s.name] = info.Config.Subjects
 		for _, subject := range info.Config.Subjects {

@@ -224,7 +224,7 @@ func TestDropsAreCounted(t *testing.T) {
 	t.Parallel()
 	const sentCount = 400
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Store.MaxBytes, cfg.DropCheckInterval = 64<<10, shortPollInterval
+		cfg.Store.MaxBytes = 64 << 10
 	})
 	consumer := newFakeConsumer(sentCount)
 	id := bridge.DurableID{Name: "away"}
@@ -367,7 +367,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 			srv, c := startNATS(t), newFakeConsumer(1)
 			node := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 				if name == "while running" {
-					cfg.DropCheckInterval = shortPollInterval
+					cfg.DurableCheckInterval = shortPollInterval
 				}
 			})
 			node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -29,7 +30,8 @@ var ErrForeignStore = errors.New("another application's stream has the name that
 type StoreConfig struct {
 	// MaxAge is how long a message is retained. 0 means forever.
 	MaxAge time.Duration
-	// MaxBytes is the maximum size of each stream in bytes. A full stream drops its oldest messages. 0 means no limit.
+	// MaxBytes is the maximum size of each stream in bytes. A full stream drops its oldest messages, except that
+	// DURABLE_TOPICS drops those of the largest backlog (see package backlog). 0 means no limit.
 	MaxBytes int64
 	// SubjectFilter is the subject filter of /topic-store, such as "stomp.store.>".
 	SubjectFilter string
@@ -114,6 +116,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 		if s.hasDynamicSubjects {
 			st.EnableResend(markAsRepublished)
 		}
+		st.RetriesWhenFull = s.name == durableTopicsStreamName
 		var wasOpenedBefore atomic.Bool
 		st.EnsureExists = func(ctx context.Context) error {
 			err := st.CreateIfMissing(ctx, s.config(st), s.adoptExistingStream)
@@ -138,6 +141,9 @@ func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 	c := s.b.baseStreamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
 	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
+	if s.name == durableTopicsStreamName {
+		backlog.Configure(&c)
+	}
 	c.Subjects = []string{s.permanentSubject}
 	if !s.hasDynamicSubjects {
 		c.Subjects = append(c.Subjects, st.DedupMarkerSubject(">"))
@@ -162,7 +168,11 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
 	case s.b.cfg.Broker.IsExternal():
 		// Other nodes may share an external server, so do not overwrite the stream's size and age limits.
-		return s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
+		err := s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
+		if err == nil && s.name == durableTopicsStreamName && !backlog.IsConfigured(&currentConfig) {
+			s.b.storedTopics.enableTrimming(ctx)
+		}
+		return err
 	case !streamNeedsUpdate(currentConfig, desiredConfig):
 		return nil
 	}

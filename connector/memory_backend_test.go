@@ -68,6 +68,8 @@ func (*MemoryBackend) CheckSize(bridge.Send) error { return nil }
 // WasCommitted always fails as if NATS were unavailable.
 func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }
 
+func (*MemoryBackend) WaitForStoreRoom(router.Route, string, int) error { return nil }
+
 func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {

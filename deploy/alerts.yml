@@ -64,6 +64,13 @@ groups:
           summary: "{{ $labels.instance }} has a warning of the kind {{ $labels.kind }}"
           description: "Run 'natstomp status' on that node to see what is wrong and what to do."
 
+      - alert: NatstompDurableMessagesDropped
+        expr: increase(natstomp_durable_drops_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} dropped messages of durable subscriptions because the store is full"
+          description: "Run 'natstomp status' on that node to see whose backlog fills store.max_bytes."
+
       - alert: NatstompQueueNearlyFull
         expr: max by (job) (natstomp_queues_fullest_ratio) > 0.8
         for: 5m

@@ -93,8 +93,10 @@ var allowedImports = map[string][]string{
 	"connector/resolve": {
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
+	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {
 		"bridge/internal/window",
+		"bridge/backlog",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
 		"bridge/fanout", "bridge/native", "bridge/warning", "router",
@@ -130,6 +132,7 @@ var allowedImports = map[string][]string{
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge/internal/window",
+		"bridge/backlog",
 		"bridge/clusterlock", "bridge/queueusage",
 		"bridge/storecheck",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",

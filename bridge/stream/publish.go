@@ -245,7 +245,7 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		} else if err == nil {
 			err = ParsePubAck(m)
 		}
-		shouldRetry := isRetryablePublishError(err)
+		shouldRetry := isRetryablePublishError(err) || st.RetriesWhenFull && errors.Is(err, ErrQueueFull)
 		switch {
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))

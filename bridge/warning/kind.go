@@ -23,6 +23,9 @@ const (
 	UnreachableMessages Kind = "unreachable_messages"
 	// LostStream means that a stream, or some of its messages, has disappeared. See Set.RaiseLostStream.
 	LostStream Kind = "lost_stream"
+	// DurableStoreFull means that durable subscriptions have recently lost messages because of store.max_bytes. The key
+	// names their owner.
+	DurableStoreFull Kind = "durable_store_full"
 )
 
 // kinds lists all kinds.
@@ -31,4 +34,5 @@ var kinds = []Kind{
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream,
+	DurableStoreFull,
 }

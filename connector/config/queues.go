@@ -94,7 +94,8 @@ type Store struct {
 	MaxAge time.Duration `yaml:"max_age"`
 	// MaxBytes is the maximum size of each JetStream stream that holds messages for stored topics or durable
 	// subscriptions. All /topic-store destinations share one stream. When a stream is full, its oldest messages are
-	// deleted. 0 means no limit. Default 10 GiB.
+	// deleted. For durable subscriptions on ordinary topics, only the user with the largest backlog loses messages, and
+	// the stream can briefly exceed the limit by up to 256 MiB. 0 means no limit. Default 10 GiB.
 	MaxBytes Size `yaml:"max_bytes"`
 }
 

@@ -27,6 +27,8 @@ type Backend interface {
 
 	// IsStored reports whether messages sent to route are stored in JetStream.
 	IsStored(route router.Route) bool
+	// WaitForStoreRoom slows down a sender that is filling the store of durable subscriptions.
+	WaitForStoreRoom(route router.Route, sender string, size int) error
 	// CheckSize returns an error if the message is too large for NATS.
 	CheckSize(s bridge.Send) error
 	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.

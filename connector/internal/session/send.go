@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"time"
 
@@ -164,7 +165,8 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	return route, nil
 }
 
-// prepareHeaders rejects SEND headers that the destination does not support, and rewrites the reply-to header.
+// prepareHeaders rejects SEND headers that the destination does not support, and rewrites the reply-to header. It
+// runs once for each target of a SEND, so it also applies the backpressure of a full store of durable subscriptions.
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
 	switch route.Pattern {
 	case router.Queues:
@@ -176,7 +178,9 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
 	case router.Commands, router.Queries:
 		return headers.CheckSupported(f, headers.ScopeSendRequest)
 	default:
-		err = headers.CheckSupported(f, headers.ScopeSendTopic)
+		if err = headers.CheckSupported(f, headers.ScopeSendTopic); err == nil && c.env.Backend.IsStored(*route) {
+			err = c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), bridge.Size(f.Headers, f.Body))
+		}
 	}
 	if err == nil {
 		err = c.rewriteReplyTo(f)

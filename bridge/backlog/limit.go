@@ -1,0 +1,53 @@
+package backlog
+
+import (
+	"math"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	// ReserveBytes is how much larger the stream is than its limit. The reserve must hold what publishers send while
+	// room is being made. That depends on their speed and not on the limit, so the reserve has a fixed size.
+	ReserveBytes = 256 << 20
+	// maxSlackBytes bounds how far below its limit a stream is trimmed.
+	maxSlackBytes = 64 << 20
+)
+
+// Configure prepares a stream's configuration for a [Trimmer]. cfg.MaxBytes must be the stream's limit. Configure adds
+// the reserve to it, and makes the stream reject new messages instead of deleting old ones if the reserve is used up.
+func Configure(cfg *jetstream.StreamConfig) {
+	cfg.Discard = jetstream.DiscardNew
+	if cfg.MaxBytes > 0 {
+		cfg.MaxBytes = min(cfg.MaxBytes, math.MaxInt64-ReserveBytes) + ReserveBytes
+	}
+}
+
+// IsConfigured reports whether [Configure] was applied to cfg.
+func IsConfigured(cfg *jetstream.StreamConfig) bool { return cfg.Discard == jetstream.DiscardNew }
+
+// sizeLimits holds the sizes, in bytes, at which a Trimmer acts.
+type sizeLimits struct {
+	target   int64 // trimming reduces the stream to this size
+	limit    int64 // a larger stream is trimmed
+	throttle int64 // publishers to a larger stream are slowed down
+	capacity int64 // JetStream rejects messages beyond this size
+}
+
+// limitsOf returns the limits of a stream, or false if it has none. They come from the stream and not from this node's
+// settings, so that all nodes agree on them.
+func limitsOf(cfg *jetstream.StreamConfig) (sizeLimits, bool) {
+	if cfg.MaxBytes <= 0 || !IsConfigured(cfg) {
+		return sizeLimits{}, false
+	}
+	limit := cfg.MaxBytes - ReserveBytes
+	if limit <= 0 {
+		limit = cfg.MaxBytes / 2 // An operator has made the stream smaller than the reserve.
+	}
+	return sizeLimits{
+		target: limit - min(limit/10, maxSlackBytes), limit: limit, throttle: limit + (cfg.MaxBytes-limit)/4, capacity: cfg.MaxBytes,
+	}, true
+}
+
+// slack returns how far below its limit the stream is trimmed.
+func (l sizeLimits) slack() int64 { return l.limit - l.target }

@@ -1,0 +1,80 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// defaultDurableCheckInterval is the default of Config.DurableCheckInterval.
+const defaultDurableCheckInterval = 10 * time.Second
+
+// newBacklogTrimmer returns the Trimmer that keeps the DURABLE_TOPICS stream within StoreConfig.MaxBytes.
+func (b *Bridge) newBacklogTrimmer() *backlog.Trimmer {
+	return backlog.New(backlog.Config{
+		Stream: durableTopicsStreamName, Broker: b.cfg.Broker, Client: b.Streams, Logger: b.log, Warnings: b.Warnings, PublishTimeout: b.cfg.PublishTimeout,
+		IsOwnStream: func(cfg *jetstream.StreamConfig) bool { return cfg.Metadata[createdByNatstompMetadataKey] != "" },
+		Owner: func(info *jetstream.ConsumerInfo) string {
+			if owner := info.Config.Metadata[share.OwnerMetadataKey]; owner != "" {
+				return fmt.Sprintf("user %q", owner)
+			}
+			// An unverified login says nothing about who shares it, so each such subscription stands for itself.
+			return fmt.Sprintf("subscription %.200q (NATS consumer %s)", info.Config.Metadata[durableNameMetadataKey], info.Name)
+		},
+	})
+}
+
+// WaitForStoreRoom must be called before a client sends a message of size bytes to a topic. sender identifies the user
+// or the connection. If the topic is stored for durable subscriptions, see backlog.Trimmer.WaitForRoom for when the
+// call blocks and fails.
+func (b *Bridge) WaitForStoreRoom(route router.Route, sender string, size int) error {
+	if t := b.storedTopics; t.subjectIndex.Load().findStream(route.Subject) == &t.durableTopicsStream {
+		return t.trimmer.WaitForRoom(sender, size)
+	}
+	return nil
+}
+
+// enableTrimming reconfigures a DURABLE_TOPICS stream on an external server that would delete its oldest messages.
+func (t *storedTopics) enableTrimming(ctx context.Context) {
+	err := t.b.locker.Do(ctx, "topics", func() error {
+		info, err := t.b.Streams.StreamInfo(ctx, durableTopicsStreamName)
+		if err == nil && !backlog.IsConfigured(&info.Config) {
+			backlog.Configure(&info.Config)
+			_, err = t.b.cfg.Broker.JS.UpdateStream(ctx, info.Config)
+		}
+		return err
+	})
+	if err != nil {
+		t.b.log.Warn("failed to update stream; when it is full, all durable subscriptions lose their oldest messages", "stream", durableTopicsStreamName, "err", err)
+	}
+	t.trimmer.Wake()
+}
+
+// watchDeletedDurables polls the DURABLE_TOPICS stream until the bridge stops. If a native client may have deleted a
+// durable subscription, it stops storing the topics that are no longer needed.
+func (t *storedTopics) watchDeletedDurables() {
+	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DurableCheckInterval) {
+		previousInfo := t.lastDurableStreamInfo.Load()
+		if previousInfo == nil {
+			continue // The stream does not exist yet.
+		}
+		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
+		// If StreamInfo fails, skip this poll without logging. The SENDs and subscriptions that use the stream report
+		// such errors themselves.
+		if info, err := t.b.Streams.StreamInfo(ctx, t.durableTopicsStream.name); err == nil {
+			t.lastDurableStreamInfo.Store(info)
+			wasConsumerDeleted := info.State.Consumers < previousInfo.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
+			if wasConsumerDeleted && info.Config.Metadata[createdByNatstompMetadataKey] != "" {
+				t.schedulePruneSubjects()
+			}
+		}
+		cancel()
+	}
+}

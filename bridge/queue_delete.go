@@ -289,6 +289,14 @@ func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 // DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (b *Bridge) DeleteQueue(route router.Route) error {
 	q := b.queues.table.Add(route.Channel, b.queues.newQueue(route.Channel, route.Subject, ""))
+	// The markers of recent transactions would make the queue's stream look non-empty.
+	err := b.Streams.Retry(func(ctx context.Context) error {
+		_, err := b.cfg.Broker.PurgeSubject(ctx, q.stream.Name, q.stream.DedupMarkerSubject(">"))
+		return err
+	})
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	}
 	return b.queues.deleteUnusedQueue(q, true, 0)
 }
 

@@ -1,0 +1,128 @@
+package bridge_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+)
+
+// newSends returns a SEND to the destination for each body.
+func (node *testNode) newSends(destination string, bodies ...string) (sends []bridge.Send) {
+	for _, body := range bodies {
+		sends = append(sends, node.newSend(destination, body, bridge.SendOptions{}))
+	}
+	return sends
+}
+
+// expectQueueContent consumes a queue and compares it with want, which has a "!" after the body of each message that is
+// flagged as redelivered.
+func (node *testNode) expectQueueContent(channel string, want ...string) {
+	node.t.Helper()
+	if got := node.queueLength(channel); got != uint64(len(want)) {
+		node.t.Fatalf("got %d messages, want %q", got, want)
+	}
+	c := newFakeConsumer(len(want))
+	defer node.ackAllAndStop(node.subscribe("/queue/"+channel, c), c)
+	for i := range want {
+		headers, got := c.nextMessage(node.t)
+		if strings.Contains(headers, "redelivered:true") {
+			got += "!"
+		}
+		if got != want[i] {
+			node.t.Errorf("message %d is %q, want %q", i, got, want[i])
+		}
+	}
+}
+
+func (node *testNode) queueStream(channel string) jetstream.Stream {
+	node.t.Helper()
+	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	if err != nil {
+		node.t.Fatal(err)
+	}
+	return st
+}
+
+// TestRecoveryCompletesInterruptedFastBatch cuts a part after each of its messages. Recovery must store exactly the
+// rest, and flag it, because a native consumer may have consumed it.
+func TestRecoveryCompletesInterruptedFastBatch(t *testing.T) {
+	t.Parallel()
+	for storedCount, want := range [][]string{{"a!", "b!", "c!"}, {"a", "b!", "c!"}, {"a", "b", "c!"}, {"a", "b", "c"}} {
+		t.Run(fmt.Sprint(storedCount), func(t *testing.T) {
+			t.Parallel()
+			node := newTestNode(t, nil)
+			node.mustSend("/queue/x", "before")
+			node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b", "c")})
+			const firstSequence, markerSequence = 2, 5
+			for sequence := firstSequence + storedCount; sequence <= markerSequence; sequence++ {
+				if err := node.queueStream("x").DeleteMsg(t.Context(), uint64(sequence)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			node.restartRedoLog()
+			node.expectQueueContent("x", append([]string{"before"}, want...)...)
+			// The messages are consumed now. A second recovery must not bring them back.
+			poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(0) })
+			node.restartRedoLog()
+			if got := node.queueLength("x"); got != 0 {
+				t.Errorf("the second recovery stored %d messages", got)
+			}
+		})
+	}
+}
+
+// TestRecoveryFlagsMessagesOfDeletedQueue deletes a queue right after a COMMIT, while it still holds the transaction's
+// marker. If the node then crashes, recovery cannot know that the messages were stored.
+func TestRecoveryFlagsMessagesOfDeletedQueue(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	node.expectQueueContent("x", "a", "b")
+	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(0) })
+	if err := node.DeleteQueue(node.route("/queue/x", router.Send)); err != nil {
+		t.Fatal(err)
+	}
+	node.restartRedoLog()
+	node.expectQueueContent("x", "a!", "b!")
+}
+
+// TestCleanupKeepsWaitingRecord checks that a waiting transaction survives the cleanup of the transactions that were
+// committed at the same time, and that their records and markers are deleted.
+func TestCleanupKeepsWaitingRecord(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.mustSend("/queue/full", "first")
+	setMaxMessages := func(maxMessages int64) {
+		cfg := node.queueStream("full").CachedInfo().Config
+		cfg.MaxMsgs = maxMessages
+		if _, err := node.js.UpdateStream(t.Context(), cfg); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setMaxMessages(2)
+	log := node.newRedoLog(&logBuffer{})
+	for _, destination := range []string{"/queue/x", "/queue/full", "/queue/x"} {
+		if err := log.Commit(redo.Transaction{Sends: node.newSends(destination, "a", "b")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	log.Stop()
+	if err := log.Commit(redo.Transaction{Sends: node.newSends("/queue/x", "late")}); !errors.Is(err, stream.ErrStopped) {
+		t.Errorf("Commit after Stop: got %v, want %v", err, stream.ErrStopped)
+	}
+	if records, messages := node.streamMessageCount(redoStreamName), node.streamMessageCount(bridge.QueueStream("x")); records != 2 || messages != 4 {
+		t.Errorf("the redo stream has %d messages and the queue %d, want one record with its note, and 4 without markers", records, messages)
+	}
+	setMaxMessages(-1)
+	node.restartRedoLog()
+	node.expectQueueContent("full", "first", "a", "b")
+}

@@ -62,6 +62,9 @@ type Send struct {
 	Origin string
 	// StoredHeaders replaces Headers for a message that was read from a stream and already has NATS headers.
 	StoredHeaders nats.Header
+	// ReserveRoom makes SendQueue check that the queue has room, so that it reports a full queue before it returns.
+	// The route must not have a binding.
+	ReserveRoom bool
 }
 
 // NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
@@ -185,6 +188,10 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 	var singleMessage [1]*nats.Msg // saves an allocation for a single message
 	for {
 		batch, err := b.newBatch(singleMessage[:0], sends, now)
+		if err == nil && sends[0].ReserveRoom {
+			endClaim := batch.Stream.PublishWindow.Claim(0)
+			defer endClaim() // Later publishes are queued behind this one, so they cannot take its room.
+		}
 		if err == nil {
 			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes)
 		}

@@ -241,3 +241,24 @@ func TestRoundRobinIsPerKey(t *testing.T) {
 		t.Errorf("the messages went to %s, want %s", destinations, want)
 	}
 }
+
+// TestFullQueueStopsSendToExchange checks that a message that a bound queue has no room for reaches no other
+// destination of the exchange.
+func TestFullQueueStopsSendToExchange(t *testing.T) {
+	t.Parallel()
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
+		withExchanges(cfg)
+		cfg.Limits.Body, cfg.Queues.MaxBytes = 16<<10, 64<<10
+	})
+	subscriber, producer := srv.dial(), srv.dial()
+	subscriber.Subscribe("1", "/topic/audit")
+	body := strings.Repeat("x", 15<<10)
+	for range 4 {
+		producer.SendFrameWithReceipt(rig.Send("/exchange/direct/orders.created", body))
+		subscriber.ExpectMessage(body)
+	}
+	producer.Publish("/exchange/direct/orders.created", body)
+	producer.ExpectError("queue full")
+	srv.dial().SendFrameWithReceipt(rig.Send("/topic/audit", "last"))
+	subscriber.ExpectMessage("last")
+}

@@ -46,7 +46,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		return err
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil {
-		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}})
+		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}}, false)
 	}
 	if err := c.prepareHeaders(f, &route); err != nil {
 		return err

@@ -2,7 +2,6 @@ package session
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -53,12 +52,12 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 			return err
 		}
 	}
-	return c.sendToTargets(f, targets)
+	return c.sendToTargets(f, targets, true)
 }
 
 // sendToTargets sends a message to several targets. A target that is an exchange is replaced by the destinations that
 // it forwards to. The caller has checked the write permission for the given targets.
-func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
+func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target, isComposite bool) error {
 	expansion := exchange.TargetResolver{
 		Exchanges: c.env.Exchanges,
 		Authorize: func(t *exchange.Target) error { return c.authorizeTarget(f, t) },
@@ -98,7 +97,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target) error {
 		c.sendReceipt(c.receiptIDOf(f))
 		return nil
 	}
-	return c.sendAll(f, sends)
+	return c.sendAll(f, sends, isComposite)
 }
 
 // withDestination returns a copy of f with the given destination header. A SEND in a transaction needs its real target
@@ -136,12 +135,14 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 }
 
 // sendAll sends one message to several destinations. The message is stored atomically in all queues and /store
-// destinations among them. It is published to the others only after that, so a rejected SEND reaches no destination.
+// destinations among them, and is not published to the others if that fails. A composite SEND waits for the result. A
+// SEND to an exchange waits only until its queue has reserved room, so that the client can have many SENDs in flight.
 // The RECEIPT is sent when all destinations have the message.
-func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
+func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) error {
 	var storedSends, liveSends []bridge.Send
 	for _, s := range sends {
 		if s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store {
+			s.ReserveRoom = !isComposite && s.Route.Binding == nil
 			storedSends = append(storedSends, s)
 			continue
 		}
@@ -155,30 +156,35 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 	receiptID := c.receiptIDOf(f)
 	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
 	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
-	if len(liveSends) == 0 {
-		c.storeAll(f, storedSends, completeSend)
-		return nil
-	}
-	storeResult := make(chan error, 1)
-	c.storeAll(f, storedSends, func(err error) { storeResult <- err })
-	storeErr := <-storeResult
-	if storeErr != nil && !errors.Is(storeErr, stream.ErrDuplicate) {
-		completeSend(storeErr)
-		return errAlreadyFailed
-	}
-	var onPublished func(error)
+	// The RECEIPT is sent after operationCount calls of done: by storeAll, at the end of this function, and for each
+	// confirmed publish.
+	operationCount, storeResult := 2, make(chan error, 1)
 	if receiptID != "" {
-		onPublished = stream.CallAfterNResults(len(liveSends), func(err error) { completeSend(cmp.Or(err, storeErr)) })
+		operationCount += len(liveSends)
 	}
-	for _, s := range liveSends {
-		if err := c.publish(s.Route, f, onPublished); err != nil {
-			completeSend(err)
-			return errAlreadyFailed
+	done := stream.CallAfterNResults(operationCount, completeSend)
+	c.storeAll(f, storedSends, func(err error) {
+		storeResult <- err
+		done(err)
+	})
+	var err error
+	if len(liveSends) > 0 && (isComposite || len(storeResult) > 0) {
+		if err = <-storeResult; errors.Is(err, stream.ErrDuplicate) {
+			err = nil
 		}
 	}
+	onPublished := done
 	if receiptID == "" {
-		completeSend(nil)
+		onPublished = nil
 	}
+	for i := 0; i < len(liveSends) && err == nil; i++ {
+		err = c.publish(liveSends[i].Route, f, onPublished)
+	}
+	if err != nil {
+		completeSend(err)
+		return errAlreadyFailed
+	}
+	done(nil)
 	return nil
 }
 

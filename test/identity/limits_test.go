@@ -2,6 +2,7 @@ package identity_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"reflect"
 	"strings"
@@ -252,6 +253,17 @@ func sessionLimitCases() []limitCase {
 			c.Subscribe("1", "/topic-store/a", "durable-subscription-name", "one")
 			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic-store/a", "durable-subscription-name", "two")
 			c.ExpectError("limits.durables")
+		}},
+		{"user_share", nil, func(srv *server, _ *rig.Client) { // The limit needs a server with logins.
+			c := startServer(srv.t, func(cfg *connector.Config) {
+				cfg.Limits.Queues, cfg.Limits.UserShare = 4, 0.25
+				cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
+					return &connector.User{Name: "ann"}, nil
+				}
+			}).login()
+			c.SendFrameWithReceipt(rig.Send("/queue/a", "x"))
+			c.Publish("/queue/b", "x")
+			c.ExpectError("limits.user_share")
 		}},
 		{"publish_window", func(l *connector.Limits) { l.PublishWindow = 2 }, func(srv *server, c *rig.Client) {
 			for i := range 100 {

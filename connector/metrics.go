@@ -44,6 +44,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.QueueTotals = s.adminService.QueueTotals()
 		m.WarningsByKind = s.bridge.Warnings.CountByKind()
+		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {
 			m.NATSConnsByRole[role] = metrics.NATSConnState{Connected: c.IsConnected(), Reconnects: c.Stats().Reconnects}

@@ -59,6 +59,11 @@ type Server interface {
 	// Redrive moves a queue's dead letters back into the queue.
 	Redrive(ctx context.Context, name string) (RedriveResult, error)
 
+	// WaitingTransactions returns the committed transactions that could not yet store all messages, oldest first.
+	WaitingTransactions() ([]WaitingTransaction, error)
+	// DropTransaction discards the messages that a waiting transaction has yet to store, and returns their number.
+	DropTransaction(ctx context.Context, id string) (int, error)
+
 	// Policy returns the state of the authorization policy.
 	Policy() PolicyStatus
 	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
@@ -130,6 +135,9 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"POST /api/v1/queues/{name}/purge":   handleRemoveMessages(s.PurgeQueue),
 		"POST /api/v1/queues/{name}/redrive": handleRedrive(s),
 		"DELETE /api/v1/queues/{name}":       handleRemoveMessages(s.DeleteQueue),
+
+		"GET /api/v1/transactions":         handleTransactions(s),
+		"DELETE /api/v1/transactions/{id}": handleDropTransaction(s),
 
 		"GET /api/v1/overview": handleOverview(s),
 		"GET /api/v1/config":   handleSettings(s),

@@ -157,6 +157,29 @@ paths:
                   stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic or a bound queue, or were sent directly to the dead-letter queue."}
                   more: {type: boolean, description: True if the request ran out of time before it had examined all messages. Repeat the request as long as it moves messages.}
         default: {$ref: "#/components/responses/Error"}
+  /api/v1/transactions:
+    get:
+      summary: List the committed transactions that could not yet store all of their messages
+      responses:
+        "200":
+          description: The waiting transactions, oldest first
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  transactions: {type: array, items: {$ref: "#/components/schemas/WaitingTransaction"}}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/transactions/{id}:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}}]
+    delete:
+      summary: Discard the messages that a waiting transaction has not yet stored
+      description: The messages that the transaction has already stored remain, and its ACKs stay in effect.
+      responses:
+        "200":
+          description: The number of messages discarded
+          content: {application/json: {schema: {type: object, properties: {messages: {type: integer}}}}}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/overview:
     get:
       summary: Get this node's status and its statistics for the last hour
@@ -306,6 +329,21 @@ components:
       content: {application/json: {schema: {type: object, properties: {level: {type: string}}}}}
   schemas:
     SilentNodes: {type: array, description: Nodes that did not respond. Their data is missing from the response., items: {type: string}}
+    WaitingTransaction:
+      type: object
+      properties:
+        id: {type: string, description: An ID that natstomp assigned. It is not the transaction header of the client.}
+        committed_at: {type: string, format: date-time}
+        parts:
+          type: array
+          description: One entry for each destination in which the transaction has yet to store messages.
+          items:
+            type: object
+            properties:
+              destination: {type: string}
+              messages: {type: integer}
+              bytes: {type: integer}
+              reason: {type: string, description: Why the latest attempt to store the messages failed.}
     Overview:
       type: object
       properties:

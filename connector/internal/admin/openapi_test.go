@@ -83,6 +83,11 @@ func (populatedServer) Redrive(context.Context, string) (admin.RedriveResult, er
 	return newPopulated[admin.RedriveResult](), nil
 }
 
+func (populatedServer) WaitingTransactions() ([]admin.WaitingTransaction, error) {
+	return newPopulated[[]admin.WaitingTransaction](), nil
+}
+func (populatedServer) DropTransaction(context.Context, string) (int, error) { return 1, nil }
+
 func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
 	return newPopulated[admin.RefusalList](), nil
 }

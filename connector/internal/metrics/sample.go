@@ -44,6 +44,8 @@ type Sample struct {
 	StoreUnavailable bool
 	// WarningsByKind is the number of current node warnings, by kind.
 	WarningsByKind map[string]int
+	// WaitingTransactions is the number of committed transactions that could not yet store all of their messages.
+	WaitingTransactions int
 	// DeadLettersByReason counts messages that went to a dead-letter queue, by reason.
 	DeadLettersByReason map[string]uint64
 	// LateAcks counts ACKs and NACKs for messages that had already been redelivered to another consumer.

@@ -1,0 +1,43 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+)
+
+// WaitingTransactions implements admin.Server.
+func (o *Operator) WaitingTransactions() ([]admin.WaitingTransaction, error) {
+	if !o.cfg.Node.IsStarted() {
+		return nil, ErrNotStarted
+	}
+	transactions := []admin.WaitingTransaction{}
+	for _, tx := range o.redoLog.WaitingTransactions() {
+		parts := make([]admin.WaitingPart, len(tx.Parts))
+		for i, p := range tx.Parts {
+			parts[i] = admin.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: p.Reason}
+		}
+		transactions = append(transactions, admin.WaitingTransaction{ID: tx.ID, CommittedAt: tx.CommittedAt, Parts: parts})
+	}
+	return transactions, nil
+}
+
+// DropTransaction implements admin.Server.
+func (o *Operator) DropTransaction(ctx context.Context, id string) (int, error) {
+	if !o.cfg.Node.IsStarted() {
+		return 0, ErrNotStarted
+	}
+	droppedCount, err := o.redoLog.DropTransaction(id)
+	if errors.Is(err, redo.ErrNotWaiting) {
+		return 0, &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("no waiting transaction has the ID %q", id)}
+	}
+	if err != nil {
+		return 0, err
+	}
+	o.cfg.Env.Logs.Audit.Info("transaction.dropped", "by", admin.CallerName(ctx), "transaction", id, "messages", droppedCount)
+	return droppedCount, nil
+}

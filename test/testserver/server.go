@@ -36,6 +36,7 @@ type Server struct {
 	// WebSocketURL is the URL for STOMP over WebSocket.
 	WebSocketURL string
 
+	binary        string // The executable to run. If it is empty, Restart uses the result of Binary.
 	dir           string
 	args          []string
 	skipReadyWait bool // Restart returns as soon as the listeners are open, without waiting for readiness.
@@ -91,6 +92,17 @@ func Launch(dir string, args ...string) (*Server, error) {
 	return s, s.Restart()
 }
 
+// StartBinary is like [Start], but runs the given build of natstomp, with dir as its working and store directory.
+func StartBinary(tb testing.TB, binary, dir string, args ...string) *Server {
+	tb.Helper()
+	s := &Server{binary: binary, dir: dir, args: args}
+	if err := s.Restart(); err != nil {
+		tb.Fatal(err)
+	}
+	s.stopOnCleanup(tb)
+	return s
+}
+
 // StartWithoutWaiting is like [Start], but returns as soon as the listeners are open. Use it when NATS may be
 // unavailable, and call [Server.WaitReady] later.
 func StartWithoutWaiting(tb testing.TB, args ...string) *Server {
@@ -123,10 +135,11 @@ func (s *Server) Readiness() (string, error) {
 }
 
 // Restart starts the process again after Stop or Kill, with the same arguments and store. The addresses change.
-func (s *Server) Restart() error {
-	binary, err := Binary()
-	if err != nil {
-		return err
+func (s *Server) Restart() (err error) {
+	if s.binary == "" {
+		if s.binary, err = Binary(); err != nil {
+			return err
+		}
 	}
 	args := append([]string{
 		"serve",
@@ -137,6 +150,7 @@ func (s *Server) Restart() error {
 		"--nats-embedded-store-dir", s.dir,
 		"--nats-embedded-durability", "os",
 	}, s.args...)
+	binary := s.binary
 	if s.fileLimit > 0 {
 		binary, args = "sh", append([]string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, s.fileLimit), binary}, args...)
 	}

@@ -52,3 +52,25 @@ func WaitForRedo(tb testing.TB, js jetstream.JetStream) {
 		return err
 	})
 }
+
+// UpdateStream changes the configuration of a stream, as an operator's NATS client would.
+func UpdateStream(tb testing.TB, js jetstream.JetStream, stream string, change func(*jetstream.StreamConfig)) {
+	tb.Helper()
+	s, err := js.Stream(tb.Context(), stream)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	cfg := s.CachedInfo().Config
+	change(&cfg)
+	if _, err := js.UpdateStream(tb.Context(), cfg); err != nil {
+		tb.Fatal(err)
+	}
+}
+
+// LimitMessages sets max_msgs on the stream of an existing queue. natstomp checks only max_bytes before it accepts a
+// COMMIT. A transaction that exceeds max_msgs therefore has to wait, as if a native publisher had filled the queue
+// just after that check.
+func LimitMessages(tb testing.TB, js jetstream.JetStream, channel string, maxMessages int) {
+	tb.Helper()
+	UpdateStream(tb, js, QueueStream(channel), func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = int64(maxMessages) })
+}

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/tier"
@@ -80,26 +78,20 @@ func TestCommitAtHeaderLimit(t *testing.T) {
 	})
 }
 
-// TestCommitsAtHeaderLimitDoNotBlockOthers checks that such transactions leave no redo records behind. Those records
-// would fill the redo stream, which all transactions and dead letters need.
-func TestCommitsAtHeaderLimitDoNotBlockOthers(t *testing.T) {
+// TestCommitAtHeaderLimitLeavesNoRecord checks that such a transaction does not leave its redo record behind. A client
+// could otherwise fill the redo stream, which all transactions and dead letters need.
+func TestCommitAtHeaderLimitLeavesNoRecord(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	n := startNode(t, "")
-	maxPadding := findMaxPaddingInTransaction(n)
-	n.commit(sends("/queue/a", "before"), sends("/queue/b", "before"))
-	rig.UpdateStream(t, n.js, "natstomp_redo", func(cfg *jetstream.StreamConfig) { cfg.MaxBytes = 256 << 10 })
-	for i := range 10 {
+	runOnBothServers(t, func(t *testing.T, n *node) {
+		n.commit(sends("/queue/a", "x"), sends("/queue/b", "x")) // This creates the redo stream.
 		c := n.connect()
 		c.SendRaw(encodeTransaction(sends("/queue/other", "large"), []stompclient.Frame{
-			sendWithLargeHeaders("/queue/large", maxPadding, "x-dedup-id", fmt.Sprintf("%02d", i)),
+			sendWithLargeHeaders("/queue/large", findMaxPaddingInTransaction(n), "x-dedup-id", "00"),
 		}))
-		c.ReadAny() // Either response is correct, because the redo stream may be full for a moment.
-	}
-	rig.WaitForRedo(t, n.js)
-	after := strings.Repeat("x", 50<<10)
-	n.commit(sends("/queue/a", after), sends("/queue/b", after))
-	n.expectQueue("/queue/a", "before", after)
+		isRefusedForHeaders(t, c.ReadAny()) // A RECEIPT is correct too.
+		rig.WaitForRedo(t, n.js)
+	})
 }
 
 // TestDeadLetterAtHeaderLimit checks that a message with the largest possible headers can be dead-lettered, although

@@ -33,6 +33,14 @@ func fillQueue(n *node, room int) []string {
 	return bodies
 }
 
+// skipSlowRestart moves a test that restarts a node on an external NATS server to the long tier. Such a node needs
+// several seconds to find its waiting transactions again.
+func skipSlowRestart(n *node, withRestart bool) {
+	if withRestart && n.natsURL != "" {
+		tier.Long(n.t)
+	}
+}
+
 // TestWaitingTransactionBlocksOnlyItsQueue checks that further COMMITs to a queue are refused while a transaction
 // waits for it, and that transactions and dead letters of other queues still work.
 func TestWaitingTransactionBlocksOnlyItsQueue(t *testing.T) {
@@ -88,6 +96,7 @@ func TestWaitingTransactionCompletes(t *testing.T) {
 }
 
 func testCompletion(t *testing.T, n *node, room int, withRestart bool) {
+	skipSlowRestart(n, withRestart)
 	fillers, bodies := fillQueue(n, room), numbered("message", 5)
 	// Subscribe before the COMMIT, so that the consumer can receive the messages that fit. It does not ack yet.
 	consumer := n.connect()
@@ -124,6 +133,7 @@ func TestStoredPartIsNotStoredAgain(t *testing.T) {
 		t.Run(fmt.Sprintf("restart=%t", withRestart), func(t *testing.T) {
 			t.Parallel()
 			runOnBothServers(t, func(t *testing.T, n *node) {
+				skipSlowRestart(n, withRestart)
 				fillers := fillQueue(n, 0)
 				n.commit(sends("/queue/expiring", "once"), sends(fullQueue, "waiting"))
 				poll.True(t, "the queue has expired", func() bool {

@@ -40,14 +40,14 @@ func TestTransactionsCommands(t *testing.T) {
 	c.SendWithReceipt("COMMIT", "transaction", "t")
 	expectWaitingCount("1")
 	out := n.run("transactions", "ls")
-	row := regexp.MustCompile(`^ID +AGE +DESTINATION +MESSAGES +SIZE +REASON\n(\S+) +\d+s +/queue/orders/eu +2 +\d+ B +.*queue full.*\n$`).FindStringSubmatch(out)
+	row := regexp.MustCompile(`^ID +AGE +DESTINATION +MESSAGES +SIZE +REASON\n(\S+) +\d+s +/queue/orders.eu +2 +2 B +queue full\n$`).FindStringSubmatch(out)
 	if row == nil {
 		t.Fatalf("got\n%swant one row for the full queue", out)
 	}
 	id := row[1]
 
 	n.expectFailure(`no waiting transaction has the ID "nope"`, "transactions", "drop", "nope")
-	n.expectFailure("Discard 2 messages for /queue/orders/eu? [y/N] natstomp: canceled", "transactions", "drop", id)
+	n.expectFailure("Discard 2 messages for /queue/orders.eu? [y/N] natstomp: canceled", "transactions", "drop", id)
 	expectWaitingCount("1")
 	if out := n.run("transactions", "drop", id, "--yes"); out != "Discarded 2 messages of transaction "+id+".\n" {
 		t.Errorf("got %s", out)

@@ -342,7 +342,7 @@ components:
             properties:
               destination: {type: string}
               messages: {type: integer}
-              bytes: {type: integer}
+              bytes: {type: integer, description: The total size of the bodies.}
               reason: {type: string, description: Why the latest attempt to store the messages failed.}
     Overview:
       type: object

@@ -17,7 +17,7 @@ type WaitingTransaction struct {
 type WaitingPart struct {
 	Destination  string `json:"destination"`
 	MessageCount int    `json:"messages"`
-	Bytes        int    `json:"bytes"`
+	Bytes        int    `json:"bytes"`  // Total size of the bodies.
 	Reason       string `json:"reason"` // Why the latest attempt to store the messages failed.
 }
 

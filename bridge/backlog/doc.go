@@ -10,8 +10,8 @@
 //     headers of the stored messages and records their sizes in a ledger (ledger.go).
 //  3. When the stream is over its limit, the Trimmer repeatedly selects the oldest messages of the owner with the
 //     largest backlog, until they make enough room (plan.go).
-//  4. It purges the selected messages that no other subscription needs. It acks the rest on behalf of the owner's
-//     subscriptions, so that the messages stay for the others (drop.go).
+//  4. It deletes the selected messages that no other subscription needs (drop.go). It acks the rest on behalf of the
+//     owner's subscriptions, so that the messages stay for the others (advance.go).
 //
 // If publishers are faster than these steps, the Trimmer slows down those that send the most (throttle.go).
 //

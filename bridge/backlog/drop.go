@@ -1,13 +1,12 @@
 package backlog
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -21,12 +20,9 @@ const (
 	// maxPurgeMessages and maxPurgeBytes are the approximate size of one purge. The stream stores no messages while it
 	// is being purged, so a long purge would delay all publishers.
 	maxPurgeMessages, maxPurgeBytes = 10_000, 16 << 20
-	// maxSkipMessages limits one pull of messages that are dropped. So does skipBytes, plus the size of one message.
-	maxSkipMessages, skipBytes = 256, 1 << 20
-	// maxAcksInFlight is the number of acks that are sent before waiting for JetStream.
-	maxAcksInFlight = 1024
-	// ackTimeout limits that wait. If two nodes ack the same message, a NATS cluster confirms only one of the acks.
-	ackTimeout = time.Second
+	// deleteBatchSize is the number of messages that deleteUnneeded examines at a time. It purges a subject that has at
+	// least minPurgeMessages of them, and deletes the others one by one.
+	deleteBatchSize, minPurgeMessages = 512, 16
 )
 
 // dropper carries out one plan.
@@ -34,13 +30,14 @@ type dropper struct {
 	*Trimmer
 	subs []subscription
 	// cutsBySub holds the latest cut of each subscription that loses messages, by name.
-	cutsBySub  map[string]*cut
-	purgedSeqs map[string]uint64 // the sequence up to which each filter or subject was purged
+	cutsBySub       map[string]*cut
+	advanceDeadline time.Time
 }
 
-// drop drops the messages that p selects. After an error it continues with the other subscriptions.
-func (t *Trimmer) drop(p *plan) (err error) {
-	d := dropper{Trimmer: t, subs: p.subs, cutsBySub: make(map[string]*cut), purgedSeqs: make(map[string]uint64)}
+// drop drops the messages that p selects. It first deletes those that no other subscription can need, which makes most
+// of the room at a cost that does not depend on the number of subscriptions.
+func (t *Trimmer) drop(p *plan) error {
+	d := dropper{Trimmer: t, subs: p.subs, cutsBySub: make(map[string]*cut)}
 	for i := range p.cuts {
 		c := &p.cuts[i]
 		for _, s := range p.subs {
@@ -49,24 +46,22 @@ func (t *Trimmer) drop(p *plan) (err error) {
 			}
 		}
 	}
-	for i := range p.cuts {
-		if err := d.purge(p.cuts[i].filter, p.cuts[i].segments); err != nil {
+	// A wildcard cannot be purged if another subscription needs any of its subjects. Such cuts are in the range of
+	// sequences after mixedSeq and up to lastMixedSeq.
+	mixedSeq, lastMixedSeq := uint64(math.MaxUint64), uint64(0)
+	for _, c := range p.cuts {
+		maxSeq := d.purgeableSeq(c.filter)
+		if err := d.purgeInSteps(&c, maxSeq); err != nil {
 			return err
 		}
-	}
-	subs, err := t.listSubscriptions() // A purge advances the subscriptions whose oldest messages it removes.
-	for _, s := range subs {
-		c := d.cutsBySub[s.name]
-		if c == nil {
-			continue
-		}
-		if advanceErr := d.advance(s, c); advanceErr == nil {
-			t.ledger.droppedSeqs[s.name] = c.lastSeq()
-		} else if !errors.Is(advanceErr, jetstream.ErrConsumerNotFound) {
-			err = fmt.Errorf("dropping the messages of consumer %s: %w", s.name, advanceErr)
+		if maxSeq < c.lastSeq() && hasWildcard(c.filter) {
+			mixedSeq, lastMixedSeq = min(mixedSeq, c.segments[0].firstSeq-1), max(lastMixedSeq, c.lastSeq())
 		}
 	}
-	return err
+	if err := t.readHeaders(mixedSeq, lastMixedSeq, deleteBatchSize, d.deleteUnneeded); err != nil {
+		return err
+	}
+	return d.advanceSubscriptions()
 }
 
 // floorAfterDrop returns the sequence up to which s needs no message once the plan is carried out.
@@ -88,19 +83,15 @@ func (d *dropper) purgeableSeq(filter string) uint64 {
 	return seq
 }
 
-// purge deletes the messages in segments that match filter, up to the first one that a subscription may still need.
-func (d *dropper) purge(filter string, segments []segment) error {
-	maxSeq := d.purgeableSeq(filter)
-	for _, seq := range purgeSteps(segments) {
-		if seq = min(seq, maxSeq); seq < segments[0].firstSeq || seq <= d.purgedSeqs[filter] {
-			continue
+// purgeInSteps deletes the messages of c up to the sequence maxSeq.
+func (d *dropper) purgeInSteps(c *cut, maxSeq uint64) error {
+	if maxSeq < c.segments[0].firstSeq {
+		return nil
+	}
+	for _, seq := range purgeSteps(c.segments) {
+		if err := d.purge(c.filter, min(seq, maxSeq)); err != nil || seq >= maxSeq {
+			return err
 		}
-		count, err := d.purgeUpTo(filter, seq)
-		if err != nil {
-			return fmt.Errorf("purging subject %s: %w", filter, err)
-		}
-		d.droppedCount.Add(count)
-		d.purgedSeqs[filter] = seq
 	}
 	return nil
 }
@@ -122,14 +113,53 @@ func purgeSteps(segments []segment) (lastSeqs []uint64) {
 	return lastSeqs
 }
 
-// purgeUpTo deletes the messages up to seq that match filter, and returns their number. It does not use the client
-// library's Purge, which does not return that number.
-func (d *dropper) purgeUpTo(filter string, seq uint64) (uint64, error) {
+// deleteUnneeded deletes those of the messages that no subscription needs once the plan is carried out.
+func (d *dropper) deleteUnneeded(batch []storedMessage) error {
+	seqsBySubject := make(map[string][]uint64)
+	for _, m := range batch {
+		seqsBySubject[m.subject] = append(seqsBySubject[m.subject], m.seq)
+	}
+	var deletions sync.WaitGroup
+	defer deletions.Wait()
+	for subject, seqs := range seqsBySubject {
+		maxSeq := d.purgeableSeq(subject)
+		seqs = slices.DeleteFunc(seqs, func(seq uint64) bool { return seq > maxSeq })
+		if len(seqs) >= minPurgeMessages && !hasWildcard(subject) {
+			if err := d.purge(subject, seqs[len(seqs)-1]); err != nil {
+				return err
+			}
+			continue
+		}
+		for _, seq := range seqs {
+			deletions.Go(func() {
+				// A message that cannot be deleted is already gone, or is acked by advanceSubscriptions.
+				if _, err := d.callAPI("STREAM.MSG.DELETE.", fmt.Appendf(nil, `{"seq":%d,"no_erase":true}`, seq)); err == nil {
+					d.droppedCount.Add(1)
+				}
+			})
+		}
+	}
+	return nil
+}
+
+// purge deletes the messages up to seq that match filter.
+func (d *dropper) purge(filter string, seq uint64) error {
 	request, err := json.Marshal(jetstream.StreamPurgeRequest{Subject: filter, Sequence: seq + 1})
 	if err != nil {
-		return 0, err
+		return err
 	}
-	m, err := d.request(d.cfg.Client.APIPrefix+"STREAM.PURGE."+d.cfg.Stream, request, stream.APITimeout)
+	count, err := d.callAPI("STREAM.PURGE.", request)
+	if err != nil {
+		return fmt.Errorf("purging subject %s: %w", filter, err)
+	}
+	d.droppedCount.Add(count)
+	return nil
+}
+
+// callAPI sends a request for the stream to JetStream. For a purge it returns the number of deleted messages, which the
+// client library does not report.
+func (d *dropper) callAPI(operation string, request []byte) (purgedCount uint64, err error) {
+	m, err := d.request(d.cfg.Client.APIPrefix+operation+d.cfg.Stream, request, stream.APITimeout)
 	if err != nil {
 		return 0, err
 	}
@@ -149,91 +179,4 @@ func (d *dropper) request(subject string, data []byte, timeout time.Duration) (*
 	return d.cfg.Broker.ControlConn.RequestWithContext(ctx, subject, data)
 }
 
-// advance acks the messages of s up to the end of c. JetStream deletes those that no other subscription needs.
-//
-// Resetting the consumer would be faster. But JetStream cannot reset a consumer that started with new messages, and a
-// reset would move the consumer backwards if its client or another node had advanced it in the meantime.
-func (d *dropper) advance(s subscription, c *cut) (err error) {
-	if s.undeliveredCount > 0 && s.deliveredSeq < c.lastSeq() {
-		if err := d.skipUndelivered(s, c); err != nil {
-			return err
-		}
-		if s, err = d.fetchSubscription(s.name); err != nil {
-			return err
-		}
-	}
-	return d.ackDelivered(s, c.lastSeq())
-}
-
-// skipUndelivered pulls and acks the messages of s up to the end of c. It requeues later messages that it receives.
-func (d *dropper) skipUndelivered(s subscription, c *cut) error {
-	maxBytes := int(d.cfg.Broker.ControlConn.MaxPayload()) + skipBytes
-	for seq := s.deliveredSeq; seq < c.lastSeq(); {
-		var ackSubjects, nackSubjects []string
-		countsBySubject := make(map[string]int)
-		count, err := d.pull(s.name, int(min(maxSkipMessages, c.lastSeq()-seq)), maxBytes, func(m *nats.Msg, messageSeq uint64) {
-			if seq = max(seq, messageSeq); messageSeq > c.lastSeq() {
-				nackSubjects = append(nackSubjects, m.Reply)
-			} else {
-				ackSubjects = append(ackSubjects, m.Reply)
-				countsBySubject[m.Subject]++
-			}
-		})
-		if err := errors.Join(err, d.respond(ackSubjects, "+ACK"), d.respond(nackSubjects, "-NAK")); err != nil || count == 0 {
-			return err
-		}
-		d.droppedCount.Add(uint64(len(ackSubjects)))
-		// A wildcard cannot be purged if another subscription needs any of its subjects. Purging the busiest of the
-		// other subjects is much faster than pulling its messages for each subscription.
-		busiestSubject := ""
-		for subject, count := range countsBySubject {
-			if count > countsBySubject[busiestSubject] && !strings.ContainsAny(subject, "*>") && d.purgeableSeq(subject) >= c.lastSeq() {
-				busiestSubject = subject
-			}
-		}
-		if busiestSubject != "" {
-			if err := d.purge(busiestSubject, c.segments); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// ackDelivered acks the unacked messages of s up to lastSeq. JetStream does not list them, so ackDelivered acks every
-// sequence above the ack floor. The server identifies a message only by the stream sequence in the ack subject.
-func (d *dropper) ackDelivered(s subscription, lastSeq uint64) error {
-	lastSeq = min(lastSeq, s.deliveredSeq)
-	for seq := max(s.floor, d.ledger.droppedSeqs[s.name]); seq < lastSeq && s.unackedCount > 0; seq = max(seq, s.floor) {
-		var ackSubjects []string
-		for ; seq < lastSeq && len(ackSubjects) < maxAcksInFlight; seq++ {
-			ackSubjects = append(ackSubjects, fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%d.1.0", d.cfg.Stream, s.name, seq+1, s.deliveryCount))
-		}
-		unackedCount := s.unackedCount
-		err := d.respond(ackSubjects, "+ACK")
-		if err == nil {
-			s, err = d.fetchSubscription(s.name)
-		}
-		if err != nil {
-			return err
-		}
-		d.droppedCount.Add(uint64(max(unackedCount-s.unackedCount, 0)))
-	}
-	return nil
-}
-
-// respond sends an ack or a nack to each subject, and waits until JetStream has processed them or ackTimeout
-// has passed.
-func (d *dropper) respond(ackSubjects []string, payload string) (err error) {
-	for i, subject := range ackSubjects {
-		if i < len(ackSubjects)-1 {
-			err = d.cfg.Broker.ControlConn.Publish(subject, []byte(payload))
-		} else if _, err = d.request(subject, []byte(payload), ackTimeout); errors.Is(err, context.DeadlineExceeded) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func hasWildcard(filter string) bool { return strings.ContainsAny(filter, "*>") }

@@ -1,30 +1,15 @@
 package backlog
 
 import (
-	"crypto/rand"
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
 const (
-	// readerPrefix starts the names of the temporary consumers with which the ledger is read.
-	readerPrefix = "sizes_"
-	// readerTimeout is how long the reader of a crashed node stays. Until then the stream keeps messages for it.
-	readerTimeout = 10 * time.Second
-	// maxReadMessages and maxReadBytes limit one pull of headers.
-	maxReadMessages, maxReadBytes = 4096, 1 << 20
-	// recordOverheadBytes is what JetStream's file store adds to the subject, headers and body of a message.
-	recordOverheadBytes = 34
+	// maxReadMessages is the number of messages that are read at a time.
+	maxReadMessages = 4096
 	// A segment normally holds at most 1/segmentsPerFilter of its filter's bytes. If a filter has more than
 	// maxSegmentsPerFilter segments, the older ones are merged.
 	segmentsPerFilter    = 128
@@ -119,7 +104,7 @@ func (l *ledger) track(subs []subscription, firstSeq uint64) {
 		}
 		f.forget(floor)
 		l.sizesByFilter[filter] = f
-		if strings.ContainsAny(filter, "*>") {
+		if hasWildcard(filter) {
 			l.wildcardFilters = append(l.wildcardFilters, f)
 		}
 	}
@@ -128,7 +113,7 @@ func (l *ledger) track(subs []subscription, firstSeq uint64) {
 // add records a message for all filters that match its subject. Messages must be added in stream order.
 func (l *ledger) add(subject string, seq uint64, size int64) {
 	l.readSeq = seq
-	if f := l.sizesByFilter[subject]; f != nil && !strings.ContainsAny(subject, "*>") {
+	if f := l.sizesByFilter[subject]; f != nil && !hasWildcard(subject) {
 		f.add(seq, size, l.updatedFor.limit)
 	}
 	for _, f := range l.wildcardFilters {
@@ -150,55 +135,15 @@ func (t *Trimmer) updateLedger(m measurement) ([]subscription, error) {
 	}
 	t.ledger.updatedFor, t.ledger.updatedAt = m, time.Now()
 	t.ledger.track(subs, m.firstSeq)
-	if t.ledger.readSeq >= m.lastSeq {
-		return subs, nil
-	}
-	return subs, t.readSizes(m.lastSeq)
-}
-
-// readSizes adds the messages up to lastSeq to the ledger.
-//
-// Reading also deletes the messages that no subscription needs, because JetStream checks that on each delivery. Such
-// messages remain when a subscription with a long backlog is deleted.
-func (t *Trimmer) readSizes(lastSeq uint64) error {
-	l, js, name := t.ledger, t.cfg.Broker.JS, readerPrefix+rand.Text()
-	ctx, cancel := t.cfg.Client.WithTimeout(stream.APITimeout)
-	defer cancel()
-	defer func() {
-		ctx, cancel := t.cfg.Client.WithTimeout(stream.APITimeout)
-		defer cancel()
-		_ = js.DeleteConsumer(ctx, t.cfg.Stream, name) // If this fails, the consumer expires after readerTimeout.
-	}()
-	_, err := js.CreateConsumer(ctx, t.cfg.Stream, jetstream.ConsumerConfig{
-		Name: name, Description: "natstomp measures the backlogs of durable subscriptions",
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: l.readSeq + 1,
-		AckPolicy: jetstream.AckNonePolicy, HeadersOnly: true, MemoryStorage: true, InactiveThreshold: readerTimeout,
+	err = t.readHeaders(t.ledger.readSeq, m.lastSeq, maxReadMessages, func(batch []storedMessage) error {
+		for _, m := range batch {
+			t.ledger.add(m.subject, m.seq, m.size)
+		}
+		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("creating a consumer to measure the backlogs: %w", err)
+		return nil, err
 	}
-	for l.readSeq < lastSeq {
-		count, err := t.pull(name, maxReadMessages, maxReadBytes, func(m *nats.Msg, seq uint64) {
-			if seq > lastSeq {
-				l.readSeq = lastSeq
-			} else if seq > l.readSeq {
-				l.add(m.Subject, seq, storedSize(m))
-			}
-		})
-		if err != nil {
-			return err
-		}
-		if count == 0 {
-			l.readSeq = lastSeq
-		}
-	}
-	return nil
-}
-
-// storedSize returns the bytes that a message takes in the stream, given its delivery without the body.
-func storedSize(m *nats.Msg) int64 {
-	// JetStream appends this header. A publisher can have set an earlier one.
-	sizeText := message.LastHeaderValue(m.Header, nats.MsgSize)
-	bodySize, _ := strconv.ParseInt(sizeText, 10, 64) // The text is a number unless the headers are malformed.
-	return int64(m.Size()-len(m.Reply)-len(nats.MsgSize+": \r\n")-len(sizeText)) + bodySize + recordOverheadBytes
+	t.ledger.readSeq = max(t.ledger.readSeq, m.lastSeq)
+	return subs, nil
 }

@@ -62,18 +62,19 @@ func TestPlanSelectsLargestBacklog(t *testing.T) {
 
 func TestThrottleDelaysOnlyFastSenders(t *testing.T) {
 	th, now := &throttle{seed: maphash.MakeSeed()}, time.Now()
-	th.isActive.Store(true)
-	if !th.tryAcquire("eve", 4*throttledBytesPerSecond, now) || th.tryAcquire("eve", 1, now.Add(2*time.Second)) {
+	limits := sizeLimits{throttle: 100, capacity: 300}
+	th.adjust(measurement{sizeLimits: limits, bytes: 200}) // Half of the room is left, so the rate is halved.
+	if !th.tryAcquire("eve", 2*maxThrottledBytesPerSecond, now) || th.tryAcquire("eve", 1, now.Add(2*time.Second)) {
 		t.Error("want the first message to pass, and the next to wait until the first is paid for")
 	}
 	// Two names can share a slot, but hardly three.
 	if !th.tryAcquire("alice", 100, now) && !th.tryAcquire("bob", 100, now) {
 		t.Error("other senders must not wait")
 	}
-	if !th.tryAcquire("eve", 4*throttledBytesPerSecond, now.Add(3*time.Second)) {
+	if !th.tryAcquire("eve", 2*maxThrottledBytesPerSecond, now.Add(3*time.Second)) {
 		t.Error("the sender must continue after the delay")
 	}
-	if th.isActive.Store(false); !th.tryAcquire("eve", 1, now) {
+	if th.adjust(measurement{sizeLimits: limits, bytes: 100}); !th.tryAcquire("eve", 1, now) {
 		t.Error("an inactive throttle must not delay a sender")
 	}
 }

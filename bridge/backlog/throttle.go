@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// throttledBytesPerSecond is the rate at which each sender may publish while senders are throttled.
-	throttledBytesPerSecond = 1 << 20
+	// The rate at which each sender may publish while senders are throttled. It falls from the maximum to the minimum as
+	// the reserve is used up, until it matches the rate at which room is made.
+	minThrottledBytesPerSecond, maxThrottledBytesPerSecond = 16 << 10, 1 << 20
 	// throttleBurst is how far a sender may be ahead of that rate.
 	throttleBurst = time.Second
 	// throttleCheckInterval is how often a waiting sender checks whether it may continue.
@@ -23,8 +24,8 @@ const (
 // throttle limits the rate of each sender while the stream's reserve is running out. A sender that stays below the rate
 // never waits, however much the others send. The methods are safe for concurrent use.
 type throttle struct {
-	isActive atomic.Bool
-	seed     maphash.Seed
+	bytesPerSecond atomic.Int64 // 0 while senders are not throttled
+	seed           maphash.Seed
 
 	mu sync.Mutex
 	// busyUntil holds, for each sender, when its earlier messages are paid for at the throttled rate, in Unix
@@ -32,9 +33,19 @@ type throttle struct {
 	busyUntil [4096]int64
 }
 
+// adjust sets the rate according to the size of the stream.
+func (t *throttle) adjust(m measurement) {
+	rate := int64(0)
+	if m.bytes > m.throttle {
+		rate = max(maxThrottledBytesPerSecond*(m.capacity-m.bytes)/(m.capacity-m.throttle), minThrottledBytesPerSecond)
+	}
+	t.bytesPerSecond.Store(rate)
+}
+
 // tryAcquire reports whether the sender may publish size bytes now, and if so counts them.
 func (t *throttle) tryAcquire(sender string, size int64, now time.Time) bool {
-	if !t.isActive.Load() {
+	rate := t.bytesPerSecond.Load()
+	if rate == 0 {
 		return true
 	}
 	t.mu.Lock()
@@ -43,19 +54,19 @@ func (t *throttle) tryAcquire(sender string, size int64, now time.Time) bool {
 	if *busyUntil > now.Add(throttleBurst).UnixNano() {
 		return false
 	}
-	*busyUntil = max(*busyUntil, now.UnixNano()) + size*int64(time.Second)/throttledBytesPerSecond
+	*busyUntil = max(*busyUntil, now.UnixNano()) + size*int64(time.Second)/rate
 	return true
 }
 
 // WaitForRoom must be called before a client's message of size bytes is published to the stream. It normally returns
-// immediately. While messages arrive faster than room can be made, it blocks each sender that exceeds 1 MiB per second.
+// immediately. While messages arrive faster than room can be made, it blocks each sender that exceeds the throttled rate.
 // It returns stream.ErrTimeout after Config.PublishTimeout, and stream.ErrStopped if the node stops.
 func (t *Trimmer) WaitForRoom(sender string, size int) error {
 	storedSize := int64(size + publishOverheadBytes)
 	if t.bytesUntilPoll.Add(-storedSize) < 0 {
 		t.Wake()
 	}
-	if !t.throttle.isActive.Load() {
+	if t.throttle.bytesPerSecond.Load() == 0 {
 		return nil
 	}
 	for start := time.Now(); !t.throttle.tryAcquire(sender, storedSize, time.Now()); {

@@ -131,7 +131,7 @@ func (t *Trimmer) pollLoop() {
 
 // apply passes a measurement on to the throttle and to trimLoop. It returns the time until the next poll.
 func (t *Trimmer) apply(m measurement) time.Duration {
-	t.throttle.isActive.Store(m.bytes > m.throttle)
+	t.throttle.adjust(m)
 	select {
 	case <-t.measurements: // Replace a measurement that trimLoop has not taken yet.
 	default:

@@ -46,6 +46,14 @@ var floods = map[string]func(d *deployment){
 		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*", "/topic/shared/alice")
 		d.send("eve", 400, 4<<10, "/topic/shared/a", "/topic/shared/b")
 	},
+	"wildcards with a topic for each message": func(d *deployment) {
+		var topics []string
+		for i := range 200 {
+			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
+		}
+		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")
+		d.send("eve", len(topics), 4<<10, topics...)
+	},
 	"subscriber that never acks": func(d *deployment) {
 		c := d.connect("eve")
 		subscribe(c, "0", "/topic/shared/>", "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
@@ -110,7 +118,7 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks", "wildcards that include the other topic")
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks", "wildcards with a topic for each message")
 	})
 }
 
@@ -167,6 +175,28 @@ func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 			d.expectAll("alice", "0", "/topic/shared", count, size)
 		})
 	}
+}
+
+// TestUnackedMessageDoesNotKeepLaterOnes lets alice ack all messages of a shared topic but the first. The later ones
+// are then stored only for eve, and must be dropped.
+func TestUnackedMessageDoesNotKeepLaterOnes(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("eve", "/topic/shared", "/topic/shared")
+	c := d.connect("alice")
+	subscribe(c, "0", "/topic/shared", "ack", "client-individual", "receipt", "r")
+	c.ExpectReceipt("r")
+	for i := range 100 {
+		c.Publish("/topic/shared", numbered(i, 8<<10))
+		if f := c.ExpectMessage(numbered(i, 8<<10)); i > 0 {
+			c.SendWithReceipt("ACK", "id", f.Get("ack"))
+		}
+	}
+	d.awaitSize(storeBytes)
+	c.SendWithReceipt("DISCONNECT")
+	c = d.connect("alice")
+	subscribe(c, "0", "/topic/shared")
+	c.ExpectMessage(numbered(0, 8<<10))
 }
 
 // backlogOf returns the number of messages in a user's subscriptions to a subject.

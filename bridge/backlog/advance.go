@@ -1,0 +1,121 @@
+package backlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	// advanceTimeout is how long one plan may spend on acks. Their cost grows with the number of subscriptions, which a
+	// user chooses, and must not delay the next plan. That plan selects the remaining messages again.
+	advanceTimeout = 2 * time.Second
+	// maxSkipMessages limits one pull of messages that are dropped. So does skipBytes, plus the size of one message.
+	maxSkipMessages, skipBytes = 256, 1 << 20
+	// maxAcksInFlight is the number of acks that are sent before waiting for JetStream.
+	maxAcksInFlight = 1024
+	// ackTimeout limits that wait. If two nodes ack the same message, a NATS cluster confirms only one of the acks.
+	ackTimeout = time.Second
+)
+
+// advanceSubscriptions drops the selected messages that could not be deleted. After an error it continues with the
+// other subscriptions.
+func (d *dropper) advanceSubscriptions() error {
+	subs, err := d.listSubscriptions() // A purge advances the subscriptions whose oldest messages it removes.
+	d.advanceDeadline = time.Now().Add(advanceTimeout)
+	for _, s := range subs {
+		c := d.cutsBySub[s.name]
+		if c == nil {
+			continue
+		}
+		switch advanceErr := d.advance(s, c); {
+		case !d.hasTimeLeft():
+			return errors.Join(err, advanceErr)
+		case advanceErr == nil:
+			d.ledger.droppedSeqs[s.name] = c.lastSeq()
+		case !errors.Is(advanceErr, jetstream.ErrConsumerNotFound):
+			err = fmt.Errorf("dropping the messages of consumer %s: %w", s.name, advanceErr)
+		}
+	}
+	return err
+}
+
+func (d *dropper) hasTimeLeft() bool { return time.Now().Before(d.advanceDeadline) }
+
+// advance acks the messages of s up to the end of c. JetStream deletes those that no other subscription needs.
+//
+// Resetting the consumer would be faster. But JetStream cannot reset a consumer that started with new messages, and a
+// reset would move the consumer backwards if its client or another node had advanced it in the meantime.
+func (d *dropper) advance(s subscription, c *cut) (err error) {
+	if s.undeliveredCount > 0 && s.deliveredSeq < c.lastSeq() {
+		if err := d.skipUndelivered(s, c); err != nil {
+			return err
+		}
+		if s, err = d.fetchSubscription(s.name); err != nil {
+			return err
+		}
+	}
+	return d.ackDelivered(s, c.lastSeq())
+}
+
+// skipUndelivered pulls and acks the messages of s up to the end of c. It requeues later messages that it receives.
+func (d *dropper) skipUndelivered(s subscription, c *cut) error {
+	maxBytes := int(d.cfg.Broker.ControlConn.MaxPayload()) + skipBytes
+	for seq := s.deliveredSeq; seq < c.lastSeq() && d.hasTimeLeft(); {
+		var ackSubjects, nackSubjects []string
+		count, err := d.pull(s.name, int(min(maxSkipMessages, c.lastSeq()-seq)), maxBytes, func(m *nats.Msg, messageSeq uint64) {
+			if seq = max(seq, messageSeq); messageSeq > c.lastSeq() {
+				nackSubjects = append(nackSubjects, m.Reply)
+			} else {
+				ackSubjects = append(ackSubjects, m.Reply)
+			}
+		})
+		if err := errors.Join(err, d.respond(ackSubjects, "+ACK"), d.respond(nackSubjects, "-NAK")); err != nil || count == 0 {
+			return err
+		}
+		d.droppedCount.Add(uint64(len(ackSubjects)))
+	}
+	return nil
+}
+
+// ackDelivered acks the unacked messages of s up to lastSeq. JetStream does not list them, so ackDelivered acks every
+// sequence above the ack floor. The server identifies a message only by the stream sequence in the ack subject.
+func (d *dropper) ackDelivered(s subscription, lastSeq uint64) error {
+	lastSeq = min(lastSeq, s.deliveredSeq)
+	for seq := max(s.floor, d.ledger.droppedSeqs[s.name]); seq < lastSeq && s.unackedCount > 0 && d.hasTimeLeft(); seq = max(seq, s.floor) {
+		var ackSubjects []string
+		for ; seq < lastSeq && len(ackSubjects) < maxAcksInFlight; seq++ {
+			ackSubjects = append(ackSubjects, fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%d.1.0", d.cfg.Stream, s.name, seq+1, s.deliveryCount))
+		}
+		unackedCount := s.unackedCount
+		err := d.respond(ackSubjects, "+ACK")
+		if err == nil {
+			s, err = d.fetchSubscription(s.name)
+		}
+		if err != nil {
+			return err
+		}
+		d.droppedCount.Add(uint64(max(unackedCount-s.unackedCount, 0)))
+	}
+	return nil
+}
+
+// respond sends an ack or a nack to each subject, and waits until JetStream has processed them or ackTimeout
+// has passed.
+func (d *dropper) respond(ackSubjects []string, payload string) (err error) {
+	for i, subject := range ackSubjects {
+		if i < len(ackSubjects)-1 {
+			err = d.cfg.Broker.ControlConn.Publish(subject, []byte(payload))
+		} else if _, err = d.request(subject, []byte(payload), ackTimeout); errors.Is(err, context.DeadlineExceeded) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

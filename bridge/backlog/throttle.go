@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// The rate at which each sender may publish while senders are throttled. It falls from the maximum to the minimum as
-	// the reserve is used up, until it matches the rate at which room is made.
+	// The rate at which each sender may publish while senders are throttled. It falls from the maximum to the minimum
+	// as the reserve is used up, until it matches the rate at which room is made.
 	minThrottledBytesPerSecond, maxThrottledBytesPerSecond = 16 << 10, 1 << 20
 	// throttleBurst is how far a sender may be ahead of that rate.
 	throttleBurst = time.Second
@@ -59,8 +59,8 @@ func (t *throttle) tryAcquire(sender string, size int64, now time.Time) bool {
 }
 
 // WaitForRoom must be called before a client's message of size bytes is published to the stream. It normally returns
-// immediately. While messages arrive faster than room can be made, it blocks each sender that exceeds the throttled rate.
-// It returns stream.ErrTimeout after Config.PublishTimeout, and stream.ErrStopped if the node stops.
+// immediately. While messages arrive faster than room can be made, it blocks each sender that exceeds the throttled
+// rate. It returns stream.ErrTimeout after Config.PublishTimeout, and stream.ErrStopped if the node stops.
 func (t *Trimmer) WaitForRoom(sender string, size int) error {
 	storedSize := int64(size + publishOverheadBytes)
 	if t.bytesUntilPoll.Add(-storedSize) < 0 {

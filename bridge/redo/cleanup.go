@@ -19,7 +19,7 @@ import (
 const (
 	// recordCleanupDelay is how long a redo record is kept after its transaction was applied, which gives JetStream
 	// time to remove the acked messages. After the same delay again, the transaction's deduplication markers are
-	// deleted. recordCleanupDelay must be less than half of recoveryDelay, and more than one second.
+	// deleted. recordCleanupDelay must be less than half of minOrphanAge, and more than one second.
 	recordCleanupDelay = 2 * time.Second
 	// multiNodeDedupMarkerRetention is how long a transaction's deduplication markers are kept after its redo record is
 	// deleted, if another node may still be applying that record. The markers keep that node from storing the messages
@@ -169,7 +169,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 		case l.purgeSubject(redoStreamName, recordSubjectPrefix+c.idPattern+".>") == nil:
 			l.unmarkRecordsInProgress(c.recordIDs...)
 			c.recordIDs, c.cleanupDelayStart = nil, now
-			c.appliedOnlyByThisNode = c.appliedOnlyByThisNode && now.Sub(c.recordCreatedAt) < recoveryDelay
+			c.appliedOnlyByThisNode = c.appliedOnlyByThisNode && now.Sub(c.recordCreatedAt) < minOrphanAge
 		}
 		l.startedCleanups = append(l.startedCleanups, c)
 	}

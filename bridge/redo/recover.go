@@ -14,9 +14,11 @@ import (
 )
 
 const (
-	// recoveryDelay is the interval between scans for unfinished redo records. It is also how long this node waits
-	// before it applies a record that it has found, so that the node that wrote the record can finish first.
+	// recoveryDelay is the interval between scans for unfinished redo records.
 	recoveryDelay = 5 * time.Second
+	// minOrphanAge is how long this node waits before it applies a record that it has found, so that the node that
+	// wrote the record can finish first. It is a little less than recoveryDelay, so that the next scan applies it.
+	minOrphanAge = recoveryDelay * 9 / 10
 	// retryInterval is how often recovery checks whether a waiting transaction can continue.
 	retryInterval = time.Second
 	// maxTimeBetweenRecoveryScans is the longest normal time between two scans for unfinished redo records. After a
@@ -108,7 +110,7 @@ func (l *Log) recoverOrphanRecords(ctx context.Context, kind scanKind) error {
 		}
 		orphan := orphans[id]
 		recordCtx, cancel := context.WithTimeout(ctx, l.cfg.ApplyTimeout)
-		isDue := kind == startupScan || time.Since(orphan.firstSeenAt) >= recoveryDelay && kind == regularScan
+		isDue := kind == startupScan || time.Since(orphan.firstSeenAt) >= minOrphanAge && kind == regularScan
 		if waiting := l.findWaitingRecord(id); waiting != nil {
 			isDue = waiting.canContinue(recordCtx, scan, kind)
 		}

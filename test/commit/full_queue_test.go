@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/test/poll"
@@ -102,14 +103,20 @@ func TestSendsRespectReservedRoom(t *testing.T) {
 	})
 }
 
-// countStoredMessages returns the number of messages that a queue has yet to deliver.
+// countStoredMessages returns the number of messages in a queue. It asks the stream, because the count of the stream's
+// consumer can lag behind a PubAck.
 func countStoredMessages(n *node, channel string) uint64 {
 	n.t.Helper()
-	consumer, err := n.js.Consumer(n.t.Context(), rig.QueueStream(channel), "stomp")
+	stream, err := n.js.Stream(n.t.Context(), rig.QueueStream(channel))
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return consumer.CachedInfo().NumPending
+	subject := "stomp.queue." + channel
+	info, err := stream.Info(n.t.Context(), jetstream.WithSubjectFilter(subject))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return info.State.Subjects[subject]
 }
 
 // TestRefusedCompositeSendDeliversNothing checks that no destination gets the message of a composite SEND if one of

@@ -24,6 +24,8 @@ import (
 const (
 	// An account may use 1/shareDivisor of the time of shared goroutines, in bursts of up to maxBurst.
 	shareDivisor, maxBurst = 20, 2 * time.Millisecond
+	// maxWaiters is the number of waiting calls of Run at which an account is congested.
+	maxWaiters = 4
 	// minAccountsToSweep is the number of accounts below which unused accounts are not removed.
 	minAccountsToSweep = 64
 )
@@ -103,6 +105,7 @@ type Account struct {
 	debtEnd     atomic.Int64
 	queuedBytes atomic.Int64  // the total size of the waiting and running jobs
 	turn        chan struct{} // holds a value while work beyond the account's share is running
+	waiterCount atomic.Int32  // the calls of Run that wait for their turn or have it
 
 	mu        sync.Mutex
 	jobs      []job // guarded by mu; oldest first
@@ -125,6 +128,10 @@ func (a *Account) Close() {
 // instead of TryRun for as long as that is the case.
 func (a *Account) HasBacklog() bool { return a != nil && a.queuedBytes.Load() > 0 }
 
+// IsCongested reports whether several calls of Run are waiting. A caller should then not fetch more large messages,
+// because each of them would wait in memory too.
+func (a *Account) IsCongested() bool { return a != nil && a.waiterCount.Load() >= maxWaiters }
+
 // TryRun calls f and charges its duration to the account. If the account has used up its share, TryRun returns false
 // without calling f. It does not allocate.
 func (a *Account) TryRun(f func()) bool {
@@ -146,9 +153,9 @@ func (a *Account) TryRun(f func()) bool {
 }
 
 // Run calls f on a goroutine that works only for this account and may therefore wait. If the account has used up its
-// share, f waits until the account's other work has had its turn. Run returns false without calling f if cancel is
-// closed first.
-func (a *Account) Run(cancel <-chan struct{}, f func()) bool {
+// share, Run calls beforeWait and waits until the account's other work has had its turn. beforeWait must release
+// everything that other users may need. Run returns false without calling f if cancel is closed first.
+func (a *Account) Run(cancel <-chan struct{}, beforeWait, f func()) bool {
 	select {
 	case <-cancel:
 		return false
@@ -157,6 +164,9 @@ func (a *Account) Run(cancel <-chan struct{}, f func()) bool {
 	if a.TryRun(f) {
 		return true
 	}
+	beforeWait()
+	a.waiterCount.Add(1)
+	defer a.waiterCount.Add(-1)
 	select {
 	case a.turn <- struct{}{}:
 	case <-cancel:

@@ -71,11 +71,22 @@ func TestRunWaitsForTurn(t *testing.T) {
 		a.Enqueue(1, func() { <-release })
 		synctest.Wait()
 		time.AfterFunc(time.Second, func() { close(cancel) })
-		if a.Run(cancel, func() {}) {
-			t.Error("Run did not wait for the running job")
+		waitCount := 0
+		for range maxWaiters {
+			go func() {
+				if a.Run(cancel, func() { waitCount++ }, func() {}) {
+					t.Error("Run did not wait for the running job")
+				}
+			}()
+			synctest.Wait()
 		}
+		if !a.IsCongested() || waitCount != maxWaiters {
+			t.Errorf("got congested = %v and %d waiters, want true and %d", a.IsCongested(), waitCount, maxWaiters)
+		}
+		<-cancel
+		synctest.Wait()
 		close(release)
-		if !a.Run(nil, func() {}) {
+		if !a.Run(nil, func() {}, func() {}) || a.IsCongested() {
 			t.Error("Run failed after the job had ended")
 		}
 	})

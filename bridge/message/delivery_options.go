@@ -23,7 +23,7 @@ type DeliveryOptions struct {
 	Destination string
 	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
 	Selector *selector.Selector
-	// Account is charged with the time that Selector takes. If it is nil, that time is not limited.
+	// Account is charged with the time that Selector takes. It is nil if there is no Selector or no limit.
 	Account *fairqueue.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
@@ -50,18 +50,6 @@ func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (stri
 	}
 	destination, ok := r.DeliveryDestination(o.route, subject, o.UseDotSeparator)
 	return cmp.Or(o.Destination, destination), ok
-}
-
-// Matches reports whether m passes the selector. meta is nil for a message that does not come from a stream.
-//
-// If the Account has used up its share of time, Matches waits for its turn, so the goroutine must not serve other
-// users. If cancel is closed first, the selector is not evaluated, and isEvaluated is false.
-func (o *DeliveryOptions) Matches(m *nats.Msg, meta *Metadata, cancel <-chan struct{}) (isMatch, isEvaluated bool) {
-	if o.Selector == nil {
-		return true, true
-	}
-	isEvaluated = o.Account.Run(cancel, func() { isMatch = MatchesSelector(o.Selector, m, meta) })
-	return isMatch, isEvaluated
 }
 
 // MatchesSelector reports whether s matches m. A nil s matches all messages. The selector sees the headers as they

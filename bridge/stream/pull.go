@@ -6,6 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/fairqueue"
+
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
@@ -74,6 +76,7 @@ type pullLoop struct {
 	stream          *Stream
 	consumer        *Consumer
 	availableCredit func() (messageCredit, byteCredit int) // how much may be requested now
+	selectorAccount *fairqueue.Account                     // nil if the subscription has no selector
 	// messageSizeTracker estimates the size of the largest recent message, so that each pull leaves room for its
 	// redelivery. It is nil for an OrderedReader, which never requeues messages.
 	messageSizeTracker     *sizeTracker

@@ -48,7 +48,12 @@ func (p *pullLoop) nextPullLimits() (messageLimit, byteLimit int) {
 // matchesSelector reports whether m passes the subscription's selector, and counts the consecutive messages that do
 // not. isEvaluated is false if the loop was halted first. The message must then be neither delivered nor skipped.
 func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) (isMatch, isEvaluated bool) {
-	if isMatch, isEvaluated = opts.Matches(m, meta, p.stop); isMatch {
+	isMatch, isEvaluated = true, true
+	if opts.Selector != nil {
+		isMatch = false
+		isEvaluated = opts.Account.Run(p.stop, p.releaseBacklogTurn, func() { isMatch = message.MatchesSelector(opts.Selector, m, meta) })
+	}
+	if isMatch {
 		p.consecutiveSkippedMessages = 0
 	} else {
 		p.consecutiveSkippedMessages++
@@ -91,6 +96,9 @@ func (p *pullLoop) sendNextPull() {
 	needsLargePull := p.minNextMessageBytes > 0 && (p.messageSizeTracker != nil || p.minNextMessageBytes >= byteLimit) || largestMessageBytes > byteLimit && !p.wasLastLargePullEmpty
 	waitForMessages := false
 	switch {
+	case needsLargePull && p.selectorAccount.IsCongested():
+		p.retryTimer = time.After(pullRetryDelay)
+		return
 	case needsLargePull && p.outstandingMessages == 0:
 		// The next message may exceed the byte limit of a normal pull, so fetch it alone with a pull that has no byte
 		// limit. To bound memory use, the semaphore largePullSemaphore limits how many such pulls this node has open.

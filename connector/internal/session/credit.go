@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/subquota"
 )
 
 // minPullBytes is the smallest number of bytes that one pull request to JetStream asks for. The request is smaller only
@@ -46,6 +47,9 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	if maxBytes <= 0 {
 		c.pullBlocked = true
 		return 0, 0
+	}
+	if s.selector != nil {
+		maxBytes = min(maxBytes, numSubs*subquota.MaxSelectorPullBytes)
 	}
 	return maxMessages, max(maxBytes/numSubs, minBytes)
 }

@@ -24,6 +24,10 @@ const (
 	textCopies = 4
 )
 
+// MaxSelectorPullBytes is the most bytes that a subscription with a selector may fetch from JetStream at a time. The
+// messages can wait for the selector for a long time, so they count as memory of the subscription.
+const MaxSelectorPullBytes = 128 << 10
+
 // ErrMemoryLimit is sent to a client whose user has the largest subscriptions when they exceed their part of
 // memory_limit.
 var ErrMemoryLimit = clienterr.New("memory_limit",
@@ -65,6 +69,9 @@ func Estimate(s Subscription) Usage {
 		u.bytes += pullBytes
 	case p == router.Store, p == router.Events && s.IsStored:
 		u.bytes += pullBytes + consumerBytes
+		if s.SelectorBytes > 0 {
+			u.bytes += MaxSelectorPullBytes
+		}
 	case p == router.Commands, p == router.Queries, p == router.Events && s.IsGroupMember:
 		u.bytes += natsBytes
 	case p == router.Events:

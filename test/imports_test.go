@@ -120,7 +120,7 @@ var allowedImports = map[string][]string{
 	"bridge/rpc":        {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
-		"bridge/internal/window",
+		"bridge/fairqueue", "bridge/internal/window",
 		"bridge/broker", "bridge/internal/resend", "bridge/message", "router",
 	},
 	"bridge/user":     {"bridge/broker", "bridge/message", "connector/frame", "router"},

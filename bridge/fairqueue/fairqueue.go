@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,9 @@ import (
 const (
 	// An account may use 1/shareDivisor of the time of shared goroutines, in bursts of up to maxBurst.
 	shareDivisor, maxBurst = 20, 2 * time.Millisecond
+	// An account's selectors may skip skippedBytesPerProcessor of stored messages a second for each processor. It may
+	// be ahead of that rate by maxSkipBurst.
+	skippedBytesPerProcessor, maxSkipBurst = 32 << 20, 100 * time.Millisecond
 	// maxWaiters is the number of waiting calls of Run at which an account is congested.
 	maxWaiters = 4
 	// minAccountsToSweep is the number of accounts below which unused accounts are not removed.
@@ -32,12 +36,13 @@ const (
 
 // Scheduler holds the accounts of one server. Its methods are safe for concurrent use.
 type Scheduler struct {
-	maxQueuedBytes int64
-	log            *slog.Logger
-	createdAt      time.Time
-	queuedBytes    atomic.Int64 // the total size of the jobs of all accounts
-	isStopped      atomic.Bool
-	wg             sync.WaitGroup
+	maxQueuedBytes        int64
+	log                   *slog.Logger
+	createdAt             time.Time
+	skippedBytesPerSecond int64        // the limit for each account
+	queuedBytes           atomic.Int64 // the total size of the jobs of all accounts
+	isStopped             atomic.Bool
+	wg                    sync.WaitGroup
 
 	mu             sync.Mutex
 	accountsByUser map[string]*Account // guarded by mu
@@ -48,6 +53,7 @@ type Scheduler struct {
 func New(maxQueuedBytes int, log *slog.Logger) *Scheduler {
 	return &Scheduler{
 		maxQueuedBytes: int64(maxQueuedBytes), log: log, createdAt: time.Now(), accountsByUser: make(map[string]*Account),
+		skippedBytesPerSecond: skippedBytesPerProcessor * int64(runtime.GOMAXPROCS(0)),
 	}
 }
 
@@ -79,7 +85,7 @@ func (s *Scheduler) removeUnusedAccounts() {
 	}
 	now := s.now()
 	maps.DeleteFunc(s.accountsByUser, func(_ string, a *Account) bool {
-		return a.openCount.Load() == 0 && !a.HasBacklog() && a.debtEnd.Load() <= now
+		return a.openCount.Load() == 0 && !a.HasBacklog() && max(a.debtEnd.Load(), a.skipDebtEnd.Load()) <= now
 	})
 	s.sweepThreshold = max(minAccountsToSweep, 2*len(s.accountsByUser))
 }
@@ -103,6 +109,7 @@ type Account struct {
 	// debtEnd is the time, as returned by Scheduler.now, at which the account will have earned the time that it has
 	// used on shared goroutines.
 	debtEnd     atomic.Int64
+	skipDebtEnd atomic.Int64  // like debtEnd, but for the bytes passed to ChargeSkipped
 	queuedBytes atomic.Int64  // the total size of the waiting and running jobs
 	turn        chan struct{} // holds a value while work beyond the account's share is running
 	waiterCount atomic.Int32  // the calls of Run that wait for their turn or have it
@@ -131,6 +138,21 @@ func (a *Account) HasBacklog() bool { return a != nil && a.queuedBytes.Load() > 
 // IsCongested reports whether several calls of Run are waiting. A caller should then not fetch more large messages,
 // because each of them would wait in memory too.
 func (a *Account) IsCongested() bool { return a != nil && a.waiterCount.Load() >= maxWaiters }
+
+// ChargeSkipped records that a selector has rejected a stored message of size bytes. It returns how long the caller
+// must wait before it fetches more messages, which is usually 0. No client has to read such messages, so without this
+// delay nothing would limit the load on JetStream.
+func (a *Account) ChargeSkipped(size int) time.Duration {
+	if a == nil {
+		return 0
+	}
+	now := a.scheduler.now()
+	if debtEnd := a.skipDebtEnd.Load(); debtEnd < now {
+		a.skipDebtEnd.CompareAndSwap(debtEnd, now) // This fails only if another goroutine has just done the same.
+	}
+	debtEnd := a.skipDebtEnd.Add(int64(size) * int64(time.Second) / a.scheduler.skippedBytesPerSecond)
+	return max(time.Duration(debtEnd-now)-maxSkipBurst, 0)
+}
 
 // TryRun calls f and charges its duration to the account. If the account has used up its share, TryRun returns false
 // without calling f. It does not allocate.

@@ -91,3 +91,16 @@ func TestRunWaitsForTurn(t *testing.T) {
 		}
 	})
 }
+
+func TestChargeSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScheduler(t)
+		s.skippedBytesPerSecond = 1000
+		a := s.Open("eve")
+		time.Sleep(time.Hour) // Idle time earns no credit.
+		got := []time.Duration{a.ChargeSkipped(100), a.ChargeSkipped(1000), a.ChargeSkipped(1000), s.Open("ann").ChargeSkipped(100)}
+		if want := []time.Duration{0, time.Second, 2 * time.Second, 0}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}

@@ -55,10 +55,19 @@ func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, m
 	}
 	if isMatch {
 		p.consecutiveSkippedMessages = 0
-	} else {
-		p.consecutiveSkippedMessages++
+		return true, true
 	}
-	return isMatch, isEvaluated
+	p.consecutiveSkippedMessages++
+	if delay := opts.Account.ChargeSkipped(m.Size()); delay > 0 {
+		p.delayNextPull(delay)
+	}
+	return false, isEvaluated
+}
+
+// delayNextPull sends no pull for the given time, and lets other readers of a backlog have their turn meanwhile.
+func (p *pullLoop) delayNextPull(delay time.Duration) {
+	p.releaseBacklogTurn()
+	p.retryTimer = time.After(delay)
 }
 
 // creditAllowingForSkips returns how many messages and bytes may be requested for the receiver. After a long run of
@@ -97,7 +106,7 @@ func (p *pullLoop) sendNextPull() {
 	waitForMessages := false
 	switch {
 	case needsLargePull && p.selectorAccount.IsCongested():
-		p.retryTimer = time.After(pullRetryDelay)
+		p.delayNextPull(pullRetryDelay)
 		return
 	case needsLargePull && p.outstandingMessages == 0:
 		// The next message may exceed the byte limit of a normal pull, so fetch it alone with a pull that has no byte

@@ -135,9 +135,11 @@ func (a *Account) Close() {
 // instead of TryRun for as long as that is the case.
 func (a *Account) HasBacklog() bool { return a != nil && a.queuedBytes.Load() > 0 }
 
-// IsCongested reports whether several calls of Run are waiting. A caller should then not fetch more large messages,
-// because each of them would wait in memory too.
-func (a *Account) IsCongested() bool { return a != nil && a.waiterCount.Load() >= maxWaiters }
+// IsCongested reports whether several calls of Run are waiting, or ChargeSkipped would return a delay. A caller should
+// then not fetch a large message, which would probably wait in memory or be skipped too.
+func (a *Account) IsCongested() bool {
+	return a != nil && (a.waiterCount.Load() >= maxWaiters || a.ChargeSkipped(0) > 0)
+}
 
 // ChargeSkipped records that a selector has rejected a stored message of size bytes. It returns how long the caller
 // must wait before it fetches more messages, which is usually 0. No client has to read such messages, so without this

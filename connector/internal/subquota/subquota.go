@@ -26,7 +26,7 @@ const (
 
 // MaxSelectorPullBytes is the most bytes that a subscription with a selector may fetch from JetStream at a time. The
 // messages can wait for the selector for a long time, so they count as memory of the subscription.
-const MaxSelectorPullBytes = 128 << 10
+const MaxSelectorPullBytes = 64 << 10
 
 // ErrMemoryLimit is sent to a client whose user has the largest subscriptions when they exceed their part of
 // memory_limit.

@@ -90,6 +90,7 @@ func (s *Server) openHTTPListener(spec listenSpec, handler http.Handler) error {
 		Handler:           handler,
 		ReadHeaderTimeout: s.cfg.Limits.ConnectTimeout,
 		ConnContext:       httpConnContext,
+		ConnState:         pending.ConnState,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    maxHTTPHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.log.With("listener", spec.name).Handler(), slog.LevelWarn),

@@ -211,6 +211,62 @@ func TestPendingLimitUsesAddressFromProxyHeader(t *testing.T) {
 	bystander.expectResponse("GET /sockjs", "", "SockJS!\n")
 }
 
+// TestLargeRequestsCountAsSeveralPendingConnections sends HTTP headers that need much memory, on far fewer connections
+// than one address may have.
+func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
+	t.Parallel()
+	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connect-timeout", "5m", "--limits-write-stall", "5m")
+	address, headerLines := listenerAddr(t, srv, "ws"), strings.Repeat("X:1\n", 15_000)
+	write := func(s *rawSocket, text string) { _, _ = io.WriteString(s, text) } // If this fails, so does the next check.
+
+	t.Run("unfinished headers", func(t *testing.T) {
+		attackerAddr := newLoopbackAddr()
+		first := dialRaw(t, attackerAddr, address)
+		first.expectResponse("GET /sockjs", "", "SockJS!\n")
+		for range 3 {
+			write(dialRaw(t, attackerAddr, address), "GET /sockjs HTTP/1.1\r\n"+headerLines)
+		}
+		first.expectClosed()
+	})
+	t.Run("finished requests no longer count", func(t *testing.T) {
+		clientAddr := newLoopbackAddr()
+		sockets := make([]*rawSocket, 4)
+		for i := range sockets {
+			sockets[i] = dialRaw(t, clientAddr, address)
+			sockets[i].expectResponse("GET /sockjs?"+strings.Repeat("x", 60_000), "", "SockJS!\n")
+			sockets[i].expectResponse("GET /sockjs", "", "SockJS!\n")
+		}
+		sockets[0].expectResponse("GET /sockjs", "", "SockJS!\n")
+	})
+	t.Run("requests that SockJS sessions retain", func(t *testing.T) {
+		attackerAddr := newLoopbackAddr()
+		first := dialRaw(t, attackerAddr, address)
+		first.expectResponse("GET /sockjs", "", "SockJS!\n")
+		for i := range 3 {
+			s := dialRaw(t, attackerAddr, address)
+			s.expectResponse(fmt.Sprintf("POST /sockjs/0/s%d/xhr", i), "", "o\n")
+			// The request can fail, because the server may close any connection of this address.
+			_, _ = s.request(fmt.Sprintf("POST /sockjs/0/s%d/xhr_send?%s", i, strings.Repeat("x", 40_000)), `["CONN"]`)
+			_ = s.Close()
+		}
+		first.expectClosed()
+	})
+	srv.Kill() // A shutdown would wait a second for the sessions to fetch their close frames.
+}
+
+// TestMemoryLimitReducesPendingLimit checks that one address may have 128 pending connections with the smallest
+// memory_limit.
+func TestMemoryLimitReducesPendingLimit(t *testing.T) {
+	t.Parallel()
+	srv := testserver.StartWithFileLimit(t, 4_096, "--memory-limit", "64MiB", "--limits-connect-timeout", "5m")
+	address := listenerAddr(t, srv, "ws")
+	first := dialRaw(t, nil, address)
+	for range 128 {
+		dialRaw(t, nil, address)
+	}
+	first.expectClosed()
+}
+
 // TestReconnectBurstFromOneAddress opens 2,000 connections from one address before any of them logs in, as clients
 // behind a NAT do after a restart. All of them must be able to log in.
 func TestReconnectBurstFromOneAddress(t *testing.T) {

@@ -23,6 +23,10 @@ type sessionSockets struct {
 	mu         sync.Mutex
 	tickets    [2]*pending.Ticket // guarded by mu; held if isLoggedIn is true
 	isLoggedIn bool               // guarded by mu
+	// sessionTicket counts the session itself, and sendHeaderBytes is the size of the header of the first sending
+	// request, which the session retains until the login. Either may be set first. Both are guarded by mu.
+	sessionTicket   *pending.Ticket
+	sendHeaderBytes int
 }
 
 // use records that r is the session's latest request of the given kind.
@@ -35,6 +39,10 @@ func (s *sessionSockets) use(kind int, r *http.Request) {
 		s.tickets[kind].Release()
 	}
 	s.tickets[kind] = ticket
+	if kind == sendingSocket && s.sendHeaderBytes == 0 {
+		s.sendHeaderBytes = pending.HeaderBytes(r)
+		s.sessionTicket.AddReceived(s.sendHeaderBytes)
+	}
 }
 
 // setLoggedIn starts or stops protecting the sockets.
@@ -51,6 +59,18 @@ func (s *sessionSockets) setLoggedIn(isLoggedIn bool) {
 		} else {
 			ticket.Release()
 		}
+	}
+}
+
+// SetTicket tells the transport which Ticket counts the session of nc. A SockJS session on an HTTP transport adds the
+// request that it retains to that Ticket.
+func SetTicket(nc net.Conn, ticket *pending.Ticket) {
+	if c, ok := nc.(*httpSession); ok {
+		c.sockets.mu.Lock()
+		c.sockets.sessionTicket = ticket
+		sendHeaderBytes := c.sockets.sendHeaderBytes
+		c.sockets.mu.Unlock()
+		ticket.AddReceived(sendHeaderBytes)
 	}
 }
 

@@ -3,6 +3,7 @@ package pending
 import (
 	"context"
 	"net"
+	"net/http"
 )
 
 // Listen returns a listener that gives each socket of l a Ticket, and takes ownership of l. Closing a socket removes
@@ -31,6 +32,13 @@ func (l *listener) Accept() (net.Conn, error) {
 type socket struct {
 	*net.TCPConn
 	ticket *Ticket
+}
+
+// Read implements net.Conn.
+func (s *socket) Read(p []byte) (int, error) {
+	n, err := s.TCPConn.Read(p)
+	s.ticket.AddReceived(n)
+	return n, err
 }
 
 // Close implements net.Conn.
@@ -86,6 +94,28 @@ func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 		}
 	})
 	return ctx
+}
+
+// ConnState is a function for http.Server.ConnState. It stops counting the bytes of a request that has ended.
+func ConnState(nc net.Conn, state http.ConnState) {
+	if state == http.StateIdle {
+		TicketOf(nc).resetReceived()
+	}
+}
+
+// HeaderBytes returns the approximate size of the header of r, which may be nil. Pass it to [Ticket.AddReceived] if a
+// session retains the request.
+func HeaderBytes(r *http.Request) int {
+	if r == nil {
+		return 0
+	}
+	size := len(r.RequestURI) + len(r.Host)
+	for name, values := range r.Header {
+		for _, value := range values {
+			size += len(name) + len(value) + len(":\n")
+		}
+	}
+	return size
 }
 
 // FromContext returns the Ticket of the socket that carries an HTTP request, or nil if it has none.

@@ -4,6 +4,8 @@
 // Each of them has a Ticket in the server's one Pool. A full Pool never refuses a new connection, because an attacker
 // could then lock everyone out by staying idle. It closes an old connection instead. A real client logs in quickly, so
 // an old connection is the least likely to belong to one.
+//
+// The Pool also bounds memory. A connection that has sent many bytes counts as several connections.
 package pending
 
 import (
@@ -11,6 +13,7 @@ import (
 	"container/list"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -19,12 +22,24 @@ const (
 	// ordinaryCount is how many pending connections one address may have without being the first to lose one. A browser
 	// needs several at once.
 	ordinaryCount = 16
+	// placeBytes is the memory that one place in the Pool stands for. A connection takes another place for every
+	// receivedBytesPerPlace bytes that it sends, because net/http needs up to 16 times that to hold short header lines.
+	placeBytes, receivedBytesPerPlace = 64 << 10, 4 << 10
+	// maxCountedBytes is a little more than the largest HTTP request header. Further bytes are not kept in memory.
+	maxCountedBytes = 72 << 10
+	// The Pool may use 1/memoryDivisor of memory_limit.
+	memoryDivisor = 4
 )
 
 // Limit returns the size of the Pool for a server whose limits.connections is maxConnections. The result is the larger
-// of maxConnections and 8,192, but at most a quarter of the process's open-file limit.
-func Limit(maxConnections int) int {
-	return int(min(uint64(max(maxConnections, minDefaultLimit)), openFileLimit()/4)) //nolint:gosec // Both values fit.
+// of maxConnections and 8,192, but at most a quarter of the process's open-file limit. If memoryLimitBytes is not 0,
+// the result is also small enough for the connections to fit into a quarter of it.
+func Limit(maxConnections int, memoryLimitBytes int64) int {
+	limit := int64(min(uint64(max(maxConnections, minDefaultLimit)), openFileLimit()/4)) //nolint:gosec // Both values fit.
+	if memoryLimitBytes > 0 {
+		limit = min(limit, memoryLimitBytes/memoryDivisor/placeBytes)
+	}
+	return int(limit)
 }
 
 // Pool counts pending connections by client address. IPv6 addresses are grouped by their /64, because one host usually
@@ -40,7 +55,7 @@ type Pool struct {
 	onEvict func(client netip.Addr)
 
 	mu       sync.Mutex
-	count    int                    // guarded by mu; the number of Tickets in all sources
+	count    int                    // guarded by mu; the places that all sources take
 	lastSeq  uint64                 // guarded by mu
 	sources  map[netip.Addr]*source // guarded by mu; by network, without empty sources
 	byExcess sourceHeap             // guarded by mu; the same sources
@@ -55,12 +70,15 @@ func NewPool(limit int, onEvict func(client netip.Addr)) *Pool {
 // Ticket represents one connection in a Pool. The methods of a nil Ticket do nothing.
 type Ticket struct {
 	pool *Pool
+	// receivedBytes is what AddReceived has counted since the last call of resetReceived.
+	receivedBytes atomic.Int64
 
 	// Guarded by pool.mu.
 	closeConn func()
 	client    netip.Addr
 	holdCount int
 	isRemoved bool
+	places    int           // what the Ticket counts as while it is in a list
 	seq       uint64        // orders the Tickets by age
 	element   *list.Element // the place in the source's list; nil while the Ticket is not counted
 }
@@ -86,8 +104,30 @@ func (t *Ticket) Release() { t.update(func() { t.holdCount-- }) }
 // SetClient counts the connection as a new connection of another address.
 func (t *Ticket) SetClient(client netip.Addr) { t.update(func() { t.client = client }) }
 
+// AddReceived records that the connection holds n more bytes from its client. That may close connections, including
+// this one. It takes a lock only if the connection needs another place.
+func (t *Ticket) AddReceived(n int) {
+	if t == nil || t.receivedBytes.Load() >= maxCountedBytes {
+		return
+	}
+	if total := t.receivedBytes.Add(int64(n)); placesFor(total) != placesFor(total-int64(n)) {
+		t.update(func() {})
+	}
+}
+
+// resetReceived records that the connection no longer holds any bytes from its client.
+func (t *Ticket) resetReceived() {
+	if t != nil && placesFor(t.receivedBytes.Swap(0)) > 1 {
+		t.update(func() {})
+	}
+}
+
+func placesFor(receivedBytes int64) int {
+	return 1 + int(min(receivedBytes, maxCountedBytes)/receivedBytesPerPlace)
+}
+
 // update takes t out of the Pool, applies change, and puts t back as the newest Ticket if it is still pending. It then
-// closes the connection that has to make room, if any.
+// closes the connections that have to make room, if any.
 func (t *Ticket) update(change func()) {
 	if t == nil {
 		return
@@ -96,45 +136,59 @@ func (t *Ticket) update(change func()) {
 	p.mu.Lock()
 	p.unlink(t)
 	change()
-	var victim *Ticket
+	var victims []victim
 	if !t.isRemoved && t.holdCount == 0 {
-		victim = p.link(t)
+		victims = p.makeRoom(p.link(t))
 	}
-	if victim == nil {
-		p.mu.Unlock()
-		return
-	}
-	p.unlink(victim)
-	victim.isRemoved = true
-	closeConn, client := victim.closeConn, victim.client
 	p.mu.Unlock()
-	closeConn()
-	p.onEvict(client)
+	for _, v := range victims {
+		v.closeConn()
+		p.onEvict(v.client)
+	}
 }
 
-// link counts t and returns the Ticket to evict, or nil if no limit is exceeded. The caller holds p.mu.
-func (p *Pool) link(t *Ticket) (victim *Ticket) {
-	p.count++
+// victim is a connection that has lost its Ticket and must be closed.
+type victim struct {
+	closeConn func()
+	client    netip.Addr
+}
+
+// link counts t and returns its source. The caller holds p.mu.
+func (p *Pool) link(t *Ticket) *source {
 	p.lastSeq++
-	t.seq = p.lastSeq
+	t.seq, t.places = p.lastSeq, min(placesFor(t.receivedBytes.Load()), p.limit/2)
+	p.count += t.places
 	network := networkOf(t.client)
 	s := p.sources[network]
 	if s == nil {
-		s = &source{}
+		s = &source{places: t.places}
 		p.sources[network] = s
 		t.element = s.tickets.PushBack(t)
 		heap.Push(&p.byExcess, s)
 	} else {
+		s.places += t.places
 		t.element = s.tickets.PushBack(t)
 		heap.Fix(&p.byExcess, s.heapIndex)
 	}
-	switch {
-	case s.tickets.Len() > p.limit/2:
-		return s.oldest()
-	case p.count > p.limit:
-		return p.byExcess[0].oldest()
+	return s
+}
+
+// makeRoom removes Tickets until the source that has grown and the Pool are within their limits. The caller holds p.mu.
+func (p *Pool) makeRoom(grown *source) (victims []victim) {
+	for {
+		var t *Ticket
+		switch {
+		case grown.places > p.limit/2:
+			t = grown.oldest()
+		case p.count > p.limit:
+			t = p.byExcess[0].oldest()
+		default:
+			return victims
+		}
+		p.unlink(t)
+		t.isRemoved = true
+		victims = append(victims, victim{t.closeConn, t.client})
 	}
-	return nil
 }
 
 // unlink stops counting t, if it is counted. The caller holds p.mu.
@@ -146,7 +200,8 @@ func (p *Pool) unlink(t *Ticket) {
 	s := p.sources[network]
 	s.tickets.Remove(t.element)
 	t.element = nil
-	p.count--
+	p.count -= t.places
+	s.places -= t.places
 	if s.tickets.Len() > 0 {
 		heap.Fix(&p.byExcess, s.heapIndex)
 		return
@@ -166,13 +221,14 @@ func networkOf(addr netip.Addr) netip.Addr {
 // source holds the pending connections of one address.
 type source struct {
 	tickets   list.List // of *Ticket, oldest first
+	places    int       // the sum over tickets
 	heapIndex int
 }
 
 func (s *source) oldest() *Ticket { return s.tickets.Front().Value.(*Ticket) }
 
-// excess returns how many connections the source has beyond ordinaryCount.
-func (s *source) excess() int { return max(0, s.tickets.Len()-ordinaryCount) }
+// excess returns how many places the source takes beyond ordinaryCount.
+func (s *source) excess() int { return max(0, s.places-ordinaryCount) }
 
 // sourceHeap implements heap.Interface. Its first element is the source that loses a connection when the Pool is full.
 type sourceHeap []*source

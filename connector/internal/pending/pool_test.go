@@ -73,6 +73,27 @@ func TestFloodFromManyAddresses(t *testing.T) {
 	p.expectClosed("0", "1", "2", "3")
 }
 
+func TestLargeConnectionsTakeSeveralPlaces(t *testing.T) {
+	p := newRecordingPool(t, 40)
+	for i := range 20 {
+		p.add(fmt.Sprint("small ", i), fmt.Sprint("10.0.1.", i))
+	}
+	p.add("first", "10.0.0.1")
+	p.add("second", "10.0.0.1")
+	large := p.add("large", "10.0.0.1")
+	large.AddReceived(18*receivedBytesPerPlace - 1)
+	p.expectClosed()
+	p.add("new", "10.0.2.1")
+	p.expectClosed("first")
+
+	large.resetReceived()
+	large.AddReceived(1 << 30)
+	p.expectClosed("second")
+	if large.Remove(); p.count != 21 {
+		t.Errorf("%d places are taken, want 21", p.count)
+	}
+}
+
 func TestTicketLifecycle(t *testing.T) {
 	p := newRecordingPool(t, 2)
 	shared := p.add("shared", "10.0.0.1")

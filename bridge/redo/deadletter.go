@@ -19,8 +19,11 @@ import (
 const (
 	// maxDeadLetterBatchMessages and maxDeadLetterBatchBytes limit the dead letters that one transaction moves.
 	maxDeadLetterBatchMessages, maxDeadLetterBatchBytes = 100, 4 << 20
-	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue.
-	maxQueuedDeadLetters = 10_000
+	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue. An owner may add one only
+	// while it has fewer than there is room left, so one owner can take at most half of the room.
+	maxQueuedDeadLetters = 20_000
+	// maxConcurrentDeadLetterBatches limits how many owners have their dead letters moved at the same time.
+	maxConcurrentDeadLetterBatches = 4
 )
 
 var errTooManyDeadLetters = errors.New("too many messages are waiting to be dead-lettered")
@@ -49,7 +52,8 @@ type DeadLetter struct {
 	stream.Delivery
 	// SourceRoute is the destination of the subscription that received the message.
 	SourceRoute router.Route
-	// Owner owns a new dead-letter queue, unless the source is a queue that has an owner (see package share).
+	// Owner is the user of the subscription, or empty (see package share). It owns a new dead-letter queue, unless the
+	// source is a queue that has an owner.
 	Owner string
 	// Reason is recorded in the headers of the dead letter.
 	Reason DeadLetterReason
@@ -63,20 +67,47 @@ func IsDLQ(route router.Route) bool {
 	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterPrefix)
 }
 
-// MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to deadLetter.Done.
+// deadLetterBacklog holds the messages that wait to be dead-lettered. Each owner has its own list and goroutine, so
+// that one owner's slow or failing moves do not hold back the others.
+type deadLetterBacklog struct {
+	batchSemaphore chan struct{}           // limits the batches that are being moved
+	byOwner        map[string][]DeadLetter // guarded by Log.mu; has an entry while the owner's goroutine runs
+	count          int                     // guarded by Log.mu; the sum over byOwner
+}
+
+func newDeadLetterBacklog() deadLetterBacklog {
+	return deadLetterBacklog{batchSemaphore: make(chan struct{}, maxConcurrentDeadLetterBatches), byOwner: make(map[string][]DeadLetter)}
+}
+
+// takeBatch removes and returns the owner's oldest dead letters. If there are none, it removes the owner. The caller
+// holds Log.mu.
+func (b *deadLetterBacklog) takeBatch(owner string) []DeadLetter {
+	queued, n, batchBytes := b.byOwner[owner], 0, 0
+	for n < len(queued) && n < maxDeadLetterBatchMessages && (n == 0 || batchBytes+queued[n].Size <= maxDeadLetterBatchBytes) {
+		batchBytes += queued[n].Size
+		n++
+	}
+	if b.byOwner[owner], b.count = queued[n:], b.count-n; n == 0 {
+		delete(b.byOwner, owner)
+	}
+	return queued[:n:n]
+}
+
+// MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to deadLetter.Done. The
+// messages of one owner are moved in order.
 func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	var err error
 	l.mu.Lock()
-	switch {
+	switch queued, isMoving := l.deadLetters.byOwner[deadLetter.Owner]; {
 	case l.lifetimeCtx.Err() != nil:
 		err = stream.ErrStopped
-	case len(l.queuedDeadLetters) >= maxQueuedDeadLetters:
+	case len(queued) >= maxQueuedDeadLetters-l.deadLetters.count:
 		err = errTooManyDeadLetters
 	default:
-		l.queuedDeadLetters = append(l.queuedDeadLetters, deadLetter)
-		if !l.isMovingDeadLetters {
-			l.isMovingDeadLetters = true
-			l.wg.Go(l.moveDeadLetters)
+		l.deadLetters.byOwner[deadLetter.Owner] = append(queued, deadLetter)
+		l.deadLetters.count++
+		if !isMoving {
+			l.wg.Go(func() { l.moveDeadLetters(deadLetter.Owner) })
 		}
 	}
 	l.mu.Unlock()
@@ -85,23 +116,17 @@ func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	}
 }
 
-// moveDeadLetters moves the queued dead letters in batches until none are left.
-func (l *Log) moveDeadLetters() {
-	for {
+// moveDeadLetters moves an owner's queued dead letters in batches until none are left.
+func (l *Log) moveDeadLetters(owner string) {
+	for hasMore := true; hasMore; {
+		l.deadLetters.batchSemaphore <- struct{}{}
 		l.mu.Lock()
-		n, batchBytes := 0, 0
-		for n < len(l.queuedDeadLetters) && n < maxDeadLetterBatchMessages && (n == 0 || batchBytes+l.queuedDeadLetters[n].Size <= maxDeadLetterBatchBytes) {
-			batchBytes += l.queuedDeadLetters[n].Size
-			n++
-		}
-		batch := l.queuedDeadLetters[:n:n]
-		l.queuedDeadLetters = l.queuedDeadLetters[n:]
-		l.isMovingDeadLetters = n > 0
+		batch := l.deadLetters.takeBatch(owner)
 		l.mu.Unlock()
-		if n == 0 {
-			return
+		if hasMore = len(batch) > 0; hasMore {
+			l.moveDeadLetterBatch(batch)
 		}
-		l.moveDeadLetterBatch(batch)
+		<-l.deadLetters.batchSemaphore
 	}
 }
 

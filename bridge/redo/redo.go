@@ -66,16 +66,15 @@ type Log struct {
 	recoveryMu      sync.Mutex  // serializes recovery and DropTransaction; locked before mu
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
+	deadLetters     deadLetterBacklog
 
-	mu                  sync.Mutex
-	recordIDs           recordIDGenerator           // guarded by mu
-	waitingRecords      map[string]*waitingRecord   // guarded by mu; by ID
-	recordsInProgress   map[string]bool             // guarded by mu; records that this node applies or has yet to delete
-	orphanRecords       map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
-	pendingCleanups     map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
-	queuedDeadLetters   []DeadLetter                // guarded by mu; messages waiting to be dead-lettered
-	isMovingDeadLetters bool                        // guarded by mu; moveDeadLetters is running
-	lastRecoveryScanAt  time.Time                   // guarded by mu; time of the last successful scan for records
+	mu                 sync.Mutex
+	recordIDs          recordIDGenerator           // guarded by mu
+	waitingRecords     map[string]*waitingRecord   // guarded by mu; by ID
+	recordsInProgress  map[string]bool             // guarded by mu; records that this node applies or has yet to delete
+	orphanRecords      map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
+	pendingCleanups    map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
+	lastRecoveryScanAt time.Time                   // guarded by mu; time of the last successful scan for records
 	// recoveryCaughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It
 	// may be in the future. It is guarded by mu.
 	recoveryCaughtUpAt time.Time
@@ -104,7 +103,7 @@ func New(cfg Config) *Log {
 	l := &Log{
 		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
 		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
-		pendingCleanups: make(map[string][]pendingCleanup),
+		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(),
 	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream

@@ -62,7 +62,7 @@ var allowedImports = map[string][]string{
 		"connector/internal/backend", "connector/internal/clienterr", "connector/internal/metrics",
 		"connector/internal/listen", "connector/internal/pending", "connector/internal/socket",
 		"connector/internal/pressure", "connector/internal/session", "connector/internal/traffic", "router",
-		"connector/internal/subquota",
+		"bridge/share", "connector/internal/subquota",
 	},
 	"connector/internal/session": {
 		"authz", "bridge", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
@@ -73,9 +73,10 @@ var allowedImports = map[string][]string{
 		"connector/internal/metrics", "connector/internal/outbox", "connector/internal/pressure",
 		"connector/internal/receipts", "connector/internal/socket", "connector/internal/tracing",
 		"connector/internal/traffic", "connector/resolve", "router", "router/exchange", "router/selector",
-		"bridge/fairqueue", "connector/internal/subquota",
+		"bridge/fairqueue", "connector/internal/subquota", "connector/internal/failures",
 	},
-	"connector/internal/subquota": {"connector/internal/clienterr", "router"},
+	"connector/internal/subquota": {"bridge/share", "connector/internal/clienterr", "router"},
+	"connector/internal/failures": {},
 	"connector/internal/socket": {
 		"connector/frame", "connector/internal/clienterr", "connector/internal/listen",
 		"connector/internal/pressure",
@@ -164,7 +165,6 @@ var allowedImportersByLibrary = map[string][]string{
 	"github.com/cenkalti/backoff/v5": {
 		"bridge/broker", "cmd/natstomp/internal/command/policy", "connector",
 	},
-	"github.com/hashicorp/golang-lru/v2": {"connector/internal/session"},
 	"github.com/HdrHistogram/hdrhistogram-go": {
 		"cmd/natstomp/internal/command/bench",
 	},

@@ -88,7 +88,7 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 	const connectionLimit = 4
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
-		c.Limits.Connections = connectionLimit
+		c.Limits.Connections, c.Limits.UserShare = connectionLimit, 1 // All clients are the same user.
 	})
 	srv.login("passcode", newToken(t, nil))
 	openFilesBefore := countOpenFiles(t)

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
@@ -42,6 +43,7 @@ type Registry struct {
 	mu                  sync.Mutex
 	conns               map[*session.Conn]*connEntry
 	connCountByUser     map[string]int // connections per user; only counted if limits.connections_per_user is set
+	connCountByOwner    map[string]int // connections per owner; only counted if limits.user_share applies
 	index               sessionIndex
 	connsTowardLimit    int // logged-in connections, which count against limits.connections
 	acceptedByTransport [traffic.NumTransports]uint64
@@ -59,11 +61,15 @@ type connEntry struct {
 	// Guarded by Registry.mu.
 	countsTowardLimit bool   // the connection counts against limits.connections
 	user              string // the user under whom the connection counts against limits.connections_per_user, or empty
+	owner             string // the owner under whom the connection counts against limits.user_share, or empty
 }
 
 // New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in.
 func New(env *session.Env, maxPending int) *Registry {
-	r := &Registry{env: env, conns: make(map[*session.Conn]*connEntry), connCountByUser: make(map[string]int), index: newSessionIndex()}
+	r := &Registry{
+		env: env, conns: make(map[*session.Conn]*connEntry), index: newSessionIndex(),
+		connCountByUser: make(map[string]int), connCountByOwner: make(map[string]int),
+	}
 	r.pending = pending.NewPool(maxPending, func(client netip.Addr) {
 		r.rejectedByReason[rejectReasonConnFlood].Add(1)
 		env.Logs.LogLimiter.Logger(env.Logs.Log, client).Warn("too many connections have not logged in, closed an old one",
@@ -96,6 +102,8 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 	}
 	if c.Transport() != traffic.InProcess {
 		e.ticket = r.pending.Add(socket.RemoteIP(nc), c.Abort)
+		e.ticket.AddReceived(pending.HeaderBytes(upgradeRequest))
+		listen.SetTicket(nc, e.ticket)
 	}
 	r.wg.Go(func() {
 		defer r.removeConn(c)
@@ -191,11 +199,11 @@ func (r *Registry) checkConnectionLimitLocked() error {
 }
 
 // AcquireSlots implements session.Owner. Connections of the host application count against no limit.
-func (r *Registry) AcquireSlots(c *session.Conn, user string) error {
+func (r *Registry) AcquireSlots(c *session.Conn, user, owner string) error {
 	if c.Transport() == traffic.InProcess {
 		return nil
 	}
-	e, err := r.countLogin(c, user)
+	e, err := r.countLogin(c, user, owner)
 	if err != nil {
 		return err
 	}
@@ -204,14 +212,20 @@ func (r *Registry) AcquireSlots(c *session.Conn, user string) error {
 	return nil
 }
 
-// countLogin counts c against both connection limits, or against neither if it returns an error.
-func (r *Registry) countLogin(c *session.Conn, user string) (*connEntry, error) {
+// countLogin counts c against all connection limits, or against none if it returns an error.
+func (r *Registry) countLogin(c *session.Conn, user, owner string) (*connEntry, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.checkConnectionLimitLocked(); err != nil {
 		return nil, err
 	}
 	e := r.conns[c]
+	maxPerOwner := share.Limit(owner, r.env.Limits.Connections, r.env.Limits.UserShare)
+	if maxPerOwner > 0 && r.connCountByOwner[owner] >= maxPerOwner {
+		r.rejectedByReason[rejectReasonConnLimit].Add(1)
+		return nil, clienterr.New("connection_limit",
+			fmt.Sprintf("connection limit reached for this user, limits.user_share allows %d of limits.connections", maxPerOwner))
+	}
 	if limit := r.env.Limits.ConnectionsPerUser; limit > 0 && user != "" {
 		if r.connCountByUser[user] >= limit {
 			return nil, clienterr.New("connection_limit",
@@ -219,6 +233,10 @@ func (r *Registry) countLogin(c *session.Conn, user string) (*connEntry, error) 
 		}
 		r.connCountByUser[user]++
 		e.user = user
+	}
+	if maxPerOwner > 0 {
+		r.connCountByOwner[owner]++
+		e.owner = owner
 	}
 	e.countsTowardLimit = true
 	r.connsTowardLimit++
@@ -242,8 +260,16 @@ func (r *Registry) ReleaseUserSlot(c *session.Conn) {
 func (r *Registry) ReleaseConnectionSlot(c *session.Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e := r.conns[c]; e.countsTowardLimit {
-		e.countsTowardLimit = false
-		r.connsTowardLimit--
+	e := r.conns[c]
+	if !e.countsTowardLimit {
+		return
+	}
+	e.countsTowardLimit = false
+	r.connsTowardLimit--
+	if e.owner == "" {
+		return
+	}
+	if r.connCountByOwner[e.owner]--; r.connCountByOwner[e.owner] == 0 {
+		delete(r.connCountByOwner, e.owner)
 	}
 }

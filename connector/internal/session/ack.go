@@ -216,7 +216,7 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay
-	for n := s.conn.env.failuresPerMessage.add(s.messageKeyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
+	for n := s.conn.env.failuresPerMessage.Get(s.messageKeyOf(d)); n > 1 && delay < q.RedeliveryDelayMax; n-- {
 		delay *= 2
 	}
 	return min(delay, q.RedeliveryDelayMax)
@@ -234,7 +234,7 @@ func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
 			c.logAckError(c.env.Backend.Nack(d, delay(d)))
 		}
 	} else {
-		c.env.failuresPerMessage.forget(ack.sub, deliveries)
+		ack.sub.forgetFailures(deliveries...)
 		for _, d := range deliveries {
 			c.logAckError(c.env.Backend.Ack(d))
 		}
@@ -259,7 +259,7 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 		}
 		c.env.Backend.ConfirmNack(toRedeliver, c.nackDelayFunc(ack), operationDone)
 	} else {
-		c.env.failuresPerMessage.forget(ack.sub, deliveries)
+		ack.sub.forgetFailures(deliveries...)
 		c.env.Backend.ConfirmAck(deliveries, done)
 	}
 	c.wakePullsAfterAck(ack.sub)

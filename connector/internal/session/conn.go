@@ -137,9 +137,9 @@ type Conn struct {
 type Owner interface {
 	// CheckConnectionLimit returns an error if limits.connections leaves no room for c.
 	CheckConnectionLimit(c *Conn) error
-	// AcquireSlots counts c, which has logged in, against limits.connections and limits.connections_per_user. It
-	// returns an error if either limit is reached.
-	AcquireSlots(c *Conn, user string) error
+	// AcquireSlots counts c, which has logged in, against limits.connections, limits.connections_per_user and the
+	// share of shareOwner (see package share). It returns an error if a limit is reached.
+	AcquireSlots(c *Conn, user, shareOwner string) error
 	// ReleaseUserSlot stops counting c against limits.connections_per_user. It does nothing if c has no such slot.
 	ReleaseUserSlot(c *Conn)
 	// ReleaseConnectionSlot stops counting c against limits.connections. It is called when the session is over,

@@ -21,7 +21,7 @@ var reservedConnectedHeaders = []string{
 }
 
 // handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
-// server, limits.connections, the credentials and limits.connections_per_user.
+// server, limits.connections, the credentials, limits.user_share and limits.connections_per_user.
 func (c *Conn) handleConnect(f *frame.Frame) error {
 	acceptVersion, _ := f.Lookup("accept-version")
 	version, ok := frame.Negotiate(string(acceptVersion))
@@ -39,7 +39,11 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	if err := c.authenticate(f); err != nil {
 		return err
 	}
-	if err := c.owner.AcquireSlots(c, c.User().Name); err != nil {
+	c.mu.Lock()
+	userName := c.authIdentity.Name
+	c.shareOwner = share.OwnerForLogin(userName, c.authIdentity.Source != auth.SourceNone)
+	c.mu.Unlock()
+	if err := c.owner.AcquireSlots(c, userName, c.shareOwner); err != nil {
 		return err
 	}
 	login, _ := f.Lookup("login")
@@ -66,7 +70,6 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	}
 	c.connected = true
 	c.sessionID, c.userName = c.authIdentity.SessionName(), c.authIdentity.Name
-	c.shareOwner = share.OwnerForLogin(c.userName, c.authIdentity.Source != auth.SourceNone)
 	c.version = version
 	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // Show the authenticated name, because the login header is not verified.

@@ -2,10 +2,7 @@ package session
 
 import (
 	"errors"
-	"sync"
 	"time"
-
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -13,10 +10,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
-
-// maxTrackedMessages limits the number of messages for which a node counts failed deliveries. At the limit, the least
-// recently used count is dropped. That message then gets extra delivery attempts before it is dead-lettered.
-const maxTrackedMessages = 100_000
 
 // messageKey identifies a message of a queue or a durable subscription. It includes the time at which the message was
 // stored, because a recreated queue reuses sequence numbers.
@@ -28,38 +21,12 @@ type messageKey struct {
 	storedAt int64 // Unix time in nanoseconds
 }
 
-// failureCounter counts in memory how often clients failed to process each message. JetStream's delivery count cannot
-// be used, because it also rises when a prefetched message is requeued. The zero value is ready and safe for concurrent
-// use.
-type failureCounter struct {
-	mu     sync.Mutex
-	counts *simplelru.LRU[messageKey, int] // guarded by mu; nil until the first failure
-}
-
-// add adds delta to the count of a message and returns the new count. A delta of 0 only reads the count.
-func (fc *failureCounter) add(key messageKey, delta int) int {
-	fc.mu.Lock()
-	defer fc.mu.Unlock()
-	if fc.counts == nil {
-		// NewLRU fails only if the size is not positive.
-		fc.counts, _ = simplelru.NewLRU[messageKey, int](maxTrackedMessages, nil)
-	}
-	n, _ := fc.counts.Get(key)
-	if delta != 0 {
-		fc.counts.Add(key, n+delta)
-	}
-	return n + delta
-}
-
-// forget drops the counts of messages that have been acked or dead-lettered.
-func (fc *failureCounter) forget(s *subscription, deliveries []stream.Delivery) {
-	fc.mu.Lock()
-	defer fc.mu.Unlock()
-	if fc.counts == nil || fc.counts.Len() == 0 {
-		return
-	}
-	for _, d := range deliveries {
-		fc.counts.Remove(s.messageKeyOf(d))
+// forgetFailures drops the failure counts of messages that have been acked or dead-lettered.
+func (s *subscription) forgetFailures(deliveries ...stream.Delivery) {
+	if counter := &s.conn.env.failuresPerMessage; !counter.IsEmpty() {
+		for _, d := range deliveries {
+			counter.Forget(s.messageKeyOf(d))
+		}
 	}
 }
 
@@ -70,7 +37,7 @@ func (s *subscription) messageKeyOf(d stream.Delivery) messageKey {
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
-	n := s.conn.env.failuresPerMessage.add(s.messageKeyOf(d), 1)
+	n := s.conn.env.failuresPerMessage.Increment(s.messageKeyOf(d), s.conn.shareOwner)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDLQ(s.route)
 }
 
@@ -87,7 +54,7 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
-			env.failuresPerMessage.forget(s, []stream.Delivery{d})
+			s.forgetFailures(d)
 		// The message has already left its queue, most likely because an earlier attempt dead-lettered it. That counts
 		// as success.
 		case errors.Is(err, redo.ErrAlreadyAcked):
@@ -95,7 +62,7 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason
 		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrCommitInDoubt are exceptions,
 		// because the move may still be completed later. If it is not, JetStream redelivers the message without a nack.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrCommitInDoubt):
-			env.Logs.Log.Warn("failed to move message to the dead-letter queue, it will be redelivered",
+			s.conn.log.Warn("failed to move message to the dead-letter queue, it will be redelivered",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
 			env.Backend.ConfirmNack([]stream.Delivery{d},
 				func(stream.Delivery) time.Duration { return env.Queues.RedeliveryDelayMax }, done)

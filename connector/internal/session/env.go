@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/failures"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
@@ -71,13 +72,13 @@ type Env struct {
 
 	// State that only this package and package registry use.
 	Stats              Stats
-	MemoryGuard        *pressure.Guard  // nil unless memory_limit is set
-	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	SubscriptionMemory *subquota.Ledger // nil without memory_limit
-	failuresPerMessage failureCounter   // counts the NACKs and ack timeouts of each message
+	MemoryGuard        *pressure.Guard              // nil unless memory_limit is set
+	MemoryBudget       *pressure.Budget             // for incomplete frames and open transactions; nil without memory_limit
+	SubscriptionMemory *subquota.Ledger             // nil without memory_limit
+	failuresPerMessage failures.Counter[messageKey] // counts the NACKs and ack timeouts of each message
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
-	disconnectsPerMessage failureCounter
+	disconnectsPerMessage failures.Counter[messageKey]
 	unprefixedChannels    unprefixedChannels
 	subscriberCounts      subquota.Subscribers
 }

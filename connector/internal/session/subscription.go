@@ -439,7 +439,7 @@ func (s *subscription) countDisconnect() {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
-	if s.conn.env.disconnectsPerMessage.add(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), 1) >= s.conn.env.Queues.MaxReturns {
+	if s.conn.env.disconnectsPerMessage.Increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.shareOwner) >= s.conn.env.Queues.MaxReturns {
 		s.moveToDLQ(s.removePendingAck(oldestMsgNum), redo.ReasonTooManyDisconnects, nil)
 	}
 }

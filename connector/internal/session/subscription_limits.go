@@ -59,17 +59,17 @@ func (s *subscription) acquireSubscriberSlot() error {
 	if limit == 0 || c.transport == traffic.InProcess || s.route.Pattern.IsPrivate() {
 		return nil
 	}
-	if s.isCountedAsSubscriber = c.env.subscriberCounts.Acquire(&s.route, c.userName, limit); !s.isCountedAsSubscriber {
-		return clienterr.Newf("too many subscribers to %s, limits.subscribers is %d", clienterr.Sanitize(s.rawDestination), limit)
-	}
-	return nil
+	subscriber := subquota.Subscriber{Route: &s.route, UserName: c.userName, Owner: c.shareOwner}
+	err := c.env.subscriberCounts.Acquire(subscriber, s.rawDestination, limit, c.env.Limits.UserShare)
+	s.isCountedAsSubscriber = err == nil
+	return err
 }
 
 // releaseSubscriberSlot undoes acquireSubscriberSlot. It may be called more than once.
 func (s *subscription) releaseSubscriberSlot() {
 	if s.isCountedAsSubscriber {
 		s.isCountedAsSubscriber = false
-		s.conn.env.subscriberCounts.Release(&s.route, s.conn.userName)
+		s.conn.env.subscriberCounts.Release(subquota.Subscriber{Route: &s.route, UserName: s.conn.userName, Owner: s.conn.shareOwner})
 	}
 }
 

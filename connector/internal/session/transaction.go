@@ -339,7 +339,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 			continue
 		}
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
-		c.env.failuresPerMessage.forget(ack.sub, p.deliveries[i])
+		ack.sub.forgetFailures(p.deliveries[i]...)
 	}
 	err := c.env.Backend.Commit(tx)
 	switch {

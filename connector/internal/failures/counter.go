@@ -1,0 +1,127 @@
+// Package failures counts in memory how often clients failed to process each message. JetStream's delivery count cannot
+// be used, because it also rises when a prefetched message is requeued.
+package failures
+
+import (
+	"container/heap"
+	"container/list"
+	"sync"
+)
+
+// maxMessages limits the number of messages that a Counter tracks.
+const maxMessages = 100_000
+
+// Counter holds a count for each message, which a key of type K identifies. Each count is charged to the user who
+// reported the message's latest failure.
+//
+// When a Counter is full, the user with the most counts loses the one that was raised longest ago. That message then
+// gets extra delivery attempts before it is dead-lettered. A user who fails many messages therefore does not affect the
+// messages of others.
+//
+// The zero value is ready and safe for concurrent use.
+type Counter[K comparable] struct {
+	mu          sync.Mutex
+	entries     map[K]*entry     // guarded by mu
+	usersByName map[string]*user // guarded by mu; the users that have counts
+	bySize      userHeap         // guarded by mu; the same users
+}
+
+// entry is the count of one message.
+type entry struct {
+	count   int
+	user    *user
+	element *list.Element // the place in user.keys
+}
+
+type user struct {
+	name      string
+	keys      list.List // of K, least recently raised first
+	heapIndex int
+}
+
+// Increment counts a failure that a client of the named user has reported, and returns the message's new count.
+func (c *Counter[K]) Increment(key K, userName string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries == nil {
+		c.entries, c.usersByName = make(map[K]*entry), make(map[string]*user)
+	}
+	count := c.remove(key) + 1
+	if len(c.entries) >= maxMessages {
+		c.remove(c.bySize[0].keys.Front().Value.(K))
+	}
+	u := c.usersByName[userName]
+	if u == nil {
+		u = &user{name: userName}
+		c.usersByName[userName] = u
+		heap.Push(&c.bySize, u)
+	}
+	c.entries[key] = &entry{count, u, u.keys.PushBack(key)}
+	heap.Fix(&c.bySize, u.heapIndex)
+	return count
+}
+
+// Get returns the count of a message, or 0.
+func (c *Counter[K]) Get(key K) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[key]; e != nil {
+		return e.count
+	}
+	return 0
+}
+
+// IsEmpty reports whether no message has a count.
+func (c *Counter[K]) IsEmpty() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.entries) == 0
+}
+
+// Forget drops the count of a message.
+func (c *Counter[K]) Forget(key K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.remove(key)
+}
+
+// remove drops the count of a message and returns it. The caller holds c.mu.
+func (c *Counter[K]) remove(key K) int {
+	e := c.entries[key]
+	if e == nil {
+		return 0
+	}
+	delete(c.entries, key)
+	if e.user.keys.Remove(e.element); e.user.keys.Len() > 0 {
+		heap.Fix(&c.bySize, e.user.heapIndex)
+	} else {
+		heap.Remove(&c.bySize, e.user.heapIndex)
+		delete(c.usersByName, e.user.name)
+	}
+	return e.count
+}
+
+// userHeap implements heap.Interface. Its first element is the user with the most counts.
+type userHeap []*user
+
+func (h *userHeap) Len() int           { return len(*h) }
+func (h *userHeap) Less(i, j int) bool { return (*h)[i].keys.Len() > (*h)[j].keys.Len() }
+
+func (h *userHeap) Swap(i, j int) {
+	s := *h
+	s[i], s[j] = s[j], s[i]
+	s[i].heapIndex, s[j].heapIndex = i, j
+}
+
+func (h *userHeap) Push(x any) {
+	u := x.(*user)
+	u.heapIndex = len(*h)
+	*h = append(*h, u)
+}
+
+func (h *userHeap) Pop() any {
+	last := len(*h) - 1
+	u := (*h)[last]
+	(*h)[last], *h = nil, (*h)[:last]
+	return u
+}

@@ -87,7 +87,7 @@ func New(cfg Config) (*Server, error) {
 	if s.env, err = s.newSessionEnv(); err != nil {
 		return nil, err
 	}
-	s.sessions = registry.New(s.env, pending.Limit(cfg.Limits.Connections, int64(cfg.MemoryLimit)))
+	s.sessions = registry.New(s.env, pending.Limit(cfg.Limits.Connections), cfg.MemoryLimit)
 	if err := errors.Join(s.initAuthentication(), s.initAuthorization()); err != nil {
 		return nil, err
 	}

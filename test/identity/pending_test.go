@@ -245,24 +245,22 @@ func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
 		for i := range 3 {
 			s := dialRaw(t, attackerAddr, address)
 			s.expectResponse(fmt.Sprintf("POST /sockjs/0/s%d/xhr", i), "", "o\n")
-			// The request can fail, because the server may close any connection of this address.
-			_, _ = s.request(fmt.Sprintf("POST /sockjs/0/s%d/xhr_send?%s", i, strings.Repeat("x", 40_000)), `["CONN"]`)
-			_ = s.Close()
+			write(s, fmt.Sprintf("POST /sockjs/0/s%d/xhr_send HTTP/1.1\nHost: h\nConnection: close\nContent-Length: 5\n%s\n[\"C\"]", i, headerLines[:32_000]))
+			s.expectClosed()
 		}
 		first.expectClosed()
 	})
 	srv.Kill() // A shutdown would wait a second for the sessions to fetch their close frames.
 }
 
-// TestMemoryLimitReducesPendingLimit checks that one address may have 128 pending connections with the smallest
-// memory_limit.
-func TestMemoryLimitReducesPendingLimit(t *testing.T) {
+// TestPendingConnectionsFitIntoMemoryLimit sends most of a large CONNECT frame on fewer connections than one address may
+// have. Together they need more than a quarter of memory_limit.
+func TestPendingConnectionsFitIntoMemoryLimit(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, 4_096, "--memory-limit", "64MiB", "--limits-connect-timeout", "5m")
-	address := listenerAddr(t, srv, "ws")
-	first := dialRaw(t, nil, address)
-	for range 128 {
-		dialRaw(t, nil, address)
+	first, frameStart := dialRaw(t, nil, srv.TCPAddr), "CONNECT\n"+strings.Repeat("a:"+strings.Repeat("x", 15_000)+"\n", 2)
+	for range 300 {
+		_, _ = io.WriteString(dialRaw(t, nil, srv.TCPAddr), frameStart) // The server may close any of these connections.
 	}
 	first.expectClosed()
 }

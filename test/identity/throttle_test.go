@@ -120,7 +120,7 @@ func TestThrottledClientReleasesSlot(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
-		c.Limits.Connections = 10
+		c.Limits.Connections, c.Limits.UserShare = 10, 1 // All clients are the same user.
 	})
 	addr := newLoopbackAddr()
 	for range 10 {

@@ -23,7 +23,7 @@ type sessionSockets struct {
 	mu         sync.Mutex
 	tickets    [2]*pending.Ticket // guarded by mu; held if isLoggedIn is true
 	isLoggedIn bool               // guarded by mu
-	// sessionTicket counts the session itself, and sendHeaderBytes is the size of the header of the first sending
+	// sessionTicket counts the session itself, and sendHeaderBytes is the memory of the header of the first sending
 	// request, which the session retains until the login. Either may be set first. Both are guarded by mu.
 	sessionTicket   *pending.Ticket
 	sendHeaderBytes int
@@ -40,8 +40,8 @@ func (s *sessionSockets) use(kind int, r *http.Request) {
 	}
 	s.tickets[kind] = ticket
 	if kind == sendingSocket && s.sendHeaderBytes == 0 {
-		s.sendHeaderBytes = pending.HeaderBytes(r)
-		s.sessionTicket.AddReceived(s.sendHeaderBytes)
+		s.sendHeaderBytes = pending.RequestMemory(r)
+		s.sessionTicket.AddMemory(s.sendHeaderBytes)
 	}
 }
 
@@ -70,7 +70,7 @@ func SetTicket(nc net.Conn, ticket *pending.Ticket) {
 		c.sockets.sessionTicket = ticket
 		sendHeaderBytes := c.sockets.sendHeaderBytes
 		c.sockets.mu.Unlock()
-		ticket.AddReceived(sendHeaderBytes)
+		ticket.AddMemory(sendHeaderBytes)
 	}
 }
 

@@ -74,7 +74,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 		t.Fatal(err)
 	}
 	s.address = inner.Addr().String()
-	l := s.Listen(pending.NewPool(1_024, func(netip.Addr) {}).Listen(inner))
+	l := s.Listen(pending.NewPool(1_024, 0, func(netip.Addr) {}).Listen(inner))
 	var acceptGoroutine, echoGoroutines sync.WaitGroup
 	var acceptedConns []net.Conn
 	acceptGoroutine.Go(func() {

@@ -34,10 +34,10 @@ type socket struct {
 	ticket *Ticket
 }
 
-// Read implements net.Conn.
+// Read implements net.Conn. It assumes that the bytes are part of an HTTP request header, which is the worst case.
 func (s *socket) Read(p []byte) (int, error) {
 	n, err := s.TCPConn.Read(p)
-	s.ticket.AddReceived(n)
+	s.ticket.AddMemory(n * httpExpansion)
 	return n, err
 }
 
@@ -99,20 +99,21 @@ func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 // ConnState is a function for http.Server.ConnState. It stops counting the bytes of a request that has ended.
 func ConnState(nc net.Conn, state http.ConnState) {
 	if state == http.StateIdle {
-		TicketOf(nc).resetReceived()
+		TicketOf(nc).resetMemory()
 	}
 }
 
-// HeaderBytes returns the approximate size of the header of r, which may be nil. Pass it to [Ticket.AddReceived] if a
+// RequestMemory returns the approximate memory of the header of r, which may be nil. Pass it to [Ticket.AddMemory] if a
 // session retains the request.
-func HeaderBytes(r *http.Request) int {
+func RequestMemory(r *http.Request) int {
+	const bytesPerLine = 96
 	if r == nil {
 		return 0
 	}
 	size := len(r.RequestURI) + len(r.Host)
 	for name, values := range r.Header {
 		for _, value := range values {
-			size += len(name) + len(value) + len(":\n")
+			size += len(name) + len(value) + bytesPerLine
 		}
 	}
 	return size

@@ -5,7 +5,7 @@
 // could then lock everyone out by staying idle. It closes an old connection instead. A real client logs in quickly, so
 // an old connection is the least likely to belong to one.
 //
-// The Pool also bounds memory. A connection that has sent many bytes counts as several connections.
+// The Pool also bounds memory. A connection that holds much of it counts as several connections.
 package pending
 
 import (
@@ -22,63 +22,62 @@ const (
 	// ordinaryCount is how many pending connections one address may have without being the first to lose one. A browser
 	// needs several at once.
 	ordinaryCount = 16
-	// placeBytes is the memory that one place in the Pool stands for. A connection takes another place for every
-	// receivedBytesPerPlace bytes that it sends, because net/http needs up to 16 times that to hold short header lines.
-	placeBytes, receivedBytesPerPlace = 64 << 10, 4 << 10
-	// maxCountedBytes is a little more than the largest HTTP request header. Further bytes are not kept in memory.
-	maxCountedBytes = 72 << 10
-	// The Pool may use 1/memoryDivisor of memory_limit.
-	memoryDivisor = 4
+	// baseBytes is the memory of an idle connection. Further memory is counted in steps of the same size.
+	baseBytes = 16 << 10
+	// A connection takes one place in the Pool, and another for every placeBytes of further memory.
+	placeBytes = 64 << 10
+	// httpExpansion is how much memory net/http can need for each byte of a request header with very short lines.
+	httpExpansion = 16
+	// maxExtraBytes is the memory of the largest request header. Further bytes from a client are not retained.
+	maxExtraBytes = 72 << 10 * httpExpansion
 )
 
 // Limit returns the size of the Pool for a server whose limits.connections is maxConnections. The result is the larger
-// of maxConnections and 8,192, but at most a quarter of the process's open-file limit. If memoryLimitBytes is not 0,
-// the result is also small enough for the connections to fit into a quarter of it.
-func Limit(maxConnections int, memoryLimitBytes int64) int {
-	limit := int64(min(uint64(max(maxConnections, minDefaultLimit)), openFileLimit()/4)) //nolint:gosec // Both values fit.
-	if memoryLimitBytes > 0 {
-		limit = min(limit, memoryLimitBytes/memoryDivisor/placeBytes)
-	}
-	return int(limit)
+// of maxConnections and 8,192, but at most a quarter of the process's open-file limit.
+func Limit(maxConnections int) int {
+	return int(min(uint64(max(maxConnections, minDefaultLimit)), openFileLimit()/4)) //nolint:gosec // Both values fit.
 }
 
 // Pool counts pending connections by client address. IPv6 addresses are grouped by their /64, because one host usually
 // controls a whole /64.
 //
-// One address may use half of the Pool; beyond that, its oldest connection is closed. When the whole Pool is full, the
-// address with the most connections loses its oldest one. If no address has more than ordinaryCount, the oldest
-// connection of all is closed.
+// One address may use half of the Pool; beyond that, its oldest connection is closed. When the whole Pool is out of
+// places or memory, the address with the most connections loses its oldest one. If no address has more than
+// ordinaryCount, the oldest connection of all is closed.
 //
 // A Pool and its Tickets are safe for concurrent use.
 type Pool struct {
-	limit   int
-	onEvict func(client netip.Addr)
+	limit    int
+	maxBytes int64
+	onEvict  func(client netip.Addr)
 
 	mu       sync.Mutex
 	count    int                    // guarded by mu; the places that all sources take
+	bytes    int64                  // guarded by mu; the memory of all Tickets
 	lastSeq  uint64                 // guarded by mu
 	sources  map[netip.Addr]*source // guarded by mu; by network, without empty sources
 	byExcess sourceHeap             // guarded by mu; the same sources
 }
 
-// NewPool returns a Pool for limit connections. It calls onEvict, without holding a lock, for each connection that it
-// closes.
-func NewPool(limit int, onEvict func(client netip.Addr)) *Pool {
-	return &Pool{limit: max(limit, 2), onEvict: onEvict, sources: make(map[netip.Addr]*source)}
+// NewPool returns a Pool for limit connections, which may hold maxBytes of memory unless that is 0. It calls onEvict,
+// without holding a lock, for each connection that it closes.
+func NewPool(limit int, maxBytes int64, onEvict func(client netip.Addr)) *Pool {
+	return &Pool{limit: max(limit, 2), maxBytes: maxBytes, onEvict: onEvict, sources: make(map[netip.Addr]*source)}
 }
 
 // Ticket represents one connection in a Pool. The methods of a nil Ticket do nothing.
 type Ticket struct {
 	pool *Pool
-	// receivedBytes is what AddReceived has counted since the last call of resetReceived.
-	receivedBytes atomic.Int64
+	// extraBytes is what AddMemory has counted since the last call of resetMemory.
+	extraBytes atomic.Int64
 
 	// Guarded by pool.mu.
 	closeConn func()
 	client    netip.Addr
 	holdCount int
 	isRemoved bool
-	places    int           // what the Ticket counts as while it is in a list
+	places    int           // the places that the Ticket takes while it is counted
+	bytes     int64         // the memory that the Ticket takes while it is counted
 	seq       uint64        // orders the Tickets by age
 	element   *list.Element // the place in the source's list; nil while the Ticket is not counted
 }
@@ -104,26 +103,22 @@ func (t *Ticket) Release() { t.update(func() { t.holdCount-- }) }
 // SetClient counts the connection as a new connection of another address.
 func (t *Ticket) SetClient(client netip.Addr) { t.update(func() { t.client = client }) }
 
-// AddReceived records that the connection holds n more bytes from its client. That may close connections, including
-// this one. It takes a lock only if the connection needs another place.
-func (t *Ticket) AddReceived(n int) {
-	if t == nil || t.receivedBytes.Load() >= maxCountedBytes {
+// AddMemory records that the connection holds n more bytes of memory. That may close connections, including this one.
+// It takes a lock only once for every baseBytes.
+func (t *Ticket) AddMemory(n int) {
+	if t == nil || t.extraBytes.Load() >= maxExtraBytes {
 		return
 	}
-	if total := t.receivedBytes.Add(int64(n)); placesFor(total) != placesFor(total-int64(n)) {
+	if total := t.extraBytes.Add(int64(n)); total/baseBytes != (total-int64(n))/baseBytes {
 		t.update(func() {})
 	}
 }
 
-// resetReceived records that the connection no longer holds any bytes from its client.
-func (t *Ticket) resetReceived() {
-	if t != nil && placesFor(t.receivedBytes.Swap(0)) > 1 {
+// resetMemory undoes all calls of AddMemory.
+func (t *Ticket) resetMemory() {
+	if t != nil && t.extraBytes.Swap(0) >= baseBytes {
 		t.update(func() {})
 	}
-}
-
-func placesFor(receivedBytes int64) int {
-	return 1 + int(min(receivedBytes, maxCountedBytes)/receivedBytesPerPlace)
 }
 
 // update takes t out of the Pool, applies change, and puts t back as the newest Ticket if it is still pending. It then
@@ -156,8 +151,10 @@ type victim struct {
 // link counts t and returns its source. The caller holds p.mu.
 func (p *Pool) link(t *Ticket) *source {
 	p.lastSeq++
-	t.seq, t.places = p.lastSeq, min(placesFor(t.receivedBytes.Load()), p.limit/2)
+	extraBytes := min(t.extraBytes.Load(), maxExtraBytes)
+	t.seq, t.places, t.bytes = p.lastSeq, min(1+int(extraBytes/placeBytes), p.limit/2), baseBytes+extraBytes
 	p.count += t.places
+	p.bytes += t.bytes
 	network := networkOf(t.client)
 	s := p.sources[network]
 	if s == nil {
@@ -180,7 +177,7 @@ func (p *Pool) makeRoom(grown *source) (victims []victim) {
 		switch {
 		case grown.places > p.limit/2:
 			t = grown.oldest()
-		case p.count > p.limit:
+		case p.count > p.limit, p.maxBytes > 0 && p.bytes > p.maxBytes:
 			t = p.byExcess[0].oldest()
 		default:
 			return victims
@@ -201,6 +198,7 @@ func (p *Pool) unlink(t *Ticket) {
 	s.tickets.Remove(t.element)
 	t.element = nil
 	p.count -= t.places
+	p.bytes -= t.bytes
 	s.places -= t.places
 	if s.tickets.Len() > 0 {
 		heap.Fix(&p.byExcess, s.heapIndex)

@@ -15,7 +15,7 @@ type recordingPool struct {
 }
 
 func newRecordingPool(t *testing.T, limit int) *recordingPool {
-	return &recordingPool{Pool: NewPool(limit, func(netip.Addr) {}), t: t}
+	return &recordingPool{Pool: NewPool(limit, 0, func(netip.Addr) {}), t: t}
 }
 
 func (p *recordingPool) add(name, client string) *Ticket {
@@ -81,17 +81,30 @@ func TestLargeConnectionsTakeSeveralPlaces(t *testing.T) {
 	p.add("first", "10.0.0.1")
 	p.add("second", "10.0.0.1")
 	large := p.add("large", "10.0.0.1")
-	large.AddReceived(18*receivedBytesPerPlace - 1)
+	large.AddMemory(18*placeBytes - 1)
 	p.expectClosed()
 	p.add("new", "10.0.2.1")
 	p.expectClosed("first")
 
-	large.resetReceived()
-	large.AddReceived(1 << 30)
+	large.resetMemory()
+	large.AddMemory(1 << 30)
 	p.expectClosed("second")
 	if large.Remove(); p.count != 21 {
 		t.Errorf("%d places are taken, want 21", p.count)
 	}
+}
+
+func TestPoolStaysWithinItsMemory(t *testing.T) {
+	p := newRecordingPool(t, 1_000)
+	p.maxBytes = 30 * baseBytes
+	p.add("bystander", "10.0.0.1")
+	var last *Ticket
+	for i := range 29 {
+		last = p.add(fmt.Sprint(i), "10.0.0.2")
+	}
+	p.expectClosed()
+	last.AddMemory(2 * baseBytes)
+	p.expectClosed("0", "1")
 }
 
 func TestTicketLifecycle(t *testing.T) {

@@ -18,6 +18,8 @@ const (
 	minPauseLogInterval = 10 * time.Second
 	// All subscriptions together may use 1/subscriptionsDivisor of memory_limit.
 	subscriptionsDivisor = 3
+	// The connections that have not logged in may use 1/pendingDivisor of memory_limit.
+	pendingDivisor = 4
 	// If a long pause cannot be ended in another way, users lose connections until their subscriptions use less than
 	// 1/largeUserDivisor of memory_limit.
 	largeUserDivisor = 16

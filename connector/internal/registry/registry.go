@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
@@ -64,13 +65,14 @@ type connEntry struct {
 	owner             string // the owner under whom the connection counts against limits.user_share, or empty
 }
 
-// New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in.
-func New(env *session.Env, maxPending int) *Registry {
+// New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in,
+// and they may use only a part of memoryLimit, unless that is 0.
+func New(env *session.Env, maxPending int, memoryLimit config.Size) *Registry {
 	r := &Registry{
 		env: env, conns: make(map[*session.Conn]*connEntry), index: newSessionIndex(),
 		connCountByUser: make(map[string]int), connCountByOwner: make(map[string]int),
 	}
-	r.pending = pending.NewPool(maxPending, func(client netip.Addr) {
+	r.pending = pending.NewPool(maxPending, int64(memoryLimit/pendingDivisor), func(client netip.Addr) {
 		r.rejectedByReason[rejectReasonConnFlood].Add(1)
 		env.Logs.LogLimiter.Logger(env.Logs.Log, client).Warn("too many connections have not logged in, closed an old one",
 			"remote", client.String(), "limit", maxPending, "limit_per_address", maxPending/2)
@@ -102,7 +104,8 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 	}
 	if c.Transport() != traffic.InProcess {
 		e.ticket = r.pending.Add(socket.RemoteIP(nc), c.Abort)
-		e.ticket.AddReceived(pending.HeaderBytes(upgradeRequest))
+		e.ticket.AddMemory(pending.RequestMemory(upgradeRequest))
+		c.Memory().AddBeforeLogin = e.ticket.AddMemory
 		listen.SetTicket(nc, e.ticket)
 	}
 	r.wg.Go(func() {

@@ -72,6 +72,8 @@ func (r *Reader) Read(p []byte) (int, error) {
 	r.waitingSince = time.Time{}
 	if r.ConnectDeadline.IsZero() {
 		r.deadlineGrace = listen.DeadlineGrace{}
+	} else if r.memory.AddBeforeLogin != nil {
+		r.memory.AddBeforeLogin(2 * n) // The decoder's buffer grows by doubling.
 	}
 	r.bytesIn.Add(uint64(n))
 	r.memory.recordRead(n, r.FrameComplete)

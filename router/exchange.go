@@ -112,5 +112,11 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 	return "/" + exchangePathPrefix + name + "/" + key, true
 }
 
+// SubjectMatchesKey reports whether subject belongs to an exchange and has a routing key that matches pattern.
+func SubjectMatchesKey(pattern, subject string) bool {
+	_, key, ok := ExchangeOf(Route{Pattern: Events, Channel: unescapeSpaces(subject)})
+	return ok && MatchesKey(pattern, key)
+}
+
 // IsExchangeSubject reports whether subject carries the messages of an exchange.
 func IsExchangeSubject(subject string) bool { return strings.HasPrefix(subject, exchangeSubjectPrefix) }

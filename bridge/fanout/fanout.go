@@ -2,7 +2,8 @@
 //
 // A [Set] encodes each message once for all subscribers that need the same frame, and evaluates each distinct selector
 // once. The time that selectors take is charged to their user. If a user has used up its share, its selectors are
-// evaluated on a separate goroutine, so that they do not delay the other subscribers (see package fairqueue).
+// evaluated on a separate goroutine, so that they do not delay the other subscribers (see package fairqueue). The
+// routing key pattern of a subscription to an exchange counts as part of its selector.
 //
 // This package is not a supported API and may change in any release.
 package fanout
@@ -55,7 +56,7 @@ type Set struct {
 	groups atomic.Pointer[[]*group]
 
 	// Only Add and Remove use the following fields.
-	selectorsByText map[string]*sharedSelector
+	selectorsByText map[selectorText]*sharedSelector
 	lastFilterID    uint64
 
 	// Only Dispatch uses the following fields.
@@ -80,12 +81,20 @@ type filter struct {
 
 // sharedSelector is a selector that receivers share. It caches its result, so that each message is evaluated once.
 type sharedSelector struct {
-	*selector.Selector
+	text          selectorText
+	parsed        *selector.Selector // nil if there is only a key pattern
 	receiverCount atomic.Int32
 
 	// Only Dispatch uses the following fields.
 	lastMessageNumber uint64 // number of the message for which lastResult was computed
 	lastResult        bool
+}
+
+// selectorText identifies a sharedSelector. At least one of its fields is not empty.
+type selectorText struct{ selector, keyPattern string }
+
+func (s *sharedSelector) matches(m *nats.Msg) bool {
+	return (s.text.keyPattern == "" || router.SubjectMatchesKey(s.text.keyPattern, m.Subject)) && message.MatchesSelector(s.parsed, m, nil)
 }
 
 // Member identifies a receiver in a Set.
@@ -106,8 +115,9 @@ func New(r *router.Router) *Set {
 func (s *Set) Add(opts message.DeliveryOptions, r Receiver) Member {
 	m := Member{receiver: r}
 	var account *fairqueue.Account
-	if opts.Selector != nil {
-		account, m.selector = opts.Account, s.acquireSelector(opts.Selector)
+	opts, keyPattern := opts.CutKeyPattern()
+	if opts.Selector != nil || keyPattern != "" {
+		account, m.selector = opts.Account, s.acquireSelector(opts.Selector, keyPattern)
 	}
 	opts.Selector, opts.Account = nil, nil
 	m.group = s.findOrAddGroup(&opts, account)
@@ -144,15 +154,16 @@ func (s *Set) findOrAddGroup(encoding *message.DeliveryOptions, account *fairque
 
 func (m Member) hasSelectorOf(f filter) bool { return f.selector == m.selector }
 
-// acquireSelector returns the sharedSelector with the same text as parsed, and counts one more receiver for it.
-func (s *Set) acquireSelector(parsed *selector.Selector) *sharedSelector {
-	shared := s.selectorsByText[parsed.String()]
+// acquireSelector returns the sharedSelector for parsed and keyPattern, and counts one more receiver for it.
+func (s *Set) acquireSelector(parsed *selector.Selector, keyPattern string) *sharedSelector {
+	text := selectorText{parsed.String(), keyPattern}
+	shared := s.selectorsByText[text]
 	if shared == nil {
 		if s.selectorsByText == nil {
-			s.selectorsByText = make(map[string]*sharedSelector)
+			s.selectorsByText = make(map[selectorText]*sharedSelector)
 		}
-		shared = &sharedSelector{Selector: parsed}
-		s.selectorsByText[parsed.String()] = shared
+		shared = &sharedSelector{text: text, parsed: parsed}
+		s.selectorsByText[text] = shared
 	}
 	shared.receiverCount.Add(1)
 	return shared
@@ -164,7 +175,7 @@ func (s *Set) Remove(m Member) (isEmpty bool) {
 	filters := slices.Clone(*m.group.filters.Load())
 	if i := slices.IndexFunc(filters, m.hasSelectorOf); i >= 0 && slices.Contains(filters[i].receivers, m.receiver) {
 		if m.selector != nil && m.selector.receiverCount.Add(-1) == 0 {
-			delete(s.selectorsByText, m.selector.String())
+			delete(s.selectorsByText, m.selector.text)
 		}
 		j := slices.Index(filters[i].receivers, m.receiver)
 		if filters[i].receivers = slices.Delete(slices.Clone(filters[i].receivers), j, j+1); len(filters[i].receivers) == 0 {
@@ -203,7 +214,7 @@ func (s *Set) dispatchWithinShare(d *delivery, g *group) []filter {
 	}
 	for i, f := range filters {
 		if sel := f.selector; sel != nil && sel.lastMessageNumber != s.messageNumber {
-			if !g.account.TryRun(func() { sel.lastResult = message.MatchesSelector(sel.Selector, d.msg, nil) }) {
+			if !g.account.TryRun(func() { sel.lastResult = sel.matches(d.msg) }) {
 				return filters[i:]
 			}
 			sel.lastMessageNumber = s.messageNumber
@@ -235,7 +246,7 @@ func (s *Set) dispatchQueued(m *nats.Msg, g *group, firstID, lastID uint64) {
 	d := newDelivery(s.router, m)
 	for _, f := range *g.filters.Load() {
 		isInUse := f.selector.receiverCount.Load() > 0 // The subscriptions may end while this loop runs.
-		if f.id >= firstID && f.id <= lastID && isInUse && message.MatchesSelector(f.selector.Selector, m, nil) {
+		if f.id >= firstID && f.id <= lastID && isInUse && f.selector.matches(m) {
 			d.deliver(g.encoding, f.receivers)
 		}
 	}

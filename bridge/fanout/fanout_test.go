@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/fanout"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -52,6 +53,30 @@ func TestBacklog(t *testing.T) {
 		got := [...]countingReceiver{*otherUser, *withoutSelector, *delayed, *removed, *addedLater}
 		if want := [...]countingReceiver{{2, 0}, {2, 0}, {1, 1}, {0, 0}, {0, 0}}; got != want {
 			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+// TestKeyPatternIsChargedToItsUser checks that a routing key pattern waits in its user's queue, like a selector.
+func TestKeyPatternIsChargedToItsUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		scheduler := fairqueue.New(1<<20, slog.New(slog.DiscardHandler))
+		defer scheduler.Stop()
+		s, eve, release := fanout.New(new(router.Router)), scheduler.Open("eve"), make(chan struct{})
+		eve.Enqueue(1, func() { <-release })
+		var receivers [2]countingReceiver
+		for i, pattern := range []string{"#.error", "#.info"} {
+			route := router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.>", Filter: pattern, Wildcard: true}
+			s.Add(message.DeliveryOptions{Version: frame.V12, Account: eve}.ForRoute(route), &receivers[i])
+		}
+		s.Dispatch(&nats.Msg{Subject: "stomp.exchange.logs.app.error"})
+		if receivers[0].deliveryCount != 0 {
+			t.Error("the pattern was matched on the shared goroutine")
+		}
+		close(release)
+		synctest.Wait()
+		if want := [2]countingReceiver{{1, 0}, {0, 0}}; receivers != want {
+			t.Errorf("got %v, want %v", receivers, want)
 		}
 	})
 }

@@ -42,6 +42,13 @@ func (o DeliveryOptions) ForRoute(route router.Route) DeliveryOptions {
 	return o
 }
 
+// CutKeyPattern returns a copy of o that does not apply the route's filter, and that filter. The caller must apply the
+// filter itself, unless it is empty.
+func (o DeliveryOptions) CutKeyPattern() (_ DeliveryOptions, keyPattern string) {
+	keyPattern, o.route.Filter = o.route.Filter, ""
+	return o, keyPattern
+}
+
 // DestinationFor returns the destination header for a message on subject. It returns false if the message must be
 // skipped, because the subject has no valid STOMP destination or does not match the route's filter.
 func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (string, bool) {

@@ -40,7 +40,9 @@ func (s *Server) openAdminListener() error {
 			return localOperatorName, true, nil
 		}
 		name, role, err := operators.Authenticate(ctx, token, clientIP)
-		if err != nil && ctx.Err() == nil {
+		// A caller that hangs up early is logged too. A cached token is accepted at once, so the missing response
+		// has already told the caller that its guess is wrong.
+		if err != nil {
 			s.env.Logs.AuditLimiter.Logger(s.auditLog, clientIP).Warn("admin.auth_failed", "remote", clientIP.String())
 		}
 		return name, role == auth.RoleOperate, err

@@ -1,6 +1,7 @@
 package operate_test
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -84,6 +85,21 @@ func TestAdminTokenIsRequiredFromLoopback(t *testing.T) {
 	if strings.Contains(srv.Log(), "guess") {
 		t.Error("the log contains a token")
 	}
+}
+
+// TestAdminGuessIsAuditedIfCallerHangsUp sends a wrong token and does not wait for the response.
+func TestAdminGuessIsAuditedIfCallerHangsUp(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	srv := startWithAdminToken(t)
+	conn, err := net.Dial("tcp", srv.AdminAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = fmt.Fprint(conn, "GET /api/v1/queues HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer guess\r\n\r\n")
+	if err = errors.Join(err, conn.Close()); err != nil {
+		t.Fatal(err)
+	}
+	poll.True(t, "an audit record", func() bool { return strings.Contains(srv.Log(), "admin.auth_failed") })
 }
 
 // TestAdminCommandsUseTokenFile runs two nodes as the same user. The second one uses the first as its external NATS

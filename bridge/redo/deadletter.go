@@ -150,7 +150,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			l.cfg.Logger.Info("message was not dead-lettered because it expired or was deleted", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
 		default:
-			deadLetter.Done(fmt.Errorf("reading a dead letter: %w", err))
+			deadLetter.Done(fmt.Errorf("preparing a dead letter: %w", err))
 			continue
 		}
 		tx.Acks, preparedDeadLetters = append(tx.Acks, deadLetter.Delivery), append(preparedDeadLetters, deadLetter)
@@ -189,5 +189,8 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
-	return send, l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner)
+	if err := l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner); err != nil {
+		return send, err
+	}
+	return send, l.checkTopicShare(ctx, deadLetter, dlq, streams)
 }

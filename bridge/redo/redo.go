@@ -40,7 +40,7 @@ var (
 	ErrTooManyIDs = errors.New("too many transaction deduplication IDs are stored")
 )
 
-// Config configures a Log. All fields are required except LastShutdownWasClean.
+// Config configures a Log. All fields are required except LastShutdownWasClean and UserShare.
 type Config struct {
 	// Broker provides the NATS connections.
 	Broker *broker.Broker
@@ -55,6 +55,8 @@ type Config struct {
 	// ApplyTimeout is how long each step of applying a committed transaction may wait for NATS. After that, the
 	// background recovery takes over.
 	ApplyTimeout time.Duration
+	// UserShare is the fraction of a dead-letter queue that the dead letters from topics may fill. 0 means all of it.
+	UserShare float64
 }
 
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node

@@ -174,7 +174,7 @@ func (r *Reader) waitForReceiverSpace() error {
 // readPage delivers the next batch of messages, and reports whether more messages may follow. Only a limited number of
 // readers on a node may fetch stored messages at the same time, so readPage first waits for its turn.
 func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
-	releaseReadPermit := r.Client.AwaitBacklogTurn(r.stop)
+	releaseReadPermit := r.Client.AwaitBacklogTurn(r.DeliveryOptions.Account, r.stop)
 	if releaseReadPermit == nil {
 		return true, stream.ErrStopped
 	}

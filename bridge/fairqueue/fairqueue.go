@@ -67,7 +67,7 @@ func (s *Scheduler) Open(user string) *Account {
 	defer s.mu.Unlock()
 	a := s.accountsByUser[user]
 	if a == nil {
-		a = &Account{scheduler: s, turn: make(chan struct{}, 1)}
+		a = &Account{scheduler: s, turn: make(chan struct{}, 1), acquiring: make(chan struct{}, 1)}
 		if user != "" {
 			s.removeUnusedAccounts()
 			s.accountsByUser[user] = a
@@ -113,6 +113,7 @@ type Account struct {
 	queuedBytes atomic.Int64  // the total size of the waiting and running jobs
 	turn        chan struct{} // holds a value while work beyond the account's share is running
 	waiterCount atomic.Int32  // the calls of Run that wait for their turn or have it
+	acquiring   chan struct{} // holds a value while a call of Acquire waits for its semaphore
 
 	mu        sync.Mutex
 	jobs      []job // guarded by mu; oldest first
@@ -199,6 +200,25 @@ func (a *Account) Run(cancel <-chan struct{}, beforeWait, f func()) bool {
 	defer func() { <-a.turn }()
 	f()
 	return true
+}
+
+// Acquire sends a value on semaphore, which all accounts share. It returns false if cancel is closed first. Only one
+// call per account waits for the semaphore at a time, so the accounts take turns however many callers each has.
+func (a *Account) Acquire(semaphore chan<- struct{}, cancel <-chan struct{}) bool {
+	if a != nil {
+		select {
+		case a.acquiring <- struct{}{}:
+			defer func() { <-a.acquiring }()
+		case <-cancel:
+			return false
+		}
+	}
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-cancel:
+		return false
+	}
 }
 
 // Enqueue adds f to the account's queue and returns at once. size is the memory in bytes that f keeps in use, and must

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 )
 
 const (
@@ -17,8 +19,8 @@ const (
 	maxPageMessagesWhileSkipping = 512
 	// Subscriptions that read a large backlog take turns, and backlogTurnTimeout is the maximum length of one turn. The
 	// next reader is then admitted even if the current one has not finished, because it may be waiting for messages
-	// that never arrive.
-	backlogTurnTimeout = time.Second
+	// that never arrive or for its user's selectors.
+	backlogTurnTimeout = 100 * time.Millisecond
 	// Subscriptions that read a large backlog take turns, and maxDelayBetweenBacklogTurns is the longest pause between
 	// two turns. The pause leaves processor time for live messages.
 	maxDelayBetweenBacklogTurns = 10 * time.Millisecond
@@ -43,14 +45,12 @@ func newBacklogReadLimiter(isExternalServer bool) backlogReadLimiter {
 
 // AwaitBacklogTurn blocks until it is the caller's turn to read from a large backlog. A turn allows at most
 // MaxPageMessages messages and MaxPageBytes bytes. The caller must call endTurn once when it has read them.
-// AwaitBacklogTurn returns nil if stop is closed first.
+// AwaitBacklogTurn returns nil if stop is closed first. Turns rotate among accounts, and account may be nil.
 //
 // To leave time for live messages, the next reader starts only after a pause. The pause is as long as the previous
 // turn, up to maxDelayBetweenBacklogTurns.
-func (b backlogReadLimiter) AwaitBacklogTurn(stop <-chan struct{}) (endTurn func()) {
-	select {
-	case b <- struct{}{}:
-	case <-stop:
+func (b backlogReadLimiter) AwaitBacklogTurn(account *fairqueue.Account, stop <-chan struct{}) (endTurn func()) {
+	if !account.Acquire(b, stop) {
 		return nil
 	}
 	start, releaseSemaphore := time.Now(), sync.OnceFunc(func() { <-b })
@@ -67,7 +67,7 @@ func (b backlogReadLimiter) AwaitBacklogTurn(stop <-chan struct{}) (endTurn func
 // If it is this pull loop's turn, limitPullToBacklogPage returns messageCredit and byteCredit, capped at maxMessages
 // and MaxPageBytes. Otherwise it asks for a turn in the background and returns zero. A turn ends when the requested
 // messages have arrived.
-func (p *pullLoop) limitPullToBacklogPage(maxMessages, messageCredit, byteCredit int) (int, int) {
+func (p *pullLoop) limitPullToBacklogPage(account *fairqueue.Account, maxMessages, messageCredit, byteCredit int) (int, int) {
 	switch {
 	case messageCredit <= 0 || byteCredit <= 0:
 		p.releaseBacklogTurn()
@@ -76,7 +76,7 @@ func (p *pullLoop) limitPullToBacklogPage(maxMessages, messageCredit, byteCredit
 		return min(messageCredit, maxMessages), min(byteCredit, MaxPageBytes)
 	case !p.backlogTurnRequested:
 		p.backlogTurnRequested = p.client.StartGoroutine(func() {
-			if endTurn := p.client.AwaitBacklogTurn(p.stop); endTurn != nil {
+			if endTurn := p.client.AwaitBacklogTurn(account, p.stop); endTurn != nil {
 				select {
 				case p.grantedBacklogTurns <- endTurn:
 				case <-p.done:

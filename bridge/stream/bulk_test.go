@@ -19,7 +19,7 @@ func TestBulkReadersTakeTurns(t *testing.T) {
 		var endTurn func()        // guarded by mu; the function that AwaitBacklogTurn returned most recently
 		for i := range 4 {
 			go func() {
-				if endGrantedTurn := b.AwaitBacklogTurn(stop); endGrantedTurn != nil {
+				if endGrantedTurn := b.AwaitBacklogTurn(nil, stop); endGrantedTurn != nil {
 					mu.Lock()
 					admittedReaders, endTurn = append(admittedReaders, i), endGrantedTurn
 					mu.Unlock()

@@ -201,9 +201,10 @@ func (o *OrderedReader) pullCredit() (messageCredit, byteCredit int) {
 		messageCredit = min(messageCredit, o.stopCondition.MaxMessages-o.numDelivered-o.outstandingMessages)
 	}
 	if !o.isReadingBacklog {
+		o.releaseBacklogTurn() // The last page is usually incomplete, so its pull stays open.
 		return messageCredit, byteCredit
 	}
-	return o.limitPullToBacklogPage(MaxPageMessages, messageCredit, byteCredit)
+	return o.limitPullToBacklogPage(o.deliveryOpts.Account, MaxPageMessages, messageCredit, byteCredit)
 }
 
 // reportFailure implements subscriber.

@@ -222,7 +222,7 @@ func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
 	// so flow control does not slow the subscription down. Request them in limited pages instead, to leave processor
 	// time for other clients.
 	if s.hasBacklog && s.consecutiveSkippedMessages > MaxPageMessages {
-		return s.limitPullToBacklogPage(maxPageMessagesWhileSkipping, messageCredit, byteCredit)
+		return s.limitPullToBacklogPage(s.DeliveryOptions.Account, maxPageMessagesWhileSkipping, messageCredit, byteCredit)
 	}
 	return messageCredit, byteCredit
 }

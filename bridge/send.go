@@ -196,6 +196,9 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes)
 		}
 		switch {
+		case err == nil && sends[0].Route.Pattern == router.Events:
+			b.topicFanout.pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
+			return
 		case err == nil:
 			batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...)
 			return

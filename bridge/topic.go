@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/fanout"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -36,7 +37,8 @@ func (s *TopicSubscription) IsOrderedBeforeSends() bool { return s.isOrderedBefo
 
 // topicFanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
 type topicFanout struct {
-	b *Bridge
+	b     *Bridge
+	pacer *pacer.Pacer
 
 	mu              sync.Mutex
 	topicsBySubject map[string]*topic // guarded by mu; by subject
@@ -57,7 +59,7 @@ type topic struct {
 }
 
 func newTopicFanout(b *Bridge) *topicFanout {
-	return &topicFanout{b: b, topicsBySubject: make(map[string]*topic)}
+	return &topicFanout{b: b, pacer: pacer.New(b.cfg.Broker.DataConn, b.cfg.Broker.WildcardConn), topicsBySubject: make(map[string]*topic)}
 }
 
 // SubscribeTopic subscribes r to the route. If queueGroup is not empty, r joins a NATS queue group, in which each
@@ -191,9 +193,12 @@ type Sender struct {
 func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewCorePublisher(), b} }
 
 // SendTopic publishes a message to a topic. If senderConnID is not empty, it identifies the sending connection, so that
-// its no-local subscriptions can skip the message.
-func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string, done func(error)) error {
-	return s.Send(topicMessage(route, headers, body, senderConnID), done)
+// its no-local subscriptions can skip the message. SendTopic blocks while the node has too many topic messages in
+// flight (see package pacer).
+func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string, done func(error)) (err error) {
+	m := topicMessage(route, headers, body, senderConnID)
+	s.b.topicFanout.pacer.Do(len(m.Subject)+Size(headers, body), func() { err = s.Send(m, done) })
+	return err
 }
 
 // SendToReplyAddress publishes a message to a reply address, which any node may have issued. It returns

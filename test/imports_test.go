@@ -100,7 +100,7 @@ var allowedImports = map[string][]string{
 		"bridge/backlog",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
-		"bridge/fanout", "bridge/native", "bridge/warning", "router",
+		"bridge/fanout", "bridge/native", "bridge/pacer", "bridge/warning", "router",
 	},
 	"bridge/broker":          {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":          {"bridge/broker", "bridge/message", "bridge/stream", "router"},
@@ -112,6 +112,7 @@ var allowedImports = map[string][]string{
 	"bridge/monitor":         {"bridge/broker", "router"},
 	"bridge/native":          {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":           {"bridge/broker"},
+	"bridge/pacer":           {},
 	"bridge/queuetable":      {"bridge/share"},
 	"bridge/queueusage":      {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
@@ -175,7 +176,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor", "bridge/pacer"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

@@ -19,7 +19,7 @@ const (
 	maxPageMessagesWhileSkipping = 512
 	// Subscriptions that read a large backlog take turns, and backlogTurnTimeout is the maximum length of one turn. The
 	// next reader is then admitted even if the current one has not finished, because it may be waiting for messages
-	// that never arrive or for its user's selectors.
+	// that never arrive.
 	backlogTurnTimeout = 100 * time.Millisecond
 	// Subscriptions that read a large backlog take turns, and maxDelayBetweenBacklogTurns is the longest pause between
 	// two turns. The pause leaves processor time for live messages.

@@ -81,6 +81,7 @@ type Env struct {
 	disconnectsPerMessage failures.Counter[messageKey]
 	unprefixedChannels    unprefixedChannels
 	subscriberCounts      subquota.Subscribers
+	topicOverlaps         subquota.Overlaps
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

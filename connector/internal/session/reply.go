@@ -110,7 +110,7 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 		conn: c, index: c.lastSubIndex, route: route,
 		destination: destinationHeader(route, key, key), key: key, rawDestination: key, isImplicit: true,
 	}
-	if err := s.reserveMemory(false, false); err != nil {
+	if err := s.reserveMemory(false, ""); err != nil {
 		return nil, err
 	}
 	s.initFramePrefix()

@@ -64,7 +64,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	}
 	isStored, _ := c.wantsStoredMessages(f) // Invalid headers are reported below, where they apply.
 	group, _ := headers.GroupName(f)
-	if err := s.reserveMemory(isStored, group != ""); err != nil {
+	if err := s.reserveMemory(isStored, group); err != nil {
 		return err
 	}
 	if err := s.acquireSubscriberSlot(); err != nil {

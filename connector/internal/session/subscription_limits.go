@@ -27,6 +27,7 @@ func (c *Conn) openAccounts() {
 	}
 	c.workAccount = c.env.Scheduler.Open(userName)
 	c.subscriptionMemory.Open(ledger, userName, int(c.env.Limits.SelectorBytes), func(err error) { c.closeWithError(err, true) })
+	c.subscriptionMemory.LimitOverlaps(&c.env.topicOverlaps, c.shareOwner)
 }
 
 // WorkAccount returns the account that is charged with the deliveries to the connection's user.
@@ -44,11 +45,11 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 	return nil
 }
 
-// reserveMemory counts s against limits.selector_bytes and memory_limit.
-func (s *subscription) reserveMemory(isStored, isGroupMember bool) error {
+// reserveMemory counts s against limits.selector_bytes, memory_limit and the limit on overlapping subscriptions.
+func (s *subscription) reserveMemory(isStored bool, group string) error {
 	s.memoryUsage = subquota.Estimate(subquota.Subscription{
 		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination), SelectorBytes: s.selector.Size(),
-		IsStored: isStored, IsGroupMember: isGroupMember,
+		IsStored: isStored, Group: group,
 	})
 	return s.conn.subscriptionMemory.Add(s.memoryUsage)
 }

@@ -34,6 +34,13 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	}
 	c.closeSubscription(s)
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
+	if s.topicSub != nil {
+		// The subscription no longer counts against any limit, so it must leave NATS before the next SUBSCRIBE.
+		s.closeBackend()
+		s.notifyUnsubscribed()
+		c.completeReceipt(receiptSlot, nil)
+		return nil
+	}
 	done := stream.CallAfterNResults(2, func(error) { c.completeReceipt(receiptSlot, nil) })
 	// Requeue the unacked messages on another goroutine. The requeue then runs at the same time as the Unsubscribed
 	// hook, and a slow hook cannot delay it.

@@ -1,5 +1,6 @@
 // Package subquota limits subscriptions. It enforces limits.selector_bytes for each connection and limits.subscribers
-// for each destination, and keeps the subscriptions of all connections within their part of memory_limit.
+// for each destination, and keeps the subscriptions of all connections within their part of memory_limit. It
+// also limits how many of a user's topic subscriptions can match the same message.
 package subquota
 
 import (
@@ -39,8 +40,9 @@ type Usage struct {
 	selectorBytes int
 	// sharedSubject is the subject of a NATS subscription that all subscribers of a topic share, or empty. That
 	// subscription takes sharedBytes, which count only once towards the total.
-	sharedSubject string
-	sharedBytes   int
+	sharedSubject    string
+	sharedBytes      int
+	natsSubscription natsSubscription // zero unless this is a subscription to the live messages of a topic
 }
 
 // Subscription holds the properties of a subscription that determine its memory use.
@@ -53,8 +55,8 @@ type Subscription struct {
 	SelectorBytes int
 	// IsStored is true for a replay of a topic or a durable subscription to it.
 	IsStored bool
-	// IsGroupMember is true for a topic subscription with an x-group header.
-	IsGroupMember bool
+	// Group is the x-group header of a topic subscription, or empty.
+	Group string
 }
 
 // Estimate returns the memory use of s.
@@ -72,10 +74,13 @@ func Estimate(s Subscription) Usage {
 		if s.SelectorBytes > 0 {
 			u.bytes += MaxSelectorPullBytes
 		}
-	case p == router.Commands, p == router.Queries, p == router.Events && s.IsGroupMember:
+	case p == router.Commands, p == router.Queries, p == router.Events && s.Group != "":
 		u.bytes += natsBytes
 	case p == router.Events:
 		u.sharedSubject, u.sharedBytes = s.Route.Subject, natsBytes
+	}
+	if s.Route.Pattern == router.Events && !s.IsStored {
+		u.natsSubscription = natsSubscription{s.Route.Subject, s.Group}
 	}
 	return u
 }
@@ -113,6 +118,10 @@ type Account struct {
 	evict            func(error)
 	maxSelectorBytes int
 	selectorBytes    int
+
+	overlaps          *Overlaps // nil unless LimitOverlaps has set a limit
+	owner             string
+	natsSubscriptions map[natsSubscription]int // the number of subscriptions that use each; has no zero entries
 
 	// Guarded by Ledger.mu.
 	user     *user // nil once the account is closed or evicted
@@ -153,6 +162,9 @@ func (a *Account) Add(u Usage) error {
 	if a.selectorBytes += u.selectorBytes; a.selectorBytes > a.maxSelectorBytes {
 		return clienterr.Newf("the selectors of this connection use too much memory, limits.selector_bytes is %d", a.maxSelectorBytes)
 	}
+	if err := a.addNATSSubscription(u.natsSubscription); err != nil {
+		return err
+	}
 	l := a.ledger
 	if l == nil {
 		return nil
@@ -181,6 +193,7 @@ func (a *Account) Add(u Usage) error {
 // Remove undoes Add.
 func (a *Account) Remove(u Usage) {
 	a.selectorBytes -= u.selectorBytes
+	a.removeNATSSubscription(u.natsSubscription)
 	if l := a.ledger; l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -227,6 +240,10 @@ func (l *Ledger) recordShared(subject string, bytes, sign int) {
 
 // Close removes all subscriptions of the account.
 func (a *Account) Close() {
+	for sub := range a.natsSubscriptions {
+		a.overlaps.release(a.owner, sub)
+	}
+	a.natsSubscriptions = nil
 	if l := a.ledger; l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()

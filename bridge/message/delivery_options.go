@@ -23,7 +23,8 @@ type DeliveryOptions struct {
 	Destination string
 	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
 	Selector *selector.Selector
-	// Account is charged with the time that Selector takes. It is nil if there is no Selector or no limit.
+	// Account is charged with the time that Selector and a routing key pattern take, and with the turns to read a
+	// backlog. If it is nil, there is no limit.
 	Account *fairqueue.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
@@ -40,6 +41,14 @@ func (o DeliveryOptions) ForRoute(route router.Route) DeliveryOptions {
 		o.route = route
 	}
 	return o
+}
+
+// SelectorAccount returns Account, or nil if there is no Selector.
+func (o *DeliveryOptions) SelectorAccount() *fairqueue.Account {
+	if o.Selector == nil {
+		return nil
+	}
+	return o.Account
 }
 
 // CutKeyPattern returns a copy of o that does not apply the route's filter, and that filter. The caller must apply the

@@ -81,7 +81,7 @@ func (st *Stream) Read(filterSubjects []string, startPosition StartPosition, sto
 		deliveryOpts: deliveryOpts, receiver: r, startPosition: startPosition, stopCondition: stopCondition, filterSubjects: filterSubjects,
 	}
 	o.pullLoop = newPullLoop(&Consumer{Source: st}, maxOrderedReaderRequestedMessages, o.pullCredit)
-	o.selectorAccount = deliveryOpts.Account
+	o.selectorAccount = deliveryOpts.SelectorAccount()
 	o.ctx, o.cancel = context.WithCancel(context.Background())
 	if err := st.client.Retry(o.createConsumer); err != nil {
 		o.cancel()

@@ -185,7 +185,7 @@ type AckTimeoutPolicy struct {
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
-	s.selectorAccount = opts.DeliveryOptions.Account
+	s.selectorAccount = opts.DeliveryOptions.SelectorAccount()
 	s.messageSizeTracker, s.keepPullOpen = &c.messageSizeTracker, c.Policy == Prioritized
 	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3)
 	s.setPinID("")

@@ -132,11 +132,9 @@ func (s *subscription) initFramePrefix() {
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
-	opts := message.DeliveryOptions{Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator}
-	if s.selector != nil {
-		opts.Selector, opts.Account = s.selector, s.conn.workAccount
+	return message.DeliveryOptions{
+		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 	}
-	return opts
 }
 
 // maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding OriginHeader.

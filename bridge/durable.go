@@ -139,7 +139,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	if st.Name != durableTopicsStreamName {
 		return durableConsumer, nil
 	}
-	err = b.storedTopics.ensureSubjects(filters, filtersChanged)
+	err = b.storedTopics.ensureSubjects(filters, filtersChanged, id.Owner)
 	if errors.Is(err, ErrStreamOverlap) && isNew {
 		// Another stream prevents natstomp from storing the topic, so delete the subscription that was just created.
 		err = errors.Join(err, b.DeleteDurable(route, id))

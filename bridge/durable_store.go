@@ -3,6 +3,7 @@ package bridge
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -39,6 +40,25 @@ func (b *Bridge) WaitForStoreRoom(route router.Route, sender string, size int) e
 		return t.trimmer.WaitForRoom(sender, size)
 	}
 	return nil
+}
+
+// ensureSubjects makes the DURABLE_TOPICS stream store the subjects that match a durable subscription's filters.
+// filtersChanged is true if the subscription is new or its filters were updated. An unchanged subscription is checked
+// too, because a node may have crashed between creating the subscription and adding its subjects.
+func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool, owner string) error {
+	index := t.subjectIndex.Load()
+	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
+		return nil
+	}
+	endTurn := t.subjectTurns.Wait(owner)
+	defer endTurn()
+	err := t.updateSubjects(&t.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
+		return extendSubjectsToCoverFilters(currentSubjects, filters), nil
+	})
+	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
+		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
+	}
+	return err
 }
 
 // enableTrimming reconfigures a DURABLE_TOPICS stream on an external server that would delete its oldest messages.

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/native"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -58,6 +59,7 @@ type storedTopics struct {
 	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDeletedDurables last polled it
 	trimmer                *backlog.Trimmer                     // enforces the size limit of durableTopicsStream
 	nativeRequests         *native.Watcher
+	subjectTurns           share.Turns // keeps one user from filling the line for updateSubjects
 
 	// isIndexRefreshPending is true while a call of refreshSubjectIndex is scheduled, and isSubjectPrunePending while a
 	// call of pruneSubjects is scheduled. The flags prevent duplicate calls.
@@ -451,23 +453,6 @@ func (t *storedTopics) streamByName(name string, binding *router.Binding) (*stre
 		return nil, fmt.Errorf("%w: %s", ErrStreamNotBound, name)
 	}
 	return t.b.bindings.resolveStream(binding)
-}
-
-// ensureSubjects makes the DURABLE_TOPICS stream store the subjects that match a durable subscription's filters.
-// filtersChanged is true if the subscription is new or its filters were updated. An unchanged subscription is checked
-// too, because a node may have crashed between creating the subscription and adding its subjects.
-func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) error {
-	index := t.subjectIndex.Load()
-	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
-		return nil
-	}
-	err := t.updateSubjects(&t.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
-		return extendSubjectsToCoverFilters(currentSubjects, filters), nil
-	})
-	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
-		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
-	}
-	return err
 }
 
 // schedulePruneSubjects runs pruneSubjects in the background, unless a run is already pending.

@@ -2,9 +2,12 @@ package shares_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
@@ -56,6 +59,46 @@ func TestShareOfSubscribers(t *testing.T) {
 	// No other user can subscribe to a user's own destinations, so no share applies to them.
 	for i := range limit {
 		eve.Subscribe(fmt.Sprint("user", i), "/user/queue/inbox")
+	}
+}
+
+// TestNewDurableSubscriptionsTakeTurnsByUser has one user create many durable subscriptions while the subjects of their
+// stream are locked. Another user's later subscription must not wait for all of them.
+func TestNewDurableSubscriptionsTakeTurnsByUser(t *testing.T) {
+	t.Parallel()
+	const count = 8
+	n := startNode(t, func(cfg *connector.Config) { cfg.Limits.Durables = 100 })
+	js := n.jetStream()
+	n.accept("bob", durable("/topic/", 0))
+	locks, err := js.KeyValue(t.Context(), "natstomp_locks")
+	if err == nil {
+		_, err = locks.Put(t.Context(), "topics", nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	streamInfo := func() *jetstream.StreamInfo {
+		s, err := js.Stream(t.Context(), "DURABLE_TOPICS")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.CachedInfo()
+	}
+	var clients []*rig.Client
+	for i, user := range append(slices.Repeat([]string{"eve"}, count), "alice") {
+		clients = append(clients, n.login(user))
+		clients[i].SendFrame(withReceipt(durable(fmt.Sprint("/topic/", user, i, "/"), i)))
+		poll.True(t, "the consumer exists", func() bool { return streamInfo().State.Consumers == i+2 })
+	}
+	if err := locks.Purge(t.Context(), "topics"); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range clients {
+		c.ExpectReceipt("r")
+	}
+	// The stream lists its subjects in the order in which they were added.
+	if subjects := streamInfo().Config.Subjects; strings.Contains(subjects[len(subjects)-1], "alice") {
+		t.Errorf("the second user was served last: %q", subjects)
 	}
 }
 

@@ -11,7 +11,7 @@ type Limits struct {
 	// have a separate limit. 0 means no limit. Default 10,000.
 	Connections int `yaml:"connections"`
 	// ConnectionsPerUser is the maximum number of open connections per user on one node. Anonymous connections are not
-	// counted. 0 means no limit. Default 0.
+	// counted. 0 means that only limits.user_share applies. Default 0.
 	ConnectionsPerUser int `yaml:"connections_per_user"`
 	// ConnectTimeout is how long a new connection has to send its CONNECT frame. Default 10 s.
 	ConnectTimeout time.Duration `yaml:"connect_timeout"`
@@ -50,10 +50,10 @@ type Limits struct {
 	// Durables is the maximum number of durable subscriptions per JetStream stream. By default, all /topic destinations
 	// share one stream, and all /topic-store destinations share another. 0 means no limit. Default 1,000.
 	Durables int `yaml:"durables"`
-	// UserShare is the fraction of limits.queues and limits.durables that one logged-in user may use. The result is
-	// rounded down, but is at least 1. It applies separately to queues, dead-letter queues and durable subscriptions.
-	// To make room for a new queue, natstomp deletes only the empty queues of the same user. The value must be greater
-	// than 0. 1 turns shares off. Default 0.9.
+	// UserShare is the fraction of limits.connections, limits.subscribers, limits.queues and limits.durables that one
+	// logged-in user may use. The result is rounded down, but is at least 1. It applies separately to queues and
+	// dead-letter queues. To make room for a new queue, natstomp deletes only the empty queues of the same user. The
+	// value must be greater than 0. 1 turns shares off. Default 0.9.
 	UserShare float64 `yaml:"user_share"`
 	// Destination is the maximum length of a destination in bytes, from 1 to 512. Default 512.
 	Destination int `yaml:"destination"`

@@ -253,8 +253,8 @@ func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
 	srv.Kill() // A shutdown would wait a second for the sessions to fetch their close frames.
 }
 
-// TestPendingConnectionsFitIntoMemoryLimit sends most of a large CONNECT frame on fewer connections than one address may
-// have. Together they need more than a quarter of memory_limit.
+// TestPendingConnectionsFitIntoMemoryLimit sends most of a large CONNECT frame on fewer connections than one address
+// may have. Together they need more than a quarter of memory_limit.
 func TestPendingConnectionsFitIntoMemoryLimit(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, 4_096, "--memory-limit", "64MiB", "--limits-connect-timeout", "5m")

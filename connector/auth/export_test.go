@@ -85,3 +85,9 @@ var LoopbackAddr = netip.MustParseAddr("127.0.0.1")
 
 // BlockPasswordChecks occupies all slots for bcrypt comparisons, as a flood of wrong tokens does.
 func (o *Operators) BlockPasswordChecks() { o.users.bcryptSemaphore = newFairSemaphore(0) }
+
+// FreezeThrottleClock keeps the throttling of an address from ever ending.
+func (o *Operators) FreezeThrottleClock() {
+	now := time.Now()
+	o.cacheMisses = newLoginThrottle(func() time.Time { return now })
+}

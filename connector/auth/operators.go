@@ -21,7 +21,11 @@ const (
 )
 
 // Operators authenticates the users of the admin API. It is safe for concurrent use.
-type Operators struct{ users *userStore }
+type Operators struct {
+	users *userStore
+	// cacheMisses counts, per address, the tokens that were not in the cache of accepted tokens.
+	cacheMisses *LoginThrottle
+}
 
 // NewOperators parses entries of the form "name:bcrypt hash:role".
 func NewOperators(tokenEntries []string) (*Operators, error) {
@@ -34,7 +38,7 @@ func NewOperators(tokenEntries []string) (*Operators, error) {
 	frozenClock := func() time.Time { return time.Time{} }
 	u := &userStore{now: frozenClock, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // Never fails.
-	return &Operators{u}, u.replaceUsers(operatorsByName)
+	return &Operators{u, NewLoginThrottle()}, u.replaceUsers(operatorsByName)
 }
 
 // CheckOperators returns the error that NewOperators would return for tokenEntries. The error never contains a hash.
@@ -63,6 +67,9 @@ func parseOperators(tokenEntries []string) (map[string]user, error) {
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
 // "name:secret". A token that has been accepted before is accepted at once. Any other check takes about 100 ms for each
 // operator that is tried, and waits for its turn. The error is a *RefusedError.
+//
+// An immediate response tells the caller that a guess is right, so a guesser could hang up instead of waiting. While an
+// address presents more than five unknown tokens per second, all of its tokens therefore wait for their turn.
 func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr netip.Addr) (name, role string, err error) {
 	o.users.mu.Lock()
 	names := slices.Sorted(maps.Keys(o.users.usersByName))
@@ -71,10 +78,20 @@ func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr n
 	if _, isKnownName := slices.BinarySearch(names, givenName); hasName && isKnownName {
 		names, token = []string{givenName}, secret
 	}
-	if i := slices.IndexFunc(names, func(name string) bool {
+	cachedIndex := slices.IndexFunc(names, func(name string) bool {
 		return o.users.isCached(name, o.users.digest(Credentials{Login: name, Passcode: token}))
-	}); i >= 0 {
-		names = names[i : i+1]
+	})
+	isThrottled := o.cacheMisses.isThrottled(clientAddr)
+	if cachedIndex >= 0 {
+		names = names[cachedIndex : cachedIndex+1]
+	} else {
+		o.cacheMisses.RecordFailure(clientAddr)
+	}
+	if cachedIndex >= 0 && isThrottled {
+		if o.users.bcryptSemaphore.acquire(ctx, clientAddr) != nil {
+			return "", "", newRefusedError(CodeUnavailable, "timed out waiting to verify the token")
+		}
+		o.users.bcryptSemaphore.release()
 	}
 	err = newRefusedError(CodeBadPasscode, "unknown admin token")
 	for _, name := range names {

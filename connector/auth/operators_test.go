@@ -56,3 +56,29 @@ func TestAcceptedAdminTokenDoesNotWait(t *testing.T) {
 		t.Errorf("got %q, %v, and the context error %v", name, err, ctx.Err())
 	}
 }
+
+// TestGuessesAtAcceptedAdminTokenAreThrottled guesses without waiting for the responses. The right guess must then not
+// be recognizable by an immediate response, while an operator at another address is not delayed.
+func TestGuessesAtAcceptedAdminTokenAreThrottled(t *testing.T) {
+	t.Parallel()
+	o, err := auth.NewOperators([]string{"ann:" + bcryptHash(t, "one") + ":read"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := o.Authenticate(t.Context(), "one", auth.LoopbackAddr); err != nil {
+		t.Fatal(err)
+	}
+	o.FreezeThrottleClock()
+	o.BlockPasswordChecks()
+	hungUp, hangUp := context.WithCancel(t.Context())
+	hangUp()
+	guesser := netip.MustParseAddr("192.0.2.1")
+	for _, guess := range []string{"1", "2", "3", "4", "5", "6", "one"} {
+		if _, _, err := o.Authenticate(hungUp, guess, guesser); err == nil {
+			t.Errorf("the guess %q was accepted without waiting", guess)
+		}
+	}
+	if _, _, err := o.Authenticate(hungUp, "one", auth.LoopbackAddr); err != nil {
+		t.Errorf("another address: %v", err)
+	}
+}

@@ -64,6 +64,17 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	return max(0, bucketFullAt.Sub(now)-time.Second)
 }
 
+// isThrottled reports whether the response to another failure from an address would be delayed.
+func (t *LoginThrottle) isThrottled(clientAddr netip.Addr) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	bucketFullAt, isTracked := t.bucketFullAt[sourceNetwork(clientAddr)]
+	if !isTracked {
+		bucketFullAt = t.bucketFullAt[netip.Addr{}]
+	}
+	return bucketFullAt.Sub(t.now()) > time.Second
+}
+
 // removeIdleAddresses removes the addresses whose token bucket is full again. The caller holds t.mu.
 func (t *LoginThrottle) removeIdleAddresses(now time.Time) {
 	t.lastCleanup = now

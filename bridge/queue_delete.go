@@ -289,9 +289,17 @@ func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 // DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (b *Bridge) DeleteQueue(route router.Route) error {
 	q := b.queues.table.Add(route.Channel, b.queues.newQueue(route.Channel, route.Subject, ""))
-	// The markers of recent transactions would make the queue's stream look non-empty.
+	// The markers of recent transactions would make the queue's stream look non-empty. Recovery may still need them, so
+	// they stay if the queue cannot be deleted anyway.
 	err := b.Streams.Retry(func(ctx context.Context) error {
-		_, err := b.cfg.Broker.PurgeSubject(ctx, q.stream.Name, q.stream.DedupMarkerSubject(">"))
+		s, err := b.cfg.Broker.JS.Stream(ctx, q.stream.Name)
+		if err != nil {
+			return err
+		}
+		info, err := s.Info(ctx, jetstream.WithSubjectFilter(q.subject))
+		if err == nil && len(info.State.Subjects) == 0 && q.stream.PublishWindow.IsUnused() {
+			_, err = b.cfg.Broker.PurgeSubject(ctx, q.stream.Name, q.stream.DedupMarkerSubject(">"))
+		}
 		return err
 	})
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {

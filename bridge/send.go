@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -267,6 +268,21 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 		batch.Stream, batch.Messages, batch.Bytes = st, append(batch.Messages, m), batch.Bytes+storedBytes
 	}
 	return batch, b.cfg.Broker.ReserveDiskSpace(batch.Bytes)
+}
+
+// UpdateExpiry prepares a batch that is stored some time after its messages were sent. It removes the messages that
+// have expired meanwhile, and shortens the TTLs of the others, because JetStream counts a TTL from the time of storage.
+func (b *Bridge) UpdateExpiry(batch *Batch, now time.Time) {
+	batch.Messages = slices.DeleteFunc(batch.Messages, func(m *nats.Msg) bool {
+		switch expiresAt := (&message.Metadata{}).ExpiresAtMillis(m.Header); {
+		case expiresAt > now.UnixMilli():
+			stream.SetTTL(m, expiresAt, now)
+		case expiresAt > 0:
+			b.expiredOnSendCount.Add(1)
+			return true
+		}
+		return false
+	})
 }
 
 // CheckDelay returns an error if the SEND has a delay that its queue cannot honor.

@@ -176,7 +176,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor", "bridge/pacer"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor", "bridge/pacer", "bridge/redo"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

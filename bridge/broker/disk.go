@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -30,8 +31,10 @@ type diskMonitor struct {
 	dir            string
 	dirInfoAtStart os.FileInfo // state of dir at startup; used to detect that the directory was replaced
 	startedAt      time.Time
+	holdMu         sync.Mutex // makes the check and the update of heldBytes in HoldDiskSpace one step
 
 	availableBytes   atomic.Int64 // bytes that may be stored before free space is measured again
+	heldBytes        atomic.Int64 // bytes that HoldDiskSpace has set aside; they do not count as free
 	lastRefreshNanos atomic.Int64 // time of the last measurement, in nanoseconds since startedAt
 	// maxRejectedMessageSize is the size in bytes of the largest message that did not fit on the disk. checkFreeSpace
 	// resets it once a message of that size fits again.
@@ -56,6 +59,21 @@ func (b *Broker) ReserveDiskSpace(size int) error {
 		return err
 	}
 	return b.disk.reserveSpace(int64(size))
+}
+
+// HoldDiskSpace is like ReserveDiskSpace, but the reservation lasts until release is called, which must happen exactly
+// once if the error is nil. Use it for data that is not written immediately and cannot be rejected later.
+func (b *Broker) HoldDiskSpace(size int) (release func(), err error) {
+	if b.disk == nil {
+		return func() {}, nil
+	}
+	b.disk.holdMu.Lock()
+	defer b.disk.holdMu.Unlock()
+	if err := b.ReserveDiskSpace(size); err != nil {
+		return nil, err
+	}
+	b.disk.heldBytes.Add(int64(size))
+	return func() { b.disk.heldBytes.Add(-int64(size)) }, nil
 }
 
 func (d *diskMonitor) reserveSpace(size int64) error {
@@ -84,10 +102,12 @@ func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
 	case !os.SameFile(info, d.dirInfoAtStart):
 		return fmt.Errorf("%w: the data directory %s was replaced while natstomp was running; restart natstomp", ErrStoreUnavailable, d.dir)
 	}
+	heldBytes := d.heldBytes.Load() // Read it first, so that bytes that are written meanwhile are not missed.
 	freeBytes, totalBytes, err := diskSpace(d.dir)
 	if err != nil {
 		return fmt.Errorf("%w: checking free disk space in %s: %w", ErrStoreUnavailable, d.dir, err)
 	}
+	freeBytes -= heldBytes
 	reservedBytes := min(maxReservedDiskBytes, totalBytes/diskReserveDivisor)
 	d.availableBytes.Store(freeBytes - reservedBytes - messageSize)
 	d.lastRefreshNanos.Store(int64(time.Since(d.startedAt)))

@@ -3,7 +3,9 @@
 package broker
 
 import (
+	"errors"
 	"math"
+	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -23,5 +25,29 @@ func TestSpaceFromStatfs(t *testing.T) {
 		if free, size := spaceFromStatfs(&tt.statfs); free != tt.free || size != tt.size {
 			t.Errorf("%s: got %d free of %d, want %d of %d", tt.name, free, size, tt.free, tt.size)
 		}
+	}
+}
+
+// TestHeldDiskSpaceIsNotFree checks that space for a transaction stays reserved although it is not written yet.
+func TestHeldDiskSpaceIsNotFree(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	err := os.Mkdir(jetStreamDir(dir), 0o700)
+	disk, monitorErr := newDiskMonitor(dir)
+	freeBytes, _, spaceErr := diskSpace(dir)
+	if err := errors.Join(err, monitorErr, spaceErr); err != nil {
+		t.Fatal(err)
+	}
+	b, size := &Broker{disk: disk}, int(min(freeBytes/3*2, math.MaxInt))
+	release, err := b.HoldDiskSpace(size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.HoldDiskSpace(size); !errors.Is(err, ErrStoreUnavailable) {
+		t.Errorf("holding the same space again: got %v, want %v", err, ErrStoreUnavailable)
+	}
+	release()
+	if err := b.ReserveDiskSpace(size); err != nil {
+		t.Errorf("after the release: %v", err)
 	}
 }

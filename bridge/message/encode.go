@@ -62,6 +62,9 @@ func AppendFrameTail(dst []byte, v frame.Version, destination string, m *nats.Ms
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	if len(m.Header) > 0 {
 		dst = appendHeaders(dst, v, m.Header, overriddenHeaders{timestamp: meta != nil, expires: meta != nil && meta.ExpiresAtMillis(m.Header) > 0, due: meta != nil && meta.DueAtMillis > 0})
+		if len(m.Header[PossibleDuplicateHeader]) > 0 && (meta == nil || !meta.Redelivered) {
+			dst = append(dst, "redelivered:true\n"...)
+		}
 	}
 	if meta != nil {
 		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, m.Header)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -12,28 +13,54 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// minSafeIdleExpiry is the shortest idle expiry with which a queue is expected to outlast the redo records of its
-// messages, even if their node crashes.
-const minSafeIdleExpiry = time.Minute
+const (
+	// minSafeIdleExpiry is the shortest idle expiry with which a queue is expected to outlast the redo records of its
+	// messages, even if their node crashes.
+	minSafeIdleExpiry = time.Minute
+	// exclusiveApplyTime is how long after the write of a record no other node can have started to recover it.
+	exclusiveApplyTime = minOrphanAge - time.Second
+	// maxApplyDelay is how long after the write of its record a part may be published without consulting the record
+	// again. Another node may complete the transaction meanwhile, but still keeps the markers at that time.
+	maxApplyDelay = multiNodeDedupMarkerRetention / 2
+	// maxAtomicBatchesPerTransaction limits the atomic batches that one transaction has in flight. Each of them costs a
+	// stream with one replica several milliseconds, so hundreds at once would stall the server for all clients.
+	maxAtomicBatchesPerTransaction = 8
+)
 
-// apply carries out a transaction that this node has just committed: it sends the acks and stores the parts, all
-// concurrently. The acks are sent even if storing fails, so that the acked messages are not redelivered.
-func (l *Log) apply(rec *redoRecord, rs reservations) error {
+// apply carries out a transaction that this node has just committed: it sends the acks and stores the parts
+// concurrently. The acks are sent even if storing fails, so that the acked messages are not redelivered. writtenAt is
+// when this node began to write the record.
+func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time) error {
 	ackResult := make(chan error, 1)
 	l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) { ackResult <- err })
 	var published sync.WaitGroup
+	atomicBatches := make(chan struct{}, maxAtomicBatchesPerTransaction)
 	for i := range rs {
 		p, batch := rs[i].part, rs[i].batch
-		rs[i].isPublished = true
+		// Only an atomic batch detects that another node has already stored the part.
+		_, isFast := rec.fastBatchStarts[p.streamName]
+		if isFast = isFast && time.Since(writtenAt) < exclusiveApplyTime; !isFast {
+			atomicBatches <- struct{}{}
+		}
 		published.Add(1)
 		done := func(err error) {
+			if !isFast {
+				if <-atomicBatches; errors.Is(err, stream.ErrQueueFull) {
+					p.progress = &progress{} // None of the messages is stored, so recovery need not flag them.
+				}
+			}
 			p.recordResult(err)
 			published.Done()
 		}
-		if _, isFast := rec.fastBatchStarts[p.streamName]; !isFast {
+		if time.Since(writtenAt) > maxApplyDelay {
+			done(stream.ErrTimeout)
+			continue
+		}
+		if rs[i].isPublished = true; !isFast {
 			batch.Stream.PublishOnce([]string{rec.id}, dedupMarkerTTL, batch.Bytes, done, batch.Messages...)
 			continue
 		}
@@ -44,17 +71,18 @@ func (l *Log) apply(rec *redoRecord, rs reservations) error {
 	published.Wait() // Each publish ends within the publish timeout.
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	defer cancel()
-	return errors.Join(l.finishAttempt(ctx, rec), awaitResults(ctx, ackResult, 1))
+	return errors.Join(l.finishAttempt(ctx, rec, time.Since(writtenAt) >= exclusiveApplyTime), awaitResults(ctx, ackResult, 1))
 }
 
 // finishAttempt follows each attempt to store the parts in their streams. It sends the messages to topics, records the
 // progress, and updates the list of waiting transactions. It returns nil if the record is no longer needed.
-func (l *Log) finishAttempt(ctx context.Context, rec *redoRecord) error {
+// mayHaveSentTopics is true if another attempt may already have sent the messages to topics.
+func (l *Log) finishAttempt(ctx context.Context, rec *redoRecord, mayHaveSentTopics bool) error {
 	isUnfinished := func(p *part) bool { return !p.isFinished() }
 	// Messages to topics are sent last. Their subscribers receive them immediately, and by then the transaction's other
 	// messages must be stored.
 	if i := slices.IndexFunc(rec.parts, isUnfinished); i >= 0 && rec.parts[i].streamName == "" {
-		l.sendTopicMessages(ctx, rec, rec.parts[i])
+		l.sendTopicMessages(ctx, rec, rec.parts[i], mayHaveSentTopics)
 	}
 	errs := []error{l.noteProgress(ctx, rec, slices.ContainsFunc(rec.parts, isUnfinished))}
 	for _, p := range rec.parts {
@@ -65,11 +93,18 @@ func (l *Log) finishAttempt(ctx context.Context, rec *redoRecord) error {
 }
 
 // sendTopicMessages publishes a transaction's messages to stored topics. If the process dies before a progress note is
-// written, recovery publishes them again. The streams drop the second copies, but live subscribers receive them.
-func (l *Log) sendTopicMessages(ctx context.Context, rec *redoRecord, p *part) {
+// written, recovery publishes them again. Live subscribers receive the second copies, and the streams drop them only
+// within their duplicate window. They are therefore flagged as redelivered.
+func (l *Log) sendTopicMessages(ctx context.Context, rec *redoRecord, p *part, mayBeDuplicates bool) {
 	done := make(chan error, len(p.sends))
 	for i := range p.sends {
-		l.cfg.Bridge.SendQueue(rec.topicSend(p, i), func(err error) { done <- err })
+		s := rec.topicSend(p, i)
+		if mayBeDuplicates {
+			header := nats.Header{message.PossibleDuplicateHeader: {"true"}}
+			maps.Copy(header, s.NATSHeaders())
+			s.StoredHeaders = header
+		}
+		l.cfg.Bridge.SendQueue(s, func(err error) { done <- err })
 	}
 	if p.err = awaitResults(ctx, done, len(p.sends)); p.err == nil {
 		p.markFinished()
@@ -84,12 +119,13 @@ func (rec *redoRecord) topicSend(p *part, i int) bridge.Send {
 }
 
 // noteProgress writes a progress note for each part whose marker does not reliably show its progress. A marker is
-// deleted with its queue. It is therefore enough only if the record will be deleted soon, and the queue will not.
+// deleted with its queue. It is therefore enough only if the record will be deleted soon, and the queue will not. An
+// outdated note is always replaced, because recovery would trust it if the marker were lost.
 func (l *Log) noteProgress(ctx context.Context, rec *redoRecord, recordStays bool) error {
 	done, noteCount := make(chan error, len(rec.parts)), 0
 	for i, p := range rec.parts {
 		isNoted := p.progress == nil || p.notedProgress != nil && *p.notedProgress == *p.progress
-		if isNoted || p.hasMarker && !recordStays && !mayExpireSoon(p.batch.Stream) {
+		if isNoted || p.hasMarker && p.notedProgress == nil && !recordStays && !mayExpireSoon(p.batch.Stream) {
 			continue
 		}
 		note, err := json.Marshal(p.progress)

@@ -146,6 +146,7 @@ func mergeCleanups(group string, cleanups []pendingCleanup) pendingCleanup {
 func (l *Log) runDueCleanups(now time.Time) {
 	cleanups := append(l.startedCleanups, l.takeDueCleanups(now)...)
 	l.startedCleanups = nil
+	roundStart := time.Now()
 	// Flush JetStream's data to disk before deleting a record or marker. Otherwise a crash could undo a transaction's
 	// acks after its redo record is gone. A crash could also bring back a record without its deduplication markers, and
 	// recovery would then store its messages twice.
@@ -168,8 +169,9 @@ func (l *Log) runDueCleanups(now time.Time) {
 		// would store the messages twice.
 		case l.purgeSubject(redoStreamName, recordSubjectPrefix+c.idPattern+".>") == nil:
 			l.unmarkRecordsInProgress(c.recordIDs...)
-			c.recordIDs, c.cleanupDelayStart = nil, now
-			c.appliedOnlyByThisNode = c.appliedOnlyByThisNode && now.Sub(c.recordCreatedAt) < minOrphanAge
+			// This round may have taken a long time so far, and other nodes could see the records until now.
+			c.recordIDs, c.cleanupDelayStart = nil, now.Add(time.Since(roundStart))
+			c.appliedOnlyByThisNode = c.appliedOnlyByThisNode && c.cleanupDelayStart.Sub(c.recordCreatedAt) < minOrphanAge
 		}
 		l.startedCleanups = append(l.startedCleanups, c)
 	}

@@ -138,7 +138,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		return
 	}
-	tx := Transaction{OldestDeliveryAt: time.Now()}
+	tx := Transaction{Owner: batch[0].Owner, OldestDeliveryAt: time.Now()}
 	var preparedDeadLetters []DeadLetter
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	streams := make(streamCache)

@@ -8,6 +8,7 @@
 //
 //  1. Make sure that the transaction can be applied. Build and validate the messages, and reserve room for them in
 //     their queues (part.go). Check that no other transaction has consumed the messages that it acks (input.go).
+//     Keep the user within its share of the redo stream (dedup_ids.go, write_budget.go).
 //  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
 //     the commit point.
 //  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is an
@@ -17,8 +18,7 @@
 // If a node fails after step 2, any node that finds the record (recover.go) stores what is missing (resume.go). A part
 // with a marker is finished. A fast batch without one may have stopped halfway, so recovery searches the stream for its
 // last message. Where a marker is not enough, a progress note beside the record says how much of a part is stored. If
-// recovery cannot rule out that a message was already stored and consumed, it flags the new copy as redelivered. Live
-// subscribers of stored topics can receive a message twice without that flag.
+// recovery cannot rule out that a message was already stored and consumed, it flags the new copy as redelivered.
 //
 // A part can still fail in step 3, for example because a native publisher has filled the queue. The transaction then
 // waits and is retried, and other transactions to that queue are rejected meanwhile (waiting.go).

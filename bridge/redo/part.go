@@ -167,7 +167,7 @@ func (l *Log) reserveRoom(rec *redoRecord) (reservations, error) {
 			return nil, err
 		}
 	}
-	return nil, bridge.ErrQueueLimit
+	return nil, ErrTooManyQueues
 }
 
 // admitBatches reserves room for each part, and chooses the parts to send as fast batches. On an error it also returns

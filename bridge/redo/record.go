@@ -16,7 +16,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -58,6 +57,8 @@ type storedSend struct {
 	Header  nats.Header
 	Body    []byte
 	Options bridge.SendOptions
+	// HasPreviousBody is true if Body is omitted because it equals that of the previous message.
+	HasPreviousBody bool
 }
 
 // writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
@@ -119,12 +120,40 @@ func (l *Log) hasMessageOnSubject(subject string) (found bool, err error) {
 	return found, err
 }
 
+// hasPreviousBody reports whether message i shares its body with the message before it, as in a composite SEND.
+func (rec *redoRecord) hasPreviousBody(i int) bool {
+	body := rec.Sends[i].Body
+	return i > 0 && len(body) > 0 && len(body) == len(rec.Sends[i-1].Body) && &body[0] == &rec.Sends[i-1].Body[0]
+}
+
+// estimateSizes returns about how many bytes the record and all of its parts need in their streams.
+func (rec *redoRecord) estimateSizes() (recordBytes, partBytes int) {
+	const overheadBytes = 256 // for each message and each ack
+	recordBytes = overheadBytes * len(rec.Acks)
+	for i := range rec.Sends {
+		s := &rec.Sends[i]
+		size := overheadBytes + bridge.Size(s.Headers, s.Body)
+		for name, values := range s.StoredHeaders {
+			for _, value := range values {
+				size += len(name) + len(value)
+			}
+		}
+		if recordBytes, partBytes = recordBytes+size, partBytes+size; rec.hasPreviousBody(i) {
+			recordBytes -= len(s.Body)
+		}
+	}
+	return recordBytes, partBytes
+}
+
 // encodeRecord encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
 func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err error) {
 	stored := storedRecord{At: rec.createdAt, Acks: rec.Acks, FastBatchStarts: rec.fastBatchStarts}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
 		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.NATSHeaders(), Body: s.Body, Options: s.Options})
+		if rec.hasPreviousBody(i) {
+			stored.Sends[i].Body, stored.Sends[i].HasPreviousBody = nil, true
+		}
 	}
 	var b bytes.Buffer
 	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
@@ -161,7 +190,10 @@ func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id 
 		return nil, fmt.Errorf("decoding transaction %s: %w", id, err)
 	}
 	rec.createdAt, rec.Acks, rec.fastBatchStarts = stored.At, stored.Acks, stored.FastBatchStarts
-	for _, s := range stored.Sends {
+	for i, s := range stored.Sends {
+		if s.HasPreviousBody && i > 0 {
+			s.Body = rec.Sends[i-1].Body
+		}
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
 	}
 	rec.parts = splitIntoParts(rec.Sends)
@@ -191,7 +223,7 @@ func progressSubject(id string, partIndex int) string {
 func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, records map[string]listedRecord, err error) {
 	recordStream, err = l.cfg.Broker.JS.Stream(ctx, redoStreamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		l.isOutOfDedupIDs.Store(false)
+		l.dedupIDs.update(&jetstream.StreamInfo{})
 		return nil, nil, nil
 	}
 	if err != nil {
@@ -201,9 +233,7 @@ func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, r
 	if err != nil {
 		return nil, nil, err
 	}
-	// If an operator has limited the stream, keep half of it free for records.
-	usedBytes := int64(info.State.Bytes)
-	l.isOutOfDedupIDs.Store(usedBytes > maxDedupIDBytes || usedBytes > window.FreeBytes(info))
+	l.dedupIDs.update(info)
 	if len(info.State.Subjects) == 0 {
 		return recordStream, nil, nil
 	}

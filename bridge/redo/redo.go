@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -21,9 +20,6 @@ import (
 const (
 	// redoStreamName is the name of the stream that holds the redo records.
 	redoStreamName = "natstomp_redo"
-	// maxDedupIDBytes is the size of the redo stream above which transactions with deduplication IDs are rejected. The
-	// stream has no size limit of its own, so that no client can keep others from writing a redo record.
-	maxDedupIDBytes = 512 << 20
 	// dedupMarkerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker
 	// is deleted soon after its redo record.
 	dedupMarkerTTL = 7 * 24 * time.Hour
@@ -35,9 +31,9 @@ var (
 	ErrCommitInDoubt = errors.New("transaction outcome is unknown")
 	// ErrAlreadyAcked means that a message that the transaction acks has already been consumed elsewhere.
 	ErrAlreadyAcked = errors.New("a message was already acknowledged")
-	// ErrTooManyIDs means that the redo stream has no room for more deduplication IDs. Transactions that have IDs are
-	// rejected until older IDs have expired.
-	ErrTooManyIDs = errors.New("too many transaction deduplication IDs are stored")
+	// ErrTooManyQueues means that the queues of a transaction cannot all exist at the same time, because of the limit
+	// on queues or the owner's share of it.
+	ErrTooManyQueues = errors.New("the transaction needs more queues than may be created")
 )
 
 // Config configures a Log. All fields are required except LastShutdownWasClean and UserShare.
@@ -55,17 +51,19 @@ type Config struct {
 	// ApplyTimeout is how long each step of applying a committed transaction may wait for NATS. After that, the
 	// background recovery takes over.
 	ApplyTimeout time.Duration
-	// UserShare is the fraction of a dead-letter queue that the dead letters from topics may fill. 0 means all of it.
+	// UserShare is the fraction of the deduplication IDs that one owner may have, and the fraction of a dead-letter
+	// queue that the dead letters from topics may fill. 0 means all of it.
 	UserShare float64
 }
 
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
 // left unfinished, and deletes completed ones. Its methods are safe for concurrent use.
 type Log struct {
-	cfg             Config
-	recordStream    *stream.Stream
-	isOutOfDedupIDs atomic.Bool // the record stream had no room for more deduplication IDs at the last scan
-	recoveryMu      sync.Mutex  // serializes recovery and DropTransaction; locked before mu
+	cfg          Config
+	recordStream *stream.Stream
+	dedupIDs     dedupIDUsage
+	writeBudgets writeBudgets
+	recoveryMu   sync.Mutex // serializes recovery and DropTransaction; locked before mu
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
 	deadLetters     deadLetterBacklog
@@ -88,8 +86,10 @@ type Log struct {
 
 // Transaction is a set of publishes and acks that take effect together or not at all.
 type Transaction struct {
+	// Owner is the user who commits the transaction (see package share). It may be empty.
+	Owner string
 	// DedupIDs are optional deduplication IDs. For the duration of DedupIDRetention, any other transaction that has one
-	// of them is rejected.
+	// of them is rejected. An ID counts towards the share of Owner if it is a result of ClientDedupID.
 	DedupIDs         []string
 	DedupIDRetention time.Duration
 	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not
@@ -146,12 +146,12 @@ func (l *Log) Stop() {
 	if l.cfg.Broker.IsExternal() {
 		markerDeletionDelay = recordCleanupDelay
 	}
-	recordDeletionTime := time.Now().Add(recordCleanupDelay)
-	l.runDueCleanups(recordDeletionTime) // This call deletes the redo records; the next deletes their markers.
-	l.runDueCleanups(recordDeletionTime.Add(markerDeletionDelay))
+	l.runDueCleanups(time.Now().Add(recordCleanupDelay)) // This deletes the redo records, and the next call their markers.
+	l.runDueCleanups(time.Now().Add(recordCleanupDelay + markerDeletionDelay))
 }
 
-// ensureStream creates the record stream if it does not exist.
+// ensureStream creates the record stream if it does not exist. The stream has no size limit, so that no client can keep
+// others from writing a redo record.
 func (l *Log) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
 		Name: redoStreamName, Description: "natstomp transactions that span several queues", Subjects: []string{recordSubjectPrefix + ">", l.recordStream.DedupMarkerSubject(">")},
@@ -170,8 +170,8 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // has no room, and ErrEarlierTransactionWaits if a destination has a waiting transaction. After any error other than
 // ErrCommitInDoubt, the transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
-	if len(tx.DedupIDs) > 0 && l.isOutOfDedupIDs.Load() {
-		return ErrTooManyIDs
+	if err := l.checkRoomForDedupIDs(tx); err != nil {
+		return err
 	}
 	if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
 		return err
@@ -185,20 +185,22 @@ func (l *Log) Commit(tx Transaction) error {
 		return err
 	}
 	defer reservations.release()
-	if err := l.checkNotAlreadyAcked(tx); err != nil {
+	recordBytes, partBytes := rec.estimateSizes()
+	releaseBudget, err := l.acquireWriteBudget(tx, recordBytes)
+	if err != nil {
 		return err
 	}
-	if err := l.assignRecordID(rec); err != nil {
+	releaseDiskSpace, err := l.cfg.Broker.HoldDiskSpace(recordBytes + partBytes)
+	if err != nil {
+		releaseBudget()
 		return err
 	}
-	if err := l.writeRecord(rec); err != nil {
-		l.unmarkRecordsInProgress(rec.id)
-		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStoreUnavailable) {
-			err = fmt.Errorf("%w: %w", ErrCommitInDoubt, err)
-		}
+	defer releaseDiskSpace()
+	writtenAt, err := l.decide(rec)
+	if releaseBudget(); err != nil {
 		return err
 	}
-	if err = l.apply(rec, reservations); err == nil {
+	if err = l.apply(rec, reservations, writtenAt); err == nil {
 		l.scheduleCleanup(rec, true)
 		return nil
 	}
@@ -210,14 +212,33 @@ func (l *Log) Commit(tx Transaction) error {
 	return nil
 }
 
+// decide commits a transaction by writing its record, and returns when that write began. The record is then marked as
+// in progress.
+func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
+	if err := l.checkNotAlreadyAcked(rec.Transaction); err != nil {
+		return writtenAt, err
+	}
+	if err := l.assignRecordID(rec); err != nil {
+		return writtenAt, err
+	}
+	writtenAt = time.Now()
+	if err = l.writeRecord(rec); err != nil {
+		l.unmarkRecordsInProgress(rec.id)
+		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStoreUnavailable) {
+			err = fmt.Errorf("%w: %w", ErrCommitInDoubt, err)
+		}
+	}
+	return writtenAt, err
+}
+
 // CommitBatch atomically stores messages that belong to one stream, and calls done with the result. It behaves like
 // bridge.Bridge.SendBatch, except that it may call Commit and return that method's errors.
-func (l *Log) CommitBatch(sends []bridge.Send, done func(error)) {
+func (l *Log) CommitBatch(owner string, sends []bridge.Send, done func(error)) {
 	// On the embedded server, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
 	// batch reveals that all of its messages were duplicates.
 	needsAtomicBatch := func(s bridge.Send) bool { return s.Route.Binding != nil || s.Options.DedupID != "" }
 	if len(sends) > 1 && !l.cfg.Broker.IsExternal() && !slices.ContainsFunc(sends, needsAtomicBatch) {
-		done(l.Commit(Transaction{Sends: sends}))
+		done(l.Commit(Transaction{Owner: owner, Sends: sends}))
 	} else if err := l.checkNoWaitingTransaction(sends); err != nil {
 		done(err)
 	} else {

@@ -12,6 +12,10 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
+// maxSearchTime limits the search of a stream for the messages of interrupted fast batches. A message that the search
+// does not reach is stored again, flagged as redelivered.
+const maxSearchTime = 3 * time.Second
+
 // recoveryScan holds the state of one pass over the redo records. It caches what it reads about each stream, because a
 // busy node leaves thousands of finished records behind when it is killed.
 type recoveryScan struct {
@@ -49,18 +53,21 @@ func (s *recoveryScan) resume(ctx context.Context, rec *redoRecord) error {
 	if ackErr != nil {
 		l.markRecoveryBehind()
 	}
-	hasPublished := false
+	// The messages to topics are sent after all other parts are stored. They may have been sent before, unless one of
+	// those parts was certainly unfinished.
+	hasPublished, mayHaveSentTopics := false, true
 	for _, p := range rec.streamParts() {
 		if p.isFinished() {
 			continue
 		}
 		mayBeConsumed, err := s.findProgress(ctx, rec, p)
 		if p.err = err; err == nil && !p.isFinished() {
-			p.recordResult(l.storeRest(rec, p, mayBeConsumed))
-			hasPublished = true
+			err := l.storeRest(rec, p, mayBeConsumed)
+			p.recordResult(err)
+			hasPublished, mayHaveSentTopics = true, mayHaveSentTopics && (mayBeConsumed || err != nil)
 		}
 	}
-	if err := errors.Join(ackErr, l.finishAttempt(ctx, rec)); err != nil {
+	if err := errors.Join(ackErr, l.finishAttempt(ctx, rec, mayHaveSentTopics)); err != nil {
 		return err
 	}
 	l.scheduleCleanup(rec, false)
@@ -95,12 +102,13 @@ func (s *recoveryScan) findProgress(ctx context.Context, rec *redoRecord, p *par
 		return true, nil // The queue was deleted with any marker that it held, and created again.
 	}
 	if start, wasFastBatch := rec.fastBatchStarts[p.streamName]; wasFastBatch && p.progress == nil {
-		if err := target.searchBatches(ctx, start); err != nil {
+		if err := target.searchBatches(ctx, start, min(maxSearchTime, s.log.cfg.ApplyTimeout/2)); err != nil {
 			return false, err
 		}
 		p.progress = &progress{StoredCount: target.lastBatchPositions[rec.id], IsLowerBound: true}
 	}
-	return p.progress != nil && p.progress.IsLowerBound, nil
+	// A missing marker proves nothing by itself, because a purge or a size limit can remove it.
+	return p.progress == nil || p.progress.IsLowerBound, nil
 }
 
 // storeRest stores the remaining messages of a part and its marker as an atomic batch. JetStream rejects the batch if
@@ -110,6 +118,7 @@ func (l *Log) storeRest(rec *redoRecord, p *part, mayBeConsumed bool) error {
 		return err
 	}
 	batch := p.batch
+	l.cfg.Bridge.UpdateExpiry(&batch, time.Now())
 	if mayBeConsumed {
 		for _, m := range batch.Messages {
 			message.SetHeader(m, message.PossibleDuplicateHeader, "true")
@@ -144,9 +153,11 @@ func (s *recoveryScan) findTarget(ctx context.Context, name string) (*targetStre
 	return s.targets[name], nil
 }
 
-// searchBatches extends t.lastBatchPositions to all messages after the sequence start.
-func (t *targetStream) searchBatches(ctx context.Context, start uint64) error {
-	for sequence := start + 1; sequence <= t.searchedAfter; sequence++ {
+// searchBatches extends t.lastBatchPositions to the messages after the sequence start, as far as it gets within
+// timeLimit. A batch begins soon after start, but any number of later messages can follow it.
+func (t *targetStream) searchBatches(ctx context.Context, start uint64, timeLimit time.Duration) error {
+	deadline := time.Now().Add(timeLimit)
+	for sequence := start + 1; sequence <= t.searchedAfter && time.Now().Before(deadline); sequence++ {
 		m, err := t.GetMsg(ctx, sequence, jetstream.WithGetMsgSubject(">")) // This returns the next message that exists.
 		if errors.Is(err, jetstream.ErrMsgNotFound) {
 			break

@@ -45,6 +45,7 @@ const (
 	codeBatchesDisabled            = 10174 // the stream does not allow atomic batches
 	codeBatchIncomplete            = 10176 // part of the atomic batch did not reach the stream
 	codeBatchHasDuplicate          = 10201 // a message in the atomic batch was already stored
+	codeBatchUnknown               = 10208 // the stream has not seen the start of the fast batch, or has abandoned it
 )
 
 const (

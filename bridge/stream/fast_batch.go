@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"errors"
 	"strconv"
 	"sync"
 	"time"
@@ -70,6 +71,11 @@ func parseFastBatchResponse(response *nats.Msg, messageCount int) error {
 	storedCount, err := broker.FastBatchCount(response), ParsePubAck(response)
 	if err == nil && storedCount == messageCount {
 		return nil
+	}
+	// These responses say nothing about the earlier messages, which may have reached no stream. The error must not wrap
+	// ErrNoStream, or the batch would be sent again from its start.
+	if storedCount > 0 && (HasErrorCode(err, codeBatchUnknown) || errors.Is(err, ErrNoStream) || errors.Is(err, errNotPubAck)) {
+		return errors.New("the batch was interrupted: " + err.Error())
 	}
 	// If the stream fills up after the first message, the final response has a lower count and no error.
 	return &IncompleteBatchError{StoredCount: storedCount, Err: cmp.Or(err, ErrQueueFull)}

@@ -73,8 +73,8 @@ type Backend interface {
 
 	// Commit atomically applies sends and acks that span several streams.
 	Commit(tx redo.Transaction) error
-	// CommitBatch atomically stores messages that belong to one stream, and calls done with the result.
-	CommitBatch(sends []bridge.Send, done func(error))
+	// CommitBatch atomically stores a user's messages that belong to one stream, and calls done with the result.
+	CommitBatch(owner string, sends []bridge.Send, done func(error))
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
 	WasCommitted(id string) (bool, error)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.

@@ -1,10 +1,7 @@
 package session
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -257,8 +254,7 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 	if len(v) > maxCommitIDSize {
 		return "", clienterr.Newf("header x-dedup-id on COMMIT is %d bytes long, but the limit is %d", len(v), maxCommitIDSize)
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d:%s%s", len(c.userName), c.userName, v))
-	return hex.EncodeToString(sum[:16]), nil
+	return redo.ClientDedupID(c.userName, v), nil
 }
 
 // commitPlan holds the validated operations of a transaction, grouped by how they are applied.
@@ -288,6 +284,7 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 		case op.send.Route.Pattern == router.Queues || op.send.Route.Pattern == router.Store:
 			p.storedSends = append(p.storedSends, *op.send)
 		case c.env.Backend.IsStored(op.send.Route):
+			op.send.Options = c.storedTopicSend(op.send.Route, frameOf(*op.send)).Options
 			storedTopicSends = append(storedTopicSends, *op.send)
 		default:
 			p.unstoredSends = append(p.unstoredSends, *op.send)
@@ -328,7 +325,7 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 // commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
 // the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := redo.Transaction{DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
+	tx := redo.Transaction{Owner: c.shareOwner, DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
 	if id != "" {
 		tx.DedupIDs = []string{id}
 	}
@@ -426,7 +423,7 @@ func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.
 // but not both. It calls done when JetStream has confirmed all of them.
 func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	if len(p.storedSends) > 0 {
-		c.env.Backend.CommitBatch(p.storedSends, done)
+		c.env.Backend.CommitBatch(c.shareOwner, p.storedSends, done)
 		return
 	}
 	c.sendPlannedAcks(p, p, done)

@@ -1,0 +1,325 @@
+package bridge_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+// updateQueueStream creates a queue if necessary, and changes the configuration of its stream.
+func (node *testNode) updateQueueStream(channel string, update func(*jetstream.StreamConfig)) {
+	node.t.Helper()
+	if err := node.EnsureQueue(node.route("/queue/"+channel, router.Send), ""); err != nil {
+		node.t.Fatal(err)
+	}
+	cfg := node.queueStream(channel).CachedInfo().Config
+	update(&cfg)
+	if _, err := node.js.UpdateStream(node.t.Context(), cfg); err != nil {
+		node.t.Fatal(err)
+	}
+}
+
+// commitToFullQueue commits a transaction that has to wait for the queue "x", and then makes room for it.
+func (node *testNode) commitToFullQueue(sends []bridge.Send) {
+	node.t.Helper()
+	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 })
+	node.mustSend("/queue/x", "first")
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: sends})
+	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = -1 })
+}
+
+// TestRecoveryFlagsMessagesAfterMarkerLoss removes the marker of a consumed part, as "nats stream purge" does. Recovery
+// stores the part again, and must flag it.
+func TestRecoveryFlagsMessagesAfterMarkerLoss(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.AllowBatchPublish = false })
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a")})
+	node.expectQueueContent("x", "a")
+	if err := node.queueStream("x").Purge(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	node.restartRedoLog()
+	node.expectQueueContent("x", "a!")
+}
+
+// TestCompletedPartReplacesItsProgressNote completes a waiting part and then removes its marker. Recovery must not rely
+// on the note from the time when the part was waiting.
+func TestCompletedPartReplacesItsProgressNote(t *testing.T) {
+	t.Parallel()
+	for name, allowsFastBatches := range map[string]bool{"fast batch": true, "atomic batch": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node := newTestNode(t, nil)
+			node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.AllowBatchPublish = allowsFastBatches })
+			node.commitToFullQueue(node.newSends("/queue/x", "a"))
+			node.restartRedoLog()
+			node.expectQueueContent("x", "first", "a")
+			if err := node.queueStream("x").Purge(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			node.restartRedoLog()
+			node.expectQueueContent("x")
+		})
+	}
+}
+
+// TestRefusedDeletionKeepsMarkers checks that a queue that cannot be deleted keeps the markers that recovery needs.
+func TestRefusedDeletionKeepsMarkers(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a")})
+	node.expectQueueContent("x", "a")
+	node.mustSend("/queue/x", "later")
+	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(1) })
+	if err := node.DeleteQueue(node.route("/queue/x", router.Send)); !errors.Is(err, bridge.ErrInUse) {
+		t.Fatalf("got %v, want %v", err, bridge.ErrInUse)
+	}
+	node.restartRedoLog()
+	node.expectQueueContent("x", "later")
+}
+
+// TestFastBatchThatReachesNoStreamIsNotLost commits while the stream lacks the queue's subject, as it does while
+// another node tries to delete the queue. A wildcard subscriber keeps NATS from reporting that, so only the marker gets
+// a response.
+func TestFastBatchThatReachesNoStreamIsNotLost(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	if _, err := node.nc.SubscribeSync("stomp.>"); err != nil {
+		t.Fatal(err)
+	}
+	var subjects []string
+	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { subjects, cfg.Subjects = cfg.Subjects, cfg.Subjects[1:] })
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.Subjects = subjects })
+	node.restartRedoLog()
+	node.expectQueueContent("x", "a!", "b!")
+}
+
+// TestMessageExpiresWhileItWaits checks that the time in a waiting transaction counts towards a message's lifetime.
+func TestMessageExpiresWhileItWaits(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	const ttl = 200 * time.Millisecond
+	node.commitToFullQueue([]bridge.Send{
+		node.newSend("/queue/x", "expired", bridge.SendOptions{TTL: ttl}),
+		node.newSend("/queue/x", "kept", bridge.SendOptions{TTL: time.Hour}),
+	})
+	time.Sleep(ttl)
+	node.restartRedoLog()
+	node.expectQueueContent("x", "first", "kept")
+}
+
+// TestRecoveryFlagsRepeatedTopicMessages interrupts a transaction after its message to a stored topic was published.
+// Recovery publishes the message again, and STOMP subscribers must see that it may be a duplicate.
+func TestRecoveryFlagsRepeatedTopicMessages(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
+	sub, err := node.nc.SubscribeSync("kept")
+	if err = errors.Join(err, node.nc.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/topic/kept", "a")})
+	if _, err := node.broker.PurgeSubject(t.Context(), redoStreamName, "_natstomp.redo.*.*.part0"); err != nil {
+		t.Fatal(err)
+	}
+	node.restartRedoLog()
+	for copyNumber := range 2 {
+		m, err := sub.NextMsg(poll.Timeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, meta := range []*message.Metadata{nil, {}, {Redelivered: copyNumber > 0}} {
+			tail := string(message.AppendFrameTail(nil, frame.V12, "/topic/kept", m, meta))
+			if strings.Count(tail, "redelivered:true") != copyNumber {
+				t.Errorf("copy %d with metadata %+v is delivered as %q", copyNumber, meta, tail)
+			}
+		}
+	}
+}
+
+// TestRecordStoresSharedBodyOnce checks the record of a composite SEND, whose messages all have the same body.
+func TestRecordStoresSharedBodyOnce(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	body := strings.Repeat("b", 10_000)
+	sends := []bridge.Send{node.newSend("/queue/a", body, bridge.SendOptions{}), node.newSend("/queue/x", "", bridge.SendOptions{})}
+	sends[1].Body = sends[0].Body
+	node.commitToFullQueue(append(sends, node.newSends("/queue/x", "", "other")...))
+	if info, err := node.Streams.StreamInfo(t.Context(), redoStreamName); err != nil || info.State.Bytes >= uint64(2*len(body)) {
+		t.Errorf("got %+v, %v, want one copy of the body", info.State, err)
+	}
+	node.restartRedoLog()
+	node.expectQueueContent("x", "first", body, "", "other")
+}
+
+// hookedConn is a connection to NATS that calls onRead with the data that it has read, before it returns that data.
+type hookedConn struct {
+	provider nats.InProcessConnProvider
+	onRead   func([]byte)
+	net.Conn
+}
+
+// InProcessConn implements nats.InProcessConnProvider.
+func (h hookedConn) InProcessConn() (_ net.Conn, err error) {
+	h.Conn, err = h.provider.InProcessConn()
+	return &h, err
+}
+
+func (h hookedConn) Read(p []byte) (int, error) {
+	n, err := h.Conn.Read(p)
+	h.onRead(p[:n])
+	return n, err
+}
+
+// recordPubAck is how the PubAck of a redo record starts.
+const recordPubAck = `{"stream":"natstomp_redo","seq"`
+
+// newStallingNode starts a node that stops reading responses at the first one that contains text. It then closes
+// isStalled, and continues when resume is called.
+func newStallingNode(t *testing.T, srv *server.Server, text string) (node *testNode, isStalled <-chan struct{}, resume func()) {
+	t.Helper()
+	var wasStalled atomic.Bool
+	stalled, resumed := make(chan struct{}), make(chan struct{})
+	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
+	node = startBridge(t, nc, inProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
+		if bytes.Contains(data, []byte(text)) && !wasStalled.Swap(true) {
+			close(stalled)
+			<-resumed
+		}
+	}}), nil)
+	return node, stalled, sync.OnceFunc(func() { close(resumed) })
+}
+
+// commitAsync commits a transaction in the background. The returned function waits for it, and expects success.
+func commitAsync(t *testing.T, log *redo.Log, tx redo.Transaction) (await func()) {
+	result := make(chan error, 1)
+	go func() { result <- log.Commit(tx) }()
+	return func() {
+		t.Helper()
+		if err := awaitResult(t, "Commit", result); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain delays the PubAck of a record, as a slow disk does, for so long
+// that another node applies the record first.
+func TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	srv := startNATS(t)
+	other := newNodeOnServer(t, srv, nil)
+	node, isStalled, resume := newStallingNode(t, srv, recordPubAck)
+	defer resume()
+	await := commitAsync(t, node.newRedoLog(&logBuffer{}), redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	<-isStalled
+	time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
+	other.restartRedoLog()
+	resume()
+	await()
+	if got := node.queueLength("x"); got != 2 {
+		t.Errorf("got %d messages, want 2", got)
+	}
+}
+
+// TestLargeRecordsOfOneUserAreWrittenInTurn checks that one user cannot line up large records in front of the records
+// of other users.
+func TestLargeRecordsOfOneUserAreWrittenInTurn(t *testing.T) {
+	t.Parallel()
+	node, isStalled, resume := newStallingNode(t, startNATS(t), recordPubAck)
+	defer resume()
+	log := redo.New(redo.Config{
+		Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), ApplyTimeout: 100 * time.Millisecond,
+	})
+	t.Cleanup(log.Stop)
+	largeTransaction := func(owner string) redo.Transaction {
+		return redo.Transaction{Owner: owner, Sends: node.newSends("/queue/"+owner, strings.Repeat("x", 1500<<10))}
+	}
+	awaitEve := commitAsync(t, log, largeTransaction("eve"))
+	<-isStalled
+	if err := log.Commit(largeTransaction("eve")); !errors.Is(err, stream.ErrTimeout) || errors.Is(err, redo.ErrCommitInDoubt) {
+		t.Errorf("the second transaction: got %v, want a timeout before its record is written", err)
+	}
+	awaitAlice := commitAsync(t, log, largeTransaction("alice"))
+	poll.Equal(t, "records", func() (got, want any) { return node.streamMessageCount(redoStreamName), uint64(2) })
+	resume()
+	awaitEve()
+	awaitAlice()
+}
+
+// TestTransactionLimitsItsAtomicBatches checks that a transaction over many queues does not start all of its atomic
+// batches at once, which would stall the server.
+func TestTransactionLimitsItsAtomicBatches(t *testing.T) {
+	t.Parallel()
+	node, isStalled, resume := newStallingNode(t, startNATS(t), `"batch":"`)
+	defer resume()
+	const queueCount, maxBatches = 12, 8
+	var tx redo.Transaction
+	for i := range queueCount {
+		node.updateQueueStream(fmt.Sprint("q", i), func(cfg *jetstream.StreamConfig) { cfg.AllowBatchPublish = false })
+		tx.Sends = append(tx.Sends, node.newSends(fmt.Sprint("/queue/q", i), "a")...)
+	}
+	sub, err := node.nc.SubscribeSync("stomp.queue.*")
+	if err = errors.Join(err, node.nc.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	await := commitAsync(t, node.newRedoLog(&logBuffer{}), tx)
+	<-isStalled
+	poll.Equal(t, "batches", func() (got, want any) { count, _, _ := sub.Pending(); return count, maxBatches })
+	resume()
+	await()
+	for i := range queueCount {
+		if got := node.queueLength(fmt.Sprint("q", i)); got != 1 {
+			t.Errorf("queue %d has %d messages, want 1", i, got)
+		}
+	}
+}
+
+// TestRecoveryBehindLargeBacklog recovers an interrupted fast batch in a queue that has since received more messages
+// than recovery can search within its timeout.
+func TestRecoveryBehindLargeBacklog(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	srv := startNATS(t)
+	node := newNodeOnServer(t, srv, nil)
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	const lastMessageSequence, markerSequence, backlogCount = 2, 3, 100
+	for _, sequence := range []uint64{lastMessageSequence, markerSequence} {
+		if err := node.queueStream("x").DeleteMsg(t.Context(), sequence); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range backlogCount {
+		node.mustSend("/queue/x", "later")
+	}
+	node.broker = inProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
+		if bytes.Contains(data, []byte("later")) {
+			time.Sleep(2 * poll.Timeout / backlogCount)
+		}
+	}})
+	node.restartRedoLog()
+	if got := node.queueLength("x"); got != backlogCount+2 {
+		t.Errorf("got %d messages, want %d", got, backlogCount+2)
+	}
+}

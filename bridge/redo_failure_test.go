@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -202,12 +203,20 @@ func newStallingNode(t *testing.T, srv *server.Server, text string) (node *testN
 	var wasStalled atomic.Bool
 	stalled, resumed := make(chan struct{}), make(chan struct{})
 	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
-	node = startBridge(t, nc, inProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
+	dataConn, _ := natstest.Connect(t, "", nats.InProcessServer(hookedConn{provider: srv, onRead: func(data []byte) {
 		if bytes.Contains(data, []byte(text)) && !wasStalled.Swap(true) {
 			close(stalled)
 			<-resumed
 		}
-	}}), nil)
+	}}))
+	const publishTimeout = 2 * time.Minute // Longer than any stall, because a paused process notices no timeout.
+	b := inProcessBroker(t, srv)
+	var err error
+	if b.DataConn, err = broker.NewConn(dataConn, publishTimeout); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(b.DataConn.Close)
+	node = startBridge(t, nc, b, func(cfg *bridge.Config) { cfg.PublishTimeout = publishTimeout })
 	return node, stalled, sync.OnceFunc(func() { close(resumed) })
 }
 
@@ -236,6 +245,26 @@ func TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain(t *testing.T) {
 	<-isStalled
 	time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
 	other.restartRedoLog()
+	resume()
+	await()
+	if got := node.queueLength("x"); got != 2 {
+		t.Errorf("got %d messages, want 2", got)
+	}
+}
+
+// TestPausedNodeDoesNotApplyCompletedRecord pauses a node after it has written a record. Another node completes the
+// transaction, and deletes the record and the markers before the first node continues.
+func TestPausedNodeDoesNotApplyCompletedRecord(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	srv := startNATS(t)
+	other := newNodeOnServer(t, srv, nil)
+	node, isStalled, resume := newStallingNode(t, srv, recordPubAck)
+	defer resume()
+	await := commitAsync(t, node.newRedoLog(&logBuffer{}), redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	<-isStalled
+	time.Sleep(31 * time.Second) // A running node keeps the markers for a minute.
+	other.restartRedoLog().Stop()
 	resume()
 	await()
 	if got := node.queueLength("x"); got != 2 {

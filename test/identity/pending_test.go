@@ -51,7 +51,7 @@ func (s *rawSocket) request(methodAndPath, body string) (io.Reader, error) {
 	if _, err := fmt.Fprintf(s, "%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", methodAndPath, len(body), body); err != nil {
 		return nil, err
 	}
-	resp, err := http.ReadResponse(s.reader, nil) //nolint:bodyclose // The test closes the socket.
+	resp, err := http.ReadResponse(s.reader, nil) // The test closes the socket.
 	if err != nil {
 		return nil, err
 	}

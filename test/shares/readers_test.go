@@ -53,7 +53,7 @@ func TestOverlappingSubscriptionsOfOneUserAreLimited(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			defer conn.Close() //nolint:errcheck // The server may have closed the connection.
+			defer conn.Close() // The server may have closed the connection.
 			return conn.Confirm(subscription(maxCopies+1), poll.Timeout)
 		})
 	}

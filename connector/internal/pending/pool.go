@@ -35,7 +35,7 @@ const (
 // Limit returns the size of the Pool for a server whose limits.connections is maxConnections. The result is the larger
 // of maxConnections and 8,192, but at most a quarter of the process's open-file limit.
 func Limit(maxConnections int) int {
-	return int(min(uint64(max(maxConnections, minDefaultLimit)), openFileLimit()/4)) //nolint:gosec // Both values fit.
+	return int(min(uint64(max(maxConnections, minDefaultLimit)), openFileLimit()/4)) // Both values fit.
 }
 
 // Pool counts pending connections by client address. IPv6 addresses are grouped by their /64, because one host usually

@@ -8,7 +8,7 @@ import (
 
 // BenchmarkScrape measures collecting the metrics of 10,000 connections.
 func BenchmarkScrape(b *testing.B) {
-	r := New(&session.Env{}, 2)
+	r := New(&session.Env{}, 2, 0)
 	for range 10_000 {
 		r.conns[&session.Conn{}] = &connEntry{}
 	}

@@ -222,29 +222,34 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 // counted.
 func TestDropsAreCounted(t *testing.T) {
 	t.Parallel()
-	const sentCount = 400
+	const sentCount, maxBytes = 400, 64 << 10
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Store.MaxBytes = 64 << 10
+		cfg.Store.MaxBytes = maxBytes
 	})
 	consumer := newFakeConsumer(sentCount)
 	id := bridge.DurableID{Name: "away"}
 	node.subscribeDurable("/topic/a", id, nil, consumer).Stop(consumer.takeUnacked)
-	body := strings.Repeat("x", 1_000)
-	for range sentCount - 1 {
-		node.mustSend("/topic/a", body)
+	bodies := numberedBodies(0, sentCount)
+	for i := range bodies {
+		bodies[i] += strings.Repeat("x", 1_000)
 	}
-	lastBody := strings.Repeat("y", len(body))
-	node.mustSend("/topic/a", lastBody)
+	node.mustSend("/topic/a", bodies...)
+	// Trimming also drops delivered messages that are not acked, so it must finish before the subscription resumes.
+	deliveredCount := 0
+	poll.True(t, "the stream is within its limit", func() bool {
+		s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
+		if err != nil {
+			t.Fatal(err)
+		}
+		deliveredCount = int(s.CachedInfo().State.Msgs)
+		return s.CachedInfo().State.Bytes <= maxBytes
+	})
 	sub := node.subscribeDurable("/topic/a", id, nil, consumer)
 	defer func() {
 		consumer.close()
 		sub.Stop(consumer.takeUnacked)
 	}()
-	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DroppedDurableMessages > 0, true })
-	deliveredCount := 0
-	for receivedBody := ""; receivedBody != lastBody; deliveredCount++ {
-		_, receivedBody = consumer.nextMessage(t)
-	}
+	consumer.expectBodies(t, bodies[sentCount-deliveredCount:]...)
 	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DroppedDurableMessages) + deliveredCount, sentCount })
 	if deliveredCount < 50 {
 		t.Errorf("%d were delivered, want at least 50", deliveredCount)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -87,21 +88,70 @@ func (d *dropper) skipUndelivered(s subscription, c *cut) error {
 func (d *dropper) ackDelivered(s subscription, lastSeq uint64) error {
 	lastSeq = min(lastSeq, s.deliveredSeq)
 	for seq := max(s.floor, d.ledger.droppedSeqs[s.name]); seq < lastSeq && s.unackedCount > 0 && d.hasTimeLeft(); seq = max(seq, s.floor) {
-		var ackSubjects []string
-		for ; seq < lastSeq && len(ackSubjects) < maxAcksInFlight; seq++ {
-			ackSubjects = append(ackSubjects, fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%d.1.0", d.cfg.Stream, s.name, seq+1, s.deliveryCount))
+		var deletedSeqs, storedSeqs []uint64
+		for batchEnd := min(seq+maxAcksInFlight, lastSeq); seq < batchEnd; seq++ {
+			switch isStored, err := d.isStored(seq + 1); {
+			case err != nil:
+				return err
+			case isStored:
+				storedSeqs = append(storedSeqs, seq+1)
+			default:
+				deletedSeqs = append(deletedSeqs, seq+1)
+			}
 		}
-		unackedCount := s.unackedCount
-		err := d.respond(ackSubjects, "+ACK")
-		if err == nil {
-			s, err = d.fetchSubscription(s.name)
+		// JetStream can report a message as unacked after it was deleted. The deletion has already counted it.
+		if _, err := d.ackSeqs(&s, deletedSeqs); err != nil {
+			return err
 		}
+		count, err := d.ackSeqs(&s, storedSeqs)
 		if err != nil {
 			return err
 		}
-		d.droppedCount.Add(uint64(max(unackedCount-s.unackedCount, 0)))
+		d.droppedCount.Add(count)
 	}
 	return nil
+}
+
+// ackSeqs acks the given stream sequences and updates s. It returns by how many the unacked messages of s decreased.
+func (d *dropper) ackSeqs(s *subscription, seqs []uint64) (uint64, error) {
+	if len(seqs) == 0 || s.unackedCount == 0 {
+		return 0, nil
+	}
+	ackSubjects := make([]string, len(seqs))
+	for i, seq := range seqs {
+		ackSubjects[i] = fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%d.1.0", d.cfg.Stream, s.name, seq, s.deliveryCount)
+	}
+	if err := d.respond(ackSubjects, "+ACK"); err != nil {
+		return 0, err
+	}
+	updated, err := d.fetchSubscription(s.name)
+	if err != nil {
+		return 0, err
+	}
+	count := max(s.unackedCount-updated.unackedCount, 0)
+	*s = updated
+	return uint64(count), nil
+}
+
+// isStored reports whether the stream still had the message seq after the plan's deletions. It reads a page of
+// maxReadMessages sequences at a time, and each page only once for all subscriptions.
+func (d *dropper) isStored(seq uint64) (bool, error) {
+	page := (seq - 1) / maxReadMessages
+	seqs, ok := d.storedSeqsByPage[page]
+	if !ok {
+		err := d.readHeaders(page*maxReadMessages, (page+1)*maxReadMessages, maxReadMessages, func(batch []storedMessage) error {
+			for _, m := range batch {
+				seqs = append(seqs, m.seq)
+			}
+			return nil
+		})
+		if err != nil {
+			return false, err
+		}
+		d.storedSeqsByPage[page] = seqs
+	}
+	_, isStored := slices.BinarySearch(seqs, seq)
+	return isStored, nil
 }
 
 // respond sends an ack or a nack to each subject, and waits until JetStream has processed them or ackTimeout

@@ -32,12 +32,14 @@ type dropper struct {
 	// cutsBySub holds the latest cut of each subscription that loses messages, by name.
 	cutsBySub       map[string]*cut
 	advanceDeadline time.Time
+	// storedSeqsByPage is the cache of isStored.
+	storedSeqsByPage map[uint64][]uint64
 }
 
 // drop drops the messages that p selects. It first deletes those that no other subscription can need, which makes most
 // of the room at a cost that does not depend on the number of subscriptions.
 func (t *Trimmer) drop(p *plan) error {
-	d := dropper{Trimmer: t, subs: p.subs, cutsBySub: make(map[string]*cut)}
+	d := dropper{Trimmer: t, subs: p.subs, cutsBySub: make(map[string]*cut), storedSeqsByPage: make(map[uint64][]uint64)}
 	for i := range p.cuts {
 		c := &p.cuts[i]
 		for _, s := range p.subs {

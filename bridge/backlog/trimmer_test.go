@@ -199,14 +199,14 @@ func TestUnackedMessageDoesNotKeepLaterOnes(t *testing.T) {
 	c.ExpectMessage(numbered(0, 8<<10))
 }
 
-// backlogOf returns the number of messages in a user's subscriptions to a subject.
+// backlogOf returns the number of messages in a user's subscriptions to a subject, or to all if it is empty.
 func (d *deployment) backlogOf(user, subject string) (count int) {
 	s, err := d.js.Stream(d.Context(), streamName)
 	if err != nil {
 		d.Fatal(err)
 	}
 	for info := range s.ListConsumers(d.Context()).Info() {
-		if info.Config.Metadata["natstomp_identity"] == user && info.Config.FilterSubject == subject {
+		if info.Config.Metadata["natstomp_identity"] == user && (subject == "" || info.Config.FilterSubject == subject) {
 			count += info.NumAckPending + int(info.NumPending)
 		}
 	}

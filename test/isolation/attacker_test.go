@@ -97,22 +97,30 @@ func (e *attacker) try(c *stompclient.Conn, frames ...stompclient.Frame) bool {
 	return false
 }
 
-// tryTransaction is like try, but sends the frames in a transaction that it ends with command, COMMIT or ABORT.
-func (e *attacker) tryTransaction(c *stompclient.Conn, command string, frames ...stompclient.Frame) bool {
-	transaction := []stompclient.Frame{rig.Frame("BEGIN", "transaction", "t")}
+// encodeTransaction returns a BEGIN for the transaction "t", followed by frames in that transaction. Large frames are
+// encoded only once in this way. The test process also runs ann's clients, so the attacker must not keep it busy.
+func encodeTransaction(frames ...stompclient.Frame) []byte {
+	encoded := rig.Frame("BEGIN", "transaction", "t").Encode("1.2")
 	for _, f := range frames {
 		f.Headers = append([]stompclient.Header{{Name: "transaction", Value: "t"}}, f.Headers...)
-		transaction = append(transaction, f)
+		encoded = append(encoded, f.Encode("1.2")...)
 	}
-	return e.try(c, append(transaction, rig.Frame(command, "transaction", "t"))...)
+	return encoded
+}
+
+// tryTransaction sends the result of encodeTransaction, and then calls try with frames, which must end the transaction.
+func (e *attacker) tryTransaction(c *stompclient.Conn, encoded []byte, frames ...stompclient.Frame) bool {
+	_ = c.Write(encoded) // If the server has closed the connection, try reads its ERROR.
+	return e.try(c, frames...)
 }
 
 // commitConcurrently commits the same frames on count connections at once, and waits for the responses.
 func (e *attacker) commitConcurrently(count int, frames ...stompclient.Frame) {
 	var wg sync.WaitGroup
+	encoded := encodeTransaction(frames...)
 	for range count {
 		c := e.login()
-		wg.Go(func() { e.tryTransaction(c, "COMMIT", frames...) })
+		wg.Go(func() { e.tryTransaction(c, encoded, rig.Frame("COMMIT", "transaction", "t")) })
 	}
 	wg.Wait()
 }

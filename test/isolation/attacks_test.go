@@ -88,13 +88,15 @@ func commitToExpiringAndFullQueue(e *attacker) {
 func commitWithLargestHeaders(commitCount, largeSendCount int) func(*attacker) {
 	return func(e *attacker) {
 		sendWithHeader := func(size, id int) stompclient.Frame {
-			return rig.Send("/queue/eve/a", "a", "x-dedup-id", fmt.Sprintf("%03d", id), "padding", strings.Repeat("x", size))
+			return rig.Send("/queue/eve/a", "a", "transaction", "t", "x-dedup-id", fmt.Sprintf("%03d", id), "padding", strings.Repeat("x", size))
 		}
-		maxSize := sort.Search(70_000, func(size int) bool { return !e.tryTransaction(e.login(), "ABORT", sendWithHeader(size+1, 0)) })
+		maxSize := sort.Search(70_000, func(size int) bool {
+			return !e.tryTransaction(e.login(), encodeTransaction(), sendWithHeader(size+1, 0), rig.Frame("ABORT", "transaction", "t"))
+		})
+		encoded := encodeTransaction(append(repeatFrame(rig.Send("/queue/eve/b", largeBody), largeSendCount), rig.Send("/queue/eve/b", "b"))...)
 		for i := range commitCount {
 			c := e.login()
-			frames := append(repeatFrame(rig.Send("/queue/eve/b", largeBody), largeSendCount), sendWithHeader(maxSize-i%10*5, i), rig.Send("/queue/eve/b", "b"))
-			e.tryTransaction(c, "COMMIT", frames...)
+			e.tryTransaction(c, encoded, sendWithHeader(maxSize-i%10*5, i), rig.Frame("COMMIT", "transaction", "t"))
 			_ = c.Close() // The connection may already be closed.
 		}
 	}

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"encoding/json"
 	"strconv"
 	"strings"
 
@@ -24,6 +23,8 @@ const (
 
 // fastBatchReportPrefix is how the reports start that the server sends before the final response to a fast batch.
 var fastBatchReportPrefix = []byte(`{"type":`)
+
+var fastBatchCountKey = []byte(`,"count":`)
 
 // StoreFastBatchAsync is like StoreAsync, but publishes two or more messages as a fast batch. done receives the final
 // response; pass it to FastBatchCount. The stream must have AllowBatchPublish.
@@ -51,15 +52,22 @@ func (c *Conn) StoreFastBatchAsync(stream string, msgs []*nats.Msg, done func(*n
 // FastBatchCount returns how many messages of a fast batch JetStream has accepted, given its final response. A message
 // that was skipped as a duplicate counts as accepted.
 func FastBatchCount(response *nats.Msg) int {
-	var pubAck struct{ Count int }
-	if json.Unmarshal(response.Data, &pubAck) == nil && pubAck.Count > 0 {
-		return pubAck.Count
+	if _, afterKey, ok := bytes.Cut(response.Data, fastBatchCountKey); ok {
+		// The count is the last field of the PubAck.
+		if count, err := strconv.Atoi(string(bytes.TrimSuffix(afterKey, []byte("}")))); err == nil && count > 0 {
+			return count
+		}
 	}
 	// The response is an error. Its subject has the position of the rejected message.
 	_, suffix, _ := strings.Cut(response.Subject, fastBatchOptions)
 	positionText, _, _ := strings.Cut(suffix, ".")
 	position, _ := strconv.Atoi(positionText) // Any other subject counts as the first position.
 	return max(position-1, 0)
+}
+
+// endsFastBatch reports whether m confirms the last message of a fast batch. No further response can follow it.
+func endsFastBatch(m *nats.Msg) bool {
+	return strings.HasSuffix(m.Subject, fastBatchCommit) && bytes.HasPrefix(m.Data, pubAckPrefix)
 }
 
 // isFastBatchReport reports whether m is a progress report of a fast batch rather than its final response.

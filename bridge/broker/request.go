@@ -113,7 +113,6 @@ func (c *Conn) isAwaitingResponses() bool {
 
 // completeRequest finishes a request with a response or an error, unless the request is already finished.
 func (r *requestTable) completeRequest(replySubject string, response *nats.Msg, err error) {
-	// A rejected fast batch gets several responses, so its reply subject must not be reused.
 	replySubject, _, isFastBatch := strings.Cut(replySubject, fastBatchOptions)
 	slotIndexText, _, _ := strings.Cut(strings.TrimPrefix(replySubject, r.inboxPrefix), "-")
 	// A parse error can be ignored. A malformed subject cannot equal the slot's replySubject, so it completes no
@@ -124,7 +123,8 @@ func (r *requestTable) completeRequest(replySubject string, response *nats.Msg, 
 		r.mu.Unlock()
 		return
 	}
-	done := r.releaseRequestSlot(int(slotIndex), err == nil && len(response.Data) > 0 && !isFastBatch)
+	// A rejected fast batch gets several responses, so its reply subject must not be reused.
+	done := r.releaseRequestSlot(int(slotIndex), err == nil && len(response.Data) > 0 && (!isFastBatch || endsFastBatch(response)))
 	r.mu.Unlock()
 	if err != nil {
 		response = nil

@@ -155,10 +155,12 @@ func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err err
 			stored.Sends[i].Body, stored.Sends[i].HasPreviousBody = nil, true
 		}
 	}
-	var b bytes.Buffer
-	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
+	sizeHint, _ := rec.estimateSizes()
+	data, err := encodeStoredRecord(&stored, sizeHint)
+	if err != nil {
 		return nil, 0, fmt.Errorf("encoding transaction: %w", err)
 	}
+	b := bytes.NewBuffer(data)
 	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.DataConn.MaxPayload())-reservedHeaderBytes
 	for b.Len() > 0 {
 		msgs = append(msgs, &nats.Msg{Subject: recordSubjectPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunkBytes)})

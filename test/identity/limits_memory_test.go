@@ -113,7 +113,7 @@ func TestLimitsMemory(t *testing.T) {
 		"subscribers":          "covered by subscriptions",
 		"connections_per_user": "covered by connections",
 		"queues":               "NATS holds them", "durables": "NATS holds them",
-		"user_share":     "a fraction of queues and durables",
+		"user_share":     "a fraction of other limits",
 		"unacked_bytes":  "NATS and the client hold the bodies; the case for unacked covers the server's part",
 		"publish_window": "the NATS client holds frames in flight; their receipts count toward pending_bytes",
 	} {
@@ -350,6 +350,15 @@ func objectCountLimitCases() []memoryCase {
 				mc.shrinkReadBuffer()
 			},
 			inputOverLimit: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", wantError: "limits.subscriptions is 100", maxRetainedBytes: limit * bytesPerExitedGoroutine,
+		},
+		{
+			limitConfigKey: "selector_bytes", setLimits: func(l *connector.Limits) { l.SelectorBytes = 64 << 10 },
+			maxHeapBytesPerClient: 64<<10 + bytesPerSubscription, minHeapBytesPerClient: 16 << 10,
+			reachLimit: func(mc *memoryClient) {
+				mc.Subscribe("1", "/topic/"+mc.name, "selector", comparisons(200))
+				mc.shrinkReadBuffer()
+			},
+			inputOverLimit: "SUBSCRIBE\nid:x\ndestination:/topic/x\nselector:" + comparisons(100) + "\n\n\x00", wantError: "limits.selector_bytes is 65536",
 		},
 		{
 			limitConfigKey: "transactions", setLimits: setLimits, maxHeapBytesPerClient: limit * bytesPerTransaction, minHeapBytesPerClient: limit * 64,

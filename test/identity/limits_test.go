@@ -36,6 +36,9 @@ func setSmallLimits(l *connector.Limits) {
 	l.Destination, l.ID, l.Headers, l.HeaderLine, l.Passcode, l.FrameBeforeConnect, l.Body = 64, 32, 8, 256, 512, 2<<10, 1<<10
 }
 
+// comparisons returns a selector with the given number of comparisons.
+func comparisons(count int) string { return strings.Repeat("a=1 OR ", count-1) + "a=1" }
+
 // TestLimits checks every setting in the "limits" section of the configuration. A client must be able to reach the
 // limit. Exceeding the limit must have the documented effect, which is usually an ERROR that names the setting.
 // Afterwards the client's connection must no longer count toward limits.connections.
@@ -191,6 +194,14 @@ func sessionLimitCases() []limitCase {
 			c.Subscribe("3", "/topic/a")
 			c.SendCommand("SUBSCRIBE", "id", "4", "destination", "/topic/a")
 			c.ExpectError("limits.subscriptions is 2")
+		}},
+		{"selector_bytes", func(l *connector.Limits) { l.SelectorBytes = 8 << 10 }, func(srv *server, c *rig.Client) {
+			selector := comparisons(18) // One such selector fits, but two do not.
+			c.Subscribe("1", "/topic/a", "selector", selector)
+			c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+			c.Subscribe("2", "/topic/a", "selector", selector)
+			c.SendCommand("SUBSCRIBE", "id", "3", "destination", "/topic/a", "selector", selector)
+			c.ExpectError("limits.selector_bytes is 8192")
 		}},
 		{"subscribers", func(l *connector.Limits) { l.Subscribers = 1 }, func(srv *server, c *rig.Client) {
 			c.Subscribe("1", "/topic/a")

@@ -222,7 +222,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	})
 	s.redoLog = redo.New(redo.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, UserShare: s.cfg.Limits.UserShare,
-		LastShutdownWasClean: watermarks.WasCleanShutdown, ApplyTimeout: s.cfg.NATS.PublishTimeout,
+		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
 	s.nodeGroup = nodes.New(b.ControlConn, s.log, s.adminService.NodeHandlers())

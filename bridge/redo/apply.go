@@ -65,7 +65,7 @@ func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time) error
 			continue
 		}
 		// If the batch is incomplete, its messages may be delivered only after finishAttempt has noted their number.
-		resumeDelivery := batch.Stream.PublishFastBatch(rec.id, dedupMarkerTTL, batch.Bytes, done, batch.Messages...)
+		resumeDelivery := batch.Stream.PublishFastBatch(rec.id, batch.Bytes, done, batch.Messages...)
 		defer resumeDelivery()
 	}
 	published.Wait() // Each publish ends within the publish timeout.

@@ -161,7 +161,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 		case len(c.recordIDs) == 0:
 			for _, name := range c.markerStreams {
 				if err := l.purgeSubject(name, stream.DedupMarkerSubject(name, c.idPattern)); err != nil {
-					l.cfg.Logger.Debug("failed to delete transaction marker; it will expire automatically", "stream", name, "err", err)
+					l.cfg.Logger.Debug("failed to delete transaction marker; it expires, or is deleted at the next start", "stream", name, "err", err)
 				}
 			}
 			continue
@@ -177,7 +177,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 	}
 }
 
-// purgeStaleDedupMarkers deletes the deduplication markers that a killed process left in the streams of the embedded
+// purgeStaleDedupMarkers deletes the deduplication markers that an earlier process left in the streams of the embedded
 // server after it had deleted their records. It runs at startup, before any transaction.
 func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 	scan, err := l.newRecoveryScan(ctx)
@@ -187,7 +187,8 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 	var streamNames []string
 	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
 	for info := range streamLister.Info() {
-		if info.Config.Name != redoStreamName && info.State.Msgs > 0 {
+		// Each marker has its own subject, so a stream with several messages on a single subject has none.
+		if info.Config.Name != redoStreamName && (info.State.NumSubjects > 1 || info.State.Msgs == 1) {
 			streamNames = append(streamNames, info.Config.Name)
 		}
 	}

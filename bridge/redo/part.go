@@ -74,16 +74,26 @@ func (p *part) recordResult(err error) {
 func splitIntoParts(sends []bridge.Send) []*part {
 	partsByStream := make(map[string]*part)
 	topics := &part{}
-	for _, s := range sends {
+	for len(sends) > 0 {
+		// Handle a run of messages to the same stream at once.
+		route, runLength := sends[0].Route, 1
+		for runLength < len(sends) && bridge.SameStream(route, sends[runLength].Route) {
+			runLength++
+		}
 		p := topics
-		if s.Route.Pattern != router.Events {
-			name := bridge.StreamName(s.Route)
+		if route.Pattern != router.Events {
+			name := bridge.StreamName(route)
 			if p = partsByStream[name]; p == nil {
 				p = &part{streamName: name}
 				partsByStream[name] = p
 			}
 		}
-		p.sends = append(p.sends, s)
+		if p.sends == nil {
+			p.sends = sends[:runLength:runLength]
+		} else {
+			p.sends = append(p.sends, sends[:runLength]...)
+		}
+		sends = sends[runLength:]
 	}
 	parts := slices.SortedFunc(maps.Values(partsByStream), func(a, b *part) int { return cmp.Compare(a.streamName, b.streamName) })
 	if len(topics.sends) > 0 {

@@ -148,6 +148,7 @@ func (rec *redoRecord) estimateSizes() (recordBytes, partBytes int) {
 // encodeRecord encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
 func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err error) {
 	stored := storedRecord{At: rec.createdAt, Acks: rec.Acks, FastBatchStarts: rec.fastBatchStarts}
+	stored.Sends = make([]storedSend, 0, len(rec.Sends))
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
 		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.NATSHeaders(), Body: s.Body, Options: s.Options})

@@ -20,8 +20,8 @@ import (
 const (
 	// redoStreamName is the name of the stream that holds the redo records.
 	redoStreamName = "natstomp_redo"
-	// dedupMarkerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker
-	// is deleted soon after its redo record.
+	// dedupMarkerTTL is the lifetime of the marker of an atomic batch, in case its node fails to delete it. Normally a
+	// marker is deleted soon after its redo record.
 	dedupMarkerTTL = 7 * 24 * time.Hour
 )
 
@@ -36,7 +36,7 @@ var (
 	ErrTooManyQueues = errors.New("the transaction needs more queues than may be created")
 )
 
-// Config configures a Log. All fields are required except LastShutdownWasClean and UserShare.
+// Config configures a Log. All fields are required except UserShare.
 type Config struct {
 	// Broker provides the NATS connections.
 	Broker *broker.Broker
@@ -46,8 +46,6 @@ type Config struct {
 	Router *router.Router
 	// Logger receives errors and reports of recovered transactions.
 	Logger *slog.Logger
-	// LastShutdownWasClean is true if the previous process shut down cleanly.
-	LastShutdownWasClean bool
 	// ApplyTimeout is how long each step of applying a committed transaction may wait for NATS. After that, the
 	// background recovery takes over.
 	ApplyTimeout time.Duration
@@ -121,10 +119,8 @@ func (l *Log) Start(ctx context.Context) error {
 			return err
 		}
 		l.recordRecoveryScan(0)
-		if !l.cfg.LastShutdownWasClean {
-			if err := l.purgeStaleDedupMarkers(ctx); err != nil {
-				return err
-			}
+		if err := l.purgeStaleDedupMarkers(ctx); err != nil {
+			return err
 		}
 	}
 	l.wg.Go(l.runRecovery)

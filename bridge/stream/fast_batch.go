@@ -32,8 +32,8 @@ func (e *IncompleteBatchError) Error() string { return e.Err.Error() }
 func (e *IncompleteBatchError) Unwrap() error { return e.Err }
 
 // PublishFastBatch stores msgs and then a marker with the given ID, like PublishOnce. It costs the server far less than
-// an atomic batch, but it can stop after any message, and it does not check whether the marker exists. It is only for
-// the embedded server.
+// an atomic batch, but it can stop after any message, and it does not check whether the marker exists. The marker does
+// not expire. PublishFastBatch is only for the embedded server.
 //
 // Each message gets a header with the ID and its position (see message.BatchPosition), so that the rest of an
 // interrupted batch can be found. A consumed message leaves no such trace. This node's subscriptions therefore hold the
@@ -41,7 +41,7 @@ func (e *IncompleteBatchError) Unwrap() error { return e.Err }
 // recorded the progress elsewhere and calls resumeDelivery, which may be called more than once.
 //
 // If the error is an *IncompleteBatchError, the number of stored messages is known.
-func (st *Stream) PublishFastBatch(id string, dedupMarkerTTL time.Duration, reservedBytes int, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {
+func (st *Stream) PublishFastBatch(id string, reservedBytes int, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {
 	confirmed := make(chan struct{})
 	st.unconfirmedBatches.Store(id, confirmed)
 	resumeDelivery = sync.OnceFunc(func() {
@@ -53,7 +53,7 @@ func (st *Stream) PublishFastBatch(id string, dedupMarkerTTL time.Duration, rese
 	}
 	b := &publishBatch{
 		RetryState: resend.RetryState{Deadline: time.Now().Add(st.client.cfg.PublishTimeout)},
-		stream:     st, msgs: append(msgs[:len(msgs):len(msgs)], st.newDedupMarker(id, dedupMarkerTTL)), reservedBytes: reservedBytes,
+		stream:     st, msgs: append(msgs[:len(msgs):len(msgs)], &nats.Msg{Subject: st.DedupMarkerSubject(id)}), reservedBytes: reservedBytes,
 		hasDedupMarker: true, isFastBatch: true,
 	}
 	b.done = func(err error) {

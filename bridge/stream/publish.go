@@ -79,11 +79,6 @@ func DedupMarkerSubject(streamName, id string) string {
 	return dedupMarkerSubjectPrefix + streamName + "." + id
 }
 
-// newDedupMarker returns the marker with the given ID.
-func (st *Stream) newDedupMarker(id string, ttl time.Duration) *nats.Msg {
-	return &nats.Msg{Subject: st.DedupMarkerSubject(id), Header: nats.Header{jetstream.MsgTTLHeader: {strconv.Itoa(int(ttl / time.Second))}}}
-}
-
 // SetTTL makes JetStream remove m at expiresAtMillis, in milliseconds since the Unix epoch. The TTL is rounded up to
 // whole seconds.
 func SetTTL(m *nats.Msg, expiresAtMillis int64, now time.Time) {
@@ -192,9 +187,10 @@ func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, r
 	}
 	msgs = slices.Clip(msgs)
 	for _, id := range dedupIDs {
-		marker := st.newDedupMarker(id, dedupMarkerTTL)
-		message.SetHeader(marker, jetstream.ExpectedLastSubjSeqHeader, "0")
-		msgs = append(msgs, marker)
+		msgs = append(msgs, &nats.Msg{
+			Subject: st.DedupMarkerSubject(id),
+			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(dedupMarkerTTL / time.Second))}},
+		})
 	}
 	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
 	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()

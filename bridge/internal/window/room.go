@@ -63,17 +63,30 @@ func (w *Window) Admit(messageCount, byteCount int) error {
 		}
 		w.Release(messageCount, byteCount)
 	}
-	select {
-	case w.admission <- struct{}{}:
-		defer func() { <-w.admission }()
-	case <-time.After(w.timeout):
+	if !w.lockAdmission() {
 		return broker.ErrTimeout
 	}
+	defer func() { <-w.admission }()
 	err := w.checkRoom(int64(byteCount))
 	if err == nil && !w.Acquire(messageCount, byteCount) {
 		err = ErrDeleted
 	}
 	return err
+}
+
+// lockAdmission takes w.admission. It returns false if that takes longer than w.timeout.
+func (w *Window) lockAdmission() bool {
+	select {
+	case w.admission <- struct{}{}:
+		return true // The common case needs no timer.
+	default:
+	}
+	select {
+	case w.admission <- struct{}{}:
+		return true
+	case <-time.After(w.timeout):
+		return false
+	}
 }
 
 // LastInfo returns the stream's info from the last time that Admit asked the server, or nil if it never has. The caller

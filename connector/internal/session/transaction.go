@@ -272,6 +272,7 @@ type commitPlan struct {
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopicSends []bridge.Send
+	p.storedSends = make([]bridge.Send, 0, len(t.operations))
 	for _, op := range t.operations {
 		if op.send == nil {
 			p.acks = append(p.acks, op.ack)

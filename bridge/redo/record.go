@@ -30,6 +30,9 @@ const (
 // reservedHeaderBytes is the number of bytes of max_payload reserved for the headers of a record chunk.
 const reservedHeaderBytes = 1 << 10
 
+// A record that exceeds max_payload is split into chunks of smallChunkBytes, or into about maxSmallChunks larger ones.
+const smallChunkBytes, maxSmallChunks = 128 << 10, 256
+
 // redoRecord is a transaction together with the state of its redo record.
 type redoRecord struct {
 	id        string
@@ -163,6 +166,10 @@ func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err err
 	}
 	b := bytes.NewBuffer(data)
 	size, maxChunkBytes := b.Len(), int(l.cfg.Broker.DataConn.MaxPayload())-reservedHeaderBytes
+	if size > maxChunkBytes {
+		// The record needs an atomic batch anyway. Small chunks let the messages of other clients pass in between.
+		maxChunkBytes = min(maxChunkBytes, max(smallChunkBytes, size/maxSmallChunks))
+	}
 	for b.Len() > 0 {
 		msgs = append(msgs, &nats.Msg{Subject: recordSubjectPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunkBytes)})
 	}

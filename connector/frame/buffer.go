@@ -138,9 +138,7 @@ func (b *buffer) resize(size, frameSize int) error {
 	if err := b.reserveMemory(size, frameSize); err != nil {
 		return err
 	}
-	data := make([]byte, size)
-	b.end = copy(data, b.data[b.start:b.end])
-	b.data, b.start = data, 0
+	b.data, b.start, b.end = newBuffer(size, b.data[b.start:b.end]), 0, b.end-b.start
 	return nil
 }
 

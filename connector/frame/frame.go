@@ -35,16 +35,15 @@ func (f *Frame) Clone() Frame {
 	for _, h := range f.Headers {
 		size += len(h.Name) + len(h.Value)
 	}
-	buf := make([]byte, 0, size)
+	buf := newBuffer(size, f.Body)[:len(f.Body)]
 	copyToBuf := func(b []byte) []byte {
 		startOffset := len(buf)
 		buf = append(buf, b...)
 		return buf[startOffset:len(buf):len(buf)]
 	}
-	c := Frame{Command: f.Command, Headers: make([]Header, len(f.Headers))}
+	c := Frame{Command: f.Command, Headers: make([]Header, len(f.Headers)), Body: buf[:len(buf):len(buf)]}
 	for i, h := range f.Headers {
 		c.Headers[i] = Header{Name: copyToBuf(h.Name), Value: copyToBuf(h.Value)}
 	}
-	c.Body = copyToBuf(f.Body)
 	return c
 }

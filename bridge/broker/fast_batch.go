@@ -42,7 +42,7 @@ func (c *Conn) StoreFastBatchAsync(stream string, msgs []*nats.Msg, done func(*n
 		}
 		request := *m
 		request.Reply = inbox + fastBatchOptions + strconv.Itoa(i+1) + operation
-		if err := c.PublishMsg(&request); err != nil {
+		if err := c.PublishBatchMsg(&request); err != nil {
 			c.requests.completeRequest(inbox, nil, err)
 			return
 		}

@@ -196,3 +196,17 @@ func (r *requestTable) expireRequests(maxAgeInTicks int, err error) {
 		done(nil, err)
 	}
 }
+
+// PublishBatchMsg is like PublishMsg, for one message of a batch. All clients share the connection, and a batch of
+// large messages would occupy it and the server without a gap. After a large message, PublishBatchMsg therefore pauses
+// for as long as the publish took, so that the requests of other clients can complete in between.
+func (c *Conn) PublishBatchMsg(m *nats.Msg) error {
+	const largeMessageBytes, maxPause = 64 << 10, 50 * time.Millisecond
+	if len(m.Data) < largeMessageBytes {
+		return c.PublishMsg(m)
+	}
+	start := time.Now()
+	err := c.PublishMsg(m)
+	time.Sleep(min(time.Since(start), maxPause))
+	return err
+}

@@ -310,7 +310,7 @@ func (st *Stream) publish(msgs []*nats.Msg, isFastBatch bool, done func(*nats.Ms
 			c.cfg.Broker.DataConn.StoreAsync(expectedStream, &m, done)
 			return
 		}
-		if err := c.cfg.Broker.DataConn.PublishMsg(&m); err != nil {
+		if err := c.cfg.Broker.DataConn.PublishBatchMsg(&m); err != nil {
 			// The incomplete batch needs no cleanup. The server discards an atomic batch if its last message, which
 			// commits it, never arrives.
 			done(nil, err)

@@ -116,7 +116,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is rejecting connections"
-          description: "The node has reached limits.connections, or too many connections have not logged in (see the log). Run 'natstomp connections ls' to check whether a client is leaking connections."
+          description: "The node has reached limits.connections, a user has reached its share of them (limits.user_share), or too many connections have not logged in (see the log). Run 'natstomp connections ls' to check whether a client is leaking connections."
 
       - alert: NatstompLoginsRefused
         expr: sum by (job, reason) (rate(natstomp_auth_failures_total[5m])) > 1

@@ -93,7 +93,7 @@ func TestSendsRespectReservedRoom(t *testing.T) {
 			if err := clients.Wait(); err != nil {
 				t.Fatal(err)
 			}
-			if got := countStoredMessages(n, fmt.Sprint("small.", round)); got != receiptedCount.Load() {
+			if got := rig.QueueLength(t, n.js, fmt.Sprint("small.", round)); got != receiptedCount.Load() {
 				t.Fatalf("%s holds %d messages, but %d have a RECEIPT", queue, got, receiptedCount.Load())
 			}
 		}
@@ -101,22 +101,6 @@ func TestSendsRespectReservedRoom(t *testing.T) {
 			t.Errorf("these transactions are waiting: %v", waiting)
 		}
 	})
-}
-
-// countStoredMessages returns the number of messages in a queue. It asks the stream, because the count of the stream's
-// consumer can lag behind a PubAck.
-func countStoredMessages(n *node, channel string) uint64 {
-	n.t.Helper()
-	stream, err := n.js.Stream(n.t.Context(), rig.QueueStream(channel))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	subject := "stomp.queue." + channel
-	info, err := stream.Info(n.t.Context(), jetstream.WithSubjectFilter(subject))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	return info.State.Subjects[subject]
 }
 
 // TestRefusedCompositeSendDeliversNothing checks that no destination gets the message of a composite SEND if one of

@@ -21,6 +21,22 @@ func QueueStream(channel string) string {
 	return fmt.Sprintf("Q_%s_%x", name[:min(len(name), 60)], sum[:4])
 }
 
+// QueueLength returns the number of messages in a queue. Unlike the message count of the queue's stream, it excludes
+// the markers that natstomp stores for recent transactions.
+func QueueLength(tb testing.TB, js jetstream.JetStream, channel string) uint64 {
+	tb.Helper()
+	stream, err := js.Stream(tb.Context(), QueueStream(channel))
+	if err != nil {
+		tb.Fatal(err)
+	}
+	subject := "stomp.queue." + channel
+	info, err := stream.Info(tb.Context(), jetstream.WithSubjectFilter(subject))
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return info.State.Subjects[subject]
+}
+
 // ShortenAckWait sets the ack wait of a queue's durable consumer to one second, so that JetStream quickly redelivers
 // unacked messages.
 func ShortenAckWait(tb testing.TB, js jetstream.JetStream, stream string) {

@@ -2,7 +2,6 @@ package soak_test
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -250,13 +249,7 @@ func drainQueues(t *testing.T, srv *testserver.Server, h *deliveryHistory) {
 		group.start(func() error { return drainQueue(c.Conn, h) })
 		channel := "kill." + queue[len("/queue/kill/"):]
 		poll.Until(t, func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-			defer cancel()
-			s, err := js.Stream(ctx, rig.QueueStream(channel))
-			if err != nil {
-				return err
-			}
-			if n := s.CachedInfo().State.Msgs; n > 0 {
+			if n := rig.QueueLength(t, js, channel); n > 0 {
 				return fmt.Errorf("%s still holds %d messages", queue, n)
 			}
 			return nil

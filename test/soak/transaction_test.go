@@ -17,6 +17,7 @@ import (
 
 const (
 	transactionRoundCount = 100
+	sendsPerTransaction   = 3
 	txTopic               = "/topic/tx/shared"
 )
 
@@ -131,7 +132,7 @@ func (c *txClient) runRound(n int) error {
 			frames = append(frames, stompclient.New("ACK", "id", id, "transaction", "tx-1"))
 		}
 	} else {
-		for i := range 3 {
+		for i := range sendsPerTransaction {
 			body := fmt.Sprintf("%s %d %d", c.name, n, i)
 			bodies = append(bodies, body)
 			frames = append(frames,
@@ -217,9 +218,11 @@ func checkQueueState(t *testing.T, srv *testserver.Server, clients []*txClient) 
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, want := s.CachedInfo().State, len(c.unackedIDs)
-		if got.Msgs != uint64(want) || got.LastSeq != uint64(len(c.committedBodies)) {
-			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", c.name, got.Msgs, got.LastSeq, want, len(c.committedBodies))
+		// Each committed transaction with SENDs has stored its messages and one marker.
+		wantLastSeq := uint64(len(c.committedBodies) + len(c.committedBodies)/sendsPerTransaction)
+		got, lastSeq, want := rig.QueueLength(t, js, "tx."+c.name), s.CachedInfo().State.LastSeq, len(c.unackedIDs)
+		if got != uint64(want) || lastSeq != wantLastSeq {
+			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", c.name, got, lastSeq, want, wantLastSeq)
 		}
 		if info := consumerInfo(t, js, "tx."+c.name); info.NumAckPending != want {
 			t.Errorf("queue of %s: %d messages held, want %d", c.name, info.NumAckPending, want)

@@ -107,7 +107,8 @@ func (p *pullLoop) sendNextPull() {
 	waitForMessages := false
 	switch {
 	case needsLargePull && p.selectorAccount.IsCongested():
-		p.delayNextPull(rand.N(pullRetryDelay)) // A random delay keeps the user's subscriptions from retrying together. //nolint:gosec // Jitter needs no secure randomness.
+		// A random delay keeps the user's subscriptions from retrying together.
+		p.delayNextPull(rand.N(pullRetryDelay)) //nolint:gosec // Jitter needs no secure randomness.
 		return
 	case needsLargePull && p.outstandingMessages == 0:
 		// The next message may exceed the byte limit of a normal pull, so fetch it alone with a pull that has no byte

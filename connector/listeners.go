@@ -144,13 +144,29 @@ func (s *Server) newWebSocketHandler(cfg config.WSListener) http.Handler {
 			http.Error(w, "server is not running", http.StatusServiceUnavailable)
 			return
 		}
-		nc, err := listen.Upgrade(w, r, cfg.Origins, int(cfg.MaxFrame))
+		nc, err := listen.Upgrade(w, r, s.allowedOrigins(cfg), int(cfg.MaxFrame))
 		if err != nil {
 			s.requestLogger(r).Info("rejected WebSocket handshake", "err", clienterr.Printable(err.Error()))
 			return
 		}
 		s.sessions.Admit(nc, r)
 	})
+}
+
+// allowedOrigins returns the web pages that may connect to a listener.
+func (s *Server) allowedOrigins(cfg config.WSListener) listen.Origins {
+	origins := listen.Origins{List: cfg.Origins}
+	switch {
+	case s.cfg.Auth.JWT.Cookie != "" || s.cfg.Hooks.Login != nil:
+		// A browser sends cookies no matter which page connects, and a Login hook may rely on them too.
+		origins.Default = listen.SameOrigin
+	case s.cfg.Auth.Mode == "none":
+		origins.Default = listen.SameHost
+	default:
+		// The page itself must supply a password or a token, so it can do no more than any other client.
+		origins.Default = listen.AnyOrigin
+	}
+	return origins
 }
 
 // isAcceptingClients reports whether the Server is running and has not been drained.

@@ -26,7 +26,7 @@ func (s *Server) SockJS(prefix string) http.Handler { return s.newSockJSHandler(
 // newSockJS creates the SockJS session table for one listener or for the host application's handler.
 func (s *Server) newSockJS(cfg config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
-		AllowedOrigins: cfg.Origins, MaxWebSocketFrameBytes: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
+		Origins: s.allowedOrigins(cfg), MaxWebSocketFrameBytes: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
 		IsAccepting:  s.isAcceptingClients,
 		OnNewSession: func(nc net.Conn, httpRequest *http.Request) { s.sessions.Admit(nc, httpRequest) },
 	})

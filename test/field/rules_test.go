@@ -177,7 +177,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"The server sends one frame per message, as text if the frame is valid UTF-8.", "test/field.TestReportWebSocketMessages connector/internal/listen.TestOneFramePerMessage"},
 		{"The RECEIPT for a DISCONNECT arrives before the close frame.", "receipt/disconnect"},
 		{"Compression is never negotiated.", "test/field.TestReportSubprotocols"},
-		{"Only allowed origins can connect.", "connector/internal/listen.TestOrigins connector/internal/listen.TestRefusedOriginGets403 test/interop.TestOrigin"},
+		{"Only allowed origins can connect.", "connector/internal/listen.TestOrigins test/identity.TestDefaultOrigins connector/internal/listen.TestRefusedOriginGets403 test/interop.TestOrigin"},
 	},
 	"topics": {
 		{"Each node has one NATS subscription per subject.", "bridge.TestFanoutSharesOneSubscription"},

@@ -8,23 +8,49 @@ import (
 	"strings"
 )
 
-// OriginAllowed reports whether the browser page that sent r may open a WebSocket. A request without an Origin header
-// does not come from a browser and is allowed.
+// Origins decides which web pages may connect. The zero value accepts only SameOrigin pages.
+type Origins struct {
+	// List holds the allowed origins as scheme://host:port, and "*" allows any.
+	List []string
+	// Default is the rule that applies if List is empty.
+	Default OriginRule
+}
+
+// OriginRule is a rule for a listener that has no list of origins.
+type OriginRule int
+
+const (
+	// SameOrigin accepts a page whose host and port match the request's Host header. On a loopback address, it instead
+	// accepts pages from localhost or a loopback address. This refuses an attacker's DNS name that resolves to a
+	// loopback address (DNS rebinding).
+	SameOrigin OriginRule = iota
+	// SameHost is like SameOrigin, but ignores the ports and treats all loopback names as one host.
+	SameHost
+	// AnyOrigin accepts every page.
+	AnyOrigin
+)
+
+// IsAllowed reports whether the browser page that sent r may connect. A request without an Origin header does not come
+// from a browser and is allowed.
 //
-// origins lists the allowed origins as scheme://host:port, and "*" allows any. If the list is empty, the rule depends
-// on the listener:
-//   - On a loopback listener, the origin must be localhost or a loopback address. This refuses an attacker's DNS name
-//     that resolves to a loopback address.
-//   - On any other listener, the origin must match the request's Host header.
-func OriginAllowed(r *http.Request, origins []string) bool {
+// If r has a client certificate or an Authorization header, SameOrigin takes the place of o.Default. A browser or a
+// proxy adds these credentials no matter which page made the request, so a foreign page could act as the user.
+func (o Origins) IsAllowed(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
-	if origin == "" || slices.Contains(origins, "*") {
+	if origin == "" || slices.Contains(o.List, "*") {
 		return true
 	}
-	if len(origins) > 0 {
-		return slices.ContainsFunc(origins, func(o string) bool {
-			return strings.EqualFold(strings.TrimSuffix(o, "/"), origin)
+	if len(o.List) > 0 {
+		return slices.ContainsFunc(o.List, func(listed string) bool {
+			return strings.EqualFold(strings.TrimSuffix(listed, "/"), origin)
 		})
+	}
+	rule := o.Default
+	if r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		rule = SameOrigin
+	}
+	if rule == AnyOrigin {
+		return true
 	}
 	u, err := url.Parse(origin)
 	if err != nil || u.Host == "" {
@@ -34,6 +60,11 @@ func OriginAllowed(r *http.Request, origins []string) bool {
 	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if localAddr != nil && isLoopback(hostOf(localAddr.String())) {
 		return isLoopback(u.Hostname())
+	}
+	if rule == SameHost {
+		// A request for localhost arrives at another address if the port is forwarded, as it is for a container.
+		host := (&url.URL{Host: r.Host}).Hostname()
+		return strings.EqualFold(u.Hostname(), host) || isLoopback(u.Hostname()) && isLoopback(host)
 	}
 	return strings.EqualFold(u.Host, r.Host)
 }

@@ -22,8 +22,8 @@ const (
 
 // SockJSConfig configures a SockJS server.
 type SockJSConfig struct {
-	// AllowedOrigins lists the origins of the web pages that may connect; see OriginAllowed.
-	AllowedOrigins []string
+	// Origins decides which web pages may connect.
+	Origins Origins
 	// MaxWebSocketFrameBytes is the maximum size of an outgoing WebSocket frame in bytes, or 0 for no limit.
 	MaxWebSocketFrameBytes int
 	// StallTimeout is how long a session on an HTTP transport waits for its client before the session is aborted. It
@@ -134,7 +134,7 @@ func (s *SockJS) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	// A browser sends no Origin header when another site loads this URL as an image or links to it. Recognize such
 	// requests by their Sec-Fetch-Site header, so that they are refused too.
 	isCrossSite := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
-	if isCrossSite || !OriginAllowed(r, s.cfg.AllowedOrigins) {
+	if isCrossSite || !s.cfg.Origins.IsAllowed(r) {
 		return false
 	}
 	h := w.Header()

@@ -28,13 +28,13 @@ const (
 )
 
 // Upgrade completes a WebSocket handshake and returns the connection as a net.Conn, which the caller must close. On
-// error, Upgrade has already written the HTTP response. For origins, see OriginAllowed.
+// error, Upgrade has already written the HTTP response.
 //
 // Read returns the bytes of all incoming messages as one stream. Write sends each STOMP frame as one message: as text
 // if the frame is valid UTF-8, and as binary otherwise. Messages larger than maxFrameSize bytes are fragmented; 0 means
 // no limit.
-func Upgrade(w http.ResponseWriter, r *http.Request, origins []string, maxFrameSize int) (net.Conn, error) {
-	if !OriginAllowed(r, origins) {
+func Upgrade(w http.ResponseWriter, r *http.Request, origins Origins, maxFrameSize int) (net.Conn, error) {
+	if !origins.IsAllowed(r) {
 		return nil, refuseOrigin(w)
 	}
 	return upgrade(w, r, maxFrameSize, false)

@@ -42,7 +42,7 @@ func serveWebSocket(t *testing.T, maxFrameSize int) (url string, conns <-chan ne
 	t.Helper()
 	upgradedConns := make(chan net.Conn, 1)
 	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		nc, err := listen.Upgrade(w, r, nil, maxFrameSize)
+		nc, err := listen.Upgrade(w, r, listen.Origins{}, maxFrameSize)
 		if err != nil {
 			t.Error(err)
 			return
@@ -366,7 +366,35 @@ func TestOrigins(t *testing.T) {
 		if tt.origin != "" {
 			r.Header.Set("Origin", tt.origin)
 		}
-		if got := listen.OriginAllowed(r, tt.allowedOrigins); got != tt.wantAllowed {
+		if got := (listen.Origins{List: tt.allowedOrigins}).IsAllowed(r); got != tt.wantAllowed {
+			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
+		}
+	}
+}
+
+func TestSameHostIgnoresThePort(t *testing.T) {
+	t.Parallel()
+	loopbackAddr, publicAddr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
+	for _, tt := range []struct {
+		name         string
+		localAddr    net.Addr
+		host, origin string
+		wantAllowed  bool
+	}{
+		{"other port", publicAddr, "stomp.example.org:15674", "http://Stomp.example.org:3000", true},
+		{"default port", publicAddr, "stomp.example.org:15674", "https://stomp.example.org", true},
+		{"IPv6 without a port", publicAddr, "[2001:db8::1]", "http://[2001:db8::1]:3000", true},
+		{"forwarded port", publicAddr, "127.0.0.1:15674", "http://localhost:3000", true},
+		{"foreign page, forwarded port", publicAddr, "localhost:15674", "http://evil.example:15674", false},
+		{"loopback page, remote listener", publicAddr, "stomp.example.org", "http://localhost:3000", false},
+		{"subdomain", publicAddr, "example.org", "https://evil.example.org", false},
+		{"name pointed at loopback", loopbackAddr, "evil.example:15674", "http://evil.example", false},
+		{"null", publicAddr, "", "null", false},
+	} {
+		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, tt.localAddr), http.MethodGet, "/stomp", nil)
+		r.Host = tt.host
+		r.Header.Set("Origin", tt.origin)
+		if got := (listen.Origins{Default: listen.SameHost}).IsAllowed(r); got != tt.wantAllowed {
 			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
 		}
 	}
@@ -377,7 +405,7 @@ func TestRefusedOriginGets403(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
 	r.Header.Set("Origin", "https://evil.example")
 	w := httptest.NewRecorder()
-	if _, err := listen.Upgrade(w, r, nil, 0); err == nil || w.Code != http.StatusForbidden {
+	if _, err := listen.Upgrade(w, r, listen.Origins{}, 0); err == nil || w.Code != http.StatusForbidden {
 		t.Errorf("got %d, %v", w.Code, err)
 	}
 }

@@ -24,8 +24,8 @@ func (r accessRequest) sourceRequests() (requests []accessRequest) {
 		}
 	}
 	if consumerAndTopic, ok := strings.CutPrefix(channel, virtualQueuePrefix); ok {
-		if _, topic, _ := strings.Cut(consumerAndTopic, "."); strings.HasPrefix(topic, virtualTopicPrefix) {
-			requests = append(requests, accessRequest{r.subjects, "events", topic, r.action})
+		if _, topic, ok := strings.Cut(consumerAndTopic, "."+virtualTopicPrefix); ok {
+			requests = append(requests, accessRequest{r.subjects, "events", virtualTopicPrefix + topic, r.action})
 		}
 	}
 	return requests

@@ -110,6 +110,9 @@ func (r *Router) parseBinding(b Binding) (parsedBinding, error) {
 	if err != nil {
 		return parsedBinding{}, err
 	}
+	if _, key, isExchange := ExchangeOf(route); isExchange && key == "" {
+		return parsedBinding{}, fmt.Errorf("%q cannot be bound, because it has no routing key", b.Destination)
+	}
 	parsed := parsedBinding{Binding: &b, pattern: route.Pattern, channel: route.Channel, matchesByPrefix: isPrefix}
 	return parsed, parsed.validate(r)
 }

@@ -32,8 +32,8 @@ func TestDefaultPattern(t *testing.T) {
 	}
 	_, err := newRouter(t, withDefaultPattern("queues")).Parse("/foo/*", subscribe)
 	checkParseError(t, err, `"/foo/*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
-	_, err = newRouter(t, withDefaultPattern("none")).Parse("/exchange/a", send)
-	checkParseError(t, err, `"/exchange/a"`, reasonInvalidExchange)
+	_, err = newRouter(t, withDefaultPattern("none")).Parse("/exchange/amq.a", send)
+	checkParseError(t, err, `"/exchange/amq.a"`, reasonInvalidExchange)
 }
 
 func TestBareNames(t *testing.T) {

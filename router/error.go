@@ -75,7 +75,7 @@ var (
 	errNoPrefix                    = errors.New("it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")
 	errCompositeDestination        = errors.New("comma-separated (composite) destinations are allowed only in SEND; use one frame for each destination")
 	errDestinationOptions          = errors.New("destination options after a question mark are not supported; use headers such as prefetch-count")
-	errInvalidExchange             = errors.New("/exchange/ requires an exchange name and a routing key; the only supported amq.* exchanges are amq.direct and amq.topic (the same as /topic/)")
+	errUnknownBuiltInExchange      = errors.New("exchange names that start with amq. are reserved; the built-in exchanges are amq.direct, amq.topic, amq.fanout, amq.headers and amq.match")
 	errWildcardInDirectExchange    = errors.New("wildcards are not supported on /exchange/amq.direct/, only on /exchange/amq.topic/ and /topic/")
 	errRoutingKeyTooLong           = errors.New("its routing key is too long")
 	errUnsupportedAMQQueuePrefix   = errors.New("/amq/queue/ is not supported; use /queue/<name>")

@@ -6,33 +6,66 @@ import "strings"
 // subjects of the form stomp.exchange.<name>.<key>. The configured subject prefix for topics is not added. The exchange
 // amq.topic is an exception: /exchange/amq.topic/ is an alias of /topic/.
 const (
-	exchangePathPrefix       = "exchange/"
-	topicExchangePathPrefix  = "exchange/amq.topic/"
-	directExchangePathPrefix = "exchange/amq.direct/"
-	exchangeSubjectPrefix    = "stomp.exchange."
+	exchangePathPrefix    = "exchange/"
+	exchangeSubjectPrefix = "stomp.exchange."
+
+	// emptyKeyToken stands for the empty routing key in a channel. With a token in the place of the key, the pattern
+	// stomp.exchange.<name>.> covers all messages of an exchange, in policies as well as in subscriptions and streams.
+	emptyKeyToken = "%00"
 )
 
-// parseExchange parses a path that starts with "exchange/" and names an exchange other than amq.topic.
-func (r *Router) parseExchange(path string, use Use) (Route, error) {
-	name, key, ok := strings.Cut(path[len(exchangePathPrefix):], "/")
-	isDirect := strings.HasPrefix(path, directExchangePathPrefix)
-	if !ok || strings.HasPrefix(name, "amq.") && !isDirect {
-		return Route{}, errInvalidExchange
+// parseExchange parses the part of a destination that follows "/exchange/". The routing key may be missing.
+func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
+	name, key, _ := strings.Cut(path, "/")
+	if key == "" {
+		key = emptyKeyToken
 	}
+	switch name {
+	case "amq.topic":
+		return r.parseChannel(route, Events, key, use)
+	case "amq.direct":
+		if *route, err = r.parseRoutingKey(name, key, use); route.Wildcard {
+			return errWildcardInDirectExchange
+		}
+	case "amq.fanout", "amq.headers", "amq.match":
+		// A STOMP subscription to a headers exchange has no header conditions, so it also matches every message.
+		if use == Subscribe {
+			key = "#"
+		}
+		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
+			*route, err = r.parseRoutingKey(name, emptyKeyToken, use) // The key does not affect routing.
+		}
+	default:
+		if strings.HasPrefix(name, "amq.") {
+			return errUnknownBuiltInExchange
+		}
+		*route, err = r.parseRoutingKey(name, key, use)
+	}
+	return err
+}
+
+// parseRoutingKey returns the route for a routing key or key pattern of the named exchange.
+func (r *Router) parseRoutingKey(name, key string, use Use) (Route, error) {
 	keyFilter := ""
-	if use == Subscribe && !isDirect {
+	if use == Subscribe {
 		key, keyFilter = splitKeyPattern(key)
 	}
 	channel, hasWildcard, err := normalizeChannel(exchangeSubjectPrefix+EscapeToken(name)+".", Events, key, use)
 	switch {
 	case err != nil:
 		return Route{}, err
-	case hasWildcard && isDirect:
-		return Route{}, errWildcardInDirectExchange
 	case len(channel) > maxDestinationLength || strings.Count(channel, ".") >= maxChannelTokens:
 		return Route{}, errRoutingKeyTooLong
 	}
 	return r.exchangeRoute(channel, keyFilter, hasWildcard), nil
+}
+
+// trimSlashBeforeEmptyKey returns "exchange/<name>" for "exchange/<name>/", and any other path unchanged.
+func trimSlashBeforeEmptyKey(path string) string {
+	if strings.HasSuffix(path, "/") && strings.HasPrefix(path, exchangePathPrefix) && strings.Count(path, "/") == 2 {
+		return path[:len(path)-1]
+	}
+	return path
 }
 
 // exchangeRoute returns the route for the channel of an exchange. That channel is also the NATS subject, apart from the
@@ -59,9 +92,12 @@ func splitKeyPattern(key string) (subscriptionKey, keyFilter string) {
 }
 
 // MatchesKey reports whether an AMQP key pattern matches a routing key. "*" matches one token and "#" matches zero or
-// more tokens. The running time is at most proportional to the product of the two lengths.
+// more tokens. The empty key has no tokens. The running time is at most proportional to the product of the lengths.
 func MatchesKey(pattern, key string) bool {
 	patternTokens, keyTokens := strings.Split(pattern, "."), strings.Split(key, ".")
+	if key == "" {
+		keyTokens = nil
+	}
 	// These variables record the positions just after the most recent "#" in the pattern. After a mismatch, matching
 	// backtracks to them. backtrackPatternPos is -1 until a "#" is seen.
 	backtrackPatternPos, backtrackKeyPos := -1, 0
@@ -87,13 +123,17 @@ func MatchesKey(pattern, key string) bool {
 	return patternPos == len(patternTokens)
 }
 
-// ExchangeOf returns the exchange name and routing key of route. It returns false if route is not an exchange route.
+// ExchangeOf returns the exchange name and routing key of route. The key may be empty. It returns false if route is not
+// an exchange route.
 func ExchangeOf(route Route) (name, key string, ok bool) {
 	rest, ok := strings.CutPrefix(route.Channel, exchangeSubjectPrefix)
 	if !ok || route.Pattern != Events {
 		return "", "", false
 	}
 	token, key, _ := strings.Cut(rest, ".")
+	if key == emptyKeyToken {
+		key = ""
+	}
 	name, ok = unescapeToken(token)
 	return name, key, ok
 }
@@ -105,6 +145,10 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 	name, key, ok := ExchangeOf(Route{Pattern: Events, Channel: unescapeSpaces(subject)})
 	if !ok || route.Filter != "" && !MatchesKey(route.Filter, key) {
 		return "", false
+	}
+	if strings.HasSuffix(subject, emptyKeyToken) && key == "" {
+		_, pattern, _ := ExchangeOf(route)
+		return "/" + exchangePathPrefix + name, pattern == "" || pattern == ">" // "*" does not match the empty key.
 	}
 	if _, ok := formatDestination(Events, key, true); !ok {
 		return "", false

@@ -45,7 +45,7 @@ func (r *Router) parse(route *Route, destination string, use Use, maxLength int)
 		return err
 	}
 	destination = strings.Trim(destination, " ")
-	path := strings.TrimPrefix(destination, "/")
+	path := trimSlashBeforeEmptyKey(strings.TrimPrefix(destination, "/"))
 	if path == "" {
 		return errEmpty
 	}
@@ -61,13 +61,8 @@ func (r *Router) parse(route *Route, destination string, use Use, maxLength int)
 		}
 		return r.parseChannel(route, r.bareNamePattern, path, use)
 	}
-	if strings.HasPrefix(path, exchangePathPrefix) {
-		if key, ok := strings.CutPrefix(path, topicExchangePathPrefix); ok {
-			return r.parseChannel(route, Events, key, use)
-		}
-		var err error
-		*route, err = r.parseExchange(path, use)
-		return err
+	if nameAndKey, ok := strings.CutPrefix(path, exchangePathPrefix); ok {
+		return r.parseExchange(route, nameAndKey, use)
 	}
 	pattern, path, err := r.selectPattern(path)
 	if err != nil {

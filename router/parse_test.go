@@ -140,6 +140,8 @@ func TestPatterns(t *testing.T) {
 		{"/exchange/amq.topic/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.>", Subject: "a.*.>", Wildcard: hasWildcard}},
 		{"/exchange/amq.direct/a.b", send, directExchangeRoute("a.b", "a.b")},
 		{"exchange/amq.direct/$a/b c", subscribe, directExchangeRoute("$a.b c", "$a.b%20c")},
+		{"/exchange/amq.direct", send, directExchangeRoute("%00", "%00")},
+		{"exchange/amq.direct/", subscribe, directExchangeRoute("%00", "%00")},
 		{"/exchange/my.logs/a", send, router.Route{Pattern: router.Events, Channel: "stomp.exchange.my%2Elogs.a", Subject: "stomp.exchange.my%2Elogs.a"}},
 		{"/exchange/logs/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.*.>", Subject: "stomp.exchange.logs.a.*.>", Wildcard: hasWildcard}},
 		{"/exchange/logs/a.#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.>", Subject: "stomp.exchange.logs.a.>", Filter: "a.#.b", Wildcard: hasWildcard}},
@@ -191,7 +193,7 @@ const (
 	reasonWildcardNotLast = `the wildcards ">", "**" and "#" are allowed only as the last token`
 	reasonWildcardInSend  = "wildcards are allowed only in SUBSCRIBE, not in SEND"
 	reasonSpaceAtEdge     = "a part of its name starts or ends with a space"
-	reasonInvalidExchange = "/exchange/ requires an exchange name and a routing key; the only supported amq.* exchanges are amq.direct and amq.topic (the same as /topic/)"
+	reasonInvalidExchange = "exchange names that start with amq. are reserved; the built-in exchanges are amq.direct, amq.topic, amq.fanout, amq.headers and amq.match"
 	reservedErrorSuffix   = "are reserved (see destinations.subjects)"
 )
 
@@ -246,9 +248,8 @@ func TestInvalidDestinations(t *testing.T) {
 		{"last of C1", "/queue/\u009f", "it contains the control character U+009F"},
 		{"replacement character", "/queue/\ufffd", "it contains the replacement character U+FFFD, which indicates an encoding error"},
 
-		{"exchange", "/exchange/amq.fanout/key", reasonInvalidExchange},
-		{"exchange without slash", "exchange/a", reasonInvalidExchange},
-		{"exchange without key", "/exchange/amq.topic", reasonInvalidExchange},
+		{"exchange", "/exchange/amq.other/key", reasonInvalidExchange},
+		{"exchange with an empty segment", "/exchange/a/b/", reasonEmptySegment},
 		{"wildcard inside a key", "/exchange/amq.direct/a*", reasonWildcardInToken},
 		{"reserved by exchange", "/exchange/amq.topic/$JS.API.INFO", `topic names that start with "$" ` + reservedErrorSuffix},
 		{"exchange by topic", "/topic/stomp/exchange/amq%2Edirect/k", `topic names whose first token is "stomp" ` + reservedErrorSuffix},

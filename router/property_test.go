@@ -50,7 +50,7 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		fail("an error")
 	}
 	prefix, hasSubject := subjectPrefixes(c)[route.Pattern]
-	path := strings.Trim(destination, " /")
+	path := strings.Trim(destination, " /") + "/"
 	isExchange := strings.HasPrefix(path, "exchange/") && !strings.HasPrefix(path, "exchange/amq.topic/")
 	if isExchange {
 		prefix = "" // The subject of an exchange does not start with the subject prefix for topics.

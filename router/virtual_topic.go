@@ -3,7 +3,7 @@ package router
 import "strings"
 
 // As with ActiveMQ's virtual topics, a message sent to /topic/VirtualTopic.<x> is copied to every queue named
-// /queue/Consumer.<name>.VirtualTopic.<x>.
+// /queue/Consumer.<name>.VirtualTopic.<x>. The name may contain dots. It ends at the first ".VirtualTopic.".
 const (
 	virtualQueuePrefix = "Consumer."
 	virtualTopicPrefix = "VirtualTopic."
@@ -23,11 +23,11 @@ func (r Route) virtualTopicChannel() string {
 	if !ok {
 		return ""
 	}
-	_, topic, _ := strings.Cut(rest, ".") // Skip the consumer name, which is one token.
-	if !strings.HasPrefix(topic, virtualTopicPrefix) {
+	nameLength := strings.Index(rest, "."+virtualTopicPrefix)
+	if nameLength < 0 {
 		return ""
 	}
-	return topic
+	return rest[nameLength+1:]
 }
 
 // VirtualTopic returns the virtual topic that feeds the queue of route, for example /topic/VirtualTopic.a for

@@ -116,8 +116,8 @@ func TestVirtualTopic(t *testing.T) {
 		{"/queue/Consumer.A.VirtualTopic.orders", "VirtualTopic.orders"},
 		{"/queue/Consumer/A/VirtualTopic/orders/eu", "VirtualTopic.orders.eu"},
 		{"/queue/Consumer.VirtualTopic.VirtualTopic.b", "VirtualTopic.b"},
-		// This is an ordinary queue, because the consumer name "A.B" has two tokens.
-		{"/queue/Consumer.A.B.VirtualTopic.orders", ""},
+		// The consumer name "A.B" has two tokens.
+		{"/queue/Consumer.A.B.VirtualTopic.orders", "VirtualTopic.orders"},
 		{"/queue/Consumer.A.VirtualTopic", ""},
 		{"/queue/Consumer.A.VirtualTopics.b", ""},
 		{"/queue/MyConsumer.A.VirtualTopic.b", ""},

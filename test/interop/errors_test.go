@@ -20,7 +20,7 @@ var errorCases = []errorCase{
 	{invalidAction{"reserved topic", "send", "/topic/stomp/x"}, "/topic/stomp/x", nil},
 	{invalidAction{"wildcard in SEND", "send", "/topic/a/*"}, "/topic/a/*", nil},
 	{invalidAction{"no channel", "send", "/queue/"}, "/queue/", nil},
-	{invalidAction{"foreign prefix", "send", "/exchange/amq.fanout/a"}, "/exchange/", nil},
+	{invalidAction{"foreign prefix", "send", "/exchange/amq.other/a"}, "/exchange/", nil},
 	{invalidAction{"wildcard on a queue", "subscribe", "/queue/a/>"}, "/queue/a/>", nil},
 	{invalidAction{"empty token", "subscribe", "/topic/a//b"}, "/topic/a//b", nil},
 	{invalidAction{"composite", "subscribe", "/queue/a,/queue/b"}, "/queue/a,/queue/b", nil},

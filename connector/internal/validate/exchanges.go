@@ -48,7 +48,7 @@ func (v *validator) checkExchanges(c Input) {
 func (v *validator) checkExchangeName(path, name string) {
 	route, err := v.router.Parse("/exchange/"+name+"/x", router.Send)
 	if parsedName, _, _ := router.ExchangeOf(route); err != nil || parsedName != name {
-		v.addQuotedError(path, name, "is not a valid exchange name", "do not use slashes; names that start with amq. are reserved, except amq.direct")
+		v.addQuotedError(path, name, "is not a valid exchange name", "do not use slashes; names that start with amq. are reserved, except amq.direct and amq.fanout")
 	}
 }
 

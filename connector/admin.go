@@ -8,10 +8,10 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/operator"
-	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/localtoken"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
@@ -136,10 +136,10 @@ func (n adminNode) Describe() admin.Overview {
 // Subscribe calls Server.Subscribe for the admin API endpoint /api/v1/tail, which streams a topic's messages to an
 // operator.
 func (n adminNode) Subscribe(
-	ctx context.Context, destination string, headers map[string]string, onMessage func(session.Message),
+	ctx context.Context, destination string, headers map[string]string, onMessage func(hooks.Message),
 ) (admin.TailSubscription, error) {
 	sub, err := n.server.Subscribe(ctx, destination, headers, func(_ context.Context, m Message) error {
-		onMessage(session.Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
+		onMessage(hooks.Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
 		return nil
 	})
 	if err != nil {

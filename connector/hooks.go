@@ -9,7 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/session"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 )
 
 // Hooks are callbacks of the host application that a [Server] calls for its clients. Any of them may be nil.
@@ -106,7 +106,7 @@ type User struct {
 
 // ErrHandled is returned by the Send hook to signal that the host application has processed the message itself. The
 // server does not publish the message and treats the SEND as successful.
-var ErrHandled = session.ErrHandled
+var ErrHandled = hooks.ErrHandled
 
 // Refuse returns a [*ClientError] with which a hook rejects a request and shows text to the client. Colons and
 // backslashes in text are replaced by question marks, because many clients display them incorrectly.

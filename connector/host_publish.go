@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
@@ -22,12 +23,12 @@ const maxRetainedBufferSize = 64 << 10
 const maxIdlePipeClients = 16
 
 // ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.
-var ErrStopped = session.ErrStopped
+var ErrStopped = closecause.ErrStopped
 
 // mapShutdownError returns ErrStopped if err reports a session that was aborted during Shutdown. It returns any other
 // error unchanged.
 func (s *Server) mapShutdownError(err error) error {
-	if s.env.Stopping.Load() && errors.Is(err, session.ErrAborted) {
+	if s.env.Stopping.Load() && errors.Is(err, closecause.ErrAborted) {
 		return ErrStopped
 	}
 	return err
@@ -122,10 +123,10 @@ func (pc *pipeClient) roundTrip(f *frame.Frame, wantCommand frame.Command) error
 	return err
 }
 
-// mapPipeError converts the errors of a closed pipe to session.ErrAborted and returns other errors unchanged.
+// mapPipeError converts the errors of a closed pipe to closecause.ErrAborted and returns other errors unchanged.
 func mapPipeError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) {
-		return session.ErrAborted
+		return closecause.ErrAborted
 	}
 	return err
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/operator"
-	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
 // errDraining is the readiness error of a node that an operator has drained.
@@ -43,7 +43,7 @@ func (s *Server) checkAcceptingClients() error {
 func (s *Server) checkCanOpenSessions() error {
 	switch {
 	case s.env.Stopping.Load():
-		return session.ErrStopping
+		return closecause.ErrStopping
 	case !s.natsStarted.Load():
 		return operator.ErrNotStarted
 	case s.env.Backend.Ready() != nil:

@@ -8,6 +8,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
@@ -48,7 +49,7 @@ func sessionOf(c *session.Conn) *Session {
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
 // skip the call.
-func (h Hooks) toSessionHooks() (sessionHooks session.Hooks) {
+func (h Hooks) toSessionHooks() (sessionHooks hooks.Set[*session.Conn]) {
 	if h.Login != nil {
 		sessionHooks.Login = h.callLogin
 	}
@@ -90,7 +91,7 @@ func (h Hooks) toSessionHooks() (sessionHooks session.Hooks) {
 }
 
 // callLogin calls the Login hook for a CONNECT frame.
-func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpRequest *http.Request) (*session.User, error) {
+func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpRequest *http.Request) (*hooks.User, error) {
 	login := &Login{
 		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"),
 		Headers: make(map[string]string, len(f.Headers)),
@@ -102,11 +103,11 @@ func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpR
 		}
 	}
 	user, err := h.Login(ctx, login)
-	return (*session.User)(user), err
+	return (*hooks.User)(user), err
 }
 
 // callSend calls the Send hook and copies its changes back to m.
-func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *session.Message) error {
+func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *hooks.Message) error {
 	hostAppMessage := newHostAppMessage(c, m)
 	err := h.Send(ctx, hostAppMessage.Session, hostAppMessage)
 	m.Destination, m.Headers, m.Body = hostAppMessage.Destination, hostAppMessage.Headers, hostAppMessage.Body
@@ -115,10 +116,10 @@ func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *session.Message
 
 // callExchangeRouteFunc calls the host application's function for an exchange and returns the destinations that it
 // names.
-func (s *Server) callExchangeRouteFunc(c *session.Conn, name string, m *session.Message) []string {
+func (s *Server) callExchangeRouteFunc(c *session.Conn, name string, m *hooks.Message) []string {
 	return s.cfg.Exchanges[name](newHostAppMessage(c, m))
 }
 
-func newHostAppMessage(c *session.Conn, m *session.Message) *Message {
+func newHostAppMessage(c *session.Conn, m *hooks.Message) *Message {
 	return &Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body, Session: sessionOf(c)}
 }

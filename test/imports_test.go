@@ -51,6 +51,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/operator": {
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
+		"connector/internal/hooks",
 		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",
 	},
 	"connector/internal/outbox": {
@@ -71,12 +72,25 @@ var allowedImports = map[string][]string{
 		"connector/internal/admin", "connector/internal/backend", "connector/internal/clienterr",
 		"connector/internal/headers", "connector/internal/listen", "connector/internal/loglimit",
 		"connector/internal/metrics", "connector/internal/outbox", "connector/internal/pressure",
+		"connector/internal/closecause", "connector/internal/framelimits", "connector/internal/hooks",
+		"connector/internal/incoming", "connector/internal/login", "connector/internal/txbuffer",
 		"connector/internal/receipts", "connector/internal/socket", "connector/internal/tracing",
 		"connector/internal/traffic", "connector/resolve", "router", "router/exchange", "router/selector",
 		"bridge/fairqueue", "connector/internal/subquota", "connector/internal/failures",
 	},
-	"connector/internal/subquota": {"bridge/share", "connector/internal/clienterr", "router"},
-	"connector/internal/failures": {},
+	"connector/internal/subquota":    {"bridge/share", "connector/internal/clienterr", "router"},
+	"connector/internal/failures":    {},
+	"connector/internal/closecause":  {"bridge/stream", "connector/internal/clienterr"},
+	"connector/internal/framelimits": {"connector/config", "connector/frame", "connector/internal/clienterr"},
+	"connector/internal/hooks": {
+		"authz", "connector/auth", "connector/frame", "connector/internal/admin", "connector/internal/clienterr",
+		"connector/internal/closecause",
+	},
+	"connector/internal/incoming": {"connector/internal/clienterr", "router"},
+	"connector/internal/login": {
+		"connector/auth", "connector/frame", "connector/internal/listen", "connector/internal/socket",
+	},
+	"connector/internal/txbuffer": {"connector/config", "connector/internal/clienterr", "connector/internal/socket"},
 	"connector/internal/socket": {
 		"connector/frame", "connector/internal/clienterr", "connector/internal/listen",
 		"connector/internal/pressure",

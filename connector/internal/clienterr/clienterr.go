@@ -57,6 +57,9 @@ type Error struct {
 // New returns an error with the given text. The reason must be an element of AllReasons.
 func New(reason, text string) *Error { return &Error{Text: text, reason: reason} }
 
+// ErrTokenExpired means that the token or the credentials from the Login hook have expired.
+var ErrTokenExpired = New("expired", "token expired")
+
 // Newf returns an error for an invalid client request, with a formatted text. Its metrics label is "request".
 func Newf(format string, args ...any) *Error {
 	return &Error{Text: fmt.Sprintf(format, args...)}

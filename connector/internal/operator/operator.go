@@ -21,6 +21,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
@@ -55,7 +56,7 @@ type Node interface {
 	Drain(ctx context.Context) (int, error)
 	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
-		handleMessage func(session.Message)) (admin.TailSubscription, error)
+		handleMessage func(hooks.Message)) (admin.TailSubscription, error)
 }
 
 // Config holds the dependencies and settings of an Operator.

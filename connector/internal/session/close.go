@@ -9,23 +9,14 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
-const (
-	// lingerTimeout is how long a closing connection waits for the client to read the last frame.
-	lingerTimeout = time.Second
-	// shutdownWriteTimeout replaces limits.write_stall while the server is stopping. It is how long a write may block.
-	// A partial write restarts the timeout, so it can take up to 2 s to abort a client that has stopped reading.
-	shutdownWriteTimeout = time.Second
-)
-
-// Status codes of a WebSocket close frame (RFC 6455, 7.4.1).
-const (
-	wsGoingAway       = 1001
-	wsPolicyViolation = 1008
-)
+// shutdownWriteTimeout replaces limits.write_stall while the server is stopping. It is how long a write may block. A
+// partial write restarts the timeout, so it can take up to 2 s to abort a client that has stopped reading.
+const shutdownWriteTimeout = time.Second
 
 // teardown closes the connection after the read loop has ended with cause. It stops deliveries, requeues unacked
 // messages, lets the writer send the remaining frames and closes the socket. It runs on the reader goroutine.
@@ -44,8 +35,8 @@ func (c *Conn) teardown(receiptID string, cause error) {
 		s.stopDelivery()
 		s.releaseSubscriberSlot()
 	}
-	isGraceful := errors.Is(cause, errDisconnect) || isShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
-	peerGone := !isGraceful && isPeerGone(cause)
+	isGraceful := errors.Is(cause, closecause.ErrDisconnect) || closecause.IsShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
+	peerGone := !isGraceful && closecause.IsPeerGone(cause)
 	c.mu.Lock()
 	c.closedAbruptly = !isGraceful || errors.Is(cause, io.EOF)
 	c.mu.Unlock()
@@ -77,7 +68,7 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	c.owner.ReleaseUserSlot(c)
 	c.notifyDisconnected(reason)
 	c.owner.ReleaseConnectionSlot(c)
-	c.lingerClose(reason, peerGone)
+	closecause.Announce(c.netConn, reason, peerGone)
 	_ = c.netConn.Close() // The session has ended, so an error from Close does not matter.
 	c.logClose(reason)
 }
@@ -92,7 +83,7 @@ func (c *Conn) closeCause(readErr error) error {
 	return readErr
 }
 
-// startAbortTimer aborts the connection after lingerTimeout, in case the client does not read its ERROR. It does so
+// startAbortTimer aborts the connection after LingerTimeout, in case the client does not read its ERROR. It does so
 // only if the client was kicked, or lost its credentials or a permission. The caller calls stop to cancel the timer
 // when the writer has exited.
 func (c *Conn) startAbortTimer() (stop func()) {
@@ -101,7 +92,7 @@ func (c *Conn) startAbortTimer() (stop func()) {
 	if !c.evicted {
 		return func() {}
 	}
-	timer := time.AfterFunc(lingerTimeout, c.Abort)
+	timer := time.AfterFunc(closecause.LingerTimeout, c.Abort)
 	return func() { timer.Stop() }
 }
 
@@ -140,7 +131,7 @@ func (c *Conn) queueFinalFrame(receiptID string, cause error, isGraceful bool) {
 	switch {
 	case errors.Is(cause, errAlreadyFailed):
 		return // The ERROR has already been queued.
-	case isShutdown(cause):
+	case closecause.IsShutdown(cause):
 		receiptID = "" // The shutdown interrupted the client's last frame, so that frame gets no RECEIPT.
 		fallthrough
 	case isGraceful:
@@ -165,7 +156,7 @@ func (c *Conn) flushSends(done func(error)) {
 func (c *Conn) Abort() {
 	c.mu.Lock()
 	if c.closeErr == nil {
-		c.closeErr = ErrAborted
+		c.closeErr = closecause.ErrAborted
 	}
 	c.mu.Unlock()
 	c.closeNow()
@@ -194,11 +185,11 @@ func (c *Conn) interruptWriter(cause error) (stop func()) {
 	// so the connection must be closed.
 	_, needsAbort := c.netConn.(interface{ Abort() error })
 	switch {
-	// The client has timed out. Keep the connection open for up to lingerTimeout, so that the client can still receive
+	// The client has timed out. Keep the connection open for up to LingerTimeout, so that the client can still receive
 	// a close frame with the reason.
-	case needsAbort && errors.Is(cause, errReadTimeout):
+	case needsAbort && errors.Is(cause, closecause.ErrReadTimeout):
 		c.stopWriter()
-		timer := time.AfterFunc(lingerTimeout, c.closeSocket)
+		timer := time.AfterFunc(closecause.LingerTimeout, c.closeSocket)
 		return func() { timer.Stop() }
 	case needsAbort:
 		c.closeNow()
@@ -238,7 +229,7 @@ func (c *Conn) Kick(errorText string) {
 }
 
 // closeWithError queues an ERROR and closes the connection. If discardUnsent is set, unsent frames are dropped first. A
-// client that does not read the ERROR is aborted after lingerTimeout.
+// client that does not read the ERROR is aborted after LingerTimeout.
 func (c *Conn) closeWithError(err error, discardUnsent bool) {
 	c.mu.Lock()
 	if !c.closing.Load() {
@@ -250,44 +241,6 @@ func (c *Conn) closeWithError(err error, discardUnsent bool) {
 	}
 	c.mu.Unlock()
 	c.wakeWriter()
-}
-
-// lingerClose half-closes the socket and discards incoming data until the client closes too. Otherwise a TCP reset
-// could keep the client from reading the last frame. A WebSocket gets a close frame with the reason. If peerGone is
-// set, lingerClose does not wait.
-func (c *Conn) lingerClose(cause error, peerGone bool) {
-	switch nc := c.netConn.(type) {
-	case interface{ SendCloseFrame(code int, text string) }:
-		code, text := wsCloseReason(cause)
-		if code == 0 {
-			return // For a normal close, the Close call in teardown performs the WebSocket closing handshake.
-		}
-		nc.SendCloseFrame(code, text)
-	case interface{ CloseWrite() error }:
-		if !peerGone {
-			_ = nc.CloseWrite() // CloseWrite fails only if the client is already gone.
-		}
-	}
-	if peerGone {
-		return
-	}
-	if err := c.netConn.SetReadDeadline(time.Now().Add(lingerTimeout)); err != nil {
-		return
-	}
-	_, _ = io.Copy(io.Discard, c.netConn) // Discard input until the client closes or the read deadline passes.
-}
-
-// wsCloseReason returns the status code and text for a WebSocket close frame. The code is 0 for a normal close.
-func wsCloseReason(cause error) (code int, text string) {
-	switch {
-	case errors.Is(cause, errDisconnect), errors.Is(cause, io.EOF), clienterr.From(cause).Text == "":
-		return 0, ""
-	case isShutdown(cause):
-		return wsGoingAway, "server shutting down"
-	case errors.Is(cause, errReadTimeout):
-		return wsPolicyViolation, cause.Error()
-	}
-	return wsPolicyViolation, "see the ERROR frame"
 }
 
 // requeueUnsentMessages requeues the ack:auto deliveries that never reached the socket.

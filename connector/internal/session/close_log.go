@@ -2,11 +2,11 @@ package session
 
 import (
 	"errors"
-	"io"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
@@ -18,7 +18,7 @@ func (c *Conn) logClose(cause error) {
 		c.log.Debug(loglimit.ClientDisconnected, "cause", cause.Error())
 		return
 	}
-	reason := auditReason(cause)
+	reason := closecause.AuditReason(cause)
 	framesReceived, framesSent := traffic.Total(c.traffic.FramesReceived[:]), traffic.Total(c.traffic.FramesSent[:])
 	attrs := []any{
 		"session", c.sessionID, "reason", reason, "duration", time.Since(c.loginInfo.connectedAt).Round(time.Millisecond).String(),
@@ -26,7 +26,7 @@ func (c *Conn) logClose(cause error) {
 	}
 	if ws, ok := c.netConn.(interface {
 		PeerCloseReason() (code int, text string)
-	}); ok && reason == reasonClosed {
+	}); ok && reason == closecause.ReasonClosed {
 		if code, text := ws.PeerCloseReason(); code != 0 {
 			attrs = append(attrs, "close_code", code, "close_text", clienterr.Printable(text))
 		}
@@ -39,7 +39,7 @@ func (c *Conn) logCloseError(cause error) {
 	c.mu.Lock()
 	closeErr := c.closeErr
 	c.mu.Unlock()
-	if closeErr == nil || isShutdown(closeErr) || errors.Is(closeErr, ErrAborted) {
+	if closeErr == nil || closecause.IsShutdown(closeErr) || errors.Is(closeErr, closecause.ErrAborted) {
 		return
 	}
 	clientErr := clienterr.From(closeErr)
@@ -53,29 +53,6 @@ func (c *Conn) logCloseError(cause error) {
 	default:
 		c.log.Error("connection closed after an internal error", "session", c.sessionID, "err", closeErr)
 	}
-}
-
-// reasonClosed means that the client closed the socket without DISCONNECT, possibly in the middle of a frame.
-const reasonClosed = "closed"
-
-// auditReason returns the reason that the audit log gives for a closed connection. If the connection ended with an
-// ERROR frame, the result is the same word that the metrics use for that error, such as "slow_consumer".
-func auditReason(cause error) string {
-	switch {
-	case errors.Is(cause, errDisconnect):
-		return "disconnect"
-	case errors.Is(cause, io.EOF), errors.Is(cause, io.ErrUnexpectedEOF):
-		return reasonClosed
-	case errors.Is(cause, errReadTimeout):
-		return "silent"
-	case errors.Is(cause, ErrAborted):
-		return "cut"
-	case isShutdown(cause):
-		return "stopping"
-	case isNetError(cause):
-		return "lost"
-	}
-	return clienterr.Reason(clienterr.From(cause))
 }
 
 // recordRefusal records the ERROR that the client received, for the admin API.

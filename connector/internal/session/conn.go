@@ -21,13 +21,19 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
+	"github.com/natstomp/natstomp/connector/internal/framelimits"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
+	"github.com/natstomp/natstomp/connector/internal/incoming"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/login"
 	"github.com/natstomp/natstomp/connector/internal/outbox"
 	"github.com/natstomp/natstomp/connector/internal/receipts"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/internal/subquota"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/connector/internal/txbuffer"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -41,7 +47,7 @@ type Conn struct {
 	id              string // shown in the admin API; also the first part of every message id
 	log             *slog.Logger
 	auditLog        *slog.Logger
-	hooks           *Hooks
+	hooks           hooks.Caller[*Conn]
 	publicSession   any // the *connector.Session of this connection, created by Env.NewPublicSession
 	writerWG        sync.WaitGroup
 	backgroundWG    sync.WaitGroup // the goroutines started by runInBackground
@@ -60,7 +66,7 @@ type Conn struct {
 	// userName is the client's identity. Each user has a separate namespace for durable subscription names and
 	// x-dedup-id values. shareOwner owns the queues and durable subscriptions that the client creates (package share).
 	userName, shareOwner  string
-	handshake             webSocketHandshake       // login data from the WebSocket's HTTP request; cleared after CONNECT
+	handshake             login.Handshake          // login data from the WebSocket's HTTP request; cleared after CONNECT
 	subs                  map[string]*subscription // keyed by subscription id; see subscriptionKey
 	subsByIndex           map[uint32]*subscription
 	lastMsgNumByClosedSub map[uint32]uint64 // maps the index of a closed subscription to its last message number
@@ -69,22 +75,20 @@ type Conn struct {
 	maxForgottenSubIndex uint32
 	lastSubIndex         uint32
 	noLocalSubCount      int // the number of subscriptions with no-local
-	transactions         map[string]*transaction
-	txBytes              int
+	transactions         txbuffer.Buffer[txOperation]
 	replySubs            map[replyDestKey]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
 	routeCache           map[string]router.Route        // the parsed destinations of earlier SENDs
 	ackBuf               [1]stream.Delivery             // saves an allocation for an ACK of one message
 	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then
 	// flush the NATS connection.
 	needsNATSFlush bool
-	// requestReplyToPrefix starts the reply-to header of each /command or /query request that this client receives.
-	requestReplyToPrefix string
-	sendSpan             trace.Span // the span of the SEND being handled, or nil
-	frameRate            frameRateCounter
-	maxBodyBytes         int // the body limit that the decoder currently applies
+	sendSpan       trace.Span // the span of the SEND being handled, or nil
+	frameRate      framelimits.Rate
+	maxBodyBytes   int // the body limit that the decoder currently applies
 
 	sender             backend.Sender
 	subscriptionMemory subquota.Account
+	incomingRequests   incoming.Requests // requests that this client must reply to
 
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
@@ -104,7 +108,6 @@ type Conn struct {
 	loginInfo        loginDetails
 	unregistered     bool              // the connection no longer appears in the admin API and the metrics
 	metadata         map[string]string // the metadata that the Login hook returned for the user
-	hookLock         chan struct{}     // serializes hooks: holds a value while a hook runs; created on first use
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
 	outbox           outbox.Outbox[*subscription]
@@ -117,13 +120,8 @@ type Conn struct {
 	unackedCount     int                           // the number of deliveries that still need an ack to JetStream
 	unackedBytes     int                           // the total size in bytes of the unacked deliveries
 	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
-	incomingRequests map[uint64]incomingRequest    // requests that this client must reply to, by number
-	lastRequestNum   uint64                        // the number of the newest incoming request
 
-	// writeStallTimer measures how long the client has not read any output. readStallTimer measures how long it has not
-	// sent any data. When the server reaches memory_limit, it closes stalled clients first.
-	writeStallTimer, readStallTimer stallTimer
-	bytesWrittenAtPause             uint64 // outbox.BytesWritten when publishers were last paused
+	stalls socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first
 
 	pullBlocked bool // a subscription could not fetch messages because of the connection's limits
 	// nextSubToPull is the subscription that is waiting for acks to free room under limits.unacked or
@@ -162,27 +160,25 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		id:                    headers.NewConnectionID(),
 		log:                   env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
 		auditLog:              env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		hooks:                 &env.Hooks,
 		writerWakeup:          make(chan struct{}, 1),
 		subs:                  make(map[string]*subscription),
 		subsByIndex:           make(map[uint32]*subscription),
 		lastMsgNumByClosedSub: make(map[uint32]uint64),
-		transactions:          make(map[string]*transaction),
 		routeCache:            make(map[string]router.Route),
 		pullSubs:              make(map[*subscription]struct{}),
 		sender:                env.Backend.NewSender(),
 		acceptedAt:            time.Now(),
 	}
-	c.handshake, c.publicSession = env.handshakeOf(upgradeRequest), env.NewPublicSession(c)
+	c.handshake, c.publicSession = login.NewHandshake(upgradeRequest, env.TokenCookie, env.Hooks.Login != nil), env.NewPublicSession(c)
 	c.receipts.SpaceFreed.L = &c.mu
 	c.writeStallGuard = socket.NewStallGuard(nc, env.Limits.WriteStall)
 	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
-	if c.transport == traffic.InProcess {
-		c.hooks = &noHooks
-	} else {
+	c.transactions = txbuffer.New[txOperation](&env.Limits, &c.heldMemory)
+	c.initHooks()
+	if c.transport != traffic.InProcess {
 		c.heldMemory.Budget = env.MemoryBudget
 	}
-	c.decoder = frame.NewDecoder(&c.reader, env.handshakeLimits())
+	c.decoder = frame.NewDecoder(&c.reader, framelimits.BeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
 	return c
 }
 
@@ -197,7 +193,8 @@ func (c *Conn) Serve() {
 	c.reader.MarkDone()
 	// Drop the decoder's buffer and the open transactions before the teardown, because other connections may be waiting
 	// for memory.
-	c.decoder, c.transactions = nil, nil
+	c.decoder = nil
+	c.transactions.Clear()
 	c.heldMemory.ReleaseAll()
 	c.teardown(receiptID, err)
 	c.subscriptionMemory.Close()
@@ -242,24 +239,24 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 func (c *Conn) classifyReadError(err error) error {
 	if listen.WasClosedByStall(c.netConn) {
 		c.abortStalledConn()
-		return ErrAborted
+		return closecause.ErrAborted
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return c.rewordLimitError(err)
+		return framelimits.RewordError(err, &c.env.Limits, c.connected)
 	}
 	switch {
 	case c.closing.Load():
 		return errAlreadyFailed
 	case c.reader.IsInterrupted():
-		return ErrStopping
+		return closecause.ErrStopping
 	case c.connected:
-		err := fmt.Errorf("%w for %v, which is twice the heart-beat interval", errReadTimeout, c.reader.IdleTimeout)
+		err := fmt.Errorf("%w for %v, which is twice the heart-beat interval", closecause.ErrReadTimeout, c.reader.IdleTimeout)
 		c.auditLog.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
 			"reason", err.Error())
 		return err
 	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
 	case c.traffic.BytesIn.Load() == 0:
-		return fmt.Errorf("%w within limits.connect_timeout (%v)", errReadTimeout, c.env.Limits.ConnectTimeout)
+		return fmt.Errorf("%w within limits.connect_timeout (%v)", closecause.ErrReadTimeout, c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame received within limits.connect_timeout (%s); a frame must end with a NUL byte",
 		c.env.Limits.ConnectTimeout)
@@ -283,7 +280,7 @@ func (c *Conn) failLocked(err error, receiptID string) {
 	}
 	c.closing.Store(true)
 	c.closeErr = err
-	if e := clienterr.From(err); !isShutdown(err) && e.Text != "" {
+	if e := clienterr.From(err); !closecause.IsShutdown(err) && e.Text != "" {
 		c.env.Metrics.CountError(clienterr.Reason(e))
 		errorFrame := clienterr.Encode(c.version, e, receiptID)
 		c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
@@ -322,41 +319,6 @@ func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }
 
 // applyFrameLimits gives the decoder the limits that apply after CONNECT.
 func (c *Conn) applyFrameLimits() {
-	l := &c.env.Limits
 	c.maxBodyBytes = int(c.env.MaxBodyBytes.Load())
-	c.decoder.SetLimits(frame.Limits{
-		Headers: l.Headers, HeaderLine: int(l.HeaderLine), HeaderBytes: int(l.HeaderBytes), Body: c.maxBodyBytes,
-	})
-}
-
-// rewordLimitError corrects the setting that a frame.LimitError names. A header line of CONNECT is limited by
-// limits.passcode, not limits.header_line. A body may be limited by NATS's max_payload, not limits.body. Other errors
-// are returned unchanged.
-func (c *Conn) rewordLimitError(err error) error {
-	var limitErr *frame.LimitError
-	if !errors.As(err, &limitErr) {
-		return err
-	}
-	switch {
-	case limitErr.Name == "header_line" && !c.connected:
-		passcodeErr := *limitErr
-		passcodeErr.Name = "passcode"
-		return &passcodeErr
-	case limitErr.Name == "body" && limitErr.Max < int(c.env.Limits.Body):
-		return clienterr.Newf("body too large, the limit is %d bytes (max_payload of the NATS server minus space for headers)",
-			limitErr.Max)
-	}
-	return err
-}
-
-// handshakeLimits returns the decoder's limits before CONNECT. The longest header of a CONNECT frame is the passcode or
-// token, so limits.passcode serves as the limit for every header line.
-func (e *Env) handshakeLimits() frame.Limits {
-	l := &e.Limits
-	return frame.Limits{
-		Headers:    l.Headers,
-		HeaderLine: int(l.Passcode),
-		Body:       int(e.MaxBodyBytes.Load()),
-		Frame:      int(l.FrameBeforeConnect),
-	}
+	c.decoder.SetLimits(framelimits.AfterConnect(&c.env.Limits, c.maxBodyBytes))
 }

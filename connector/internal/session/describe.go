@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
@@ -91,10 +92,10 @@ func (c *Conn) Transport() traffic.Transport { return c.transport }
 func (c *Conn) IsClosing() bool { return c.closing.Load() }
 
 // User returns the identity of the client. The Roles slice is a copy, but the Metadata map is shared.
-func (c *Conn) User() User {
+func (c *Conn) User() hooks.User {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return User{
+	return hooks.User{
 		Name: c.authIdentity.Name, Roles: slices.Clone(c.authIdentity.Roles),
 		Expires: c.authIdentity.Expires, Metadata: c.metadata,
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/failures"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
@@ -47,9 +48,9 @@ type Env struct {
 	Authorizer    *authz.Authorizer // nil if every client may do everything
 
 	// Callbacks into the server and the host application.
-	Hooks Hooks
+	Hooks hooks.Set[*Conn]
 	// RouteExchange returns the destinations for a message that was sent to an exchange of the host application.
-	RouteExchange func(c *Conn, name string, m *Message) []string
+	RouteExchange func(c *Conn, name string, m *hooks.Message) []string
 	// NewPublicSession creates the value that represents a connection to the host application.
 	NewPublicSession func(c *Conn) any
 	// CheckAvailable returns nil if the server can accept a CONNECT, and otherwise the reason why it cannot.

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 	"errors"
-	"net/http"
 	"net/netip"
 	"slices"
 	"time"
@@ -11,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
@@ -24,31 +23,14 @@ const expiryCheckInterval = 30 * time.Second
 
 var (
 	errAuthentication     = clienterr.New("authentication", auth.AuthFailedText)
-	errTokenExpired       = clienterr.New("expired", "token expired")
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
-
-// webSocketHandshake holds the parts of a WebSocket's HTTP request that the login needs.
-type webSocketHandshake struct {
-	token   string        // the bearer token, or empty
-	request *http.Request // nil unless there is a Login hook
-}
 
 // authenticate verifies the credentials of a CONNECT frame, and sets the connection's identity and permissions.
 // Connections of the host application are trusted.
 func (c *Conn) authenticate(f *frame.Frame) error {
-	headerValue := func(name string) string {
-		v, _ := f.Lookup(name)
-		return string(v)
-	}
-	if r := listen.TakeFirstSendRequest(c.netConn); r != nil {
-		c.handshake = c.env.handshakeOf(r)
-	}
-	credentials := auth.Credentials{
-		ClientID: headerValue("client-id"), Login: headerValue("login"), Passcode: headerValue("passcode"),
-		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),
-	}
-	defer func() { c.handshake = webSocketHandshake{} }()
+	credentials := c.handshake.Credentials(f, c.netConn)
+	defer c.handshake.Clear()
 	if c.transport == traffic.InProcess {
 		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}
@@ -118,7 +100,7 @@ func (c *Conn) resetExpiryTimer() {
 func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
 		// The shutdown may have interrupted the verification of valid credentials, so do not count a failed login.
-		return ErrStopping
+		return closecause.ErrStopping
 	}
 	code := auth.CodeInvalidIdentity
 	var refusedErr *auth.RefusedError
@@ -185,7 +167,7 @@ func (c *Conn) checkExpiry() {
 		c.revokeAccess(errCertificateExpired)
 		return
 	}
-	c.revokeAccess(errTokenExpired)
+	c.revokeAccess(clienterr.ErrTokenExpired)
 }
 
 // contextWithTimeout returns a context that is canceled after timeout or when the connection stops reading.
@@ -203,19 +185,6 @@ func (c *Conn) contextWithTimeout(timeout time.Duration) (context.Context, conte
 
 // remoteIP returns the client's IP address, or the zero Addr for an in-process connection.
 func (c *Conn) remoteIP() netip.Addr { return socket.RemoteIP(c.netConn) }
-
-// handshakeOf extracts the login data from r, which may be nil.
-func (e *Env) handshakeOf(r *http.Request) (h webSocketHandshake) {
-	if r == nil {
-		return h
-	}
-	h.token = auth.BearerToken(r, e.TokenCookie)
-	if e.Hooks.Login != nil {
-		// Detach the request from its cancellation, but keep the values that HTTP middleware has put into its context.
-		h.request = r.WithContext(context.WithoutCancel(r.Context()))
-	}
-	return h
-}
 
 // RecheckUser updates the roles of a client that logged in with a password, after the users file has been reloaded. It
 // closes the connection if the user has been removed or has lost a permission that a subscription needs.

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/incoming"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
@@ -172,7 +173,7 @@ func (c *Conn) sendToReplyDest(route router.Route, f *frame.Frame, done func(err
 func (c *Conn) checkSendToReplyDest(route router.Route) error {
 	channel, err := c.replyChannelOf(route)
 	if err == nil && channel == "" {
-		_, _, err = c.findRequest(route)
+		err = c.incomingRequests.Check(route)
 	}
 	return err
 }
@@ -183,7 +184,7 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	switch {
 	case route.Pattern == router.Reply && rpc.IsAddress(route.Channel):
 		return route.Channel, nil
-	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestReplyToMarker):
+	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, incoming.ChannelMarker):
 		return "", nil
 	}
 	if s := c.replySubs[replyDestKeyOf(route)]; s != nil && route.Pattern != router.Reply {

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -31,7 +32,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	} else {
 		err = c.sendToOneDestination(f)
 	}
-	if errors.Is(err, ErrHandled) {
+	if errors.Is(err, hooks.ErrHandled) {
 		c.sendReceipt(c.receiptIDOf(f))
 		return nil
 	}

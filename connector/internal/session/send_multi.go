@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -219,10 +220,10 @@ func withCopyOfFrame(sends []bridge.Send, f *frame.Frame) []bridge.Send {
 func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 	f *frame.Frame,
 ) (targets []exchange.Target, err error) {
-	m, _ := c.messageOf(f)
+	m, _ := hooks.MessageOf(f)
 	m.Destination = source.Destination
 	var destinations []string
-	if err := c.callHook("Exchanges", func() error {
+	if err := c.hooks.Call("Exchanges", func() error {
 		destinations = c.env.RouteExchange(c, e.Name, m)
 		return nil
 	}); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/txbuffer"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -22,11 +23,8 @@ const txOperationOverheadBytes = 128
 // maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
 const maxCommitIDSize = 128
 
-// transaction buffers frames until COMMIT. Its name is valid only on its connection.
-type transaction struct {
-	operations []txOperation
-	sizeBytes  int
-}
+// transaction holds the frames of one transaction.
+type transaction = txbuffer.Transaction[txOperation]
 
 // txOperation is one frame of a transaction: a SEND, or else an ACK or NACK.
 type txOperation struct {
@@ -41,13 +39,9 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if _, isOpen := c.transactions[string(name)]; isOpen {
-		return clienterr.Newf("transaction %s is already open", clienterr.Sanitize(name))
+	if err := c.transactions.Begin(string(name)); err != nil {
+		return err
 	}
-	if limit := c.env.Limits.Transactions; limit > 0 && len(c.transactions) >= limit {
-		return clienterr.Newf("too many open transactions, limits.transactions is %d", limit)
-	}
-	c.transactions[string(name)] = &transaction{}
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
@@ -67,22 +61,7 @@ func (c *Conn) removeTransaction(f *frame.Frame) (*transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := c.findTransaction(string(name))
-	if err != nil {
-		return nil, err
-	}
-	delete(c.transactions, string(name))
-	c.txBytes -= t.sizeBytes
-	c.heldMemory.AddTransactionBytes(-t.sizeBytes)
-	return t, nil
-}
-
-func (c *Conn) findTransaction(name string) (*transaction, error) {
-	t, ok := c.transactions[name]
-	if !ok {
-		return nil, clienterr.Newf("transaction %s is not open on this connection", clienterr.Sanitize(name))
-	}
-	return t, nil
+	return c.transactions.Remove(string(name))
 }
 
 // sendInTransaction adds a SEND to its transaction. The RECEIPT only means that the frame was accepted.
@@ -103,7 +82,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	for _, target := range viaExchanges {
 		size += txOperationOverheadBytes + len(target.Destination)
 	}
-	t, err := c.growTransaction(name, size)
+	t, err := c.transactions.Reserve(name, size)
 	if err != nil {
 		return err
 	}
@@ -112,7 +91,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.env.Backend.CheckSize(s); err != nil {
 		return err
 	}
-	t.operations = append(t.operations, txOperation{send: &s, viaExchanges: viaExchanges})
+	t.Operations = append(t.Operations, txOperation{send: &s, viaExchanges: viaExchanges})
 	return nil
 }
 
@@ -127,34 +106,13 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 			return ack.unknownMessageError()
 		}
 	}
-	t, err := c.growTransaction(name, txOperationOverheadBytes)
+	t, err := c.transactions.Reserve(name, txOperationOverheadBytes)
 	if err != nil {
 		return err
 	}
-	t.operations = append(t.operations, txOperation{ack: ack})
+	t.Operations = append(t.Operations, txOperation{ack: ack})
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
-}
-
-// growTransaction counts one more frame of size bytes against the transaction limits, and returns the transaction.
-func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
-	t, err := c.findTransaction(name)
-	if err != nil {
-		return nil, err
-	}
-	limits := &c.env.Limits
-	if limit := limits.TransactionFrames; limit > 0 && len(t.operations) >= limit {
-		return nil, clienterr.Newf("transaction %s has too many frames, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
-	}
-	if limit := int(limits.TransactionBytes); limit > 0 && c.txBytes+size > limit {
-		return nil, clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
-	}
-	t.sizeBytes += size
-	c.txBytes += size
-	if !c.heldMemory.AddTransactionBytes(size) {
-		return nil, clienterr.ErrMemoryLimit
-	}
-	return t, nil
 }
 
 // handleCommit handles COMMIT. SENDs to a single stream are stored as one batch. A transaction with only acks applies
@@ -180,17 +138,17 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		}
 		if committed {
 			c.ackRedeliveredMessages(t)
-			c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil), stream.ErrDuplicate)
+			c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), t.SizeBytes, nil), stream.ErrDuplicate)
 			return nil
 		}
 	}
 	// Do not store the x-dedup-id of an empty transaction. Committing an empty transaction needs no permission, so any
 	// client could use it to fill the store with ids.
-	p, err := c.planCommit(t, id != "" && len(t.operations) > 0)
+	p, err := c.planCommit(t, id != "" && len(t.Operations) > 0)
 	if err != nil {
 		return err
 	}
-	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil)
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.SizeBytes, nil)
 	complete := func(err error) { c.completeReceipt(receiptSlot, err) }
 	if len(p.unstoredSends) == 0 && !p.needsRedoRecord {
 		c.commitDirectly(p, complete)
@@ -231,7 +189,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 // ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but
 // the messages that it acks may have been redelivered since then.
 func (c *Conn) ackRedeliveredMessages(t *transaction) {
-	for _, op := range t.operations {
+	for _, op := range t.Operations {
 		if op.send != nil || op.ack.isNack || op.ack.sub == nil {
 			continue
 		}
@@ -272,8 +230,8 @@ type commitPlan struct {
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopicSends []bridge.Send
-	p.storedSends = make([]bridge.Send, 0, len(t.operations))
-	for _, op := range t.operations {
+	p.storedSends = make([]bridge.Send, 0, len(t.Operations))
+	for _, op := range t.Operations {
 		if op.send == nil {
 			p.acks = append(p.acks, op.ack)
 			continue

@@ -9,7 +9,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/outbox"
 )
 
@@ -43,7 +43,7 @@ func (c *Conn) writeLoop() {
 		for _, b := range burst {
 			buffers = append(buffers, b.Data)
 		}
-		if err := c.write(buffers); err != nil {
+		if err := c.writeStallGuard.Write(c.netConn, buffers); err != nil {
 			c.handleWriteError(err)
 			return
 		}
@@ -71,38 +71,13 @@ func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Ti
 		return true
 	case <-timer.C:
 	}
-	if err := c.write(net.Buffers{{'\n'}}); err != nil {
+	if err := c.writeStallGuard.Write(c.netConn, net.Buffers{{'\n'}}); err != nil {
 		c.handleWriteError(err)
 		return false
 	}
 	c.traffic.BytesOut.Add(1)
 	*lastWrite = time.Now()
 	return true
-}
-
-// write writes all of buffers. It fails if the socket accepts no data for limits.write_stall.
-func (c *Conn) write(buffers net.Buffers) error {
-	var grace listen.DeadlineGrace
-	var deadlineExtension time.Duration
-	for {
-		deadline, err := c.writeStallGuard.SetNextDeadline(c.netConn, deadlineExtension)
-		if err != nil {
-			return err
-		}
-		n, err := buffers.WriteTo(c.netConn)
-		switch {
-		case err == nil:
-			return nil
-		case !errors.Is(err, os.ErrDeadlineExceeded):
-			return err
-		case n > 0:
-			grace, deadlineExtension = listen.DeadlineGrace{}, 0
-		default:
-			if deadlineExtension = grace.Extension(deadline); deadlineExtension == 0 {
-				return err
-			}
-		}
-	}
 }
 
 // handleWriteError aborts the connection if the write timed out, which means that the client has stopped reading. After
@@ -123,7 +98,7 @@ func (c *Conn) abortStalledConn() {
 	c.mu.Lock()
 	isFirstCause, sessionID := c.closeErr == nil, c.loginInfo.sessionID
 	if isFirstCause {
-		c.closeErr = ErrAborted
+		c.closeErr = closecause.ErrAborted
 	}
 	c.mu.Unlock()
 	c.closeNow()

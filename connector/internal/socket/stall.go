@@ -2,7 +2,9 @@ package socket
 
 import (
 	"cmp"
+	"errors"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -24,9 +26,35 @@ func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
 	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc), timeout: timeout}
 }
 
-// SetNextDeadline sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual
-// timeout. SetNextDeadline returns net.ErrClosed after Stop.
-func (g *StallGuard) SetNextDeadline(nc net.Conn, timeoutOverride time.Duration) (deadline time.Time, err error) {
+// Write writes all of buffers to nc. It returns os.ErrDeadlineExceeded if the socket accepts no data for the guard's
+// timeout, and net.ErrClosed after Stop.
+func (g *StallGuard) Write(nc net.Conn, buffers net.Buffers) error {
+	var grace listen.DeadlineGrace
+	var deadlineExtension time.Duration
+	for {
+		deadline, err := g.setNextDeadline(nc, deadlineExtension)
+		if err != nil {
+			return err
+		}
+		n, err := buffers.WriteTo(nc)
+		switch {
+		case err == nil:
+			return nil
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			return err
+		case n > 0:
+			grace, deadlineExtension = listen.DeadlineGrace{}, 0
+		default:
+			if deadlineExtension = grace.Extension(deadline); deadlineExtension == 0 {
+				return err
+			}
+		}
+	}
+}
+
+// setNextDeadline sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual
+// timeout. setNextDeadline returns net.ErrClosed after Stop.
+func (g *StallGuard) setNextDeadline(nc net.Conn, timeoutOverride time.Duration) (deadline time.Time, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.stopped {

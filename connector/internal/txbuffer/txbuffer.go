@@ -1,0 +1,92 @@
+// Package txbuffer holds the open transactions of one connection until COMMIT or ABORT, within limits.transactions,
+// limits.transaction_frames, limits.transaction_bytes and memory_limit.
+package txbuffer
+
+import (
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/socket"
+)
+
+// Transaction holds the buffered frames of one transaction, each as an Op.
+type Transaction[Op any] struct {
+	Operations []Op // in the order of the client's frames; call Buffer.Reserve before each append
+	SizeBytes  int  // the total size that has been reserved
+}
+
+// Buffer holds the open transactions of a connection by name. It is not safe for concurrent use. All its errors are
+// meant for the client.
+type Buffer[Op any] struct {
+	limits *config.Limits
+	memory *socket.Memory
+	open   map[string]*Transaction[Op]
+}
+
+// New returns an empty buffer that counts the size of its transactions in memory.
+func New[Op any](limits *config.Limits, memory *socket.Memory) Buffer[Op] {
+	return Buffer[Op]{limits: limits, memory: memory, open: make(map[string]*Transaction[Op])}
+}
+
+// Begin opens a transaction. It fails if the name is in use or too many transactions are open.
+func (b *Buffer[Op]) Begin(name string) error {
+	if _, isOpen := b.open[name]; isOpen {
+		return clienterr.Newf("transaction %s is already open", clienterr.Sanitize(name))
+	}
+	if limit := b.limits.Transactions; limit > 0 && len(b.open) >= limit {
+		return clienterr.Newf("too many open transactions, limits.transactions is %d", limit)
+	}
+	b.open[name] = &Transaction[Op]{}
+	return nil
+}
+
+// CheckOpen returns an error unless the named transaction is open.
+func (b *Buffer[Op]) CheckOpen(name string) error {
+	_, err := b.find(name)
+	return err
+}
+
+func (b *Buffer[Op]) find(name string) (*Transaction[Op], error) {
+	t, ok := b.open[name]
+	if !ok {
+		return nil, clienterr.Newf("transaction %s is not open on this connection", clienterr.Sanitize(name))
+	}
+	return t, nil
+}
+
+// Reserve counts one more frame of size bytes against the limits, and returns the transaction to which the caller
+// appends the frame. It fails if the transaction is not open or a limit is exceeded.
+func (b *Buffer[Op]) Reserve(name string, size int) (*Transaction[Op], error) {
+	t, err := b.find(name)
+	if err != nil {
+		return nil, err
+	}
+	if limit := b.limits.TransactionFrames; limit > 0 && len(t.Operations) >= limit {
+		return nil, clienterr.Newf("transaction %s has too many frames, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
+	}
+	if limit := int(b.limits.TransactionBytes); limit > 0 && b.memory.TransactionBytes()+size > limit {
+		return nil, clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
+	}
+	t.SizeBytes += size
+	if !b.memory.AddTransactionBytes(size) {
+		return nil, clienterr.ErrMemoryLimit
+	}
+	return t, nil
+}
+
+// Remove closes and returns the named transaction, and stops counting its size. It fails if the transaction is not
+// open.
+func (b *Buffer[Op]) Remove(name string) (*Transaction[Op], error) {
+	t, err := b.find(name)
+	if err != nil {
+		return nil, err
+	}
+	delete(b.open, name)
+	b.memory.AddTransactionBytes(-t.SizeBytes)
+	return t, nil
+}
+
+// Clear discards all open transactions and stops counting their size.
+func (b *Buffer[Op]) Clear() {
+	clear(b.open)
+	b.memory.AddTransactionBytes(-b.memory.TransactionBytes())
+}

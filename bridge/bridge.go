@@ -53,6 +53,9 @@ type QueueConfig struct {
 	MaxQueues int
 	// Settings returns the settings of a channel's queue. By default all queues have the zero settings.
 	Settings func(channel string) QueueSettings
+	// DeadLetterQueue is the channel of the queue that receives the dead letters of all destinations that have no
+	// target of their own. If it is empty, each destination uses DeadLetterPrefix and its channel.
+	DeadLetterQueue string
 	// DedupWindow is how long JetStream remembers a message id.
 	DedupWindow time.Duration
 	// Watermarks maps each stream's name to the highest sequence that may have been delivered before this start.

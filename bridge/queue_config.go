@@ -58,6 +58,9 @@ type QueueSettings struct {
 	IdleExpiry time.Duration
 	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
 	AutoDeleteDelay time.Duration
+	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
+	// QueueConfig.DeadLetterQueue applies.
+	DeadLetterQueue string
 	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
 	// count towards QueueConfig.MaxQueues.
 	IsDeclared bool

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
@@ -64,6 +65,10 @@ func (*MemoryBackend) Ready() error { return nil }
 func (*MemoryBackend) Durability() string { return "memory" }
 
 func (*MemoryBackend) CheckSize(bridge.Send) error { return nil }
+
+func (*MemoryBackend) DeadLetterTarget(source router.Route) (string, bool) {
+	return "", !redo.IsDLQ(source)
+}
 
 // WasCommitted always fails as if NATS were unavailable.
 func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }

@@ -205,11 +205,12 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		RequestTimeout: s.cfg.RPC.Timeout,
 		UserShare:      s.cfg.Limits.UserShare,
 		Queues: bridge.QueueConfig{
-			MaxQueues:     s.cfg.Limits.Queues,
-			Settings:      resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
-			DedupWindow:   s.cfg.Queues.DedupWindow,
-			Watermarks:    watermarks.MaxDeliveredSeqByStream,
-			CleanShutdown: watermarks.WasCleanShutdown,
+			MaxQueues:       s.cfg.Limits.Queues,
+			Settings:        resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
+			DedupWindow:     s.cfg.Queues.DedupWindow,
+			DeadLetterQueue: s.cfg.Queues.DeadLetterQueue,
+			Watermarks:      watermarks.MaxDeliveredSeqByStream,
+			CleanShutdown:   watermarks.WasCleanShutdown,
 		},
 		Store: bridge.StoreConfig{
 			MaxAge:        s.cfg.Store.MaxAge,

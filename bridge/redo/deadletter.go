@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -60,6 +61,9 @@ type DeadLetter struct {
 	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
 	// still ack or nack the message.
 	Done func(error)
+
+	// hasTargetFailed is true once the move to the queue that Bridge.DeadLetterTarget names has failed.
+	hasTargetFailed bool
 }
 
 // IsDLQ reports whether route is a dead-letter queue. Such a queue has no dead-letter queue of its own.
@@ -150,7 +154,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			l.cfg.Logger.Info("message was not dead-lettered because it expired or was deleted", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
 		default:
-			deadLetter.Done(fmt.Errorf("preparing a dead letter: %w", err))
+			l.finishMove(deadLetter, fmt.Errorf("preparing a dead letter: %w", err))
 			continue
 		}
 		tx.Acks, preparedDeadLetters = append(tx.Acks, deadLetter.Delivery), append(preparedDeadLetters, deadLetter)
@@ -168,8 +172,34 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		return
 	}
 	for _, deadLetter := range preparedDeadLetters {
-		deadLetter.Done(err)
+		l.finishMove(deadLetter, err)
 	}
+}
+
+// finishMove reports the result of a move. If a configured or client-chosen target had no room, finishMove first tries
+// the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues.
+func (l *Log) finishMove(deadLetter DeadLetter, err error) {
+	hasNoRoom := errors.Is(err, stream.ErrQueueFull) || errors.Is(err, ErrEarlierTransactionWaits) ||
+		errors.Is(err, bridge.ErrQueueLimit) || errors.Is(err, share.ErrQueues)
+	if target := l.targetOf(deadLetter); hasNoRoom && target != "" && !errors.Is(err, ErrCommitInDoubt) {
+		now := time.Now().Unix() / 60
+		if l.lastFallbackWarningMinute.Swap(now) != now {
+			l.cfg.Logger.Warn("dead-letter queue has no room; using the dead-letter queue of the destination instead",
+				"queue", target, "channel", deadLetter.SourceRoute.Channel, "err", err)
+		}
+		deadLetter.hasTargetFailed = true
+		l.moveDeadLetterBatch([]DeadLetter{deadLetter})
+		return
+	}
+	deadLetter.Done(err)
+}
+
+// targetOf returns the channel of the queue to move a message to, or "" for its destination's own dead-letter queue.
+func (l *Log) targetOf(deadLetter DeadLetter) (channel string) {
+	if !deadLetter.hasTargetFailed {
+		channel, _ = l.cfg.Bridge.DeadLetterTarget(deadLetter.SourceRoute)
+	}
+	return channel
 }
 
 // prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
@@ -186,6 +216,11 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, m.Subject)
 	if !ok {
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
+	}
+	if target := l.targetOf(deadLetter); target != "" {
+		if dlq, err = l.cfg.Router.ParseQueueName(target); err != nil {
+			return send, err
+		}
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)

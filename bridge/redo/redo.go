@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -65,6 +66,8 @@ type Log struct {
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
 	deadLetters     deadLetterBacklog
+	// lastFallbackWarningMinute limits the warnings about full dead-letter queues to one a minute.
+	lastFallbackWarningMinute atomic.Int64
 
 	mu                 sync.Mutex
 	recordIDs          recordIDGenerator           // guarded by mu

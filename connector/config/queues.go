@@ -10,8 +10,15 @@ type Queues struct {
 	// the message is redelivered. Default 10 m.
 	AckTimeout time.Duration `yaml:"ack_timeout"`
 	// MaxDeliveries is the number of failed deliveries after which a message moves to the dead-letter queue. A delivery
-	// fails on a NACK or an ack timeout. Default 5.
+	// fails on a NACK or an ack timeout. 0 means no limit. Default 5.
 	MaxDeliveries int `yaml:"max_deliveries"`
+	// RequeueOnNack determines the effect of a NACK that has neither a requeue nor an x-delay header. If true, the
+	// message is redelivered. If false, it moves to the dead-letter queue at once, as on ActiveMQ. Default true.
+	RequeueOnNack bool `yaml:"requeue_on_nack"`
+	// DeadLetterQueue is the name of one queue, such as ActiveMQ.DLQ, that receives the dead letters of all queues and
+	// durable subscriptions. natstomp never deletes that queue. If the value is empty, each destination has its own
+	// dead-letter queue, such as dlq.orders. Default empty.
+	DeadLetterQueue string `yaml:"dead_letter_queue"`
 	// MaxReturns is the number of lost consumer connections after which a message moves to the dead-letter queue. This
 	// protects against messages that crash their consumers. A lost connection counts only against the oldest
 	// unacknowledged message of each subscription. Default 100.
@@ -53,6 +60,7 @@ func DefaultQueues() Queues {
 	return Queues{
 		AckTimeout:         10 * time.Minute,
 		MaxDeliveries:      5,
+		RequeueOnNack:      true,
 		MaxReturns:         100,
 		RedeliveryDelay:    time.Second,
 		RedeliveryDelayMax: 30 * time.Second,
@@ -79,6 +87,9 @@ type QueueSetting struct {
 	AckTimeout time.Duration `yaml:"ack_timeout"`
 	// MaxDeliveries overrides queues.max_deliveries.
 	MaxDeliveries int `yaml:"max_deliveries"`
+	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It overrides both
+	// queues.dead_letter_queue and the x-dead-letter-routing-key header.
+	DeadLetterQueue string `yaml:"dead_letter_queue"`
 	// MaxBytes overrides queues.max_bytes.
 	MaxBytes Size `yaml:"max_bytes"`
 	// MaxAge is how long a message stays in the queue before the message is discarded. 0 means no limit.

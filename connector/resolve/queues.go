@@ -20,7 +20,8 @@ const (
 )
 
 // QueueSettingFor returns the effective settings of a queue. It takes the first matching entry of queues.settings and
-// fills in its zero fields from the queues section.
+// fills in its zero fields from the queues section. DeadLetterQueue is not filled in, because a client's choice takes
+// precedence over the general setting.
 func QueueSettingFor(q *config.Queues, channel string) config.QueueSetting {
 	var setting config.QueueSetting
 	for _, entry := range q.Settings {
@@ -95,6 +96,7 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 	return func(channel string) bridge.QueueSettings {
 		setting := QueueSettingFor(q, channel)
 		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
+		result.DeadLetterQueue = setting.DeadLetterQueue
 		if !result.IsDeclared && IsAutoDelete(q, channel) {
 			result.AutoDeleteDelay = AutoDeleteDelay
 		}
@@ -125,6 +127,19 @@ func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 		declaredChannels[route.Channel] = true
 	}
 	return declaredChannels, nil
+}
+
+// DeadLetterQueues returns the channels that the configuration names as dead-letter queues, possibly with duplicates.
+func DeadLetterQueues(q *config.Queues) (channels []string) {
+	if q.DeadLetterQueue != "" {
+		channels = append(channels, q.DeadLetterQueue)
+	}
+	for i := range q.Settings {
+		if channel := q.Settings[i].DeadLetterQueue; channel != "" {
+			channels = append(channels, channel)
+		}
+	}
+	return channels
 }
 
 // DeclaredQueueRoute returns the route of a queue that is listed in the setting queues.declare. It is like QueueRoute,

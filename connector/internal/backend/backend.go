@@ -77,6 +77,8 @@ type Backend interface {
 	CommitBatch(owner string, sends []bridge.Send, done func(error))
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
 	WasCommitted(id string) (bool, error)
+	// DeadLetterTarget returns the queue for the dead letters of source, or false if source is a dead-letter queue.
+	DeadLetterTarget(source router.Route) (channel string, ok bool)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
 	MoveToDLQ(deadLetter redo.DeadLetter)
 

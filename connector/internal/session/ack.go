@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -22,7 +21,7 @@ type ackRequest struct {
 	msgNum    uint64        // the number of the acked message within its subscription
 	delay     time.Duration // the x-delay header of a NACK
 	hasDelay  bool
-	noRequeue bool // a NACK with requeue:false
+	noRequeue bool // a NACK that dead-letters the message at once
 }
 
 // handleAck handles ACK and NACK. It asks JetStream for a confirmation only if the frame has a receipt header. If an
@@ -99,6 +98,9 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 		}
 	}
 	ack.delay, ack.hasDelay, err = headers.Milliseconds(f, "x-delay", 0, maxNackDelay)
+	if _, hasRequeue := f.Lookup("requeue"); !hasRequeue && !ack.hasDelay {
+		ack.noRequeue = !c.env.Queues.RequeueOnNack
+	}
 	return ack, err
 }
 
@@ -212,7 +214,7 @@ func (c *Conn) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration
 // maximum. Messages from a dead-letter queue always get the maximum.
 func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 	q := &s.conn.env.Queues
-	if redo.IsDLQ(s.route) {
+	if s.readsDLQ() {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay

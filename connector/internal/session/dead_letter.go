@@ -35,10 +35,16 @@ func (s *subscription) messageKeyOf(d stream.Delivery) messageKey {
 	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, ackMetadata.StoredAt.UnixNano()}
 }
 
+// readsDLQ reports whether s reads a dead-letter queue whose messages are never dead-lettered again.
+func (s *subscription) readsDLQ() bool {
+	_, hasTarget := s.conn.env.Backend.DeadLetterTarget(s.route)
+	return !hasTarget
+}
+
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
 	n := s.conn.env.failuresPerMessage.Increment(s.messageKeyOf(d), s.conn.shareOwner)
-	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDLQ(s.route)
+	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !s.readsDLQ()
 }
 
 // moveToDLQ moves a message to the dead-letter queue in the background. If the move fails, the message is nacked with
@@ -78,7 +84,7 @@ func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toR
 	switch {
 	case !a.noRequeue:
 		reason = redo.ReasonNacked
-	case redo.IsDLQ(a.sub.route):
+	case a.sub.readsDLQ():
 		return nil, deliveries, 0 // Messages in a dead-letter queue are never dead-lettered again.
 	default:
 		return deliveries, nil, redo.ReasonRejected

@@ -34,7 +34,7 @@ type Env struct {
 	DefaultPattern string          // the setting destinations.default_pattern
 	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
 	Version        string          // the natstomp version shown in CONNECTED
-	DeclaredQueues map[string]bool // the names of the queues that the setting queues.declare lists
+	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
 
 	// Routing and storage.
 	Router    *router.Router

@@ -433,7 +433,7 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 // countDisconnect is called after an abrupt disconnect. It blames the oldest unacked message, which may have crashed
 // the client. A message that has been blamed queues.max_returns times is dead-lettered. The caller holds conn.mu.
 func (s *subscription) countDisconnect() {
-	if len(s.pendingAcks) == 0 || redo.IsDLQ(s.route) {
+	if len(s.pendingAcks) == 0 || s.readsDLQ() {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))

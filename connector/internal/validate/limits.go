@@ -70,7 +70,8 @@ func (v *validator) checkUnackedLimits(l config.Limits) {
 func (v *validator) checkQueues(c Input) {
 	q := c.Queues
 	checkMin(v, "queues.ack_timeout", q.AckTimeout, time.Millisecond, "")
-	checkMin(v, "queues.max_deliveries", q.MaxDeliveries, 1, "")
+	checkMin(v, "queues.max_deliveries", q.MaxDeliveries, 0, "0 means no limit")
+	v.checkDeadLetterQueue("queues.dead_letter_queue", q.DeadLetterQueue)
 	checkMin(v, "queues.max_returns", q.MaxReturns, 1, "")
 	checkMin(v, "queues.redelivery_delay", q.RedeliveryDelay, 0, "0 redelivers immediately")
 	checkNotBelow(v, "queues.redelivery_delay_max", q.RedeliveryDelayMax, "queues.redelivery_delay", q.RedeliveryDelay, "the delay doubles up to this maximum")
@@ -93,10 +94,24 @@ func (v *validator) checkQueues(c Input) {
 			checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, inheritDefaultHint)
 		}
 		checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, inheritDefaultHint)
+		v.checkDeadLetterQueue(path+".dead_letter_queue", s.DeadLetterQueue)
 		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritDefaultHint)
 		v.checkMaxAge(path+".max_age", s.MaxAge)
 		v.checkExpires(path+".expires", s.Expires, inheritDefaultHint)
 	})
+}
+
+// checkDeadLetterQueue checks that name is empty, or the name of a queue that natstomp manages.
+func (v *validator) checkDeadLetterQueue(path, name string) {
+	if name == "" {
+		return
+	}
+	switch route, err := v.router.ParseQueueName(name); {
+	case err != nil || route.Channel != name:
+		v.addQuotedError(path, name, "is not a queue name", "use a name such as orders.dead, without /queue/ and without wildcards")
+	case route.Binding != nil:
+		v.addQuotedError(path, name, "is listed in destinations.bindings", "use a queue that natstomp manages")
+	}
 }
 
 // checkExpires checks that a queue's expiry time is 0 or at least one second. The hintForZeroValue explains what 0

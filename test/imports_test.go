@@ -45,7 +45,8 @@ var allowedImports = map[string][]string{
 		"bridge/share", "router/exchange",
 	},
 	"connector/internal/headers": {
-		"bridge", "bridge/stream", "connector/frame", "connector/internal/clienterr",
+		"bridge", "bridge/stream", "connector/config", "connector/frame", "connector/internal/clienterr", "router",
+		"router/compat",
 	},
 	"connector/internal/listen": {"connector/internal/pending"},
 	"connector/internal/operator": {
@@ -76,7 +77,7 @@ var allowedImports = map[string][]string{
 		"connector/internal/incoming", "connector/internal/login", "connector/internal/txbuffer",
 		"connector/internal/receipts", "connector/internal/socket", "connector/internal/tracing",
 		"connector/internal/traffic", "connector/resolve", "router", "router/exchange", "router/selector",
-		"bridge/fairqueue", "connector/internal/subquota", "connector/internal/failures",
+		"bridge/fairqueue", "connector/internal/subquota", "connector/internal/failures", "router/compat",
 	},
 	"connector/internal/subquota":    {"bridge/share", "connector/internal/clienterr", "router"},
 	"connector/internal/failures":    {},

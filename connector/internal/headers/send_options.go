@@ -7,6 +7,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 const (
@@ -16,6 +17,18 @@ const (
 	maxExpiration = 100 * 365 * 24 * time.Hour
 )
 
+// isSendOption holds all spellings of the headers that SendOptions parses.
+var isSendOption = func() map[string]bool {
+	set := make(map[string]bool)
+	for _, name := range []string{"expires", "expiration", "x-delay", "AMQ_SCHEDULED_TIME", "x-dedup-id"} {
+		set[name] = true
+		for _, alias := range compat.Aliases(name) {
+			set[alias] = true
+		}
+	}
+	return set
+}()
+
 // SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests.
 // Deduplication ids are separate for each user, so a result with such an id also holds userName, the sender's name.
 // The owner is recorded if the SEND creates the queue.
@@ -23,10 +36,7 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 	opts.Owner = owner
 	hasOptions := false
 	for _, h := range f.Headers {
-		switch string(h.Name) {
-		case "expires", "expiration", "x-delay", "AMQ_SCHEDULED_DELAY", "x-dedup-id", "_AMQ_DUPL_ID":
-			hasOptions = true
-		}
+		hasOptions = hasOptions || isSendOption[string(h.Name)]
 	}
 	if !hasOptions {
 		return opts, nil
@@ -44,8 +54,8 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 	if opts.Delay, err = parseDelay(f); err != nil {
 		return opts, err
 	}
-	if opts.DedupID = dedupID(f); opts.DedupID != "" {
-		opts.Identity = userName
+	if id, _, _ := Lookup(f, "x-dedup-id"); len(id) > 0 {
+		opts.DedupID, opts.Identity = string(id), userName
 	}
 	return opts, nil
 }
@@ -53,7 +63,7 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 // parseMillis returns the value of a header that holds a non-negative number of milliseconds, or 0 if the header is
 // absent.
 func parseMillis(f *frame.Frame, name string) (int64, error) {
-	v, ok := f.Lookup(name)
+	v, name, ok := Lookup(f, name)
 	if !ok {
 		return 0, nil
 	}
@@ -64,23 +74,17 @@ func parseMillis(f *frame.Frame, name string) (int64, error) {
 	return n, nil
 }
 
-// parseDelay returns the delivery delay given by x-delay or ActiveMQ's AMQ_SCHEDULED_DELAY, or 0 if f has neither.
+// parseDelay returns the delivery delay given by x-delay or, without that header, by Artemis's AMQ_SCHEDULED_TIME. It
+// returns 0 if f has neither header, or if the scheduled time has passed.
 func parseDelay(f *frame.Frame) (time.Duration, error) {
-	for _, name := range []string{"x-delay", "AMQ_SCHEDULED_DELAY"} {
-		if d, ok, err := Milliseconds(f, name, 0, maxDelay); ok || err != nil {
-			return d, err
-		}
+	if delay, ok, err := Milliseconds(f, "x-delay", 0, maxDelay); ok || err != nil {
+		return delay, err
 	}
-	return 0, nil
-}
-
-// dedupID returns the id by which duplicates of the message are detected, from x-dedup-id or Artemis's _AMQ_DUPL_ID. It
-// returns "" if f has neither header.
-func dedupID(f *frame.Frame) string {
-	for _, name := range []string{"x-dedup-id", "_AMQ_DUPL_ID"} {
-		if v, ok := f.Lookup(name); ok {
-			return string(v)
-		}
+	dueAtMillis, err := parseMillis(f, "AMQ_SCHEDULED_TIME")
+	delay := max(time.Until(time.UnixMilli(dueAtMillis)), 0)
+	if delay > maxDelay {
+		_, name, _ := Lookup(f, "AMQ_SCHEDULED_TIME")
+		return 0, clienterr.Newf("header %s must be a time in milliseconds that is at most 10 years ahead", name)
 	}
-	return ""
+	return delay, err
 }

@@ -5,16 +5,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // maxPriority is the highest consumer priority. NATS supports the levels 0 to 9.
 const maxPriority = 9
-
-// durableNameHeaders lists the headers that name a durable subscription on SUBSCRIBE and UNSUBSCRIBE: the Artemis
-// header, the ActiveMQ header, and a misspelling that many ActiveMQ clients send.
-var durableNameHeaders = []string{"durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"}
 
 // GroupName returns the value of x-group, or "" if the header is absent. Subscribers with the same x-group form a NATS
 // queue group, so each message goes to only one of them.
@@ -35,45 +33,49 @@ func GroupName(f *frame.Frame) (string, error) {
 	return string(v), nil
 }
 
-// Prefetch returns the prefetch limit given by RabbitMQ's prefetch-count or ActiveMQ's activemq.prefetchSize. present
-// is false if f has neither header.
+// Prefetch returns the prefetch limit given by prefetch-count or one of its aliases. Without them, Artemis's
+// consumer-window-size:0 means a limit of 1. present is false if f sets no limit.
 func Prefetch(f *frame.Frame) (n int, present bool, err error) {
-	for _, name := range []string{"prefetch-count", "activemq.prefetchSize"} {
-		if v, ok := f.Lookup(name); ok {
-			n, err := strconv.ParseUint(string(v), 10, 31)
-			if err != nil {
-				return 0, true, clienterr.Newf("header %s must be a number, not %q", name, clienterr.Sanitize(v))
-			}
-			return int(n), true, nil
+	v, name, ok := Lookup(f, "prefetch-count")
+	if !ok {
+		if window, _ := f.Lookup("consumer-window-size"); string(window) == "0" {
+			return 1, true, nil
 		}
+		return 0, false, nil
 	}
-	return 0, false, nil
+	limit, err := strconv.ParseUint(string(v), 10, 31)
+	if err != nil {
+		return 0, true, clienterr.Newf("header %s must be a number, not %q", name, clienterr.Sanitize(v))
+	}
+	return int(limit), true, nil
 }
 
-// ConsumerPriority returns the priority given by ActiveMQ's activemq.priority or RabbitMQ's x-priority, or 0 if f has
-// neither header. A priority above 0 is an error unless the queue is configured as prioritized.
-func ConsumerPriority(f *frame.Frame, isQueuePrioritized bool) (int, error) {
-	for _, name := range []string{"activemq.priority", "x-priority"} {
-		v, ok := f.Lookup(name)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseUint(string(v), 10, 8)
-		switch {
-		case err != nil || n > maxPriority:
-			return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
-		case n > 0 && !isQueuePrioritized:
-			return 0, clienterr.Newf(
-				"header %s on SUBSCRIBE is not supported; set prioritized for the queue in queues.settings",
-				name)
-		}
-		return int(n), nil
+// ConsumerPriority returns the consumer's priority, or 0 if f gives none. It also checks the request to be an exclusive
+// consumer. Only the queue's setting can make it prioritized or exclusive.
+func ConsumerPriority(f *frame.Frame, setting *config.QueueSetting, warn WarnFunc) (int, error) {
+	if isExclusive, err := Bool(f, "activemq.exclusive"); err != nil {
+		return 0, err
+	} else if isExclusive && !setting.Exclusive {
+		_, name, _ := Lookup(f, "activemq.exclusive")
+		return 0, Refuse(f, compat.QueueNotExclusive, name)
 	}
-	return 0, nil
+	v, name, ok := Lookup(f, "x-priority")
+	if !ok || string(v) == "0" {
+		return 0, nil
+	}
+	if !setting.Prioritized {
+		warn(compat.QueueNotPrioritized, []byte(name))
+		return 0, nil
+	}
+	n, err := strconv.ParseUint(string(v), 10, 8)
+	if err != nil || n > maxPriority {
+		return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
+	}
+	return int(n), nil
 }
 
-// DurableID returns the id of the durable subscription that f names, or nil if f names none. The name comes from one of
-// durableNameHeaders or, as in RabbitMQ, from the id header if f has durable:true.
+// DurableID returns the id of the durable subscription that f names, or nil if f names none. The name comes from
+// durable-subscription-name or, as in RabbitMQ, from the id header if f has durable:true.
 //
 // The userName parameter is the user who owns the subscription. The maxNameBytes parameter limits the name in bytes; 0
 // means no limit.
@@ -82,14 +84,8 @@ func DurableID(f *frame.Frame, userName string, maxNameBytes int) (*bridge.Durab
 	if err != nil {
 		return nil, err
 	}
-	headerName, durableName := "", []byte(nil)
-	for _, h := range durableNameHeaders {
-		if v, ok := f.Lookup(h); ok {
-			headerName, durableName = h, v
-			break
-		}
-	}
-	if headerName == "" {
+	durableName, headerName, isNamed := Lookup(f, "durable-subscription-name")
+	if !isNamed {
 		if !isDurable {
 			return nil, nil
 		}

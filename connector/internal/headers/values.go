@@ -20,7 +20,7 @@ func Required(f *frame.Frame, name string) ([]byte, error) {
 // Milliseconds parses a header that holds a duration in milliseconds, which must lie between minValue and maxValue
 // inclusive. ok is false if the header is absent or invalid.
 func Milliseconds(f *frame.Frame, name string, minValue, maxValue time.Duration) (d time.Duration, ok bool, err error) {
-	v, present := f.Lookup(name)
+	v, name, present := Lookup(f, name)
 	if !present {
 		return 0, false, nil
 	}
@@ -34,7 +34,7 @@ func Milliseconds(f *frame.Frame, name string, minValue, maxValue time.Duration)
 
 // Bool parses a header whose value must be "true" or "false". An absent header counts as false.
 func Bool(f *frame.Frame, name string) (bool, error) {
-	v, ok := f.Lookup(name)
+	v, name, ok := Lookup(f, name)
 	if !ok || string(v) == "false" {
 		return false, nil
 	}

@@ -46,13 +46,12 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	if err := c.owner.AcquireSlots(c, userName, c.shareOwner); err != nil {
 		return err
 	}
-	login, _ := f.Lookup("login")
-	heartbeat, _ := f.Lookup("heart-beat")
-	return c.startSession(version, frame.ParseHeartbeat(string(heartbeat)), string(login))
+	return c.startSession(f, version)
 }
 
 // startSession negotiates heart-beats, registers the connection, calls the Connected hook and queues CONNECTED.
-func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Heartbeat, login string) error {
+func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
+	requestedHeartbeat, login := frame.ParseHeartbeat(f.Get("heart-beat")), f.Get("login")
 	limits := &c.env.Limits
 	c.decoder.SetVersion(version)
 	c.applyFrameLimits()
@@ -97,6 +96,9 @@ func (c *Conn) startSession(version frame.Version, requestedHeartbeat frame.Hear
 	b = append(b, "\nsession:"+c.sessionID+"\nserver:natstomp/"+c.env.Version...)
 	b = append(b, "\ndurability:"+c.env.Backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBodyBytes)+"\n"...)
+	if requestID, ok := f.Lookup("request-id"); ok && frame.Representable(frame.V10, "response-id", string(requestID)) {
+		b = frame.AppendHeader(b, frame.V10, "response-id", string(requestID))
+	}
 	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()

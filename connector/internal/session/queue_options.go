@@ -13,26 +13,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// parseQueueOptions parses the queue options of a SUBSCRIBE. Only the configuration can make a queue exclusive or
-// prioritized. A header that asks for either feature is an error unless the queue is configured that way.
+// parseQueueOptions parses the queue options of a SUBSCRIBE.
 func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 	setting config.QueueSetting,
 ) (options bridge.QueueOptions, err error) {
 	if route.Binding != nil {
-		return options, headers.CheckSupported(f, headers.ScopeSubscribeBoundQueue)
+		return options, nil
 	}
 	if options.IdleExpiry, err = c.parseQueueExpiry(f, route.Channel); err != nil {
 		return options, err
 	}
-	exclusive, err := headers.Bool(f, "activemq.exclusive")
-	if err != nil {
-		return options, err
-	}
-	if exclusive && !setting.Exclusive {
-		return options, clienterr.Newf("header activemq.exclusive on SUBSCRIBE is not supported; " +
-			"set exclusive for the queue in queues.settings")
-	}
-	options.Priority, err = headers.ConsumerPriority(f, setting.Prioritized)
+	options.Priority, err = headers.ConsumerPriority(f, &setting, c.warnAboutHeader(f))
 	return options, err
 }
 

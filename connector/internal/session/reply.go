@@ -28,14 +28,6 @@ func replyDestKeyOf(route router.Route) replyDestKey {
 // the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
 // replaces it.
 func (c *Conn) subscribeReplyDest(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeReply); err != nil {
-		return err
-	}
-	if durable, err := headers.Bool(f, "durable"); err != nil {
-		return err
-	} else if durable && s.route.Pattern == router.Reply {
-		return clienterr.Newf("header durable on SUBSCRIBE is not supported; a reply destination exists only as long as its connection")
-	}
 	if existingSub := c.replySubs[replyDestKeyOf(s.route)]; existingSub != nil {
 		if !existingSub.isImplicit {
 			return clienterr.Newf("this connection is already subscribed to destination %s", clienterr.Sanitize(s.destination))

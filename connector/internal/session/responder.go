@@ -3,7 +3,6 @@ package session
 import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -12,9 +11,6 @@ var _ rpc.Responder = (*subscription)(nil)
 // subscribeResponder subscribes to /command or /query. The requests are distributed among all responders of the
 // destination, on all nodes.
 func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeResponder); err != nil {
-		return err
-	}
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)

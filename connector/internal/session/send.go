@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
@@ -107,12 +108,12 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 	return c.sender.SendTopic(route, f.Headers, f.Body, c.senderConnID(), done)
 }
 
-// storedTopicSend builds the bridge.Send for a stored topic. It applies the send options, such as expiry, if their
-// headers are valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
+// storedTopicSend builds the bridge.Send for a stored topic. It applies the message's expiry, if its headers are
+// valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
 func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 	if options, err := headers.SendOptions(f, c.userName, c.shareOwner); err == nil {
-		s.Options = options
+		s.Options = bridge.SendOptions{Owner: options.Owner, Expires: options.Expires, TTL: options.TTL}
 	}
 	return s
 }
@@ -166,27 +167,19 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	return route, nil
 }
 
-// prepareHeaders rejects SEND headers that the destination does not support, and rewrites the reply-to header. It
+// prepareHeaders checks the headers of a SEND for its kind of destination, and rewrites the reply-to header. It
 // runs once for each target of a SEND, so it also applies the backpressure of a full store of durable subscriptions.
-func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
-	switch route.Pattern {
-	case router.Queues:
-		if err = headers.CheckSupported(f, headers.ScopeSendQueue); err == nil && route.Binding != nil {
-			err = headers.CheckSupported(f, headers.ScopeSendBoundQueue)
-		}
-	case router.Store:
-		err = headers.CheckSupported(f, headers.ScopeSendTopicStore)
-	case router.Commands, router.Queries:
-		return headers.CheckSupported(f, headers.ScopeSendRequest)
-	default:
-		if err = headers.CheckSupported(f, headers.ScopeSendTopic); err == nil && c.env.Backend.IsStored(*route) {
-			err = c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), bridge.Size(f.Headers, f.Body))
+func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
+	scope := headers.SendScope(route)
+	if err := headers.Check(f, scope, c.warnAboutHeader(f)); err != nil || scope == compat.SendRequest {
+		return err
+	}
+	if scope == compat.SendTopic && c.env.Backend.IsStored(*route) {
+		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), bridge.Size(f.Headers, f.Body)); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		err = c.rewriteReplyTo(f)
-	}
-	return err
+	return c.rewriteReplyTo(f)
 }
 
 func (c *Conn) cacheRoute(destination []byte, route router.Route) {

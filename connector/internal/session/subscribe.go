@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // maxAckWait is the largest x-ack-wait that a SUBSCRIBE may request.
@@ -34,9 +35,6 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeAny); err != nil {
-		return err
-	}
 	if err := c.checkSubscriptionLimit(); err != nil {
 		return err
 	}
@@ -52,7 +50,8 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		return clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
 			"subscribe to one of its bound destinations", clienterr.Sanitize(name))
 	}
-	if err := c.checkReplayEnd(f, &route); err != nil {
+	scope, err := c.checkSubscribeHeaders(f, &route)
+	if err != nil {
 		return err
 	}
 	s, err := c.newSubscription(f, key, route, string(destination))
@@ -62,15 +61,14 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if err := s.parseSelector(f); err != nil {
 		return err
 	}
-	isStored, _ := c.wantsStoredMessages(f) // Invalid headers are reported below, where they apply.
-	group, _ := headers.GroupName(f)
-	if err := s.reserveMemory(isStored, group); err != nil {
+	group, _ := headers.GroupName(f) // subscribeTopic reports an invalid name.
+	if err := s.reserveMemory(scope&storedScopes != 0, group); err != nil {
 		return err
 	}
 	if err := s.acquireSubscriberSlot(); err != nil {
 		return err
 	}
-	if err := c.subscribeByPattern(f, s); err != nil {
+	if err := c.startSubscription(f, s, scope); err != nil {
 		s.releaseSubscriberSlot()
 		return err
 	}
@@ -79,21 +77,38 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	return c.reauthorize(s)
 }
 
-// subscribeByPattern starts s with the handler for its kind of destination, such as a queue or a topic.
-func (c *Conn) subscribeByPattern(f *frame.Frame, s *subscription) error {
-	switch s.route.Pattern {
-	case router.Queues:
-		if topic, isVirtualTopic := c.env.Router.VirtualTopic(s.route); isVirtualTopic {
-			return c.subscribeVirtualTopic(f, s, topic)
-		}
+// checkSubscribeHeaders determines the kind of subscription, and refuses or warns about the headers that do not apply
+// to it.
+func (c *Conn) checkSubscribeHeaders(f *frame.Frame, route *router.Route) (compat.Scope, error) {
+	id, err := c.durableID(f)
+	if err != nil && supportsDurables(route.Pattern) {
+		return 0, err
+	}
+	scope, err := headers.SubscribeScope(f, c.env.Router, route, id != nil)
+	if err != nil {
+		return 0, err
+	}
+	return scope, headers.Check(f, scope, c.warnAboutHeader(f))
+}
+
+// startSubscription starts s with the handler for its kind of subscription.
+func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.Scope) error {
+	switch scope {
+	case compat.SubscribeQueue, compat.SubscribeBoundQueue:
 		return c.subscribeQueue(f, s)
-	case router.Store:
+	case compat.SubscribeVirtualTopic:
+		return c.subscribeVirtualTopic(f, s)
+	case compat.SubscribeBrowser:
+		return c.subscribeBrowser(f, s)
+	case compat.SubscribeBoundConsumer:
+		return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{}))
+	case compat.SubscribeDurable, compat.SubscribeReplay:
 		return c.subscribeStored(f, s)
-	case router.Commands, router.Queries:
+	case compat.SubscribeResponder:
 		return c.subscribeResponder(f, s)
-	case router.Reply, router.TempQueue, router.TempTopic:
+	case compat.SubscribeReply, compat.SubscribeTemporary:
 		return c.subscribeReplyDest(f, s)
-	case router.User:
+	case compat.SubscribeUser:
 		return c.subscribeUser(f, s)
 	}
 	return c.subscribeTopic(f, s)
@@ -165,16 +180,8 @@ func destinationHeader(route router.Route, destination, key string) string {
 	return route.MessageDestination(destination)
 }
 
-// subscribeTopic subscribes to a topic. It passes replays and durable subscriptions on to subscribeStored.
+// subscribeTopic subscribes to the live messages of a topic.
 func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
-	if wantsStored, err := c.wantsStoredMessages(f); err != nil {
-		return err
-	} else if wantsStored {
-		return c.subscribeStored(f, s)
-	}
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeTopic); err != nil {
-		return err
-	}
 	group, err := headers.GroupName(f)
 	if err != nil {
 		return err
@@ -211,34 +218,16 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// parseNoLocal parses the headers that exclude the connection's own messages from the subscription.
-func (s *subscription) parseNoLocal(f *frame.Frame) error {
-	for _, name := range []string{"no-local", "activemq.noLocal"} {
-		isNoLocal, err := headers.Bool(f, name)
-		if err != nil {
-			return err
-		}
-		s.noLocal = s.noLocal || isNoLocal
-	}
-	if s.noLocal {
+// parseNoLocal parses the header that excludes the connection's own messages from the subscription.
+func (s *subscription) parseNoLocal(f *frame.Frame) (err error) {
+	if s.noLocal, err = headers.Bool(f, "no-local"); s.noLocal {
 		s.conn.noLocalSubCount++
 	}
-	return nil
+	return err
 }
 
-// subscribeQueue subscribes to a queue as a consumer or as a browser.
+// subscribeQueue subscribes to a queue as a consumer.
 func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeQueue); err != nil {
-		return err
-	}
-	if isBrowser, err := headers.Bool(f, "browser"); err != nil {
-		return err
-	} else if isBrowser {
-		return c.subscribeBrowser(f, s)
-	}
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeQueueConsumer); err != nil {
-		return err
-	}
 	setting := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
 	options, err := c.parseQueueOptions(f, s.route, setting)
 	if err != nil {

@@ -12,9 +12,6 @@ var _ browse.Receiver = (*subscription)(nil)
 // including those sent earlier on this connection, and ends with a MESSAGE that has browser:end. x-start and x-limit
 // select a range. ACK and NACK are accepted in the client ack modes, but have no effect.
 func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeBrowser); err != nil {
-		return err
-	}
 	startSequence, err := headers.BrowseStart(f)
 	if err != nil {
 		return err

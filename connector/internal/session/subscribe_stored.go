@@ -7,33 +7,17 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
-// wantsStoredMessages reports whether a SUBSCRIBE to a topic asks for a replay or a durable subscription, rather than
-// for live messages only.
-func (c *Conn) wantsStoredMessages(f *frame.Frame) (bool, error) {
-	if start, err := headers.ReplayStart(f); err != nil || start != nil || headers.HasReplayEnd(f) {
-		return true, err
-	}
-	id, err := c.durableID(f)
-	return id != nil, err
-}
+// storedScopes are the kinds of subscription that read the stored messages of a topic.
+const storedScopes = compat.SubscribeDurable | compat.SubscribeReplay | compat.SubscribeBoundConsumer
 
 // subscribeStored subscribes to a stored topic. The subscription is durable if the frame gives a durable name.
 // Otherwise it is ephemeral and ends with the connection.
 func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeStored); err != nil {
-		return err
-	}
-	if binding := s.route.Binding; binding != nil && binding.Consumer != "" {
-		if err := headers.CheckSupported(f, headers.ScopeSubscribeBoundConsumer); err != nil {
-			return err
-		}
-		return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{}))
-	}
 	start, err := headers.ReplayStart(f)
 	if err != nil {
 		return err
@@ -60,9 +44,6 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
 // effect is to let more messages through if the client has set prefetch-count.
 func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.StartPosition) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeReplay); err != nil {
-		return err
-	}
 	end, err := headers.ReplayEnd(f)
 	if err != nil {
 		return err
@@ -105,12 +86,8 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 
 // subscribeVirtualTopic subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable
 // subscription to the topic, shared by all of the queue's subscribers.
-func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic router.Route) error {
-	for _, scope := range []headers.HeaderScope{headers.ScopeSubscribeQueue, headers.ScopeSubscribeQueueConsumer, headers.ScopeSubscribeVirtualTopic} {
-		if err := headers.CheckSupported(f, scope); err != nil {
-			return err
-		}
-	}
+func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription) error {
+	topic, _ := c.env.Router.VirtualTopic(s.route)
 	id := bridge.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.shareOwner}
 	return c.subscribePull(f, s, func(_ router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver,
@@ -147,21 +124,4 @@ func (s *subscription) DeliverStored(headersAndBody []byte) bool {
 		c.traceDelivery(headersAndBody)
 	}
 	return accepted
-}
-
-// checkReplayEnd rejects x-end and x-limit unless the subscription is a queue browser or an ephemeral replay.
-func (c *Conn) checkReplayEnd(f *frame.Frame, route *router.Route) error {
-	if !headers.HasReplayEnd(f) {
-		return nil
-	}
-	isBrowser, err := headers.Bool(f, "browser")
-	if err != nil || route.Pattern == router.Queues && isBrowser {
-		return err
-	}
-	id, err := c.durableID(f)
-	if err != nil || supportsDurables(route.Pattern) && id == nil && (route.Binding == nil || route.Binding.Consumer == "") {
-		return err
-	}
-	return clienterr.Newf("headers x-end and x-limit work only with a queue browser " +
-		"or a non-durable subscription to a stored topic")
 }

@@ -8,16 +8,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
 // subscribeUser subscribes to /user. It needs no NATS subscription, because the node receives the messages for all
 // users and passes them to DeliverToUser.
 func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) error {
-	if err := headers.CheckSupported(f, headers.ScopeSubscribeUser); err != nil {
-		return err
-	}
 	if err := s.parseNoLocal(f); err != nil {
 		return err
 	}

@@ -1,0 +1,111 @@
+package headers
+
+import (
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
+)
+
+// WarnFunc records a compatibility warning about the named header of the current frame. It must not keep header.
+type WarnFunc func(rule *compat.Rule, header []byte)
+
+// Check applies the table of package compat to the headers of a SEND or SUBSCRIBE in one situation. It calls warn for
+// each header that natstomp ignores, and returns an error for the first header that natstomp refuses.
+func Check(f *frame.Frame, situation compat.Scope, warn WarnFunc) error {
+	for _, h := range f.Headers {
+		switch string(h.Name) {
+		case "destination", "content-length", "content-type", "receipt":
+			continue
+		case "id", "ack":
+			if f.Command == frame.Subscribe {
+				continue
+			}
+		}
+		switch rule := compat.Find(situation, h.Name, h.Value); {
+		case rule == nil:
+		case rule.Handling == compat.Warned:
+			warn(rule, h.Name)
+		case rule.Handling == compat.Refused:
+			return Refuse(f, rule, string(h.Name))
+		}
+	}
+	return nil
+}
+
+// Refuse returns the error for a header of f that rule refuses.
+func Refuse(f *frame.Frame, rule *compat.Rule, header string) error {
+	return clienterr.Newf("header %s on %s is not supported; %s", header, f.Command, strings.ReplaceAll(rule.Text, "`", ""))
+}
+
+// Lookup returns the value of a header or, if f does not have it, of the first of its aliases that f has. spelling is
+// the name that the client used.
+func Lookup(f *frame.Frame, name string) (value []byte, spelling string, ok bool) {
+	if value, ok = f.Lookup(name); ok {
+		return value, name, true
+	}
+	for _, alias := range compat.Aliases(name) {
+		if value, ok = f.Lookup(alias); ok {
+			return value, alias, true
+		}
+	}
+	return nil, name, false
+}
+
+// SendScope returns the situation of a SEND to route.
+func SendScope(route *router.Route) compat.Scope {
+	switch route.Pattern {
+	case router.Queues:
+		if route.Binding != nil {
+			return compat.SendBoundQueue
+		}
+		return compat.SendQueue
+	case router.Store:
+		return compat.SendTopicStore
+	case router.Commands, router.Queries:
+		return compat.SendRequest
+	}
+	return compat.SendTopic
+}
+
+// SubscribeScope returns the situation of a SUBSCRIBE to route. isDurable says whether f names a durable subscription.
+// It returns an error if a header that selects the situation is invalid.
+func SubscribeScope(f *frame.Frame, r *router.Router, route *router.Route, isDurable bool) (compat.Scope, error) {
+	switch route.Pattern {
+	case router.Queues:
+		return queueScope(f, r, route)
+	case router.Commands, router.Queries:
+		return compat.SubscribeResponder, nil
+	case router.Reply:
+		return compat.SubscribeReply, nil
+	case router.TempQueue, router.TempTopic:
+		return compat.SubscribeTemporary, nil
+	case router.User:
+		return compat.SubscribeUser, nil
+	}
+	start, err := ReplayStart(f)
+	switch {
+	case route.Pattern == router.Events && !isDurable && start == nil && !HasReplayEnd(f):
+		return compat.SubscribeTopic, err
+	case route.Binding != nil && route.Binding.Consumer != "":
+		return compat.SubscribeBoundConsumer, err
+	case isDurable:
+		return compat.SubscribeDurable, err
+	}
+	return compat.SubscribeReplay, err
+}
+
+func queueScope(f *frame.Frame, r *router.Router, route *router.Route) (compat.Scope, error) {
+	if _, isVirtualTopic := r.VirtualTopic(*route); isVirtualTopic {
+		return compat.SubscribeVirtualTopic, nil
+	}
+	switch isBrowser, err := Bool(f, "browser"); {
+	case isBrowser || err != nil:
+		return compat.SubscribeBrowser, err
+	case route.Binding != nil:
+		return compat.SubscribeBoundQueue, nil
+	}
+	return compat.SubscribeQueue, nil
+}

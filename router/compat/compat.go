@@ -1,0 +1,204 @@
+// Package compat is the table of the headers and destination forms that programs written for ActiveMQ Classic,
+// ActiveMQ Artemis or RabbitMQ use, and of what natstomp does with each. The table also has natstomp's own headers
+// where they depend on the kind of destination. It drives the parser, the compatibility warnings and
+// docs/reference/compatibility.md.
+//
+// Choose the Handling of a new row in this order:
+//
+//  1. If natstomp can do what the header or destination means, it is Supported.
+//  2. If ignoring it cannot lose, misroute or expose a message, it is Warned.
+//  3. Otherwise it is Refused.
+//
+// The table never changes at run time, so all functions are safe for concurrent use.
+//
+// This package is not a supported API and may change in any release.
+package compat
+
+import (
+	"slices"
+	"strings"
+)
+
+// Brokers is a set of brokers. The empty set marks a name that only natstomp has.
+type Brokers uint8
+
+// The brokers whose names the table lists.
+const (
+	ActiveMQ Brokers = 1 << iota // ActiveMQ Classic
+	Artemis
+	RabbitMQ
+
+	AllBrokers = ActiveMQ | Artemis | RabbitMQ
+)
+
+// Scope is a set of situations. A situation is a command and, for SEND and SUBSCRIBE, a kind of destination. Exactly
+// one situation applies to a frame.
+type Scope uint32
+
+// The situations.
+const (
+	SubscribeTopic         Scope = 1 << iota // the live messages of a topic or an exchange
+	SubscribeDurable                         // a durable subscription to a topic, an exchange or /topic-store
+	SubscribeReplay                          // the stored messages of a topic, without a durable subscription
+	SubscribeBoundConsumer                   // a stored topic that is bound to a JetStream consumer
+	SubscribeQueue                           // an ordinary queue, as a consumer
+	SubscribeBoundQueue                      // a queue in destinations.bindings, as a consumer
+	SubscribeVirtualTopic                    // the queue of an ActiveMQ virtual topic
+	SubscribeBrowser                         // a queue, with browser:true
+	SubscribeResponder                       // /command or /query
+	SubscribeReply                           // /reply
+	SubscribeTemporary                       // /temp-queue or /temp-topic
+	SubscribeUser                            // /user
+	SendTopic                                // a topic, an exchange, /user, or a reply or temporary destination
+	SendTopicStore                           // /topic-store
+	SendQueue                                // an ordinary queue
+	SendBoundQueue                           // a queue in destinations.bindings
+	SendRequest                              // /command or /query
+	Connect
+	Unsubscribe
+	Nack
+	Message // a header that the broker adds to a MESSAGE
+)
+
+// Common sets of situations.
+const (
+	Subscribe = SendTopic - 1
+	Send      = SendTopic | SendTopicStore | SendQueue | SendBoundQueue | SendRequest
+
+	// subscribeAnyQueue is every consumer of a destination that starts with /queue.
+	subscribeAnyQueue = SubscribeQueue | SubscribeBoundQueue | SubscribeVirtualTopic
+	// subscribeAcked is every subscription whose acks reach JetStream.
+	subscribeAcked = subscribeAnyQueue | SubscribeDurable | SubscribeBoundConsumer
+	// subscribePrivate is every destination that belongs to one connection.
+	subscribePrivate = SubscribeReply | SubscribeTemporary
+	sendAnyQueue     = SendQueue | SendBoundQueue
+)
+
+// Handling is what natstomp does with a header or destination.
+type Handling uint8
+
+// The kinds of handling.
+const (
+	Supported Handling = iota + 1 // natstomp does what the name means.
+	Forwarded                     // Subscribers receive the header, which means nothing to the broker itself.
+	Warned                        // natstomp accepts the frame and records a compatibility warning.
+	Refused                       // The client gets an ERROR.
+	Absent                        // natstomp does not add the header to a MESSAGE. Only for the scope Message.
+)
+
+// Rule is one row of the table. Rows are identified by their address and must not be modified.
+type Rule struct {
+	// Name is the name of the header, or the form of the destination.
+	Name    string
+	Brokers Brokers
+	// AliasOf makes Name another spelling of this header, whose rows then apply. The remaining fields are not set.
+	AliasOf string
+
+	Scope    Scope
+	Handling Handling
+	// Values limits the row to these header values, in any case. If it is empty, the row applies to all values.
+	Values []string
+	// OffValue is the value that requests nothing, in any case, such as "false". No row of the header applies to
+	// that value, or to an empty one.
+	OffValue string
+	// Condition describes when the row applies, if that depends on more than the frame. [Find] skips such a row. It is
+	// an exported variable instead, which the code that knows the condition uses.
+	Condition string
+
+	// Example is a value of the header, or a destination, to which the row applies.
+	Example string
+	// Text says what a Supported name does. For any other row it is the advice to the user. It is a clause without a
+	// final period. It can become part of an ERROR, so it contains no colon.
+	Text string
+}
+
+// Section is a group of rows with a common subject.
+type Section struct {
+	Title string
+	Rules []*Rule
+}
+
+// Headers lists the rows for the headers that clients send. If several rows apply to a header, the first one decides.
+var Headers = []Section{
+	{"Connections", connectionRules},
+	{"Message properties", propertyRules},
+	{"Expiry, delay and deduplication", schedulingRules},
+	{"Prefetch and acknowledgement", flowControlRules},
+	{"Choosing messages and consumers", dispatchRules},
+	{"Durable subscriptions", durableRules},
+	{"Replays and streams", replayRules},
+	{"Queue arguments", queueArgumentRules},
+	{"Destination types", destinationTypeRules},
+	{"Other headers", []*Rule{OtherHeader}},
+}
+
+// OtherHeader applies to a header of SUBSCRIBE that has no row for the kind of destination. On SEND, it applies to a
+// header that has rows for other kinds of destination only.
+var OtherHeader = &Rule{
+	Name: "any other header", Scope: Subscribe | Send, Handling: Warned,
+	Condition: "the header has no meaning for this kind of destination; on SEND, your own headers are forwarded without a warning",
+	Text:      "the header has no effect here, so you can remove it",
+}
+
+// rulesByHeader holds the rows without a Condition, by header name and alias. aliasesByHeader holds each header's
+// aliases.
+var rulesByHeader, aliasesByHeader = func() (rules map[string][]*Rule, aliases map[string][]string) {
+	rules, aliases = make(map[string][]*Rule), make(map[string][]string)
+	for _, section := range Headers {
+		for _, r := range section.Rules {
+			if r.AliasOf != "" {
+				aliases[r.AliasOf] = append(aliases[r.AliasOf], r.Name)
+			} else if r.Condition == "" {
+				rules[r.Name] = append(rules[r.Name], r)
+			}
+		}
+	}
+	for name, otherNames := range aliases {
+		for _, alias := range otherNames {
+			rules[alias] = rules[name]
+		}
+	}
+	return rules, aliases
+}()
+
+// Aliases returns the other spellings of a header, in order of precedence. The caller must not modify the result.
+func Aliases(header string) []string { return aliasesByHeader[header] }
+
+// Find returns the row that decides about a header of a SEND or SUBSCRIBE in one situation. It returns nil if the value
+// requests nothing, and for an application's own header on SEND. It does not allocate.
+func Find(situation Scope, header, value []byte) *Rule {
+	rules := rulesByHeader[string(header)]
+	if slices.ContainsFunc(rules, func(r *Rule) bool { return len(value) == 0 || equalFold(r.OffValue, value) }) {
+		return nil
+	}
+	isMeantForBroker := situation&Subscribe != 0
+	for _, r := range rules {
+		if r.Scope&situation != 0 && r.appliesTo(value) {
+			return r
+		}
+		isMeantForBroker = isMeantForBroker || r.Scope&Send != 0
+	}
+	if !isMeantForBroker {
+		return nil
+	}
+	return OtherHeader
+}
+
+func (r *Rule) appliesTo(value []byte) bool {
+	return len(r.Values) == 0 || slices.ContainsFunc(r.Values, func(v string) bool { return equalFold(v, value) })
+}
+
+func equalFold(s string, value []byte) bool {
+	return len(s) == len(value) && strings.EqualFold(s, string(value))
+}
+
+// forEach returns a copy of rule for each of the names.
+func forEach(rule Rule, names ...string) []*Rule {
+	rules := make([]*Rule, len(names))
+	for i, name := range names {
+		named := rule
+		named.Name = name
+		rules[i] = &named
+	}
+	return rules
+}

@@ -1,0 +1,34 @@
+package compat
+
+var flowControlRules = []*Rule{
+	{
+		Name: "prefetch-count", Brokers: RabbitMQ, Scope: subscribeAcked | SubscribeReplay, Handling: Supported, Example: "10",
+		Text: "the maximum number of unacknowledged messages",
+	},
+	{Name: "activemq.prefetchSize", Brokers: ActiveMQ | Artemis, AliasOf: "prefetch-count"},
+	{
+		Name: "consumer-window-size", Brokers: Artemis, Scope: subscribeAcked, Handling: Supported, Values: []string{"0"}, Example: "0",
+		Text: "delivers one message at a time",
+	},
+	{
+		Name: "consumer-window-size", Brokers: Artemis, Scope: Subscribe, Handling: Warned, Example: "10240",
+		Text: "use `prefetch-count`, which counts messages instead of bytes",
+	},
+	{
+		Name: "activemq.maximumPendingMessageLimit", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, OffValue: "-1", Example: "10",
+		Text: "use the settings `limits.pending_bytes` and `limits.slow_consumer`",
+	},
+	{
+		Name: "activemq.dispatchAsync", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, OffValue: "true", Example: "false",
+		Text: "delivery is always asynchronous, so you can remove the header",
+	},
+	{
+		Name: "activemq.maximumRedeliveries", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, Example: "3",
+		Text: "the setting `queues.max_deliveries` limits redeliveries",
+	},
+	{Name: "x-ack-wait", Scope: subscribeAcked, Handling: Supported, Example: "60000", Text: "the ack timeout"},
+	{
+		Name: "requeue", Brokers: RabbitMQ, Scope: Nack, Handling: Supported, Example: "false",
+		Text: "chooses between redelivery and the dead-letter queue",
+	},
+}

@@ -1,0 +1,96 @@
+package compat
+
+import "slices"
+
+var propertyRules = slices.Concat(
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "a", Text: "subscribers receive the header unchanged",
+	}, "content-type", "correlation-id", "type"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: Send, Handling: Forwarded, Example: "a", Text: "subscribers receive the header unchanged",
+	}, "amqp-message-id", "app-id", "content-encoding"),
+	[]*Rule{
+		{
+			Name: "reply-to", Brokers: AllBrokers, Scope: Send, Handling: Supported, Example: "/temp-queue/r",
+			Text: "names the destination for replies, and creates it if it is temporary",
+		},
+		{
+			Name: "persistent", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "true",
+			Text: "queues and durable subscriptions store every message, whatever the value",
+		},
+		{
+			Name: "priority", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "4",
+			Text: "the priority does not affect the order of delivery",
+		},
+		{
+			Name: "timestamp", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "1234",
+			Text: "subscribers receive the header unchanged",
+		},
+		{
+			Name: "transformation", Brokers: ActiveMQ, Scope: Send | Subscribe, Handling: Warned, Example: "jms-map-json",
+			Text: "natstomp never converts a body, so subscribers receive the format that was sent",
+		},
+		{
+			Name: "amq-msg-type", Brokers: ActiveMQ, Scope: Send, Handling: Warned, Example: "text",
+			Text: "text and bytes messages do not differ, so use `content-type` to describe the body",
+		},
+		{
+			Name: "_AMQ_LVQ_NAME", Brokers: Artemis, Scope: Send, Handling: Warned, Example: "price",
+			Text: "a message does not replace an older one, so to read only the last value use `x-start` with `/topic-store`",
+		},
+	},
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
+		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
+	}, "message-id", "subscription", "redelivered", "ack"),
+)
+
+var schedulingRules = slices.Concat(
+	[]*Rule{
+		{
+			Name: "expires", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue | SendTopic, Handling: Supported, Example: "4000000000000",
+			Text: "the time at which a stored message expires",
+		},
+		{
+			Name: "expiration", Brokers: RabbitMQ, Scope: sendAnyQueue | SendTopic, Handling: Supported, Example: "60000",
+			Text: "the time to live of a stored message",
+		},
+	},
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: SendTopicStore, Handling: Warned, OffValue: "0", Example: "4000000000000",
+		Text: "all messages of a stored topic expire after `store.max_age`",
+	}, "expires", "expiration"),
+	[]*Rule{
+		{Name: "x-delay", Brokers: RabbitMQ, Scope: SendQueue | Nack, Handling: Supported, Example: "1000", Text: "delays the delivery"},
+		{Name: "AMQ_SCHEDULED_DELAY", Brokers: ActiveMQ | Artemis, AliasOf: "x-delay"},
+		{
+			Name: "AMQ_SCHEDULED_TIME", Brokers: Artemis, Scope: SendQueue, Handling: Supported, Example: "1900000000000",
+			Text: "delays the delivery until this time",
+		},
+		{Name: "_AMQ_SCHED_DELIVERY", Brokers: Artemis, AliasOf: "AMQ_SCHEDULED_TIME"},
+	},
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: SendBoundQueue, Handling: Refused, OffValue: "0", Example: "1000",
+		Text: "messages to a bound queue cannot be delayed (see `destinations.bindings`)",
+	}, "x-delay", "AMQ_SCHEDULED_TIME"),
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: Send &^ sendAnyQueue, Handling: Refused, OffValue: "0", Example: "1000",
+		Text: "delayed delivery works only on `/queue` destinations",
+	}, "x-delay", "AMQ_SCHEDULED_TIME"),
+	forEach(Rule{
+		Brokers: ActiveMQ, Scope: Send, Handling: Refused, OffValue: "0", Example: "5",
+		Text: "for repeated delivery, send the message again",
+	}, "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"),
+	[]*Rule{
+		{
+			Name: "AMQ_SCHEDULED_PERIOD", Brokers: ActiveMQ, Scope: Send, Handling: Warned, OffValue: "0", Example: "1000",
+			Text: "the message is delivered once, as it is on ActiveMQ without `AMQ_SCHEDULED_REPEAT`",
+		},
+		{Name: "x-dedup-id", Scope: sendAnyQueue, Handling: Supported, Example: "7", Text: "discards later messages with the same ID"},
+		{Name: "_AMQ_DUPL_ID", Brokers: Artemis, AliasOf: "x-dedup-id"},
+		{
+			Name: "x-dedup-id", Scope: Send &^ sendAnyQueue, Handling: Warned, Example: "7",
+			Text: "deduplication works only on `/queue` destinations",
+		},
+	},
+)

@@ -150,8 +150,8 @@ func TestRecoveryFlagsRepeatedTopicMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, meta := range []*message.Metadata{nil, {}, {Redelivered: copyNumber > 0}} {
-			tail := string(message.AppendFrameTail(nil, frame.V12, "/topic/kept", m, meta))
+		for _, meta := range []*message.Metadata{{}, {Sequence: 1}, {Sequence: 1, Redelivered: copyNumber > 0}} {
+			tail := string(message.AppendFrameTail(nil, &message.DeliveryOptions{Version: frame.V12}, "/topic/kept", m, meta))
 			if strings.Count(tail, "redelivered:true") != copyNumber {
 				t.Errorf("copy %d with metadata %+v is delivered as %q", copyNumber, meta, tail)
 			}

@@ -3,6 +3,7 @@ package bridge_test
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -226,11 +227,12 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 		return err
 	}
 	deadline := time.After(poll.Timeout)
-	want := "MESSAGE\ndestination:/topic/busy\ncontent-length:" + fmt.Sprint(len(body)) + "\n\n" + body + "\x00\n"
+	want := regexp.MustCompile(fmt.Sprintf("^MESSAGE\ndestination:/topic/busy\ntimestamp:[0-9]+\ncontent-length:%d\n\n%s\x00\n$",
+		len(body), regexp.QuoteMeta(body)))
 	for {
 		select {
 		case got := <-l.receivedFrames:
-			if got == want {
+			if want.MatchString(got) {
 				return nil
 			}
 		case <-deadline:

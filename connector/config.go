@@ -13,8 +13,8 @@ import (
 // Auto is the [Size] that is written as "auto" in the configuration file.
 const Auto = config.Auto
 
-// Config is the complete configuration of a [Server]. Start from [DefaultConfig] and change the fields that you need;
-// [New] validates the result.
+// Config is the complete configuration of a [Server]. Start from [DefaultConfig], [ActiveMQProfile] or
+// [RabbitMQProfile] and change the fields that you need; [New] validates the result.
 //
 // The yaml tags are the keys of the configuration file, which docs/reference/configuration.md lists. Comments in this
 // package refer to settings by these keys: limits.body is Config.Limits.Body. Fields tagged "-" can only be set from
@@ -34,6 +34,8 @@ type Config struct {
 	Authz Authz `yaml:"authz"`
 	// Destinations configures how STOMP destinations map to NATS subjects.
 	Destinations Destinations `yaml:"destinations"`
+	// Headers configures the headers that natstomp adds or verifies.
+	Headers Headers `yaml:"headers"`
 	// Limits sets size limits, count limits and timeouts.
 	Limits Limits `yaml:"limits"`
 	// MemoryLimit is the memory limit of the process. The minimum is 64MiB. 0 means no limit. Near the limit, natstomp
@@ -106,6 +108,7 @@ func DefaultConfig() Config {
 		Auth:         config.DefaultAuth(),
 		NATS:         config.DefaultNATS(),
 		Destinations: config.DefaultDestinations(),
+		Headers:      config.DefaultHeaders(),
 		Limits:       config.DefaultLimits(),
 		Queues:       config.DefaultQueues(),
 		Store:        Store{MaxAge: 7 * 24 * time.Hour, MaxBytes: 10 << 30},
@@ -122,7 +125,7 @@ func (c Config) Validate() error {
 	return validate.Check(validate.Input{
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
-		RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing,
+		Headers: c.Headers, RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing,
 		HasLoginHook: c.Hooks.Login != nil, HostAppExchanges: c.hasRouteFuncByExchange(),
 	})
 }
@@ -135,6 +138,14 @@ func (c Config) hasRouteFuncByExchange() map[string]bool {
 		hasFunc[name] = route != nil
 	}
 	return hasFunc
+}
+
+// serverHeader returns the value of the server header of CONNECTED.
+func (c Config) serverHeader() string {
+	if c.Headers.ServerComment == "" {
+		return "natstomp/" + c.Version
+	}
+	return "natstomp/" + c.Version + " (" + c.Headers.ServerComment + ")"
 }
 
 // embeddedListenAddress returns the address at which the embedded NATS server accepts native clients. It returns "off"
@@ -183,6 +194,8 @@ type (
 	Exchange = config.Exchange
 	// ExchangeBinding is an alias of [config.ExchangeBinding].
 	ExchangeBinding = config.ExchangeBinding
+	// Headers is an alias of [config.Headers].
+	Headers = config.Headers
 	// Limits is an alias of [config.Limits].
 	Limits = config.Limits
 	// Queues is an alias of [config.Queues].

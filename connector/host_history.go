@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -23,7 +24,7 @@ type HistoryOptions struct {
 
 // History returns the messages stored for a queue or a stored topic, oldest first, without consuming them. A topic
 // destination may contain wildcards. Each message has the headers x-seq (its sequence number) and timestamp (the time
-// it was stored, in milliseconds since the Unix epoch).
+// it was stored, in milliseconds since the Unix epoch, even if the sender set that header).
 //
 // The error wraps a [*ClientError] if the destination is not one that stores messages. Permissions are not checked.
 func (s *Server) History(ctx context.Context, destination string, opts HistoryOptions) ([]Message, error) {
@@ -48,7 +49,7 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 		opts.Limit = defaultHistoryLimit
 	}
 	subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{
-		newHeader("id", "1"), newHeader("destination", destination), newHeader("receipt", "open"),
+		newHeader("id", session.HistorySubscriptionID), newHeader("destination", destination), newHeader("receipt", "open"),
 		newHeader("x-start", "seq:"+strconv.FormatUint(opts.After+1, 10)), newHeader("x-end", "now"),
 		newHeader("x-limit", strconv.Itoa(opts.Limit)),
 	}}
@@ -95,7 +96,7 @@ func (pc *pipeClient) readStoredMessages(subscribeFrame *frame.Frame) ([]Message
 		messages = append(messages, messageFromFrame(f))
 	}
 	unsubscribeFrame := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
-		newHeader("id", "1"), newHeader("receipt", "close"),
+		newHeader("id", session.HistorySubscriptionID), newHeader("receipt", "close"),
 	}}
 	return messages, pc.roundTrip(&unsubscribeFrame, frame.Receipt)
 }

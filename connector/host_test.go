@@ -36,7 +36,8 @@ func TestHostAndClientShareTopic(t *testing.T) {
 	if err != nil || string(f.Body) != "from Go" || f.Get("odd") != specialChars || f.Get("destination") != "/topic/a.b" {
 		t.Errorf("the client got %v, %v", f, err)
 	}
-	if m := got.next(t); string(m.Body) != "from Go" || m.Destination != "/topic/a/b" || len(m.Headers) != 1 || m.Headers["odd"] != specialChars {
+	if m := got.next(t); string(m.Body) != "from Go" || m.Destination != "/topic/a/b" || len(m.Headers) != 2 ||
+		m.Headers["timestamp"] == "" || m.Headers["odd"] != specialChars {
 		t.Errorf("the host application got %+v", m)
 	}
 	if err := c.Send(stompclient.New("SEND", "destination", "/topic/a/c").WithBody([]byte("from the client"))); err != nil {

@@ -166,11 +166,11 @@ func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body
 	topics := slices.Clone(s.backend.topicSubscriptions)
 	s.backend.mu.Unlock()
 	for _, t := range topics {
-		if !matchesSubject(t.subject, m.Subject) || !message.MatchesSelector(t.deliveryOpts.Selector, m, nil) {
+		if !matchesSubject(t.subject, m.Subject) || !message.MatchesSelector(t.deliveryOpts.Selector, t.deliveryOpts.Defaults, m, new(message.ArrivedNow())) {
 			continue
 		}
 		if destination, ok := t.deliveryOpts.DestinationFor(s.backend.router, m.Subject); ok {
-			t.receiver.DeliverTopic(message.AppendFrameTail(nil, t.deliveryOpts.Version, destination, m, nil), true, origin)
+			t.receiver.DeliverTopic(message.AppendFrameTail(nil, &t.deliveryOpts, destination, m, new(message.ArrivedNow())), true, origin)
 		}
 	}
 	if done != nil {
@@ -352,7 +352,7 @@ func (p *memoryQueueSubscription) deliverNext() bool {
 		return false
 	}
 	destination, _ := p.deliveryOpts.DestinationFor(p.queue.backend.router, m.Subject) // This cannot fail, as queues have no wildcards.
-	encodedMessage := message.AppendFrameTail(nil, p.deliveryOpts.Version, destination, m.Msg, &m.Metadata)
+	encodedMessage := message.AppendFrameTail(nil, &p.deliveryOpts, destination, m.Msg, &m.Metadata)
 	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
 	if !p.receiver.DeliverQueue(encodedMessage, d) {
 		// The subscription refused the message, so requeue it. The next delivery is marked as redelivered, although no

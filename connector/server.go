@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/user"
@@ -116,7 +117,8 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	}
 	env := &session.Env{
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
-		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie, Version: cfg.Version,
+		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie,
+		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 

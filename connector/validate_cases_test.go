@@ -259,6 +259,8 @@ func invalidLimitCases() []invalidCase {
 		{"rpc timeout", func(c *connector.Config) { c.RPC.Timeout = 0 }, wantErrorPaths("rpc.timeout")},
 		{"rpc timeout in microseconds", func(c *connector.Config) { c.RPC.Timeout = 1500 * time.Microsecond }, wantErrorPaths("rpc.timeout")},
 		{"remember", func(c *connector.Config) { c.Transactions.Remember = time.Millisecond }, wantErrorPaths("transactions.remember")},
+		{"server comment", func(c *connector.Config) { c.Headers.ServerComment = "a\nversion" }, wantErrorPaths("headers.server_comment")},
+		{"default header", func(c *connector.Config) { c.Headers.MessageDefaults = []string{"ack:1"} }, wantErrorPaths("headers.message_defaults[0]")},
 		{"level", func(c *connector.Config) { c.Log.Level = "trace" }, wantErrorPaths("log.level")},
 		{"format", func(c *connector.Config) { c.Log.Format = "xml" }, wantErrorPaths("log.format")},
 		{"collector without a scheme", func(c *connector.Config) { c.Tracing.Endpoint = "collector:4318" }, wantErrorPaths("tracing.endpoint")},

@@ -31,7 +31,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
-		"bridge/storecheck",
+		"bridge/message", "bridge/storecheck",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},
@@ -104,7 +104,7 @@ var allowedImports = map[string][]string{
 		"router",
 	},
 	"connector/internal/validate": {
-		"connector/auth", "connector/config", "connector/resolve", "router", "router/exchange",
+		"bridge/message", "connector/auth", "connector/config", "connector/resolve", "router", "router/exchange",
 	},
 	"connector/resolve": {
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",

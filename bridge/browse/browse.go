@@ -155,7 +155,7 @@ func (r *Reader) deliverEndFrame() error {
 	if err := r.waitForReceiverSpace(); err != nil {
 		return err
 	}
-	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination))
+	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination))
 	return nil
 }
 
@@ -233,5 +233,5 @@ func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 		meta.DueAtMillis = due
 	}
 	r.numDelivered++
-	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, r.DeliveryOptions.Version, r.DeliveryOptions.Destination, m, &meta))
+	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination, m, &meta))
 }

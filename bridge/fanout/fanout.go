@@ -83,6 +83,7 @@ type filter struct {
 type sharedSelector struct {
 	text          selectorText
 	parsed        *selector.Selector // nil if there is only a key pattern
+	defaults      *message.DefaultHeaders
 	receiverCount atomic.Int32
 
 	// Only Dispatch uses the following fields.
@@ -93,8 +94,9 @@ type sharedSelector struct {
 // selectorText identifies a sharedSelector. At least one of its fields is not empty.
 type selectorText struct{ selector, keyPattern string }
 
-func (s *sharedSelector) matches(m *nats.Msg) bool {
-	return (s.text.keyPattern == "" || router.SubjectMatchesKey(s.text.keyPattern, m.Subject)) && message.MatchesSelector(s.parsed, m, nil)
+func (s *sharedSelector) matches(m *nats.Msg, meta *message.Metadata) bool {
+	return (s.text.keyPattern == "" || router.SubjectMatchesKey(s.text.keyPattern, m.Subject)) &&
+		message.MatchesSelector(s.parsed, s.defaults, m, meta)
 }
 
 // Member identifies a receiver in a Set.
@@ -111,13 +113,13 @@ func New(r *router.Router) *Set {
 	return s
 }
 
-// Add adds a receiver, and returns the value to pass to Remove.
+// Add adds a receiver, and returns the value to pass to Remove. opts.Defaults must be the same for all receivers.
 func (s *Set) Add(opts message.DeliveryOptions, r Receiver) Member {
 	m := Member{receiver: r}
 	var account *fairqueue.Account
 	opts, keyPattern := opts.CutKeyPattern()
 	if opts.Selector != nil || keyPattern != "" {
-		account, m.selector = opts.Account, s.acquireSelector(opts.Selector, keyPattern)
+		account, m.selector = opts.Account, s.acquireSelector(&opts, keyPattern)
 	}
 	opts.Selector, opts.Account = nil, nil
 	m.group = s.findOrAddGroup(&opts, account)
@@ -154,15 +156,15 @@ func (s *Set) findOrAddGroup(encoding *message.DeliveryOptions, account *fairque
 
 func (m Member) hasSelectorOf(f filter) bool { return f.selector == m.selector }
 
-// acquireSelector returns the sharedSelector for parsed and keyPattern, and counts one more receiver for it.
-func (s *Set) acquireSelector(parsed *selector.Selector, keyPattern string) *sharedSelector {
-	text := selectorText{parsed.String(), keyPattern}
+// acquireSelector returns the sharedSelector for opts.Selector and keyPattern, and counts one more receiver for it.
+func (s *Set) acquireSelector(opts *message.DeliveryOptions, keyPattern string) *sharedSelector {
+	text := selectorText{opts.Selector.String(), keyPattern}
 	shared := s.selectorsByText[text]
 	if shared == nil {
 		if s.selectorsByText == nil {
 			s.selectorsByText = make(map[selectorText]*sharedSelector)
 		}
-		shared = &sharedSelector{text: text, parsed: parsed}
+		shared = &sharedSelector{text: text, parsed: opts.Selector, defaults: opts.Defaults}
 		s.selectorsByText[text] = shared
 	}
 	shared.receiverCount.Add(1)
@@ -193,10 +195,10 @@ func (s *Set) Remove(m Member) (isEmpty bool) {
 // calls. The caller must not modify m afterwards.
 func (s *Set) Dispatch(m *nats.Msg) {
 	s.messageNumber++
-	d := newDelivery(s.router, m)
+	d := newDelivery(s.router, m, message.ArrivedNow())
 	for _, g := range *s.groups.Load() {
 		if remainingFilters := s.dispatchWithinShare(&d, g); len(remainingFilters) > 0 {
-			s.enqueue(m, g, remainingFilters)
+			s.enqueue(m, d.meta, g, remainingFilters)
 		}
 	}
 	d.releaseBuffer()
@@ -214,7 +216,7 @@ func (s *Set) dispatchWithinShare(d *delivery, g *group) []filter {
 	}
 	for i, f := range filters {
 		if sel := f.selector; sel != nil && sel.lastMessageNumber != s.messageNumber {
-			if !g.account.TryRun(func() { sel.lastResult = sel.matches(d.msg) }) {
+			if !g.account.TryRun(func() { sel.lastResult = sel.matches(d.msg, &d.meta) }) {
 				return filters[i:]
 			}
 			sel.lastMessageNumber = s.messageNumber
@@ -227,10 +229,10 @@ func (s *Set) dispatchWithinShare(d *delivery, g *group) []filter {
 }
 
 // enqueue leaves the delivery of m to the given filters of g to the queue of their account.
-func (s *Set) enqueue(m *nats.Msg, g *group, filters []filter) {
+func (s *Set) enqueue(m *nats.Msg, meta message.Metadata, g *group, filters []filter) {
 	// The job keeps only the range of ids. Keeping filters would also keep the memory of subscriptions that have ended.
 	firstID, lastID := filters[0].id, filters[len(filters)-1].id
-	if g.account.Enqueue(message.MemorySize(m), func() { s.dispatchQueued(m, g, firstID, lastID) }) {
+	if g.account.Enqueue(message.MemorySize(m), func() { s.dispatchQueued(m, meta, g, firstID, lastID) }) {
 		return
 	}
 	for _, f := range filters {
@@ -242,11 +244,11 @@ func (s *Set) enqueue(m *nats.Msg, g *group, filters []filter) {
 
 // dispatchQueued delivers m to the filters of g with an id from firstID to lastID. It runs in the queue of their
 // account.
-func (s *Set) dispatchQueued(m *nats.Msg, g *group, firstID, lastID uint64) {
-	d := newDelivery(s.router, m)
+func (s *Set) dispatchQueued(m *nats.Msg, meta message.Metadata, g *group, firstID, lastID uint64) {
+	d := newDelivery(s.router, m, meta)
 	for _, f := range *g.filters.Load() {
 		isInUse := f.selector.receiverCount.Load() > 0 // The subscriptions may end while this loop runs.
-		if f.id >= firstID && f.id <= lastID && isInUse && f.selector.matches(m) {
+		if f.id >= firstID && f.id <= lastID && isInUse && f.selector.matches(m, &d.meta) {
 			d.deliver(g.encoding, f.receivers)
 		}
 	}
@@ -274,6 +276,7 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 type delivery struct {
 	router         *router.Router
 	msg            *nats.Msg
+	meta           message.Metadata
 	senderConnID   string
 	isBufferShared bool
 	receiverCount  int                      // the number of receivers so far
@@ -282,9 +285,9 @@ type delivery struct {
 	frameTail      []byte                   // nil if the message's subject has no STOMP destination
 }
 
-func newDelivery(r *router.Router, m *nats.Msg) delivery {
+func newDelivery(r *router.Router, m *nats.Msg, meta message.Metadata) delivery {
 	return delivery{
-		router: r, msg: m, senderConnID: m.Header.Get(message.OriginHeader), isBufferShared: len(m.Data) >= message.MinSharedBodySize,
+		router: r, msg: m, meta: meta, senderConnID: m.Header.Get(message.OriginHeader), isBufferShared: len(m.Data) >= message.MinSharedBodySize,
 	}
 }
 
@@ -310,11 +313,11 @@ func (d *delivery) encode(opts *message.DeliveryOptions) []byte {
 	case !ok:
 		return nil
 	case d.isBufferShared:
-		return message.AppendFrameTail(make([]byte, 0, len(d.msg.Data)+1024), opts.Version, destination, d.msg, nil)
+		return message.AppendFrameTail(make([]byte, 0, len(d.msg.Data)+1024), opts, destination, d.msg, &d.meta)
 	case d.buffer == nil:
 		d.buffer = encodeBuffers.Get().(*[]byte)
 	}
-	*d.buffer = message.AppendFrameTail((*d.buffer)[:0], opts.Version, destination, d.msg, nil)
+	*d.buffer = message.AppendFrameTail((*d.buffer)[:0], opts, destination, d.msg, &d.meta)
 	return *d.buffer
 }
 

@@ -28,6 +28,10 @@ type DeliveryOptions struct {
 	Account *fairqueue.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
+	// ShowStorageTime replaces the sender's timestamp header of a stored message with the time of storage.
+	ShowStorageTime bool
+	// Defaults are the headers to add if a message lacks them. It may be nil.
+	Defaults *DefaultHeaders
 
 	// route is the subscription's route. It is set only if a message's destination must be derived from its subject, or
 	// if the subject must be checked against the route's filter.
@@ -69,16 +73,14 @@ func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (stri
 }
 
 // MatchesSelector reports whether s matches m. A nil s matches all messages. The selector sees the headers as they
-// would appear in the MESSAGE frame. meta is nil for a message that does not come from a stream.
-func MatchesSelector(s *selector.Selector, m *nats.Msg, meta *Metadata) bool {
+// would appear in the MESSAGE frame, given the same defaults and meta.
+func MatchesSelector(s *selector.Selector, defaults *DefaultHeaders, m *nats.Msg, meta *Metadata) bool {
 	if s == nil {
 		return true
 	}
 	sm := selectorMessages.Get().(*selectorMessage)
-	sm.msg, sm.hasMeta = m, meta != nil
-	if meta != nil {
-		sm.meta = *meta // Storing the pointer would make the caller allocate its Metadata on the heap.
-	}
+	// Storing the pointer meta would make the caller allocate its Metadata on the heap.
+	sm.msg, sm.meta, sm.defaults = m, *meta, defaults
 	isMatch := s.Match(sm)
 	*sm = selectorMessage{}
 	selectorMessages.Put(sm)
@@ -103,9 +105,9 @@ var selectorMessages = sync.Pool{New: func() any { return new(selectorMessage) }
 
 // selectorMessage gives a selector access to the headers of a NATS message.
 type selectorMessage struct {
-	msg     *nats.Msg
-	meta    Metadata
-	hasMeta bool
+	msg      *nats.Msg
+	meta     Metadata
+	defaults *DefaultHeaders
 	// formDecodedHeaders caches the decoded value of the NATS header Stomp-Headers.
 	formDecodedHeaders url.Values
 }
@@ -115,14 +117,22 @@ func (sm *selectorMessage) Header(name string) (string, bool) {
 	if isBrokerHeader(name) {
 		return "", false
 	}
-	if sm.hasMeta && name == "timestamp" {
-		return strconv.FormatInt(sm.meta.Timestamp, 10), true
-	}
-	if sm.hasMeta && name == ExpiresHeader {
+	if name == ExpiresHeader && sm.meta.isStored() {
 		if expiresAtMillis := sm.meta.ExpiresAtMillis(sm.msg.Header); expiresAtMillis > 0 {
 			return strconv.FormatInt(expiresAtMillis, 10), true
 		}
 	}
+	if value, ok := sm.senderHeader(name); ok {
+		return value, true
+	}
+	if name == timestampHeader {
+		return strconv.FormatInt(max(sm.meta.Timestamp, 0), 10), true
+	}
+	return sm.defaults.lookup(name)
+}
+
+// senderHeader returns the value of a header that the sender set.
+func (sm *selectorMessage) senderHeader(name string) (string, bool) {
 	if values := sm.msg.Header[name]; len(values) > 0 && !isReservedHeader(name) {
 		return values[0], true
 	}

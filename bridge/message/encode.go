@@ -11,14 +11,23 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// Metadata holds the values of the headers that the broker adds to the MESSAGE frame of a stored message.
+// timestampHeader is the STOMP header that every MESSAGE has. Unless the sender set it, it holds Metadata.Timestamp.
+const timestampHeader = "timestamp"
+
+// Metadata holds the values of the headers that the broker adds to a MESSAGE frame. A message that does not come from a
+// stream has only a Timestamp.
 type Metadata struct {
 	Redelivered   bool
 	DeliveryCount uint64 // 0 if deliveries are not counted
-	Sequence      uint64 // stream sequence
-	Timestamp     int64  // time of storage, in milliseconds since the Unix epoch
+	Sequence      uint64 // stream sequence, which starts at 1
+	Timestamp     int64  // time of storage, or else of arrival at this node, in milliseconds since the Unix epoch
 	DueAtMillis   int64  // when a delayed message becomes deliverable, in Unix milliseconds; 0 omits x-due
 }
+
+// ArrivedNow returns the Metadata of a message that has just arrived and does not come from a stream.
+func ArrivedNow() Metadata { return Metadata{Timestamp: time.Now().UnixMilli()} }
+
+func (meta *Metadata) isStored() bool { return meta.Sequence > 0 }
 
 // ExpiresAtMillis returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the
 // message has no TTL. It uses the sender's expires header if there is one. That header is more precise than the
@@ -56,24 +65,42 @@ func (meta *Metadata) TTLEndMillis(h nats.Header) int64 {
 const MinSharedBodySize = 16 << 10
 
 // AppendFrameTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header,
-// the message's own headers, content-length, the empty line, the body and the frame terminator. meta is nil for a
-// message that does not come from a stream.
-func AppendFrameTail(dst []byte, v frame.Version, destination string, m *nats.Msg, meta *Metadata) []byte {
+// the message's own headers, those that the broker adds, the empty line, the body and the frame terminator.
+func AppendFrameTail(dst []byte, opts *DeliveryOptions, destination string, m *nats.Msg, meta *Metadata) []byte {
+	return AppendBody(AppendHeaders(dst, opts, destination, m.Header, meta), m.Data)
+}
+
+// AppendHeaders appends the headers of a frame tail, except for content-length. See [AppendFrameTail]. The caller may
+// append more headers that only the broker can set, and must then call [AppendBody].
+func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, h nats.Header, meta *Metadata) []byte {
+	start, v := len(dst), opts.Version
 	dst = frame.AppendHeader(dst, v, "destination", destination)
-	if len(m.Header) > 0 {
-		dst = appendHeaders(dst, v, m.Header, overriddenHeaders{timestamp: meta != nil, expires: meta != nil && meta.ExpiresAtMillis(m.Header) > 0, due: meta != nil && meta.DueAtMillis > 0})
-		if len(m.Header[PossibleDuplicateHeader]) > 0 && (meta == nil || !meta.Redelivered) {
+	var expiresAtMillis int64
+	hasTimestamp := false
+	if len(h) > 0 {
+		if meta.isStored() {
+			expiresAtMillis = meta.ExpiresAtMillis(h)
+		}
+		dst = appendUserHeaders(dst, v, h, overriddenHeaders{timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0})
+		hasTimestamp = hasEncodedHeader(dst[start:], []byte("\n"+timestampHeader+":"))
+		if len(h[PossibleDuplicateHeader]) > 0 && !meta.Redelivered {
 			dst = append(dst, "redelivered:true\n"...)
 		}
 	}
-	if meta != nil {
-		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, m.Header)
-		if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 {
-			dst = append(append(dst, ExpiresHeader...), ':')
-			dst = append(strconv.AppendInt(dst, expiresAtMillis, 10), '\n')
-		}
+	if meta.isStored() {
+		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, h)
 	}
-	return AppendBody(dst, m.Data)
+	if !hasTimestamp {
+		dst = appendIntHeader(dst, timestampHeader, max(meta.Timestamp, 0))
+	}
+	if expiresAtMillis > 0 {
+		dst = appendIntHeader(dst, ExpiresHeader, expiresAtMillis)
+	}
+	return opts.Defaults.appendMissing(dst, start)
+}
+
+func appendIntHeader(dst []byte, name string, value int64) []byte {
+	return append(strconv.AppendInt(append(append(dst, name...), ':'), value, 10), '\n')
 }
 
 // AppendBody appends the content-length header, the empty line, the body and the frame terminator.
@@ -87,10 +114,11 @@ func AppendBody(dst, body []byte) []byte {
 
 // AppendBrowseEnd appends the headers and the empty body of the MESSAGE frame that follows the last message of a browse
 // or a bounded replay. The frame has the header browser:end.
-func AppendBrowseEnd(dst []byte, v frame.Version, destination string) []byte {
-	return AppendBody(append(frame.AppendHeader(dst, v, "destination", destination), "browser:end\n"...), nil)
+func AppendBrowseEnd(dst []byte, opts *DeliveryOptions, destination string) []byte {
+	return AppendBody(append(AppendHeaders(dst, opts, destination, nil, new(ArrivedNow())), "browser:end\n"...), nil)
 }
 
+// appendHeaders appends the headers that only stored messages have.
 func (meta *Metadata) appendHeaders(dst []byte) []byte {
 	if meta.Redelivered {
 		dst = append(dst, "redelivered:true\n"...)
@@ -100,23 +128,16 @@ func (meta *Metadata) appendHeaders(dst []byte) []byte {
 		dst = append(strconv.AppendUint(dst, meta.DeliveryCount, 10), '\n')
 	}
 	dst = append(dst, "x-seq:"...)
-	dst = strconv.AppendUint(dst, meta.Sequence, 10)
-	dst = append(dst, "\ntimestamp:"...)
-	dst = strconv.AppendInt(dst, max(meta.Timestamp, 0), 10)
+	dst = append(strconv.AppendUint(dst, meta.Sequence, 10), '\n')
 	if meta.DueAtMillis > 0 {
-		dst = append(append(append(dst, '\n'), stompDueHeader...), ':')
-		dst = strconv.AppendInt(dst, meta.DueAtMillis, 10)
+		dst = appendIntHeader(dst, stompDueHeader, meta.DueAtMillis)
 	}
-	return append(dst, '\n')
+	return dst
 }
 
-// AppendHeaders appends the headers of a NATS message that are visible to STOMP clients, sorted by name. It omits
+// appendUserHeaders appends the headers of a NATS message that are visible to STOMP clients, sorted by name. It omits
 // headers that version v cannot represent. If a native publisher repeated a header, the first value is used.
-func AppendHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
-	return appendHeaders(dst, v, h, overriddenHeaders{})
-}
-
-func appendHeaders(dst []byte, v frame.Version, h nats.Header, overridden overriddenHeaders) []byte {
+func appendUserHeaders(dst []byte, v frame.Version, h nats.Header, overridden overriddenHeaders) []byte {
 	var nameBuf [16]string
 	names := nameBuf[:0]
 	for name := range h {
@@ -161,7 +182,7 @@ type overriddenHeaders struct{ timestamp, expires, due bool }
 // appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
 // it.
 func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden overriddenHeaders) []byte {
-	if overridden.timestamp && name == "timestamp" || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader || !frame.Representable(v, name, value) {
+	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader || !frame.Representable(v, name, value) {
 		return dst
 	}
 	return frame.AppendHeader(dst, v, name, value)

@@ -51,7 +51,7 @@ func (lb *natsLoopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
 	if err != nil {
 		lb.t.Fatal(err)
 	}
-	encoded := message.AppendFrameTail([]byte("MESSAGE\n"), v, "/topic/x", m, nil)
+	encoded := message.AppendFrameTail([]byte("MESSAGE\n"), &message.DeliveryOptions{Version: v}, "/topic/x", m, &message.Metadata{Timestamp: 7})
 	d := frame.NewDecoder(bytes.NewReader(encoded), frame.Limits{})
 	d.SetVersion(v)
 	var f frame.Frame
@@ -86,6 +86,9 @@ func TestEveryHeaderSurvives(t *testing.T) {
 			if _, repeated := want[name]; !repeated {
 				want[name] = value.String()
 			}
+		}
+		if _, ok := want["timestamp"]; !ok {
+			want["timestamp"] = "7"
 		}
 		f := lb.roundTrip(frame.V12, []byte("body"), headers...)
 		got := map[string]string{}

@@ -249,11 +249,12 @@ func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte)
 		return buf
 	}
 	a.n.SetReplyToHeader(m)
+	opts, meta := &target.deliveryOpts, message.ArrivedNow()
 	if len(m.Data) >= message.MinSharedBodySize {
-		target.receiver.DeliverTopic(message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil), true, "")
+		target.receiver.DeliverTopic(message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), opts, opts.Destination, m, &meta), true, "")
 		return buf
 	}
-	buf = message.AppendFrameTail(buf[:0], target.deliveryOpts.Version, target.deliveryOpts.Destination, m, nil)
+	buf = message.AppendFrameTail(buf[:0], opts, opts.Destination, m, &meta)
 	target.receiver.DeliverTopic(buf, false, "")
 	return buf
 }

@@ -3,6 +3,7 @@ package rpc_test
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -31,8 +32,8 @@ func TestAddressReachesItsNode(t *testing.T) {
 		func(body string) { _ = node.nc.Publish("_natstomp.reply."+address.Channel(), []byte(body)) },
 	} {
 		send(fmt.Sprint(i))
-		want := fmt.Sprintf("destination:/temp-queue/a\ncontent-length:1\n\n%d\x00\n", i)
-		if got := receiver.nextMessage(t); got != want {
+		want := fmt.Sprintf("^destination:/temp-queue/a\ntimestamp:[0-9]+\ncontent-length:1\n\n%d\x00\n$", i)
+		if got := receiver.nextMessage(t); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -349,11 +349,10 @@ func (f *responseFormat) replyResponse(dst []byte, m *nats.Msg) Response {
 
 func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome) []byte {
 	v := f.deliveryOpts.Version
-	dst = frame.AppendHeader(dst, v, "destination", f.deliveryOpts.Destination)
 	if f.correlationID != nil {
 		message.SetHeader(m, "correlation-id", *f.correlationID)
 	}
-	dst = message.AppendHeaders(dst, v, m.Header)
+	dst = message.AppendHeaders(dst, &f.deliveryOpts, f.deliveryOpts.Destination, m.Header, new(message.ArrivedNow()))
 	if o != Replied {
 		dst = frame.AppendHeader(dst, v, "x-error", o.String())
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -75,10 +74,9 @@ func (req *IncomingRequest) AppendFrameTail(dst []byte, replyAddress string) []b
 	return message.AppendBody(dst, req.msg.Data)
 }
 
-// AppendHeaders appends the destination header and the request's own headers.
+// AppendHeaders appends the destination header, the request's own headers, and those that every MESSAGE has.
 func (req *IncomingRequest) AppendHeaders(dst []byte) []byte {
-	dst = frame.AppendHeader(dst, req.deliveryOpts.Version, "destination", req.deliveryOpts.Destination)
-	return message.AppendHeaders(dst, req.deliveryOpts.Version, req.msg.Header)
+	return message.AppendHeaders(dst, &req.deliveryOpts, req.deliveryOpts.Destination, req.msg.Header, new(message.ArrivedNow()))
 }
 
 // ResponderSubscription is one responder's subscription in the queue group of its subject.

@@ -171,7 +171,7 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		o.recreateConsumer()
 		return false
 	}
-	o.encodeBuf = message.AppendFrameTail(o.encodeBuf[:0], o.deliveryOpts.Version, destination, m, &meta)
+	o.encodeBuf = message.AppendFrameTail(o.encodeBuf[:0], &o.deliveryOpts, destination, m, &meta)
 	ok = o.receiver.DeliverStored(o.encodeBuf)
 	o.numDelivered++
 	if cap(o.encodeBuf) > message.MinSharedBodySize {
@@ -338,7 +338,7 @@ func (o *OrderedReader) deliverEndAndHalt() {
 		return
 	}
 	o.endFrameDelivered = true
-	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.deliveryOpts.Version, o.stopCondition.Destination))
+	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, &o.deliveryOpts, o.stopCondition.Destination))
 	o.Halt()
 }
 

@@ -52,7 +52,7 @@ func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, m
 	isMatch, isEvaluated = true, true
 	if opts.Selector != nil {
 		isMatch = false
-		isEvaluated = opts.Account.Run(p.stop, p.releaseBacklogTurn, func() { isMatch = message.MatchesSelector(opts.Selector, m, meta) })
+		isEvaluated = opts.Account.Run(p.stop, p.releaseBacklogTurn, func() { isMatch = message.MatchesSelector(opts.Selector, opts.Defaults, m, meta) })
 	}
 	if isMatch {
 		p.consecutiveSkippedMessages = 0

@@ -347,7 +347,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		}
 		return
 	}
-	s.encodeBuf = message.AppendFrameTail(s.encodeBuf[:0], s.DeliveryOptions.Version, destination, m, &meta)
+	s.encodeBuf = message.AppendFrameTail(s.encodeBuf[:0], &s.DeliveryOptions, destination, m, &meta)
 	if !isEvaluated || s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
 		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it

@@ -89,6 +89,7 @@ type Message struct {
 	Origin string
 
 	msg     nats.Msg
+	meta    message.Metadata
 	subject string // the message's subject under router.UserSubjectPrefix; for a session, the ID replaces the user name
 	router  *router.Router
 
@@ -105,7 +106,7 @@ func (r *Relay) NewMessage(recipient string, toSession bool, route router.Route,
 		return nil, err
 	}
 	m := &Message{Recipient: recipient, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
-	m.msg = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}
+	m.msg, m.meta = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}, message.ArrivedNow()
 	if toSession {
 		m.msg.Subject = sessionSubjectPrefix + strings.TrimPrefix(route.Subject, router.UserSubjectPrefix)
 	}
@@ -154,7 +155,7 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 		return
 	}
 	r.cfg.AddReplyToHeader(natsMsg)
-	m.msg = *natsMsg
+	m.msg, m.meta = *natsMsg, message.ArrivedNow()
 	r.cfg.Deliver(m)
 }
 
@@ -170,7 +171,7 @@ func (m *Message) MemorySize() int { return message.MemorySize(&m.msg) }
 // isBufferShared is true if the body is large. The caller should then keep a reference to the result instead of copying
 // it.
 func (m *Message) EncodeFrameTail(opts message.DeliveryOptions, isTopicSubscription bool) (frameTail []byte, isBufferShared bool) {
-	if !message.MatchesSelector(opts.Selector, &m.msg, nil) {
+	if !message.MatchesSelector(opts.Selector, opts.Defaults, &m.msg, &m.meta) {
 		return nil, false
 	}
 	opts.Selector, opts.Account = nil, nil
@@ -183,7 +184,7 @@ func (m *Message) EncodeFrameTail(opts message.DeliveryOptions, isTopicSubscript
 		if !ok {
 			return nil, false
 		}
-		m.cachedOpts, m.cachedFrameTail = opts, message.AppendFrameTail(nil, opts.Version, destination, &m.msg, nil)
+		m.cachedOpts, m.cachedFrameTail = opts, message.AppendFrameTail(nil, &opts, destination, &m.msg, &m.meta)
 	}
 	return m.cachedFrameTail, len(m.msg.Data) >= message.MinSharedBodySize
 }

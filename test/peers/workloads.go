@@ -126,5 +126,6 @@ func queryVersion(b runningBroker) (string, error) {
 		return "", err
 	}
 	_, version, _ := strings.Cut(connected.Get("server"), "/")
+	version, _, _ = strings.Cut(version, " ") // A comment may follow the version.
 	return version, conn.Close()
 }

@@ -306,7 +306,7 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 		done:        make(chan error, 1),
 		list:        admin.MessageList{Messages: []admin.Message{}},
 	}
-	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel)}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
 	browser, err := o.bridge.BrowseQueue(route, 0, 0, deliveryOpts, collector)
 	if err != nil {
 		return admin.MessageList{}, err

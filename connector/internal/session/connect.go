@@ -93,7 +93,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverHeartbeat.Milliseconds(), 10)
 		b = strconv.AppendInt(append(b, ','), clientHeartbeat.Milliseconds(), 10)
 	}
-	b = append(b, "\nsession:"+c.sessionID+"\nserver:natstomp/"+c.env.Version...)
+	b = append(b, "\nsession:"+c.sessionID+"\nserver:"+c.env.ServerHeader...)
 	b = append(b, "\ndurability:"+c.env.Backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBodyBytes)+"\n"...)
 	if requestID, ok := f.Lookup("request-id"); ok && frame.Representable(frame.V10, "response-id", string(requestID)) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -33,8 +34,10 @@ type Env struct {
 	Transactions   config.Transactions
 	DefaultPattern string          // the setting destinations.default_pattern
 	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
-	Version        string          // the natstomp version shown in CONNECTED
+	ServerHeader   string          // the value of the server header of CONNECTED
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
+	// MessageDefaults is the setting headers.message_defaults.
+	MessageDefaults *message.DefaultHeaders
 
 	// Routing and storage.
 	Router    *router.Router

@@ -128,12 +128,17 @@ func (s *subscription) initFramePrefix() {
 	}
 }
 
+// HistorySubscriptionID is the id of the subscriptions through which the host application reads stored messages. Their
+// timestamp header is always the time of storage. The id has no special meaning for other clients.
+const HistorySubscriptionID = "history"
+
 // deliveryOptions returns the selector and the encoding options for the subscription's messages. If the client wrote
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
+		Defaults: s.conn.env.MessageDefaults, ShowStorageTime: s.conn.transport == traffic.InProcess && s.key == HistorySubscriptionID,
 	}
 }
 

@@ -24,6 +24,7 @@ type Input struct {
 	NATS          config.NATS
 	Authz         config.Authz
 	Destinations  config.Destinations
+	Headers       config.Headers
 	Limits        config.Limits
 	MemoryLimit   config.Size
 	Queues        config.Queues
@@ -50,6 +51,7 @@ func Check(c Input) error {
 	v.checkNATS(c)
 	v.checkAuthz(c.Authz)
 	v.checkDestinations(c)
+	v.checkHeaders(c.Headers)
 	v.checkLimits(c.Limits)
 	if c.MemoryLimit != 0 {
 		checkMin(v, "memory_limit", c.MemoryLimit, minMemoryLimit, "0 disables the limit")

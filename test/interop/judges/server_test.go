@@ -27,15 +27,14 @@ type stoppableServer interface {
 }
 
 // startServer starts the named broker with its data in dir. If requireLogin is set, natstomp accepts only the user
-// guest, as the other two brokers always do.
-func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, error) {
+// guest, as the other two brokers always do. args are additional arguments for natstomp.
+func startServer(brokerName, dir string, requireLogin bool, args ...string) (stoppableServer, error) {
 	switch brokerName {
 	case judges.ActiveMQ:
 		return judges.StartActiveMQ(dir)
 	case judges.RabbitMQ:
 		return judges.StartRabbitMQ(dir)
 	}
-	var args []string
 	if requireLogin {
 		usersFile := filepath.Join(dir, "users")
 		// The passcode is "guest", which is RabbitMQ's default.
@@ -46,7 +45,7 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 		if err != nil {
 			return nil, err
 		}
-		args = []string{"--auth-mode", "users", "--auth-users-file", usersFile, "--authz-policy", policyFile}
+		args = append(args, "--auth-mode", "users", "--auth-users-file", usersFile, "--authz-policy", policyFile)
 	}
 	s, err := testserver.Launch(dir, args...)
 	return natstompServer{s}, err
@@ -54,7 +53,7 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 
 // serverFor returns a running instance of the named broker for a scripted session. Most sessions share one instance. A
 // session that restarts the broker gets its own instance. On natstomp, the sessions that need authentication share a
-// second instance that has it enabled.
+// second instance that has it enabled, and each profile has its own instances.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.ScriptedSession) judges.Server {
 	t.Helper()
 	key, requireLogin := brokerName, session.RequiresLogin && brokerName == judges.Natstomp
@@ -64,7 +63,11 @@ func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName 
 	case requireLogin:
 		key += " with users"
 	}
-	server, err := pool.Get(key, func(dir string) (stoppableServer, error) { return startServer(brokerName, dir, requireLogin) })
+	var args []string
+	if session.Profile != "" && brokerName == judges.Natstomp {
+		key, args = key+" with profile "+session.Profile, []string{"--profile", session.Profile}
+	}
+	server, err := pool.Get(key, func(dir string) (stoppableServer, error) { return startServer(brokerName, dir, requireLogin, args...) })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,6 +28,8 @@ type ScriptedSession struct {
 	// RequiresLogin is true if natstomp must check logins during this session, as RabbitMQ always does. Otherwise
 	// natstomp accepts any login.
 	RequiresLogin bool
+	// Profile is the profile with which natstomp runs, or "" for none.
+	Profile string
 	// ReferenceBrokers lists the brokers with which natstomp is compared. It is enough for natstomp to match one of
 	// them. The default is ActiveMQ and RabbitMQ.
 	ReferenceBrokers []string
@@ -151,6 +153,9 @@ func (s *ScriptedSession) parseSetting(line string) error {
 	switch brokerName, ok := strings.CutPrefix(line, "judge: "); {
 	case ok && slices.Contains(s.ReferenceBrokers, brokerName):
 		s.ReferenceBrokers = []string{brokerName}
+	case line == "profile: "+ActiveMQ, line == "profile: "+RabbitMQ:
+		s.Profile = strings.TrimPrefix(line, "profile: ")
+		s.ReferenceBrokers = []string{s.Profile}
 	case line == "users":
 		s.RequiresLogin = true
 	case line != "" && line[0] != '#':

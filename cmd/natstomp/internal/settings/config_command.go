@@ -34,8 +34,8 @@ func newConfigShowCommand(p cli.Process) *cobra.Command {
 		Short: "Print the effective configuration",
 		Long: `Print the configuration that "natstomp serve" would use, as YAML. A comment
 after each value shows its source: a line of the file, an environment variable,
-a flag or the default. Secrets are printed as ***. The exit code is 1 if the
-configuration is invalid.`,
+a flag, the profile or the default. Secrets are printed as ***. The exit code
+is 1 if the configuration is invalid.`,
 		Example: "  natstomp config show\n  natstomp config show --config natstomp.yaml --limits-body 1MiB",
 		Args:    cli.MaxArgs(0),
 	}
@@ -72,8 +72,9 @@ func (l *LoadedConfig) format() ([]byte, error) {
 func (l *LoadedConfig) Settings() ([]connector.Setting, error) {
 	keys := configKeys()
 	list := make([]connector.Setting, len(keys))
+	config := commandConfig{l.profile, l.Config}
 	for i, k := range keys {
-		value, err := k.formatYAML(&l.Config)
+		value, err := k.formatYAML(&config)
 		if err != nil {
 			return nil, err
 		}
@@ -86,7 +87,7 @@ func (l *LoadedConfig) Settings() ([]connector.Setting, error) {
 }
 
 // formatYAML returns the value of k in config as one line of YAML. Secrets are masked.
-func (k settingKey) formatYAML(config *connector.Config) (string, error) {
+func (k settingKey) formatYAML(config *commandConfig) (string, error) {
 	v := k.fieldInConfig(config)
 	var value any
 	switch {
@@ -233,11 +234,11 @@ const exampleCommentWidth = 100
 // exampleConfig returns a configuration file that lists every setting with its description and default, all commented
 // out.
 func exampleConfig() ([]byte, error) {
-	defaults := connector.DefaultConfig()
+	defaults := defaultCommandConfig()
 	var w yamlWriter
 	w.WriteString("# natstomp configuration file.\n#\n" +
 		"# Every setting is commented out and shows its default. To change a setting, remove the # and edit\n" +
-		"# the value. Environment variables and flags override this file.\n#\n" +
+		"# the value. Environment variables and flags override this file. A profile changes some defaults.\n#\n" +
 		"# Run 'natstomp check-config' to validate your changes.\n")
 	for _, k := range configKeys() {
 		value, err := k.formatYAML(&defaults)

@@ -4,6 +4,7 @@ package settings
 
 // descriptions maps the path of each setting to its help text.
 var descriptions = map[string]string{
+	"profile":                         "A preset of other settings: \"default\", \"activemq\" or \"rabbitmq\". Choose the broker that your applications were written for. Any setting in the file, the environment or a flag overrides the profile.",
 	"allow_insecure":                  "Allows listeners without authentication on addresses that other machines can reach. By default, natstomp refuses to start if auth.mode is \"none\" and any listener has such an address. It also refuses to start if other machines could connect to nats.embedded.listen without credentials.",
 	"listeners.tcp.address":           "The host:port to listen on. An empty value or \"off\" disables the listener. Port 0 selects a free port.",
 	"listeners.tcp.optional":          "Lets natstomp start even if this listener fails to start.",
@@ -86,6 +87,8 @@ var descriptions = map[string]string{
 	"destinations.exchanges":          "The exchanges that forward messages to other destinations. Clients send to an exchange at /exchange/<name>/<key>, where <key> is the routing key.",
 	"destinations.stored_topics":      "The topics whose messages are stored, such as /topic/news/>. Subscribers can replay these messages with the x-start header. Messages from native NATS clients are stored too. Destinations under /topic-store are always stored and need no entry.",
 	"destinations.durable_topics":     "The topics that allow durable subscriptions. /topic/> matches all topics. If the list is empty, the result depends on the NATS server: the embedded server allows durable subscriptions on all topics, and external NATS allows none. Do not list topics on which native NATS clients send requests. JetStream would store each request and send a confirmation, which the requester could mistake for the reply.",
+	"headers.server_comment":          "The text in parentheses after natstomp/<version> in the server header of CONNECTED. Some client libraries search that header for \"activemq\" or \"rabbitmq\" to choose the headers that they send. The text may have up to 100 printable ASCII characters, but no parenthesis, colon or backslash. An empty text omits the comment.",
+	"headers.message_defaults":        "Up to 16 headers, each as name:value, that natstomp adds to every MESSAGE that lacks them. Selectors see them too. A header that natstomp sets itself is not allowed, except for redelivered:false and expires:0.",
 	"limits.connections":              "The maximum number of logged-in connections on one node. Connections that have not logged in yet have a separate limit. 0 means no limit.",
 	"limits.connections_per_user":     "The maximum number of open connections per user on one node. Anonymous connections are not counted. 0 means that only limits.user_share applies.",
 	"limits.connect_timeout":          "How long a new connection has to send its CONNECT frame.",

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/natstomp/natstomp/connector"
 )
 
 func TestEnvErrors(t *testing.T) {
@@ -150,7 +148,7 @@ func TestKubeMQVariables(t *testing.T) {
 	if err != nil || len(l.errs) > 0 {
 		t.Fatal(err, l.errs)
 	}
-	want := connector.DefaultConfig()
+	want := defaultCommandConfig()
 	want.Listeners.TCP.Address = "[::1]:61700"
 	want.Destinations.DefaultPattern = "queues"
 	want.Limits.Connections, want.Limits.Body, want.Limits.Heartbeat, want.Limits.RPCPending = 0, 1_000_000, 5*time.Second, 99

@@ -14,13 +14,14 @@ const (
 	sourceKindFile = iota
 	sourceKindEnv
 	sourceKindFlag
+	sourceKindProfile
 	sourceKindDefault
 )
 
 // source identifies where the value of a setting came from.
 type source struct {
 	kind int
-	name string // the name of the file, variable or flag
+	name string // the name of the file, variable or flag, or "profile" and the name of the profile
 	line int    // the line in the file, or 0
 }
 
@@ -64,7 +65,7 @@ func (e Errors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// sort orders the errors by source: the file by line, then variables, flags and defaults.
+// sort orders the errors by source: the file by line, then variables, flags, the profile and defaults.
 func (e Errors) sort() {
 	slices.SortStableFunc(e, func(a, b settingError) int {
 		return cmp.Or(

@@ -63,7 +63,7 @@ func (f *fileParser) parse(text string) {
 		}
 		return // An empty file keeps the defaults.
 	}
-	var scratchConfig connector.Config
+	var scratchConfig commandConfig
 	f.readSection(document.Content[0], reflect.ValueOf(&scratchConfig).Elem(), "", true)
 	switch err := decoder.Decode(&nextDocument); {
 	case errors.Is(err, io.EOF):
@@ -159,7 +159,7 @@ func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, sho
 		}
 		firstLineByKey[name.Value] = name.Line
 		if field, ok := f.findField(name, childPath, fields); ok {
-			f.readValue(value, v.Field(field.index), childPath, field.isSecret, shouldRecordValues)
+			f.readValue(value, v.FieldByIndex(field.index), childPath, field.isSecret, shouldRecordValues)
 		}
 	}
 }

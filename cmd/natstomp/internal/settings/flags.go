@@ -5,8 +5,6 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-
-	"github.com/natstomp/natstomp/connector"
 )
 
 // flagAliases maps the flag names of the nats command-line tool to the equivalent setting flags.
@@ -50,7 +48,7 @@ func (f *settingFlag) Type() string { return typeName(f.key.typ) }
 
 // addSettingFlags adds a flag for each setting. Secrets and lists of structs, such as queues.settings, get no flag.
 func addSettingFlags(flags *pflag.FlagSet) {
-	defaults := connector.DefaultConfig()
+	defaults := defaultCommandConfig()
 	for _, k := range configKeys() {
 		if !k.hasFlag() {
 			continue

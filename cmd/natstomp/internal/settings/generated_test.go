@@ -17,7 +17,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/markdown"
-	"github.com/natstomp/natstomp/connector"
 )
 
 const repoRoot = "../../../.."
@@ -80,18 +79,21 @@ func documentedKeys(t *testing.T) []documentedKey {
 	var walk func(typ reflect.Type, prefix string, fieldIndexPath []int, isInListEntry bool)
 	walk = func(typ reflect.Type, prefix string, fieldIndexPath []int, isInListEntry bool) {
 		for _, f := range sectionFields(typ) {
-			name := typ.Field(f.index).Name
-			fieldIndex := append(slices.Clone(fieldIndexPath), f.index)
+			name, owner := typ.FieldByIndex(f.index).Name, typ
+			if len(f.index) > 1 { // The field belongs to an embedded struct.
+				owner = typ.Field(f.index[0]).Type
+			}
+			fieldIndex := slices.Concat(fieldIndexPath, f.index)
 			if isSection(f.typ) {
 				walk(f.typ, prefix+f.name+".", fieldIndex, isInListEntry)
 				continue
 			}
-			if fieldCommentsByPackage[typ.PkgPath()] == nil {
-				fieldCommentsByPackage[typ.PkgPath()] = fieldComments(t, typ.PkgPath())
+			if fieldCommentsByPackage[owner.PkgPath()] == nil {
+				fieldCommentsByPackage[owner.PkgPath()] = fieldComments(t, owner.PkgPath())
 			}
-			comment := fieldCommentsByPackage[typ.PkgPath()][typ.Name()+"."+name]
+			comment := fieldCommentsByPackage[owner.PkgPath()][owner.Name()+"."+name]
 			if comment == "" {
-				t.Errorf("%s.%s has no comment", typ, name)
+				t.Errorf("%s.%s has no comment", owner, name)
 			}
 			keys = append(keys, documentedKey{
 				settingKey:    settingKey{path: prefix + f.name, fieldIndexPath: fieldIndex, typ: f.typ, isSecret: f.isSecret},
@@ -104,7 +106,7 @@ func documentedKeys(t *testing.T) []documentedKey {
 			}
 		}
 	}
-	walk(reflect.TypeFor[connector.Config](), "", nil, false)
+	walk(reflect.TypeFor[commandConfig](), "", nil, false)
 	return keys
 }
 
@@ -190,7 +192,7 @@ func generateReferencePage(t *testing.T, keys []documentedKey) []byte {
 	var b bytes.Buffer
 	b.Write(readTestdata(t, "head.md"))
 	b.WriteString("\n## Settings\n")
-	defaults := connector.DefaultConfig()
+	defaults := defaultCommandConfig()
 	slices.SortStableFunc(keys, func(a, b documentedKey) int { return cmp.Compare(sectionOrder(a.path), sectionOrder(b.path)) })
 	section := "-"
 	for _, k := range keys {
@@ -246,6 +248,7 @@ var sectionIntroductions = map[string]string{
 		"message in NATS. A stream is a log in which JetStream, the storage layer of NATS, stores messages.\n" +
 		"A JetStream consumer is not a client. It is an object in NATS that tracks which messages of a stream have\n" +
 		"been delivered and acknowledged.",
+	"headers":      "These settings control the [headers](headers.md) that natstomp adds or verifies.",
 	"limits":       "These settings limit the resources that clients can use. See [Limits](limits.md).",
 	"queues":       "These settings apply to [queues](queues.md).",
 	"store":        "These settings apply to [stored topics](stored-topics.md) and durable subscriptions.",
@@ -268,7 +271,7 @@ func writeHeading(t *testing.T, b *bytes.Buffer, section string) {
 	fmt.Fprintf(b, "\n### %s\n\n%s\n\n| Setting | Type | Default | Description |\n|---|---|---|---|\n", title, introduction)
 }
 
-func writeRow(b *bytes.Buffer, k documentedKey, defaults *connector.Config) {
+func writeRow(b *bytes.Buffer, k documentedKey, defaults *commandConfig) {
 	defaultCell, description := "", markdown.Cell(k.description)
 	if !k.isInListEntry && !k.isStructList {
 		defaultCell = formatCodeCell(formatValue(k.fieldInConfig(defaults)))

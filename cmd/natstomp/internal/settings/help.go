@@ -17,11 +17,11 @@ var flagGroups = []struct {
 	title    string
 	sections []string
 }{
-	{"Flags", []string{"", "allow_insecure", "log", "tracing"}},
+	{"Flags", []string{"", "profile", "allow_insecure", "log", "tracing"}},
 	{"Listeners", []string{"listeners"}},
 	{"NATS", []string{"nats"}},
 	{"Authentication and permissions", []string{"auth", "authz"}},
-	{"Destinations", []string{"destinations"}},
+	{"Destinations and headers", []string{"destinations", "headers"}},
 	{"Limits", []string{"limits", "memory_limit"}},
 	{"Queues, stored topics, requests and transactions", []string{"queues", "store", "rpc", "transactions"}},
 }

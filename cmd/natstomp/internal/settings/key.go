@@ -12,23 +12,23 @@ const envPrefix = "NATSTOMP_"
 
 var flagNameReplacer = strings.NewReplacer(".", "-", "_", "-")
 
-// settingKey describes one setting, that is, a leaf field of connector.Config.
+// settingKey describes one setting, that is, a leaf field of commandConfig.
 type settingKey struct {
 	path           string       // the dotted YAML path, such as "limits.body"
-	fieldIndexPath []int        // the argument for reflect.Value.FieldByIndex on a connector.Config
+	fieldIndexPath []int        // the argument for reflect.Value.FieldByIndex on a commandConfig
 	typ            reflect.Type // the type of the field
 	isSecret       bool         // the value is never printed, and the setting has no flag
 }
 
-// configKeys returns all settings in the order of the fields of connector.Config.
+// configKeys returns all settings in the order of the fields of commandConfig.
 func configKeys() []settingKey {
-	return appendKeys(nil, reflect.TypeFor[connector.Config](), "", nil)
+	return appendKeys(nil, reflect.TypeFor[commandConfig](), "", nil)
 }
 
 func appendKeys(keys []settingKey, t reflect.Type, prefix string, fieldIndexPath []int) []settingKey {
 	for _, f := range sectionFields(t) {
 		path := prefix + f.name
-		fieldIndex := append(fieldIndexPath[:len(fieldIndexPath):len(fieldIndexPath)], f.index)
+		fieldIndex := append(fieldIndexPath[:len(fieldIndexPath):len(fieldIndexPath)], f.index...)
 		if isSection(f.typ) {
 			keys = appendKeys(keys, f.typ, path+".", fieldIndex)
 			continue
@@ -41,22 +41,21 @@ func appendKeys(keys []settingKey, t reflect.Type, prefix string, fieldIndexPath
 // sectionField describes a struct field that appears as a key in a YAML section.
 type sectionField struct {
 	name     string
-	index    int
+	index    []int // the argument for reflect.Value.FieldByIndex
 	typ      reflect.Type
 	isSecret bool
 }
 
-// sectionFields returns the fields of the struct type t that have a yaml tag.
+// sectionFields returns the fields of the struct type t that have a yaml tag, including those of embedded structs.
 func sectionFields(t reflect.Type) []sectionField {
 	var fields []sectionField
-	for i := range t.NumField() {
-		f := t.Field(i)
+	for _, f := range reflect.VisibleFields(t) {
 		name := f.Tag.Get("yaml")
 		if name == "" || name == "-" {
 			continue
 		}
 		isSecret := f.Tag.Get("secret") == "true" || f.Type == reflect.TypeFor[connector.Secret]()
-		fields = append(fields, sectionField{name, i, f.Type, isSecret})
+		fields = append(fields, sectionField{name, f.Index, f.Type, isSecret})
 	}
 	return fields
 }
@@ -87,7 +86,7 @@ func (k settingKey) flagName() string { return flagNameReplacer.Replace(k.path) 
 func (k settingKey) hasFlag() bool { return !k.isSecret && !isStructList(k.typ) }
 
 // fieldInConfig returns the field of c that holds the setting.
-func (k settingKey) fieldInConfig(c *connector.Config) reflect.Value {
+func (k settingKey) fieldInConfig(c *commandConfig) reflect.Value {
 	return reflect.ValueOf(c).Elem().FieldByIndex(k.fieldIndexPath)
 }
 

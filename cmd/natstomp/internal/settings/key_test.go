@@ -125,6 +125,9 @@ func TestEveryKeyFromEverySource(t *testing.T) {
 			continue
 		}
 		text, want := sampleValue(t, k.typ)
+		if k.path == profilePath {
+			continue // It changes other settings by design. See TestProfile.
+		}
 		inputsBySource := map[string]configInputs{
 			"file":     {file: yamlWithKey(k, text)},
 			"variable": {environ: []string{k.envName() + "=" + text}},
@@ -144,7 +147,7 @@ func TestEveryKeyFromEverySource(t *testing.T) {
 			if got := k.fieldInConfig(&config).Interface(); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s by %s: got %#v, want %#v", k.path, sourceName, got, want)
 			}
-			defaults := connector.DefaultConfig()
+			defaults := defaultCommandConfig()
 			k.fieldInConfig(&config).Set(k.fieldInConfig(&defaults))
 			if !reflect.DeepEqual(config, defaults) {
 				t.Errorf("%s by %s changes other keys too", k.path, sourceName)

@@ -28,10 +28,11 @@ type LoadedConfig struct {
 
 	EnvVarNames, FlagNames []string // the sorted names of the variables and flags that are in effect
 
+	profile string            // the value of the setting profile
 	sources map[string]source // where each value came from, by path
 }
 
-// loader merges the layers of the configuration: defaults, file, environment and flags. It can be used only once.
+// loader merges the layers of the configuration: defaults, profile, file, environment and flags. It can be used only once.
 type loader struct {
 	environ     []string       // "NAME=value" entries, as returned by os.Environ
 	searchPaths []string       // files to try if none is specified
@@ -72,7 +73,10 @@ func (l *loader) load(explicitFile string) (LoadedConfig, error) {
 		l.errs.sort()
 		return LoadedConfig{}, l.errs
 	}
-	return LoadedConfig{config, file, l.warnings, l.sourceNames(sourceKindEnv), l.sourceNames(sourceKindFlag), l.sources}, nil
+	return LoadedConfig{
+		Config: config.Config, File: file, Warnings: l.warnings, profile: config.Profile, sources: l.sources,
+		EnvVarNames: l.sourceNames(sourceKindEnv), FlagNames: l.sourceNames(sourceKindFlag),
+	}, nil
 }
 
 // sourceNames returns the sorted names of the variables (kind sourceKindEnv) or flags (kind sourceKindFlag) whose
@@ -90,8 +94,8 @@ func (l *loader) sourceNames(sourceKind int) []string {
 
 // merge applies all layers and returns the resulting configuration and the name of its file. Invalid values are skipped
 // and recorded in l.errs.
-func (l *loader) merge(explicitFile string) (connector.Config, string, error) {
-	config := connector.DefaultConfig()
+func (l *loader) merge(explicitFile string) (commandConfig, string, error) {
+	config := defaultCommandConfig()
 	file, err := l.loadFile(explicitFile)
 	if err != nil {
 		return config, "", err
@@ -101,6 +105,7 @@ func (l *loader) merge(explicitFile string) (connector.Config, string, error) {
 	l.loadEnv()
 	l.loadFlags()
 	l.dropUnusedCreds()
+	l.loadProfile()
 	for _, k := range l.keys {
 		if value, ok := l.valuesByPath[k.path]; ok {
 			k.fieldInConfig(&config).Set(reflect.ValueOf(value))
@@ -146,7 +151,7 @@ func (l *loader) addError(s source, path, value, reason, hint string) {
 }
 
 // validate records the errors that can only be found after all layers are merged.
-func (l *loader) validate(config connector.Config) {
+func (l *loader) validate(config commandConfig) {
 	var fieldErrs connector.FieldErrors
 	if errors.As(config.Validate(), &fieldErrs) {
 		parseErrs := slices.Clone(l.errs)
@@ -164,7 +169,7 @@ func (l *loader) validate(config connector.Config) {
 
 // checkListeners records an error if all STOMP listeners are disabled. The validation of connector.Config does not
 // check this, because a Go program that embeds natstomp may run it without listeners.
-func (l *loader) checkListeners(config connector.Config) {
+func (l *loader) checkListeners(config commandConfig) {
 	c := config.Listeners
 	for _, address := range []string{c.TCP.Address, c.TLS.Address, c.WS.Address, c.WSS.Address} {
 		if address != "" && address != "off" {
@@ -176,7 +181,7 @@ func (l *loader) checkListeners(config connector.Config) {
 }
 
 // checkFiles verifies that all files named in the configuration are readable.
-func (l *loader) checkFiles(config connector.Config) {
+func (l *loader) checkFiles(config commandConfig) {
 	for _, k := range l.keys {
 		var names []string
 		switch v := k.fieldInConfig(&config).Interface().(type) {
@@ -200,7 +205,7 @@ func (l *loader) checkFiles(config connector.Config) {
 }
 
 // checkAuth parses the users file or the JWT keys, unless the auth section already has errors.
-func (l *loader) checkAuth(config connector.Config) {
+func (l *loader) checkAuth(config commandConfig) {
 	for _, f := range l.errs {
 		if isDescendantPath(f.Path, "auth") {
 			return
@@ -215,7 +220,7 @@ func (l *loader) checkAuth(config connector.Config) {
 }
 
 // checkPolicy parses the policy and its model in the same way as the server does at startup.
-func (l *loader) checkPolicy(config connector.Config) {
+func (l *loader) checkPolicy(config commandConfig) {
 	a := config.Authz
 	if a.Policy == "" {
 		return
@@ -305,7 +310,7 @@ func (l *loader) currentStringValue(path string) string {
 	if text, ok := l.valuesByPath[path].(string); ok {
 		return text
 	}
-	config := connector.DefaultConfig()
+	config := defaultCommandConfig()
 	for _, k := range l.keys {
 		if k.path == path {
 			return k.fieldInConfig(&config).String()

@@ -9,7 +9,8 @@ import (
 
 // suggestName returns a "did you mean" hint with the known name that is closest to name, or "" if none is close enough.
 func suggestName(name string, knownNames []string) string {
-	closestName, bestDistance := "", 1+len(name)/3
+	// The prefix that all environment variables share does not make two names more similar.
+	closestName, bestDistance := "", 1+len(strings.TrimPrefix(name, envPrefix))/3
 	for _, k := range knownNames {
 		d := levenshtein.ComputeDistance(strings.ToLower(name), strings.ToLower(k))
 		if d < bestDistance || d == bestDistance && closestName == "" {

@@ -1,50 +1,27 @@
 package connector_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 )
 
-// TestDefaultPatternWarning checks that the first SEND to a destination without a known prefix logs a warning, and that
-// the number of these warnings is bounded.
+// TestDefaultPatternWarning checks that a connection's first SEND to a destination without a known prefix causes a
+// compatibility warning that names the setting.
 func TestDefaultPatternWarning(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
-		countWarnings := func(words ...string) (n int) {
-			for line := range strings.Lines(srv.Log.String()) {
-				isMatch := strings.Contains(line, `"level":"WARN"`) && strings.Contains(line, "destinations.default_pattern")
-				for _, word := range words {
-					isMatch = isMatch && strings.Contains(line, word)
-				}
-				if isMatch {
-					n++
-				}
-			}
-			return n
-		}
-		for range 2 {
-			c := srv.dial()
-			for _, to := range []string{"/foo/bar", "/foo.bar", "/topic/foo/bar", "/queue/a", "a", "/topic/a"} {
-				c.SendWithReceipt("SEND", "destination", to)
-			}
-			c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/listened/to")
-		}
-		if got := countWarnings(); got != 1 || countWarnings(`"destination":"/foo/bar"`, `"default_pattern":"events"`) != 1 {
-			t.Errorf("got %d lines, want one about /foo/bar:\n%s", got, srv.Log)
-		}
-		// Send to more distinct destinations than the server warns about. At the limit, the server must stop warning
-		// and log that it has done so.
+	srv := startNode(t, nil)
+	for range 2 {
 		c := srv.dial()
-		for i := range 1_100 {
-			c.send(fmt.Sprintf("/many/%d", i), nil)
+		for _, to := range []string{"/foo/bar", "/foo/bar", "/topic/foo/bar", "/queue/a", "a", "/topic/a"} {
+			c.SendWithReceipt("SEND", "destination", to)
 		}
-		c.SendWithReceipt("SEND", "destination", "/many/0")
-		if got := countWarnings("/many/"); got != 999 {
-			t.Errorf("got %d lines, want 999", got)
-		}
-		if !strings.Contains(srv.Log.String(), "no more will be logged") {
-			t.Error("the log does not report that the limit was reached")
-		}
-	})
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/listened/to")
+	}
+	if got := srv.metricValue(`natstomp_compatibility_warnings_total{kind="unknown prefix"}`); got != 2 {
+		t.Errorf("got %d warnings, want 2", got)
+	}
+	log := srv.Log.String()
+	if strings.Count(log, "destinations.default_pattern") != 1 || !strings.Contains(log, `"destination":"/foo/bar"`) {
+		t.Errorf("want one line about /foo/bar, got:\n%s", log)
+	}
 }

@@ -33,6 +33,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		policyStatus := s.env.Authorizer.Status()
 		m.Policy = metrics.Policy{AppliedCount: policyStatus.PolicyEpoch, RejectedCount: policyStatus.FailedLoadCount, RuleCount: policyStatus.RuleCount}
 	}
+	m.CompatibilityWarningsByKind = s.env.Logs.Compatibility.CountByKind()
 	m.AuthReloadFailed = s.authSettingsLoadError() != nil
 	m.StoreUnavailable = s.storeError() != nil
 	if s.natsStarted.Load() {

@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/compatlog"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/operator"
@@ -117,7 +118,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	}
 	env := &session.Env{
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
-		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie,
+		TokenCookie:  cfg.Auth.JWT.Cookie,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
@@ -130,6 +131,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Logs: session.Logs{
 			Log: s.log, LogLimiter: loglimit.NewClientLimiter(s.log),
 			Audit: s.auditLog, AuditLimiter: loglimit.NewClientLimiter(s.auditLog),
+			Compatibility: compatlog.New(s.log),
 		},
 		Metrics: s.newMetrics(),
 		Tracer:  newTracer(cfg.Tracing, cfg.Version),

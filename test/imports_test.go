@@ -44,6 +44,7 @@ var allowedImports = map[string][]string{
 		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
 		"bridge/share", "router/exchange",
 	},
+	"connector/internal/compatlog": {"connector/internal/admin", "connector/internal/clienterr", "router/compat"},
 	"connector/internal/headers": {
 		"bridge", "bridge/stream", "connector/config", "connector/frame", "connector/internal/clienterr", "router",
 		"router/compat",
@@ -67,6 +68,7 @@ var allowedImports = map[string][]string{
 		"bridge/share", "connector/internal/subquota",
 	},
 	"connector/internal/session": {
+		"connector/internal/compatlog",
 		"authz", "bridge", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
 		"bridge/share",
 		"bridge/user", "connector/auth", "connector/config", "connector/frame", "connector/internal/ackwindow",

@@ -138,6 +138,13 @@
 //	                                      Pull one message from a consumer, match it and ack it.
 //	js remove stream consumer             Delete the consumer. If it does not exist, delete the stream.
 //
+// # Compatibility warnings
+//
+//	warning header [destination]   Wait until the admin API lists a compatibility warning for this header name and
+//	                               destination. Omit the destination for a frame that has none, such as CONNECT.
+//	                               For a warning about the destination itself, write the name of its rule as header.
+//	warning none destination       Expect no warning for this destination. Wait for the frame's RECEIPT first.
+//
 // # Other steps
 //
 //	repeat 3         Run the steps up to the matching "end" line 3 times.

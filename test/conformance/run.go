@@ -151,6 +151,8 @@ func (r *runner) runStep(steps []scriptStep) error {
 		d, err := time.ParseDuration(st.argWords[0])
 		time.Sleep(d)
 		return err
+	case "warning":
+		return r.runWarningStep(st)
 	case "server":
 		return r.runServerStep(st.argWords[0])
 	default:

@@ -185,7 +185,7 @@ var (
 // minArgsByVerb and minArgsByConnVerb give the minimum number of words after each verb. The second table is for steps
 // on a STOMP connection.
 var (
-	minArgsByVerb     = map[string]int{"nats": 3, "nats>": 1, "nats<": 1, "nats<none": 1, "js>": 1, "js<": 1, "js": 2, "repeat": 1, "wait": 1, "server": 1}
+	minArgsByVerb     = map[string]int{"nats": 3, "nats>": 1, "nats<": 1, "nats<none": 1, "js>": 1, "js<": 1, "js": 2, "repeat": 1, "wait": 1, "server": 1, "warning": 1}
 	minArgsByConnVerb = map[string]int{
 		">": 1, ">>": 1, ">1": 1, "<": 1, "<any": 1, "<skip": 1, "<none": 1, "<beat": 0, "<close": 0, "<end": 0,
 		"dial": 0, "connect": 0, "beat": 2, "half": 0, "drop": 0, "reset": 0,

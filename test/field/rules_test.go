@@ -34,7 +34,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"The setting destinations.bare_names makes such a name a topic, a stored topic or an error instead.", "destination/bare-events destination/bare-none router.TestBareNames"},
 		{"By default, a destination with an unknown prefix is a topic named by the whole path.", "topic/default-pattern"},
 		{"The setting destinations.default_pattern makes such a destination a queue, a stored topic or an error instead.", "destination/default-queues destination/default-store destination/default-none"},
-		{"The first SEND to such a destination logs a warning that names the setting.", "connector.TestDefaultPatternWarning"},
+		{"The first SEND to such a destination causes a compatibility warning that names the setting.", "connector.TestDefaultPatternWarning"},
 		{"Unsupported destination types of other brokers are rejected with an error that names them.", "destination/foreign destination/foreign-both-ways"},
 		{"RabbitMQ's exchanges amq.topic and amq.direct are supported.", "destination/exchange test/rights.TestExchangePermissions"},
 		{"A destination with a question mark is rejected.", "destination/composite"},

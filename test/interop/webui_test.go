@@ -148,6 +148,10 @@ func sendHTMLInjections(t *testing.T, srv *testserver.Server) {
 		c.SendFrameWithReceipt(rig.Send("/queue/hostile/"+token, "x"))
 		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i, token), "/topic/hostile/"+token))
 	}
+	// An unknown header causes a compatibility warning. The web UI shows only the last one at first.
+	for i, text := range htmlInjectionTexts[:2] {
+		c.Subscribe(fmt.Sprint("warned", i), "/topic/warned", text, "x")
+	}
 }
 
 // startInjectionPublisher publishes injection attempts to a topic until the returned function is called.

@@ -41,6 +41,8 @@ type Server interface {
 
 	// Refusals returns the most recent ERROR frames sent to clients, on all nodes.
 	Refusals(ctx context.Context) (RefusalList, error)
+	// CompatibilityWarnings returns the compatibility warnings of all nodes.
+	CompatibilityWarnings(ctx context.Context) (CompatibilityWarningList, error)
 
 	// Topics returns a page of the topics that have subscribers on any node.
 	Topics(ctx context.Context, q TopicQuery) (TopicPage, error)
@@ -144,7 +146,9 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/v1/topics":   handleTopics(s),
 		"GET /api/v1/tail":     handleTail(s),
 
-		"GET /api/v1/refusals":       handleRefusals(s),
+		"GET /api/v1/refusals":               handleRefusals(s),
+		"GET /api/v1/compatibility-warnings": handleCompatibilityWarnings(s),
+
 		"GET /api/v1/policy":         handlePolicy(s),
 		"GET /api/v1/policy/explain": handleExplain(s),
 		"GET /api/v1/log-level":      handleLogLevel(s),

@@ -265,6 +265,20 @@ paths:
                   refusals: {type: array, items: {$ref: "#/components/schemas/Refusal"}}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
+  /api/v1/compatibility-warnings:
+    get:
+      summary: List the headers and destinations that natstomp accepted with a warning, up to 256 entries per node
+      responses:
+        "200":
+          description: The warnings, newest first
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  compatibility_warnings: {type: array, items: {$ref: "#/components/schemas/CompatibilityWarning"}}
+                  silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/policy:
     get:
       summary: Get the status of this node's policy
@@ -482,6 +496,18 @@ components:
         text: {type: string}
         action: {type: string, description: The action that the policy denied. Absent for other errors.}
         destination: {type: string, description: The destination of the denied action. Absent for other errors.}
+    CompatibilityWarning:
+      type: object
+      properties:
+        at: {type: string, format: date-time, description: The time when the client last caused this warning}
+        count: {type: integer}
+        node: {type: string}
+        username: {type: string}
+        remote_host: {type: string}
+        kind: {type: string, description: The kind label of the metric natstomp_compatibility_warnings_total}
+        header: {type: string, description: The name of the header. Empty if the warning is about the destination or if the entry sums up several warnings.}
+        destination: {type: string, description: Empty if the frame has none or if the entry sums up several warnings}
+        advice: {type: string}
     Policy:
       type: object
       properties:

@@ -88,6 +88,10 @@ func (populatedServer) WaitingTransactions() ([]admin.WaitingTransaction, error)
 }
 func (populatedServer) DropTransaction(context.Context, string) (int, error) { return 1, nil }
 
+func (populatedServer) CompatibilityWarnings(context.Context) (admin.CompatibilityWarningList, error) {
+	return newPopulated[admin.CompatibilityWarningList](), nil
+}
+
 func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
 	return newPopulated[admin.RefusalList](), nil
 }

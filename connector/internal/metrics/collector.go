@@ -42,6 +42,7 @@ var (
 	authReloadFailedDesc     = newDesc("settings_refused", "1 if the latest policy or authentication file failed to load, otherwise 0.")
 	storeAlarmDesc           = newDesc("store_alarm", "1 if messages cannot be stored, otherwise 0.")
 	warningsDesc             = newDesc("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
+	compatWarningsDesc       = newDesc("compatibility_warnings_total", "Total headers and destinations that were accepted with a compatibility warning, by kind. natstomp status lists them.", "kind")
 	waitingTransactionsDesc  = newDesc("transactions_waiting", "Number of committed transactions that could not yet store all of their messages.")
 	deadLettersDesc          = newDesc("dead_letters_total", "Total messages moved to a dead-letter queue, by reason.", "reason")
 	lateAcksDesc             = newDesc("late_acks_total", "Total ACKs and NACKs that arrived after the message had been redelivered to another consumer.")
@@ -63,7 +64,7 @@ var serverDescs = []*prometheus.Desc{
 	connectionsDesc, acceptedConnsDesc, rejectedConnsDesc, framesReceivedDesc, framesSentDesc, bytesReceivedDesc, bytesSentDesc, deliveriesDesc, subscriptionsDesc,
 	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
 	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, publishRetriesDesc, lostStreamsDesc,
-	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, waitingTransactionsDesc,
+	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, compatWarningsDesc, waitingTransactionsDesc,
 }
 
 // Describe implements prometheus.Collector.
@@ -117,6 +118,7 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	for kind, n := range s.WarningsByKind {
 		emitGauge(warningsDesc, float64(n), kind)
 	}
+	emitLabeledCounters(compatWarningsDesc, s.CompatibilityWarningsByKind)
 	emitGauge(waitingTransactionsDesc, float64(s.WaitingTransactions))
 	emitLabeledCounters(deadLettersDesc, s.DeadLettersByReason)
 	emitCounter(lateAcksDesc, s.LateAcks)

@@ -44,6 +44,8 @@ type Sample struct {
 	StoreUnavailable bool
 	// WarningsByKind is the number of current node warnings, by kind.
 	WarningsByKind map[string]int
+	// CompatibilityWarningsByKind is the total number of compatibility warnings, by the name of the rule.
+	CompatibilityWarningsByKind map[string]uint64
 	// WaitingTransactions is the number of committed transactions that could not yet store all of their messages.
 	WaitingTransactions int
 	// DeadLettersByReason counts messages that went to a dead-letter queue, by reason.

@@ -35,6 +35,7 @@ const (
 	topicsRequestName      = "topics"      // returns a list of admin.Topic
 	presenceRequestName    = "presence"    // returns the names of the connected users
 	refusalsRequestName    = "refusals"    // returns a list of admin.Refusal
+	compatRequestName      = "compat"      // returns a list of admin.CompatibilityWarning
 )
 
 // ErrNotStarted means that the server has not been started yet.
@@ -130,6 +131,7 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 		},
 		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
 		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.List()) },
+		compatRequestName:   func([]byte) []byte { return encodeJSON(o.localCompatibilityWarnings()) },
 		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
 	}
 }

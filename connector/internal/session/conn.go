@@ -22,6 +22,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/closecause"
+	"github.com/natstomp/natstomp/connector/internal/compatlog"
 	"github.com/natstomp/natstomp/connector/internal/framelimits"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
@@ -93,8 +94,9 @@ type Conn struct {
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
 	version           frame.Version
-	workAccount       *fairqueue.Account // shared by the connections of the user
-	heartbeatInterval time.Duration      // how often the server sends heart-beats; 0 if it sends none
+	warnings          *compatlog.Recorder // nil before the login
+	workAccount       *fairqueue.Account  // shared by the connections of the user
+	heartbeatInterval time.Duration       // how often the server sends heart-beats; 0 if it sends none
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 

@@ -46,6 +46,7 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	if err := c.owner.AcquireSlots(c, userName, c.shareOwner); err != nil {
 		return err
 	}
+	c.enableWarnings(f)
 	return c.startSession(f, version)
 }
 

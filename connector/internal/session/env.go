@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/compatlog"
 	"github.com/natstomp/natstomp/connector/internal/failures"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
@@ -32,7 +33,6 @@ type Env struct {
 	Queues         config.Queues
 	RPC            config.RPC
 	Transactions   config.Transactions
-	DefaultPattern string          // the setting destinations.default_pattern
 	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
 	ServerHeader   string          // the value of the server header of CONNECTED
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
@@ -83,7 +83,6 @@ type Env struct {
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
 	disconnectsPerMessage failures.Counter[messageKey]
-	unprefixedChannels    unprefixedChannels
 	subscriberCounts      subquota.Subscribers
 	topicOverlaps         subquota.Overlaps
 }
@@ -94,4 +93,6 @@ type Logs struct {
 	LogLimiter, AuditLimiter *loglimit.ClientLimiter
 	// AuthFailureLimiter limits the audit records of failed logins.
 	AuthFailureLimiter *loglimit.Limiter
+	// Compatibility records the compatibility warnings, and writes the first of each kind to Log.
+	Compatibility *compatlog.Log
 }

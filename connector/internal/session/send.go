@@ -157,7 +157,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	}
 	if !isCached && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
 		c.cacheRoute(destination, route)
-		c.env.warnIfUnprefixed(string(destination), route.Channel)
+		c.warnIfUnprefixed(destination)
 	}
 	if c.hooks.Send != nil {
 		if err := c.callSendHook(f); err != nil {

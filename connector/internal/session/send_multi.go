@@ -45,7 +45,7 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 		if err := c.authorizeWrite(&route, part); err != nil {
 			return err
 		}
-		c.env.warnIfUnprefixed(string(part), route.Channel)
+		c.warnIfUnprefixed(part)
 		targets = append(targets, exchange.Target{Destination: string(part), Route: route})
 	}
 	if c.hooks.Send != nil {

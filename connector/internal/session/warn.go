@@ -1,14 +1,42 @@
 package session
 
 import (
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/compatlog"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
 // warn records a compatibility warning. header is nil if the warning is about the destination. warn must not keep its
 // arguments, which may be part of a frame.
-func (c *Conn) warn(rule *compat.Rule, header, destination []byte) {}
+func (c *Conn) warn(rule *compat.Rule, header, destination []byte) {
+	if c.warnings != nil {
+		c.warnings.Record(rule, header, destination)
+	}
+}
+
+// enableWarnings prepares the connection of a client that has just logged in with f to record compatibility warnings.
+// It also checks the host header. Earlier warnings are discarded, so that strangers cannot fill the list.
+func (c *Conn) enableWarnings(f *frame.Frame) {
+	c.mu.Lock()
+	client := compatlog.Client{Username: c.authIdentity.Name, IsAuthenticated: c.authIdentity.Source != auth.SourceNone}
+	c.mu.Unlock()
+	if addr := c.remoteIP(); addr.IsValid() {
+		client.RemoteHost = addr.String()
+	}
+	c.warnings = c.env.Logs.Compatibility.NewRecorder(client)
+	if host, _ := f.Lookup("host"); c.env.Logs.Compatibility.IsAnotherHost(host) {
+		c.warn(compat.AnotherHost, []byte("host"), nil)
+	}
+}
+
+// warnIfUnprefixed records a warning if the destination of a SEND falls back to destinations.default_pattern.
+func (c *Conn) warnIfUnprefixed(destination []byte) {
+	if c.env.Router.UsesDefaultPattern(string(destination)) {
+		c.warn(compat.UnknownPrefix, nil, destination)
+	}
+}
 
 // warnAboutHeader returns a function that records compatibility warnings about the headers of f.
 func (c *Conn) warnAboutHeader(f *frame.Frame) headers.WarnFunc {

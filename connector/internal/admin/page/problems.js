@@ -1,4 +1,5 @@
-// Problems on any node: unavailable NATS servers, queues that need attention, and recent ERROR frames.
+// Problems on any node: unavailable NATS servers, queues that need attention, recent ERROR frames, and compatibility
+// warnings.
 import { fetchJSON, encodeName } from "./api.js";
 import { h, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
@@ -19,11 +20,24 @@ const queueColumns = [
 const explainURL = ({ username, roles = [], action, destination }) =>
   `#/policy?${new URLSearchParams({ identity: username, role: roles.join(" "), action, destination })}`;
 
-const clientErrorColumns = [
-  { title: "Client", class: "wraps", cell: (r) => h("span", { title: `Connected from ${r.remote_host} to node ${r.node}` }, r.username || r.remote_host) },
-  { title: "Error", class: "wraps", cell: (r) => r.action ? h("a", { href: explainURL(r) }, r.text) : r.text },
+const clientColumn = { title: "Client", class: "wraps", cell: (r) => h("span", { title: `Connected from ${r.remote_host} to node ${r.node}` }, r.username || r.remote_host) };
+const countColumns = [
   { title: "Count", number: true, cell: (r) => formatCount(r.count) },
   { title: "Last seen", number: true, wideScreenOnly: true, cell: (r) => formatTime(r.at) },
+];
+
+const clientErrorColumns = [
+  clientColumn,
+  { title: "Error", class: "wraps", cell: (r) => r.action ? h("a", { href: explainURL(r) }, r.text) : r.text },
+  ...countColumns,
+];
+
+const compatibilityColumns = [
+  clientColumn,
+  { title: "Header", class: "wraps", cell: (w) => w.header || w.kind },
+  { title: "Destination", class: "wraps", wideScreenOnly: true, cell: (w) => w.destination },
+  { title: "Advice", class: "wraps", cell: (w) => w.advice.split("`").map((text, i) => i % 2 ? h("code", {}, text) : text) },
+  ...countColumns,
 ];
 
 function renderQueueProblems({ queues, absent_servers: absentServers, offline_streams: offlineStreams }) {
@@ -39,6 +53,28 @@ function renderQueueProblems({ queues, absent_servers: absentServers, offline_st
 function renderClientErrors({ refusals }) {
   const recent = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3);
   return recent.length > 0 && h("div", {}, h("h2", {}, "Recent client errors"), staticTable("Recent client errors", clientErrorColumns, recent.slice(0, maxRows)));
+}
+
+// compatibilityPanel shows the latest compatibility warning of each kind. A button shows the others.
+function compatibilityPanel() {
+  const title = "Compatibility warnings";
+  let warnings = [], showsAll = false;
+  const toggle = () => {
+    showsAll = !showsAll;
+    updateChildren(panel.element, render());
+    panel.element.querySelector("button")?.focus();
+  };
+  const render = () => {
+    const latest = warnings.filter((w, i) => warnings.findIndex((other) => other.kind === w.kind && other.advice === w.advice) === i);
+    const moreCount = warnings.length - latest.length;
+    return warnings.length > 0 && h("div", { class: "compatibility" }, h("h2", {}, title), staticTable(title, compatibilityColumns, showsAll ? warnings : latest),
+      moreCount > 0 && h("p", { class: "empty" }, h("button", { type: "button", onclick: toggle }, showsAll ? "Show fewer" : `Show ${formatCount(moreCount)} more`)));
+  };
+  const panel = polledPanel("compatibility-warnings", (response) => {
+    warnings = response.compatibility_warnings;
+    return render();
+  });
+  return panel;
 }
 
 // polledPanel returns an element that shows draw's rendering of the response from path, refreshed every 5 s.
@@ -60,6 +96,7 @@ export function problemsPanel() {
   const panels = [
     polledPanel("queues", renderQueueProblems, (err) => h("p", { class: "alarm" }, `Queue statistics are unavailable. Check that enough NATS servers are running. Error: ${err.message}`)),
     polledPanel("refusals", renderClientErrors),
+    compatibilityPanel(),
   ];
   return { element: h("div", { class: "problems" }, panels.map((panel) => panel.element)), dispose: () => panels.forEach((panel) => panel.stop()) };
 }

@@ -120,6 +120,11 @@ await step("overview", page, async () => {
   await waitForText(page, ".problems td", "no consumers");
   // An ERROR frame and the client that received it.
   for (const text of task.texts.slice(0, 2)) await waitForText(page, ".problems td", text);
+  // Two compatibility warnings of one kind.
+  await waitForText(page, ".compatibility td", task.texts[1]);
+  await waitForText(page, ".compatibility td", "the header has no effect");
+  await press(page.locator(".compatibility button"));
+  await waitForText(page, ".compatibility td", task.texts[0]);
   await press(page.getByRole("button", { name: "Last hour" }));
   await tabTo(page, ".charts");
   await page.keyboard.press("ArrowLeft");

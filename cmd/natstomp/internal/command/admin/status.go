@@ -26,7 +26,8 @@ func NewStatusCommand(p cli.Process) *cobra.Command {
 		Long: `Show the health of a running node. Run this command first when you troubleshoot.
 It shows whether the node is ready, which problems need your attention, which
 NATS servers are offline and which queues have warnings. It also lists the
-latest ERROR frames that any node sent to clients.
+latest ERROR frames that any node sent to clients, and the compatibility
+warnings: headers of other brokers that natstomp accepted but ignored.
 
 The exit code is 0 whenever the node responds, even if the node is not ready.`,
 		Example: "  natstomp status",
@@ -39,13 +40,14 @@ The exit code is 0 whenever the node responds, even if the node is not ready.`,
 		}
 		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s)
 		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
+		_, s.compatibilityErr = api.do(http.MethodGet, "/api/v1/compatibility-warnings", &s)
 		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
 		return s.printReport(api.Stdout, time.Now())
 	})
 }
 
-// serverStatus combines three responses of the admin API: the node's overview, its queues, and the ERROR frames
-// recently sent to clients ("refusals").
+// serverStatus combines four responses of the admin API: the node's overview, its queues, the ERROR frames
+// recently sent to clients ("refusals"), and the compatibility warnings.
 type serverStatus struct {
 	Node, Version  string
 	StartedAt      time.Time `json:"started_at"`
@@ -62,6 +64,9 @@ type serverStatus struct {
 	Refusals          []refusalInfo
 	UnresponsiveNodes []string `json:"silent_nodes"`
 	refusalsErr       error
+
+	CompatibilityWarnings []compatibilityWarning `json:"compatibility_warnings"`
+	compatibilityErr      error
 }
 
 // refusalInfo describes an ERROR frame that was recently sent to a client.
@@ -71,6 +76,14 @@ type refusalInfo struct {
 	Node, Username, Text string
 	Roles                []string
 	RemoteHost           string `json:"remote_host"`
+}
+
+// compatibilityWarning describes a header that natstomp accepted from a client but ignored.
+type compatibilityWarning struct {
+	At                                          time.Time
+	Count                                       uint64
+	Username, Kind, Header, Destination, Advice string
+	RemoteHost                                  string `json:"remote_host"`
 }
 
 func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
@@ -113,20 +126,49 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if s.refusalsErr != nil {
 		printRow("errors\tunavailable, see the log (%v)", s.refusalsErr)
 	}
+	if s.compatibilityErr != nil {
+		printRow("compatibility\tunavailable, see the log (%v)", s.compatibilityErr)
+	}
 	if len(queuesWithWarnings) > 0 {
 		printRow("")
 		if err := printQueueTable(table, queuesWithWarnings[:min(len(queuesWithWarnings), maxStatusRows)], now); err != nil {
 			return err
 		}
 	}
-	if len(s.Refusals) > 0 {
+	printRefusals(printRow, s.Refusals, now)
+	printCompatibilityWarnings(printRow, s.CompatibilityWarnings, now)
+	return table.Flush()
+}
+
+// printRefusals prints a table of the latest ERROR frames, unless there are none.
+func printRefusals(printRow func(format string, values ...any), refusals []refusalInfo, now time.Time) {
+	if len(refusals) > 0 {
 		printRow("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE\tERROR")
 	}
-	for _, refusal := range s.Refusals[:min(len(s.Refusals), maxStatusRows)] {
+	for _, refusal := range refusals[:min(len(refusals), maxStatusRows)] {
 		printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
 			refusal.RemoteHost, refusal.Node, sanitizeForTerminal(refusal.Text))
 	}
-	return table.Flush()
+}
+
+// printCompatibilityWarnings prints the latest warning of each kind, so that a frequent kind cannot hide the others.
+// warnings must be sorted newest first.
+func printCompatibilityWarnings(printRow func(format string, values ...any), warnings []compatibilityWarning, now time.Time) {
+	if len(warnings) == 0 {
+		return
+	}
+	printRow("\nAGE\tCOUNT\tUSER\tADDRESS\tHEADER\tDESTINATION\tCOMPATIBILITY WARNING")
+	printed := map[[2]string]bool{}
+	for _, w := range warnings {
+		if kind := [2]string{w.Kind, w.Advice}; !printed[kind] { // Rules for different frames can have the same name.
+			printed[kind] = true
+			printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(w.At, now), w.Count, cmp.Or(sanitizeForTerminal(w.Username), "-"),
+				cmp.Or(w.RemoteHost, "-"), sanitizeForTerminal(cmp.Or(w.Header, w.Kind)), cmp.Or(sanitizeForTerminal(w.Destination), "-"), w.Advice)
+		}
+	}
+	if omitted := len(warnings) - len(printed); omitted > 0 {
+		printRow("and %d more of these kinds, see the web UI", omitted)
+	}
 }
 
 // warningTexts returns the texts of the node's warnings, at most maxStatusRows of each kind. The admin API sorts the

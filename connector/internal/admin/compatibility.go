@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// CompatibilityWarning describes a part of a client's frames that natstomp accepted, but did not treat as another
+// broker would.
+type CompatibilityWarning struct {
+	At         time.Time `json:"at"` // When the client last sent such a frame.
+	Count      uint64    `json:"count"`
+	Node       string    `json:"node"`
+	Username   string    `json:"username"`
+	RemoteHost string    `json:"remote_host"`
+	// Kind is the name of the row in the compatibility table, as used for the "kind" label of the metric
+	// natstomp_compatibility_warnings_total.
+	Kind string `json:"kind"`
+	// Header and Destination are empty in an entry that sums up the further warnings of connections that have many.
+	// Header is also empty if the warning is about the destination, and Destination if the frame has none.
+	Header      string `json:"header"`
+	Destination string `json:"destination"`
+	Advice      string `json:"advice"`
+}
+
+// CompatibilityWarningList lists the compatibility warnings of all nodes, newest first.
+type CompatibilityWarningList struct {
+	Warnings          []CompatibilityWarning `json:"compatibility_warnings"`
+	UnresponsiveNodes []string               `json:"silent_nodes"`
+}
+
+func handleCompatibilityWarnings(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, _ *http.Request) (CompatibilityWarningList, error) {
+		return s.CompatibilityWarnings(ctx)
+	})
+}

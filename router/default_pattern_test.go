@@ -31,7 +31,7 @@ func TestDefaultPattern(t *testing.T) {
 		checkParseError(t, err, quoteAsInErrorMessage(destination), quoteAsInErrorMessage(firstSegment)+" is not a known prefix such as /topic/ or /queue/ (see destinations.default_pattern)")
 	}
 	_, err := newRouter(t, withDefaultPattern("queues")).Parse("/foo/*", subscribe)
-	checkParseError(t, err, `"/foo/*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
+	checkParseError(t, err, `"/foo/*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/; subscribe to each queue separately")
 	_, err = newRouter(t, withDefaultPattern("none")).Parse("/exchange/amq.a", send)
 	checkParseError(t, err, `"/exchange/amq.a"`, reasonInvalidExchange)
 }
@@ -56,7 +56,7 @@ func TestBareNames(t *testing.T) {
 		checkParseError(t, err, quoteAsInErrorMessage(destination), "it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")
 	}
 	_, err := newRouter(t, nil).Parse("orders.*", subscribe)
-	checkParseError(t, err, `"orders.*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
+	checkParseError(t, err, `"orders.*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/; subscribe to each queue separately")
 	_, err = newRouter(t, withBareNames("events")).Parse("$JS.API.STREAM.LIST", send)
 	checkParseError(t, err, `"$JS.API.STREAM.LIST"`, `topic names that start with "$" `+reservedErrorSuffix)
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // ErrBadDestination is wrapped by every error of [Router.Parse]. It indicates a client error, not a server error.
@@ -70,16 +72,14 @@ var (
 
 	errWildcardInToken           = errors.New(`the wildcards "*" and ">" must be a whole token, as in orders.*`)
 	errMultiTokenWildcardNotLast = errors.New(`the wildcards ">", "**" and "#" are allowed only as the last token`)
+	errWildcardOnQueue           = refusal(compat.QueueWildcard)
 	errWildcardInSend            = errors.New("wildcards are allowed only in SUBSCRIBE, not in SEND")
 
-	errNoPrefix                    = errors.New("it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")
-	errCompositeDestination        = errors.New("comma-separated (composite) destinations are allowed only in SEND; use one frame for each destination")
-	errDestinationOptions          = errors.New("destination options after a question mark are not supported; use headers such as prefetch-count")
-	errUnknownBuiltInExchange      = errors.New("exchange names that start with amq. are reserved; the built-in exchanges are amq.direct, amq.topic, amq.fanout, amq.headers and amq.match")
-	errWildcardInDirectExchange    = errors.New("wildcards are not supported on /exchange/amq.direct/, only on /exchange/amq.topic/ and /topic/")
-	errRoutingKeyTooLong           = errors.New("its routing key is too long")
-	errUnsupportedAMQQueuePrefix   = errors.New("/amq/queue/ is not supported; use /queue/<name>")
-	errUnsupportedReplyQueuePrefix = errors.New("/reply-queue/ is not supported; use /temp-queue/<name>")
-	errUnsupportedDsubPrefix       = errors.New("/dsub/ is not supported; use /topic/<name> with the durable and id headers")
-	errSendToVirtualQueue          = errors.New("clients cannot send to the consumer queue of a virtual topic; send to /topic/VirtualTopic.<name>")
+	errNoPrefix                 = errors.New("it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")
+	errCompositeDestination     = errors.New("a comma-separated list is allowed only as the destination of a SEND or SUBSCRIBE")
+	errDestinationOptions       = refusal(compat.OtherOptions)
+	errUnknownBuiltInExchange   = refusal(compat.OtherBuiltInExchange)
+	errWildcardInDirectExchange = errors.New("wildcards are not supported on /exchange/amq.direct/, only on /exchange/amq.topic/ and /topic/")
+	errRoutingKeyTooLong        = errors.New("its routing key is too long")
+	errSendToVirtualQueue       = errors.New("clients cannot send to the consumer queue of a virtual topic; send to /topic/VirtualTopic.<name>")
 )

@@ -35,6 +35,8 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
 			*route, err = r.parseRoutingKey(name, emptyKeyToken, use) // The key does not affect routing.
 		}
+	case "amq.rabbitmq.event", "amq.rabbitmq.log", "amq.rabbitmq.trace":
+		*route, err = r.parseRoutingKey(name, key, use) // Package compat lets clients subscribe to these, but not send.
 	default:
 		if strings.HasPrefix(name, "amq.") {
 			return errUnknownBuiltInExchange

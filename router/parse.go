@@ -44,8 +44,10 @@ func (r *Router) parse(route *Route, destination string, use Use, maxLength int)
 	if err := checkCharacters(destination); err != nil {
 		return err
 	}
-	destination = strings.Trim(destination, " ")
-	path := trimSlashBeforeEmptyKey(strings.TrimPrefix(destination, "/"))
+	path, isBare, err := standardPath(strings.Trim(destination, " "))
+	if err != nil {
+		return err
+	}
 	if path == "" {
 		return errEmpty
 	}
@@ -55,7 +57,7 @@ func (r *Router) parse(route *Route, destination string, use Use, maxLength int)
 	if err := checkUnsupported(path); err != nil {
 		return err
 	}
-	if len(path) == len(destination) && strings.IndexByte(path, '/') < 0 {
+	if isBare {
 		if r.bareNamePattern == 0 {
 			return errNoPrefix
 		}
@@ -79,20 +81,6 @@ func checkUnsupported(path string) error {
 	}
 	if strings.IndexByte(path, '?') >= 0 {
 		return errDestinationOptions
-	}
-	firstSegment, rest, hasSlash := strings.Cut(path, "/")
-	if !hasSlash {
-		return nil
-	}
-	switch firstSegment {
-	case "amq":
-		if strings.HasPrefix(rest, "queue/") {
-			return errUnsupportedAMQQueuePrefix
-		}
-	case "reply-queue":
-		return errUnsupportedReplyQueuePrefix
-	case "dsub":
-		return errUnsupportedDsubPrefix
 	}
 	return nil
 }
@@ -142,9 +130,8 @@ func patternForPrefix(segment string) Pattern {
 // Config.DefaultPattern decides how such a destination is treated. Call it only for a destination that Parse has
 // accepted.
 func (r *Router) UsesDefaultPattern(destination string) bool {
-	destination = strings.Trim(destination, " ")
-	first, _, hasSlash := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
-	return (hasSlash || destination[0] == '/') && patternForPrefix(first) == 0 && first != "exchange"
+	_, hasPrefix := PrefixPattern(destination)
+	return !hasPrefix && strings.IndexByte(destination, '/') >= 0
 }
 
 // parseChannel fills in route for the channel in path, whose tokens are separated by slashes or dots.
@@ -267,6 +254,8 @@ func checkWildcard(pattern Pattern, use Use, wildcard string, hasNextToken bool)
 	switch {
 	case use != Subscribe:
 		return errWildcardInSend
+	case pattern == Queues:
+		return errWildcardOnQueue
 	case !pattern.allowsWildcards():
 		return fmt.Errorf("wildcards are not supported on %s, only on /topic/ and /topic-store/", patternNames[pattern].prefix)
 	case wildcard == ">" && hasNextToken:

@@ -208,7 +208,7 @@ func TestInvalidDestinations(t *testing.T) {
 		{"empty segment inside", "/topic//a", reasonEmptySegment},
 		{"trailing slash", "/topic/a/", reasonEmptySegment},
 		{"prefix and slash", "/topic/", reasonEmptySegment},
-		{"URL of another broker", "queue://a", reasonEmptySegment},
+		{"URL of another broker", "temp-queue://a", reasonEmptySegment},
 		{"exchange prefix without channel", "/exchange/", reasonEmptySegment},
 
 		{"prefix alone", "/topic", "it has no name after /topic"},
@@ -255,13 +255,14 @@ func TestInvalidDestinations(t *testing.T) {
 		{"exchange by topic", "/topic/stomp/exchange/amq%2Edirect/k", `topic names whose first token is "stomp" ` + reservedErrorSuffix},
 		{"exchange by topic of an exchange", "/exchange/amq.topic/stomp.exchange.amq%2Edirect.k", `topic names whose first token is "stomp" ` + reservedErrorSuffix},
 		{"key of many tokens", "/exchange/amq.direct/a" + strings.Repeat(".a", 29), "its routing key is too long"},
-		{"amq queue", "/amq/queue/a", "/amq/queue/ is not supported; use /queue/<name>"},
-		{"reply-queue", "/reply-queue/a", "/reply-queue/ is not supported; use /temp-queue/<name>"},
+		{"reply address of RabbitMQ", "/reply-queue/amq.gen-a", "it is a reply address of another broker; send the reply to the reply-to header of the request"},
+		{"default exchange", "/exchange//a", "the default exchange cannot be used by name; use /queue/<name>"},
+		{"alias without a name", "queue://", reasonEmptySegment},
 		{"dsub", "/dsub/a", "/dsub/ is not supported; use /topic/<name> with the durable and id headers"},
 		{"user without channel", "/user/", reasonEmptySegment},
-		{"composite", "/queue/a,/queue/b", "comma-separated (composite) destinations are allowed only in SEND; use one frame for each destination"},
-		{"comma in a reply name", "/reply/a,b", "comma-separated (composite) destinations are allowed only in SEND; use one frame for each destination"},
-		{"options", "/queue/a?consumer.prefetchSize=1", "destination options after a question mark are not supported; use headers such as prefetch-count"},
+		{"composite", "/queue/a,/queue/b", "a comma-separated list is allowed only as the destination of a SEND or SUBSCRIBE"},
+		{"comma in a reply name", "/reply/a,b", "a comma-separated list is allowed only as the destination of a SEND or SUBSCRIBE"},
+		{"options", "/queue/a?consumer.prefetchSize=1", "a name cannot contain a question mark; instead of destination options, use headers such as prefetch-count"},
 
 		{"star at the end of a token", "/topic/a*", reasonWildcardInToken},
 		{"star at the start of a token", "/topic/*a", reasonWildcardInToken},
@@ -326,7 +327,11 @@ func TestInvalidUTF8(t *testing.T) {
 func TestInvalidWildcards(t *testing.T) {
 	r := newRouter(t, nil)
 	unsupportedWildcardReason := func(prefix string) string {
-		return "wildcards are not supported on " + prefix + ", only on /topic/ and /topic-store/"
+		reason := "wildcards are not supported on " + prefix + ", only on /topic/ and /topic-store/"
+		if prefix == "/queue/" {
+			reason += "; subscribe to each queue separately"
+		}
+		return reason
 	}
 	for _, tt := range []struct {
 		destination string

@@ -88,7 +88,7 @@ func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
 // originalDestination is the destination that r was parsed from. The result keeps the subscriber's spelling of the
 // channel, but replaces a prefix alias such as /events/ with the standard prefix.
 func (r Route) MessageDestination(originalDestination string) string {
-	originalDestination = trimSlashBeforeEmptyKey(strings.TrimPrefix(strings.Trim(originalDestination, " "), "/"))
+	originalDestination, _, _ = standardPath(strings.Trim(TrimOptions(originalDestination), " "))
 	if key, ok := strings.CutPrefix(originalDestination, exchangePathPrefix+"amq.topic/"); ok {
 		return r.Prefix() + key
 	}

@@ -48,6 +48,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/headers": {
 		"bridge", "bridge/stream", "connector/config", "connector/frame", "connector/internal/clienterr", "router",
 		"router/compat",
+		"router/exchange",
 	},
 	"connector/internal/listen": {"connector/internal/pending"},
 	"connector/internal/operator": {
@@ -143,6 +144,7 @@ var allowedImports = map[string][]string{
 		"bridge/broker", "bridge/internal/resend", "bridge/message", "router",
 	},
 	"bridge/user":     {"bridge/broker", "bridge/message", "connector/frame", "router"},
+	"router":          {"router/compat"},
 	"router/exchange": {"router"},
 }
 

@@ -105,6 +105,13 @@ type Rule struct {
 	// an exported variable instead, which the code that knows the condition uses.
 	Condition string
 
+	// Prefix makes a destination row apply to the destinations that start with this text. StandardPrefix replaces it if
+	// the row is Supported. See [FindPrefix].
+	Prefix, StandardPrefix string
+	// Channels makes a destination row apply to these channels, however the client spells them. A "*" at the end, or at
+	// both ends, matches any text. See [FindChannel].
+	Channels []string
+
 	// Example is a value of the header, or a destination, to which the row applies.
 	Example string
 	// Text says what a Supported name does. For any other row it is the advice to the user. It is a clause without a

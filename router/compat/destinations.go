@@ -1,16 +1,265 @@
 package compat
 
-var destinationTypeRules = forEach(Rule{
-	Brokers: Artemis, Scope: Subscribe, Handling: Refused, Example: "MULTICAST",
-	Text: "use the prefix `/queue` or `/topic` to choose the destination type",
-}, "subscription-type", "destination-type")
+import (
+	"slices"
+	"strings"
+)
 
-// UnknownPrefix applies to a destination such as /queues/orders, which is often a typo.
+var destinationTypeRules = []*Rule{
+	{
+		Name: "destination-type", Brokers: Artemis, Scope: Send | Subscribe, Handling: Supported, Example: "MULTICAST",
+		Text: "`MULTICAST` makes a name without a prefix a topic, and `ANYCAST` makes it a queue; a value that contradicts the prefix is an ERROR",
+	},
+	{
+		Name: "subscription-type", Brokers: Artemis, Scope: Subscribe, Handling: Supported, Example: "MULTICAST",
+		Text: "works like `destination-type`, and takes precedence over it",
+	},
+}
+
+// Destinations lists the rows for destination forms and special names.
+var Destinations = slices.Concat(formRules, prefixRules, nameRules)
+
+// UnknownPrefix applies to a destination such as /topik/orders, which is often a typo.
 var UnknownPrefix = &Rule{
 	Name: "unknown prefix", Brokers: ActiveMQ | Artemis, Scope: Send, Handling: Warned, Example: "/shop/orders",
 	Condition: "a connection first sends to a name that has a slash but no known prefix",
 	Text:      "`destinations.default_pattern` decides the type of this destination; start it with `/queue` or `/topic` instead",
 }
 
-// Destinations lists the rows for destination forms and special names.
-var Destinations = []*Rule{UnknownPrefix}
+// The rows for forms that are recognized by their syntax.
+var (
+	DestinationOptions = &Rule{
+		Name: "/queue/<name>?consumer.<option>=<value>", Brokers: ActiveMQ, Scope: Send | Subscribe, Handling: Warned,
+		Example: "/queue/orders?consumer.prefetchSize=1",
+		Text:    "destination options are ignored, as ActiveMQ ignores them over STOMP; use headers such as `activemq.prefetchSize`",
+	}
+	OtherOptions = &Rule{
+		Name: "any other text after a ?", Brokers: AllBrokers, Scope: Send | Subscribe, Handling: Refused, Example: "/queue/orders?new",
+		Text: "a name cannot contain a question mark; instead of destination options, use headers such as `prefetch-count`",
+	}
+	QueueList = &Rule{
+		Name: "/queue/<name>,/queue/<name>", Brokers: ActiveMQ, Scope: Subscribe &^ SubscribeTopic, Handling: Refused,
+		Example: "/queue/orders,/queue/returns",
+		Text:    "a comma-separated list in SUBSCRIBE works only for the live messages of topics; use one SUBSCRIBE for each destination",
+	}
+	QueueWildcard = &Rule{
+		Name: "/queue/<pattern>", Brokers: ActiveMQ | Artemis, Scope: Subscribe, Handling: Refused, Example: "/queue/orders.*",
+		Text: "wildcards are not supported on `/queue/`, only on `/topic/` and `/topic-store/`; subscribe to each queue separately",
+	}
+	QualifiedQueue = &Rule{
+		Name: "<address>::<queue>", Brokers: Artemis, Scope: Send | Subscribe, Handling: Refused, Example: "orders::billing",
+		Text: "fully qualified queue names are not supported; use `/queue/<name>` for a queue, or a durable subscription to `/topic/<address>`",
+	}
+	OtherBuiltInExchange = &Rule{
+		Name: "any other /exchange/amq.<name>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Refused, Example: "/exchange/amq.other/a",
+		Text: "exchange names that start with amq. are reserved; the built-in exchanges are amq.direct, amq.topic, amq.fanout, amq.headers and amq.match",
+	}
+)
+
+var formRules = []*Rule{
+	{
+		Name: "<name>", Brokers: AllBrokers, Scope: Send | Subscribe, Handling: Supported, Example: "orders",
+		Text: "a queue, unless `destinations.bare_names` or the header `destination-type` chooses another type",
+	},
+	UnknownPrefix,
+	{
+		Name: "<destination>,<destination>", Brokers: ActiveMQ, Scope: Send, Handling: Supported, Example: "orders,/topic/orders",
+		Text: "each destination receives a copy",
+	},
+	{
+		Name: "/topic/<name>,/topic/<name>", Brokers: ActiveMQ, Scope: SubscribeTopic, Handling: Supported, Example: "/topic/news,/topic/sport",
+		Text: "one subscription that receives the messages of all the topics",
+	},
+	QueueList,
+	QueueWildcard,
+	{
+		Name: "/queue/Consumer.<name>.VirtualTopic.<topic>", Brokers: ActiveMQ, Scope: SubscribeVirtualTopic, Handling: Supported,
+		Example: "/queue/Consumer.billing.prod.VirtualTopic.orders",
+		Text:    "a queue that receives a copy of each message of `/topic/VirtualTopic.<topic>`; the name may contain dots",
+	},
+	DestinationOptions,
+	OtherOptions,
+	{
+		Name: "<name>::<name>", Brokers: Artemis, Scope: Send | Subscribe, Handling: Supported, Example: "orders::orders",
+		Text: "if the address and the queue have the same name, this is `/queue/<name>`",
+	},
+	QualifiedQueue,
+	{
+		Name: "/exchange/<name>/<key>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/logs/app.error",
+		Text: "a topic exchange, which needs no declaration",
+	},
+	{
+		Name: "/exchange/<name>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/news",
+		Text: "the routing key is empty, also after a trailing slash",
+	},
+	{
+		Name: "/exchange/amq.topic/<key>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.topic/news",
+		Text: "the same as `/topic/<key>`",
+	},
+	{
+		Name: "/exchange/amq.direct/<key>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.direct/news",
+		Text: "subscribers with the same key receive the message",
+	},
+	{
+		Name: "/exchange/amq.fanout", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.fanout",
+		Text: "every subscriber receives every message, whatever the routing keys are",
+	},
+	{
+		Name: "/exchange/amq.headers", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.headers",
+		Text: "works like `amq.fanout`, because a STOMP subscription has no header conditions",
+	},
+	{
+		Name: "/exchange/amq.match", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.match",
+		Text: "works like `amq.headers`",
+	},
+	OtherBuiltInExchange,
+	{
+		Name: "%2F in a name", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/queue/eu%2Forders",
+		Text: "stays part of the name, also in a MESSAGE, and does not separate its parts",
+	},
+}
+
+// prefixRules holds the rows that have a Prefix. The first row that matches decides.
+var prefixRules = []*Rule{
+	prefixAlias(ActiveMQ, "queue://", "/queue/"),
+	prefixAlias(ActiveMQ, "topic://", "/topic/"),
+	prefixAlias(Artemis, "jms.queue.", "/queue/"),
+	prefixAlias(Artemis, "jms.topic.", "/topic/"),
+	prefixAlias(RabbitMQ, "/amq/queue/", "/queue/"),
+	refusedPrefix(RabbitMQ, "/reply-queue/amq.gen-", foreignReplyAddressAdvice),
+	prefixAlias(RabbitMQ, "/reply-queue/", "/queue/"),
+	refusedPrefix(ActiveMQ, "/remote-temp-queue/", foreignReplyAddressAdvice),
+	refusedPrefix(ActiveMQ, "/remote-temp-topic/", foreignReplyAddressAdvice),
+	refusedPrefix(RabbitMQ, "/exchange//", defaultExchangeAdvice),
+	refusedPrefix(RabbitMQ, "/exchange/amq.default/", defaultExchangeAdvice),
+	refusedPrefix(ActiveMQ, "/dsub/", "`/dsub/` is not supported; use `/topic/<name>` with the `durable` and `id` headers"),
+}
+
+const (
+	foreignReplyAddressAdvice = "it is a reply address of another broker; send the reply to the `reply-to` header of the request"
+	defaultExchangeAdvice     = "the default exchange cannot be used by name; use `/queue/<name>`"
+)
+
+func prefixAlias(b Brokers, prefix, standardPrefix string) *Rule {
+	return &Rule{
+		Name: prefix + "<name>", Brokers: b, Scope: Send | Subscribe, Handling: Supported, Prefix: prefix, StandardPrefix: standardPrefix,
+		Example: prefix + "orders", Text: "the same as `" + standardPrefix + "<name>`",
+	}
+}
+
+func refusedPrefix(b Brokers, prefix, advice string) *Rule {
+	return &Rule{Name: prefix + "<name>", Brokers: b, Scope: Send | Subscribe, Handling: Refused, Prefix: prefix, Example: prefix + "orders", Text: advice}
+}
+
+// nameRules holds the rows that have Channels. The first row that matches decides.
+var nameRules = []*Rule{
+	{
+		Name: "/topic/ActiveMQ.Advisory.<name>", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned,
+		Channels: []string{"ActiveMQ.Advisory.*"}, Example: "/topic/ActiveMQ.Advisory.Connection",
+		Text: "natstomp publishes no advisories; use the metrics or the admin API",
+	},
+	{
+		Name: "ActiveMQ.Statistics.<name>, ActiveMQ.Agent", Brokers: ActiveMQ, Scope: Send, Handling: Warned,
+		Channels: []string{"ActiveMQ.Statistics.*", "ActiveMQ.Agent"}, Example: "/queue/ActiveMQ.Statistics.Broker",
+		Text: "natstomp treats this as an ordinary destination and sends no reply; use the metrics or the admin API",
+	},
+	{
+		Name: "/topic/ActiveMQ.Scheduler.Management", Brokers: ActiveMQ, Scope: Send, Handling: Refused,
+		Channels: []string{"ActiveMQ.Scheduler.Management"}, Example: "/topic/ActiveMQ.Scheduler.Management",
+		Text: "delayed messages cannot be listed or canceled this way; they wait in their queue, which the admin API can purge",
+	},
+	{
+		Name: "/topic/VirtualTopic.Mirror.<queue>", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned,
+		Channels: []string{"VirtualTopic.Mirror.*", "*.VirtualTopic.Mirror.*"}, Example: "/topic/VirtualTopic.Mirror.orders",
+		Text: "natstomp does not copy the messages of queues to this topic; send them to both, with a list of destinations or an exchange",
+	},
+	{
+		Name: "activemq.management", Brokers: Artemis, Scope: Send, Handling: Refused,
+		Channels: []string{"activemq.management"}, Example: "activemq.management",
+		Text: "natstomp does not execute management messages; use the admin API",
+	},
+	{
+		Name: "activemq.notifications", Brokers: Artemis, Scope: Subscribe, Handling: Warned,
+		Channels: []string{"activemq.notifications"}, Example: "activemq.notifications",
+		Text: "natstomp publishes no management notifications; use the metrics or the audit log",
+	},
+	{
+		Name: "DLQ", Brokers: Artemis, Scope: SubscribeQueue | SubscribeBrowser, Handling: Warned,
+		Channels: []string{"DLQ"}, Example: "DLQ",
+		Text: "this is an ordinary queue; dead letters go to `/queue/dlq/<queue>`, unless `dead_letter_queue` names another queue",
+	},
+	{
+		Name: "ExpiryQueue", Brokers: Artemis, Scope: SubscribeQueue | SubscribeBrowser, Handling: Warned,
+		Channels: []string{"ExpiryQueue"}, Example: "ExpiryQueue",
+		Text: "this is an ordinary queue; natstomp deletes expired messages",
+	},
+	{
+		Name: "/queue/<address>::<queue>", Brokers: Artemis, Scope: Send | Subscribe, Handling: Warned,
+		Channels: []string{"*::*"}, Example: "/queue/orders::billing",
+		Text: "after a prefix, two colons are part of an ordinary name; this destination does not receive the messages of an Artemis address",
+	},
+	{
+		// As an ordinary queue, it would hand each reply to any of the clients that use it.
+		Name: "amq.rabbitmq.reply-to", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Refused,
+		Channels: []string{"amq.rabbitmq.reply-to", "amq.rabbitmq.reply-to.*"}, Example: "/amq/queue/amq.rabbitmq.reply-to",
+		Text: "direct reply-to is not available; set the `reply-to` header of the request to `/temp-queue/<name>`",
+	},
+	{
+		Name: systemExchangeNames, Brokers: RabbitMQ, Scope: Subscribe, Handling: Warned,
+		Channels: systemExchangeChannels, Example: "/exchange/amq.rabbitmq.event/queue.created",
+		Text: "natstomp publishes nothing to this exchange; use its log, audit log or tracing",
+	},
+	{
+		Name: systemExchangeNames, Brokers: RabbitMQ, Scope: Send, Handling: Refused,
+		Channels: systemExchangeChannels, Example: "/exchange/amq.rabbitmq.log/info",
+		Text: "this exchange is reserved for the broker; send to an exchange of your own",
+	},
+}
+
+const systemExchangeNames = "/exchange/amq.rabbitmq.event, .log, .trace"
+
+var systemExchangeChannels = []string{"stomp.exchange.amq%2Erabbitmq%2E*"}
+
+// prefixRulesByFirstByte indexes prefixRules by the first byte of Prefix, not counting a leading slash.
+var prefixRulesByFirstByte = func() (index [256][]*Rule) {
+	for _, r := range prefixRules {
+		first := strings.TrimPrefix(r.Prefix, "/")[0]
+		index[first] = append(index[first], r)
+	}
+	return index
+}()
+
+// FindPrefix returns the row whose Prefix starts path, and the rest of path. path is a destination without its leading
+// slash. The row is nil if there is none. FindPrefix does not allocate.
+func FindPrefix(path string) (rule *Rule, rest string) {
+	if path == "" {
+		return nil, ""
+	}
+	for _, r := range prefixRulesByFirstByte[path[0]] {
+		if rest, ok := strings.CutPrefix(path, strings.TrimPrefix(r.Prefix, "/")); ok {
+			return r, rest
+		}
+	}
+	return nil, ""
+}
+
+// FindChannel returns the row for a channel that has a special meaning in another broker, or nil. It does not allocate.
+func FindChannel(situation Scope, channel string) *Rule {
+	for _, r := range nameRules {
+		if r.Scope&situation != 0 && slices.ContainsFunc(r.Channels, func(pattern string) bool { return matchesChannel(pattern, channel) }) {
+			return r
+		}
+	}
+	return nil
+}
+
+func matchesChannel(pattern, channel string) bool {
+	last := len(pattern) - 1
+	switch {
+	case pattern[0] == '*':
+		return strings.Contains(channel, pattern[1:last])
+	case pattern[last] == '*':
+		return strings.HasPrefix(channel, pattern[:last])
+	}
+	return channel == pattern
+}

@@ -83,6 +83,17 @@ func Compile(r *router.Router, specs []Spec) (Set, error) {
 	return set, set.checkCycles()
 }
 
+// SubscriptionRoute returns the route that a subscription to route listens on. A subscription without a key to a fanout
+// exchange receives all keys, like a binding without a key. Any other route is returned unchanged.
+func (s Set) SubscriptionRoute(r *router.Router, route router.Route) router.Route {
+	if name, key, ok := router.ExchangeOf(route); ok && key == "" && s[name] != nil && s[name].Type == "fanout" {
+		if allKeys, err := r.Parse("/exchange/"+name+"/#", router.Subscribe); err == nil {
+			return allKeys
+		}
+	}
+	return route
+}
+
 // matchesBinding reports whether a routing key matches the key of a binding. An empty binding key, which only a fanout
 // exchange can have, matches every routing key.
 func (e *Exchange) matchesBinding(bindingKey, routingKey string) bool {

@@ -19,7 +19,8 @@ func TestDenyRulesCoverDerivedQueues(t *testing.T) {
 	for _, destination := range []string{
 		"/queue/dlq/payroll/run", "/queues/dlq.payroll.run", "queue/dlq.payroll/run", "dlq.payroll.run",
 		"/queue/Consumer.eve.VirtualTopic.secret", "/queues/Consumer/billing/VirtualTopic/secret",
-		"/queue/dlq/Consumer.billing.VirtualTopic.secret",
+		"/queue/dlq/Consumer.billing.VirtualTopic.secret", "/queue/Consumer.eve.prod.VirtualTopic.secret",
+		"/amq/queue/dlq.Consumer.eve.prod.VirtualTopic.secret",
 		"/queue/dlq/VirtualTopic/secret", "/queue/dlq/salaries", "/queue/dlq/ledger",
 	} {
 		for _, browser := range []string{"false", "true"} {

@@ -23,6 +23,8 @@ func secretDestinationSpellings(prefix string, aliases ...string) []string {
 		all = append(all, "/"+p+"/secret/a", p+"/secret/a", "/"+p+"/secret.a", "/"+p+"/secret/a/", "/"+p+".secret.a")
 	}
 	p := "/" + prefix + "/"
+	all = append(all, prefix+"://secret.a", "jms."+prefix+".secret.a", "secret.a::secret.a", "open::secret.a", "open,secret.a",
+		p+"secret/a?consumer.prefetchSize=1", p+"open?consumer.x=1,"+p+"secret/a", p+"open,"+prefix+"://secret.a")
 	return append(all, "/"+p+"secret/a", p+"/secret/a", p+"secret//a", p+"secret..a", p+"./secret/a", p+"x/../secret/a", p+".secret.a", p+"secret.a.",
 		p+"SECRET/a", p+"Secret/a", strings.ToUpper(p)+"secret/a", strings.ToUpper(p[:2])+p[2:]+"secret/a",
 		p+"%73ecret/a", p+"secret%2fa", p+"secret%2ea", p+"%2573ecret/a", p+"secret\\a", p+"secret;a",
@@ -41,7 +43,7 @@ var messagingPatterns = []struct {
 }{
 	{"topic", []string{"events", "exchange/amq.topic"}, "secret.a"},
 	{"topic-store", []string{"store", "events-store"}, "stomp.store.secret.a"},
-	{"queue", []string{"queues"}, "stomp.queue.secret.a"},
+	{"queue", []string{"queues", "amq/queue", "reply-queue"}, "stomp.queue.secret.a"},
 	{"command", []string{"commands"}, "stomp.command.secret.a"},
 	{"query", []string{"queries"}, "stomp.query.secret.a"},
 }

@@ -66,10 +66,8 @@ func (s *subscription) snapshot() admin.Subscription {
 
 // clientAssignedID returns the id that the client gave the subscription. It is empty if a STOMP 1.0 client gave none.
 func (s *subscription) clientAssignedID() string {
-	if strings.HasPrefix(s.key, "\x00") {
-		return ""
-	}
-	return s.key
+	id, _, _ := strings.Cut(s.key, "\x00")
+	return id
 }
 
 // ID returns the id of the connection, which is unique across all nodes.

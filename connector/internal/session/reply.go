@@ -95,7 +95,7 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 		return nil, clienterr.Newf("header reply-to is %s, which is already the id of another subscription on this connection",
 			clienterr.Sanitize(key))
 	}
-	if err := c.checkSubscriptionLimit(); err != nil {
+	if err := c.checkSubscriptionLimit(1); err != nil {
 		return nil, err
 	}
 	c.lastSubIndex++

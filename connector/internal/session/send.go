@@ -27,7 +27,10 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	if string(destination) == tokenRefreshDestination {
 		return c.refreshToken(f)
 	}
-	var err error
+	destination, err := headers.ApplyDestinationType(f, destination)
+	if err != nil {
+		return err
+	}
 	if bytes.IndexByte(destination, ',') >= 0 {
 		err = c.sendComposite(f, destination)
 	} else {
@@ -156,6 +159,9 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 		return route, err
 	}
 	if !isCached && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
+		if err := headers.CheckDestination(destination, &route, headers.SendScope(&route), c.warn); err != nil {
+			return route, err
+		}
 		c.cacheRoute(destination, route)
 		c.warnIfUnprefixed(destination)
 	}
@@ -195,9 +201,12 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit && router.CountedLength(string(destination)) > limit {
 		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
-	route, err := c.env.Router.Parse(string(destination), use)
+	route, err := c.env.Router.Parse(router.TrimOptions(string(destination)), use)
 	if err != nil {
 		return route, err
+	}
+	if use == router.Subscribe {
+		route = c.env.Exchanges.SubscriptionRoute(c.env.Router, route)
 	}
 	if use == router.Subscribe && !c.env.RPC.StompResponders &&
 		(route.Pattern == router.Commands || route.Pattern == router.Queries) {

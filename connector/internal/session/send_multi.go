@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,20 +19,12 @@ import (
 
 // sendComposite handles a SEND to a comma-separated list of destinations, which ActiveMQ calls a composite destination.
 func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
-	destinations := bytes.Split(destination, []byte{','})
-	if len(destinations) > exchange.MaxTargets {
-		return clienterr.Newf("a SEND can have at most %d destinations (got %d)", exchange.MaxTargets, len(destinations))
-	}
-	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit {
-		return clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
+	destinations, err := headers.SplitDestinations(f.Command, destination, c.env.Limits.Destination)
+	if err != nil {
+		return err
 	}
 	targets := make([]exchange.Target, 0, len(destinations))
 	for _, part := range destinations {
-		part = bytes.Trim(part, " ")
-		if !bytes.Contains(part, []byte{'/'}) {
-			return clienterr.Newf("destination %s contains %q, which has no prefix; write each destination as /queue/<name> or /topic/<name>",
-				clienterr.Sanitize(destination), clienterr.Sanitize(part))
-		}
 		route, err := c.parseDestination(part, router.Send)
 		if err != nil {
 			return err
@@ -43,6 +34,9 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 				clienterr.Sanitize(destination), clienterr.Sanitize(part))
 		}
 		if err := c.authorizeWrite(&route, part); err != nil {
+			return err
+		}
+		if err := headers.CheckDestination(part, &route, headers.SendScope(&route), c.warn); err != nil {
 			return err
 		}
 		c.warnIfUnprefixed(part)

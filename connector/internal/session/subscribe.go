@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -35,46 +36,46 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
-	if err := c.checkSubscriptionLimit(); err != nil {
+	if destination, err = headers.ApplyDestinationType(f, destination); err != nil {
 		return err
 	}
-	route, err := c.parseDestination(destination, router.Subscribe)
+	destinations, err := headers.SplitDestinations(f.Command, destination, c.env.Limits.Destination)
 	if err != nil {
 		return err
 	}
+	return c.subscribeDestinations(f, key, destinations)
+}
+
+// prepareSubscription checks the permission and the headers for one destination of a SUBSCRIBE, and returns a
+// subscription that has not started yet. It already counts against limits.subscribers.
+func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Route, destination []byte) (*subscription, compat.Scope, error) {
 	if err := c.authorizeRead(&route, destination); err != nil {
-		return err
+		return nil, 0, err
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil &&
 		!c.env.Exchanges[name].AcceptsSubscribers() {
-		return clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
+		return nil, 0, clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
 			"subscribe to one of its bound destinations", clienterr.Sanitize(name))
 	}
 	scope, err := c.checkSubscribeHeaders(f, &route)
 	if err != nil {
-		return err
+		return nil, 0, err
+	}
+	if err := headers.CheckDestination(destination, &route, scope, c.warn); err != nil {
+		return nil, 0, err
 	}
 	s, err := c.newSubscription(f, key, route, string(destination))
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
 	if err := s.parseSelector(f); err != nil {
-		return err
+		return nil, 0, err
 	}
-	group, _ := headers.GroupName(f) // subscribeTopic reports an invalid name.
+	group, _ := headers.GroupName(f) // subscribeTopics reports an invalid name.
 	if err := s.reserveMemory(scope&storedScopes != 0, group); err != nil {
-		return err
+		return nil, 0, err
 	}
-	if err := s.acquireSubscriberSlot(); err != nil {
-		return err
-	}
-	if err := c.startSubscription(f, s, scope); err != nil {
-		s.releaseSubscriberSlot()
-		return err
-	}
-	// Check the permission again, in case the policy was reloaded during this SUBSCRIBE. A reload rechecks only the
-	// subscriptions that are already registered, so it may have missed s.
-	return c.reauthorize(s)
+	return s, scope, s.acquireSubscriberSlot()
 }
 
 // checkSubscribeHeaders determines the kind of subscription, and refuses or warns about the headers that do not apply
@@ -91,7 +92,7 @@ func (c *Conn) checkSubscribeHeaders(f *frame.Frame, route *router.Route) (compa
 	return scope, headers.Check(f, scope, c.warnAboutHeader(f))
 }
 
-// startSubscription starts s with the handler for its kind of subscription.
+// startSubscription starts s with the handler for its kind of subscription, which is not compat.SubscribeTopic.
 func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.Scope) error {
 	switch scope {
 	case compat.SubscribeQueue, compat.SubscribeBoundQueue:
@@ -108,14 +109,12 @@ func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.S
 		return c.subscribeResponder(f, s)
 	case compat.SubscribeReply, compat.SubscribeTemporary:
 		return c.subscribeReplyDest(f, s)
-	case compat.SubscribeUser:
-		return c.subscribeUser(f, s)
 	}
-	return c.subscribeTopic(f, s)
+	return c.subscribeUser(f, s)
 }
 
-func (c *Conn) checkSubscriptionLimit() error {
-	if limit := c.env.Limits.Subscriptions; limit > 0 && len(c.subs) >= limit {
+func (c *Conn) checkSubscriptionLimit(newCount int) error {
+	if limit := c.env.Limits.Subscriptions; limit > 0 && len(c.subs)+newCount > limit {
 		return clienterr.Newf("too many subscriptions, limits.subscriptions is %d", limit)
 	}
 	return nil
@@ -172,22 +171,27 @@ func (c *Conn) registerSubscription(s *subscription) {
 // id is an exception: it always gets the destination exactly as the client wrote it.
 func destinationHeader(route router.Route, destination, key string) string {
 	switch {
+	case strings.HasPrefix(key, "\x00") && strings.Contains(key, ","):
+		return destination // One entry of a list.
 	case strings.HasPrefix(key, "\x00"):
-		return destination
+		return key[1:]
 	case route.Wildcard:
 		return ""
 	}
 	return route.MessageDestination(destination)
 }
 
-// subscribeTopic subscribes to the live messages of a topic.
-func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
+// subscribeTopics subscribes to the live messages of one or more topics. The first of subs delivers all of them.
+func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) error {
+	s := subs[0]
 	group, err := headers.GroupName(f)
 	if err != nil {
 		return err
 	}
-	if err := s.parseNoLocal(f); err != nil {
-		return err
+	for _, entry := range subs {
+		if err := entry.parseNoLocal(f); err != nil {
+			return err
+		}
 	}
 	const headerConflictFormat = "headers x-group and %s cannot be used together on SUBSCRIBE; " +
 		"the group would lose the messages that this subscriber filters out"
@@ -196,7 +200,7 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 		return clienterr.Newf(headerConflictFormat, "no-local")
 	case group != "" && s.selector != nil:
 		return clienterr.Newf(headerConflictFormat, "selector")
-	case group != "" && s.route.Filter != "":
+	case group != "" && slices.ContainsFunc(subs, func(entry *subscription) bool { return entry.route.Filter != "" }):
 		return clienterr.Newf("header x-group requires that # appears only at the end of the routing key; " +
 			"the group would lose the messages that this subscriber filters out")
 	}
@@ -204,15 +208,19 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	subscribeConfirmed := make(chan struct{})
-	operationDone := stream.CallAfterNResults(3, func(err error) {
+	operationDone := stream.CallAfterNResults(2*len(subs)+1, func(err error) {
 		c.completeReceipt(receiptSlot, err)
 		close(subscribeConfirmed)
 	})
-	s.topicSub = c.env.Backend.SubscribeTopic(s.route, group, s.deliveryOptions(), s, operationDone)
-	c.subscribeParentTopic(s, group, func() { operationDone(nil) })
-	c.registerSubscription(s)
+	mustWait := false
+	for _, entry := range subs {
+		entry.topicSub = c.env.Backend.SubscribeTopic(entry.route, group, entry.deliveryOptions(), entry, operationDone)
+		c.subscribeParentTopic(entry, group, func() { operationDone(nil) })
+		c.registerSubscription(entry)
+		mustWait = mustWait || !entry.reachesNATSBeforeLaterSends()
+	}
 	operationDone(nil)
-	if !s.reachesNATSBeforeLaterSends() {
+	if mustWait {
 		<-subscribeConfirmed // Wait until NATS has confirmed the subscription. Otherwise it could miss this client's next SENDs.
 	}
 	return nil

@@ -86,7 +86,7 @@ type subscription struct {
 	droppedCount            uint64 // messages dropped by the slow-consumer policy
 	closed                  bool
 	// replacedBy is set when the client subscribes to a destination that a reply-to header had subscribed implicitly.
-	// Messages for this subscription then go to replacedBy.
+	// It is also set for the later entries of a list of topics. Messages for this subscription then go to replacedBy.
 	replacedBy  *subscription
 	lastMsgNum  uint64                // the number of the newest message; the last part of its message id
 	pendingAcks map[uint64]pendingAck // deliveries that await the client's ack, by message number

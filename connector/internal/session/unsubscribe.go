@@ -33,6 +33,11 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 		return err
 	}
 	c.closeSubscription(s)
+	for _, entry := range c.laterListEntries(s) {
+		c.closeSubscription(entry)
+		entry.closeBackend()
+		entry.notifyUnsubscribed()
+	}
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
 	if s.topicSub != nil {
 		// The subscription no longer counts against any limit, so it must leave NATS before the next SUBSCRIBE.
@@ -74,7 +79,7 @@ func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 	}
 	var matchingSub *subscription
 	for _, s := range c.subs {
-		if s.route != route {
+		if s.route != route || s.replacedBy != nil || len(c.laterListEntries(s)) > 0 {
 			continue
 		}
 		if matchingSub != nil {

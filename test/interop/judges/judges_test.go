@@ -184,9 +184,12 @@ func recordSession(t *testing.T, s *judges.ScriptedSession, srv judges.Server) [
 			return false, recordingIdleTimeout
 		})
 	}
+	// Concurrent runs would receive each other's messages on a destination whose name is the same in every run.
+	text := s.String()
+	sharesDestination := strings.Contains(text, "SUBSCRIBE") && !strings.Contains(text, "${id}")
 	var playersWG sync.WaitGroup
 	for i := range playCount {
-		if s.RestartsServer() {
+		if s.RestartsServer() || sharesDestination {
 			playOnce(i)
 		} else {
 			playersWG.Go(func() { playOnce(i) })

@@ -15,10 +15,7 @@ import (
 var requiredDocTextBySession = map[string]string{
 	"ack/in-auto-mode":           "An ACK on a subscription with `ack:auto`",
 	"whitespace/ack-mode":        "Spaces around a header value",
-	"destination/amq-queue":      "`SUBSCRIBE /amq/queue/",
 	"destination/leading-dot":    "`SEND /queue/a..b`",
-	"destination/queue-colon":    "`SEND queue://a`",
-	"destination/queue-options":  "/queue/a?",
 	"destination/star-in-send":   "`SEND /topic/a.*`",
 	"destination/trailing-slash": "`SEND /queue/a/`",
 	"error/header-without-colon": "A header line without a colon",

@@ -1,0 +1,70 @@
+package rights_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector"
+)
+
+// TestDestinationTypeIsAuthorized checks that the policy and the Allow hook see the type that the header chooses, even
+// after the connection has used the same name with the other type.
+func TestDestinationTypeIsAuthorized(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, allowAllPolicy+"p, eve, events, news, *, deny\n", func(cfg *connector.Config) {
+		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
+			if destination == "/topic/sport" {
+				return &connector.ClientError{Text: "the hook rejects this topic"}
+			}
+			return nil
+		}
+	})
+	for _, tt := range []struct{ command, header string }{
+		{"SEND", "destination-type"}, {"SUBSCRIBE", "destination-type"}, {"SUBSCRIBE", "subscription-type"},
+	} {
+		for name, want := range map[string]string{"news": "access denied", "sport": "the hook rejects"} {
+			c := s.loginAs("eve")
+			c.SendWithReceipt("SEND", "destination", name)
+			c.SendCommand(tt.command, "id", "1", "destination", name, tt.header, "MULTICAST")
+			c.ExpectError(want)
+		}
+	}
+}
+
+// TestEachTopicOfListIsAuthorized checks the entries of a list at SUBSCRIBE and after a reload of the policy.
+func TestEachTopicOfListIsAuthorized(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, allowAllPolicy, nil)
+	subscriber := s.loginAs("eve")
+	subscriber.Subscribe("1", "/topic/open,/topic/secret")
+	s.setPolicy(allowAllPolicy + "p, eve, events, secret, read, deny\n")
+	subscriber.ExpectDenied("read", "/topic/secret")
+	for _, list := range []string{"/topic/open,/topic/secret", "/topic/secret,/topic/open"} {
+		c := s.loginAs("eve")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", list)
+		c.ExpectDenied("read", "/topic/secret")
+	}
+}
+
+// TestExchangeRulesCoverEmptyKey checks that a rule for all keys of an exchange also covers the empty key, and that
+// permission for one key of amq.fanout does not let a client read the other keys.
+func TestExchangeRulesCoverEmptyKey(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "p, eve, *, >, *, allow\np, eve, events, stomp.exchange.news.>, *, deny\n"+
+		"p, eve, events, stomp.exchange.amq%2Efanout.>, *, deny\np, ann, events, stomp.exchange.news.>, *, allow\n"+
+		"p, ann, events, stomp.exchange.*.ann, read, allow\n", nil)
+	for _, destination := range []string{"/exchange/news", "/exchange/news/", "/exchange/amq.fanout", "/exchange/amq.fanout/a..b"} {
+		for command, action := range map[string]string{"SEND": "write", "SUBSCRIBE": "read"} {
+			c := s.loginAs("eve")
+			c.SendCommand(command, "id", "1", "destination", destination)
+			c.ExpectDenied(action, destination)
+		}
+	}
+	for _, name := range []string{"amq.fanout", "amq.headers", "amq.match"} {
+		c := s.loginAs("ann")
+		c.Subscribe("1", "/exchange/news")
+		c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/exchange/"+name+"/ann")
+		c.ExpectDenied("read", "/exchange/"+name+"/ann")
+	}
+}

@@ -94,7 +94,10 @@ func TestPathTraversal(t *testing.T) {
 	checkAccess(t, s, authz.Write, "allowed", "/topic/a/b", "/topic/a.b", "topic/a.b")
 	checkAccess(t, s, authz.Write, "denied", "/topic/a/secret", "/topic/a.secret", "events/a.secret", "a/secret", "a.secret", "/a.secret")
 	checkAccess(t, s, authz.Write, "refused", "/topic/a/../secret", "/topic/./a", "/topic/a/.", "//topic/a", "//topic", "/topic//a", "/topic/a/",
-		"/topic/a//secret", "/topic/a..secret", "/topic/.a.secret", "/topic/a.secret.", "/topic/", "/topic", "/", "")
+		"/topic/a//secret", "/topic/", "/topic", "/", "")
+	// An extra dot adds an empty token. The result is a different channel with a different NATS subject.
+	checkAccess(t, s, authz.Write, "allowed", "/topic/a..secret", "/topic/a.secret.")
+	checkAccess(t, s, authz.Write, "denied", "/topic/.a.secret")
 }
 
 func TestEncodedDestinations(t *testing.T) {

@@ -136,7 +136,7 @@ func checkPattern(pattern string) error {
 		case n > maxChannelTokens:
 			return fmt.Errorf("has more than %d tokens", maxChannelTokens)
 		case token == "":
-			return errors.New("contains an empty token (a leading, trailing or double dot)")
+			return errors.New("contains an empty token (a leading, trailing or double dot); write %00 to match an empty token")
 		case hasOuterSpace(token):
 			return errors.New("contains a token that starts or ends with a space")
 		case token == "#", token == "**":

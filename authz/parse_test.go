@@ -43,7 +43,7 @@ func TestPolicyErrors(t *testing.T) {
 		{"unknown effect", validPolicy + "p, bob, events, a, read, alow", `policy.csv:2: effect "alow" is not one of allow, deny`},
 		{"effect in capitals", validPolicy + "p, bob, events, a, read, Deny", `policy.csv:2: effect "Deny" is not one of allow, deny`},
 		{"no channel", validPolicy + "p, bob, events, , read, deny", `policy.csv:2: the channel is empty; use > to match all channels`},
-		{"empty token", validPolicy + "p, bob, events, a..b, read, deny", `policy.csv:2: channel "a..b" contains an empty token (a leading, trailing or double dot)`},
+		{"empty token", validPolicy + "p, bob, events, a..b, read, deny", `policy.csv:2: channel "a..b" contains an empty token (a leading, trailing or double dot); write %00 to match an empty token`},
 		{"wildcard inside a token", validPolicy + "p, bob, events, a.b*, read, deny", `policy.csv:2: channel "a.b*" contains a wildcard inside a token; * and > must be whole tokens`},
 		{"> in the middle", validPolicy + "p, bob, events, a.>.b, read, deny", `policy.csv:2: channel "a.>.b" contains > before the last token`},
 		{"other wildcards", validPolicy + "p, bob, events, a.#, read, deny", `policy.csv:2: channel "a.#" contains #; use > to match all remaining tokens`},

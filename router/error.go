@@ -65,6 +65,8 @@ var (
 	errSpace            = errors.New("it contains a space")
 	errReplacementChar  = errors.New("it contains the replacement character U+FFFD, which indicates an encoding error")
 	errEmptySegment     = errors.New("it has an empty segment (two slashes in a row, or a trailing slash)")
+	errChannelTooLong   = errors.New("it is too long, because each empty token counts as 3 bytes")
+	errDotSegment       = errors.New("it has a segment that consists only of dots")
 	errEmptyToken       = errors.New("it has an empty token (two dots in a row, or a leading or trailing dot)")
 	errSpaceAtTokenEdge = errors.New("a part of its name starts or ends with a space")
 	errSubjectTooLong   = fmt.Errorf("its NATS subject would be longer than %d bytes (each space counts as 3 bytes)", maxSubjectLength)

@@ -8,17 +8,13 @@ import "strings"
 const (
 	exchangePathPrefix    = "exchange/"
 	exchangeSubjectPrefix = "stomp.exchange."
-
-	// emptyKeyToken stands for the empty routing key in a channel. With a token in the place of the key, the pattern
-	// stomp.exchange.<name>.> covers all messages of an exchange, in policies as well as in subscriptions and streams.
-	emptyKeyToken = "%00"
 )
 
 // parseExchange parses the part of a destination that follows "/exchange/". The routing key may be missing.
 func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 	name, key, _ := strings.Cut(path, "/")
 	if key == "" {
-		key = emptyKeyToken
+		key = emptyToken
 	}
 	switch name {
 	case "amq.topic":
@@ -33,7 +29,7 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 			key = "#"
 		}
 		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
-			*route, err = r.parseRoutingKey(name, emptyKeyToken, use) // The key does not affect routing.
+			*route, err = r.parseRoutingKey(name, emptyToken, use) // The key does not affect routing.
 		}
 	case "amq.rabbitmq.event", "amq.rabbitmq.log", "amq.rabbitmq.trace":
 		*route, err = r.parseRoutingKey(name, key, use) // Package compat lets clients subscribe to these, but not send.
@@ -90,7 +86,7 @@ func splitKeyPattern(key string) (subscriptionKey, keyFilter string) {
 	if !found || strings.Trim(afterHash, ".#") == "" {
 		return key, ""
 	}
-	return strings.TrimPrefix(beforeHash+".#", "."), pattern
+	return strings.TrimPrefix(beforeHash+".#", "."), restoreEmptyTokens(pattern)
 }
 
 // MatchesKey reports whether an AMQP key pattern matches a routing key. "*" matches one token and "#" matches zero or
@@ -133,11 +129,8 @@ func ExchangeOf(route Route) (name, key string, ok bool) {
 		return "", "", false
 	}
 	token, key, _ := strings.Cut(rest, ".")
-	if key == emptyKeyToken {
-		key = ""
-	}
 	name, ok = unescapeToken(token)
-	return name, key, ok
+	return name, restoreEmptyTokens(key), ok
 }
 
 // exchangeDestination returns the destination header for a message that a subscription to an exchange received on
@@ -148,11 +141,11 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 	if !ok || route.Filter != "" && !MatchesKey(route.Filter, key) {
 		return "", false
 	}
-	if strings.HasSuffix(subject, emptyKeyToken) && key == "" {
+	if strings.HasSuffix(subject, emptyToken) && key == "" {
 		_, pattern, _ := ExchangeOf(route)
 		return "/" + exchangePathPrefix + name, pattern == "" || pattern == ">" // "*" does not match the empty key.
 	}
-	if _, ok := formatDestination(Events, key, true); !ok {
+	if !isValidName(key, maxDestinationLength) || !allTokensNonEmpty(subject) {
 		return "", false
 	}
 	return "/" + exchangePathPrefix + name + "/" + key, true

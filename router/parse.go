@@ -147,13 +147,14 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 	return err
 }
 
-// normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It converts wildcards to
-// NATS syntax, and the result hasWildcard reports whether there were any.
+// normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It encodes empty tokens,
+// converts wildcards to NATS syntax, and the result hasWildcard reports whether there were any.
 func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, hasWildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
 	// The prefix and the channel are built as one string, so that Route.Subject and Route.Channel share one allocation.
 	b := append(stackBuf[:0], prefix...)
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
+	wholePath := path
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
 		if n > maxChannelTokens && (n > maxChannelTokens+1 || !isDeadLetterChannel(pattern, string(b[len(prefix):]))) {
 			return "", false, errTooManyTokens
@@ -161,7 +162,10 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 		var token string
 		token, path, hasMoreTokens = cutToken(path)
 		if token == "" {
-			return "", false, errEmptyToken
+			if hasDotSegment(wholePath) {
+				return "", false, errDotSegment
+			}
+			token = emptyToken
 		}
 		if token[0] == ' ' || token[len(token)-1] == ' ' {
 			return "", false, errSpaceAtTokenEdge
@@ -178,6 +182,11 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 		if hasMoreTokens {
 			b = append(b, '.')
 		}
+	}
+	// Only the encoding of empty tokens can make a channel longer than its destination.
+	if channel := b[len(prefix):]; len(channel) > maxDestinationLength &&
+		(len(channel) > len(DeadLetterPrefix)+maxDestinationLength || !isDeadLetterChannel(pattern, string(channel))) {
+		return "", false, errChannelTooLong
 	}
 	return string(b), hasWildcard, nil
 }

@@ -147,6 +147,13 @@ func TestPatterns(t *testing.T) {
 		{"/exchange/logs/a.#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.>", Subject: "stomp.exchange.logs.a.>", Filter: "a.#.b", Wildcard: hasWildcard}},
 		{"/exchange/logs/#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.>", Subject: "stomp.exchange.logs.>", Filter: "#.b", Wildcard: hasWildcard}},
 
+		// These cases have empty tokens.
+		{"/queue/a.", send, router.Route{Pattern: router.Queues, Channel: "a.%00", Subject: "stomp.queue.a.%00"}},
+		{"/queue/a/%00", send, router.Route{Pattern: router.Queues, Channel: "a.%00", Subject: "stomp.queue.a.%00"}},
+		{"/topic/.a", send, router.Route{Pattern: router.Events, Channel: "%00.a", Subject: "%00.a"}},
+		{"/topic/a..b", send, router.Route{Pattern: router.Events, Channel: "a.%00.b", Subject: "a.%00.b"}},
+		{"/exchange/amq.direct/a.", send, directExchangeRoute("a.%00", "a.%00")},
+
 		// These cases contain spaces, or text such as "%20" that looks like an escaped space.
 		{"/topic/a b", send, router.Route{Pattern: router.Events, Channel: "a b", Subject: "a%20b"}},
 		{"/queue/user bob  lee/x", send, router.Route{Pattern: router.Queues, Channel: "user bob  lee.x", Subject: "stomp.queue.user%20bob%20%20lee.x"}},
@@ -187,8 +194,8 @@ func TestPatterns(t *testing.T) {
 }
 
 const (
+	reasonDotSegment      = "it has a segment that consists only of dots"
 	reasonEmptySegment    = "it has an empty segment (two slashes in a row, or a trailing slash)"
-	reasonEmptyToken      = "it has an empty token (two dots in a row, or a leading or trailing dot)"
 	reasonWildcardInToken = `the wildcards "*" and ">" must be a whole token, as in orders.*`
 	reasonWildcardNotLast = `the wildcards ">", "**" and "#" are allowed only as the last token`
 	reasonWildcardInSend  = "wildcards are allowed only in SUBSCRIBE, not in SEND"
@@ -205,6 +212,10 @@ func TestInvalidDestinations(t *testing.T) {
 		{"a slash only", "/", "it is empty"},
 		{"two slashes only", "//", reasonEmptySegment},
 		{"two leading slashes", "//topic/a", reasonEmptySegment},
+		{"only a dot", "/topic/.", reasonDotSegment},
+		{"dot segment", "/topic/./a", reasonDotSegment},
+		{"parent segment", "/topic/a/../b", reasonDotSegment},
+		{"dot as unknown prefix", "/.", reasonDotSegment},
 		{"empty segment inside", "/topic//a", reasonEmptySegment},
 		{"trailing slash", "/topic/a/", reasonEmptySegment},
 		{"prefix and slash", "/topic/", reasonEmptySegment},
@@ -215,16 +226,6 @@ func TestInvalidDestinations(t *testing.T) {
 		{"alias alone", "/events-store", "it has no name after /events-store"},
 		{"reply without name", "/reply", "it has no name after /reply"},
 		{"temp-queue without name", "/temp-queue", "it has no name after /temp-queue"},
-
-		{"only a dot", "/topic/.", reasonEmptyToken},
-		{"dot segment", "/topic/./a", reasonEmptyToken},
-		{"parent segment", "/topic/a/../b", reasonEmptyToken},
-		{"two dots", "/topic/a..b", reasonEmptyToken},
-		{"leading dot", "/topic/.a", reasonEmptyToken},
-		{"trailing dot", "/queue/a.", reasonEmptyToken},
-		{"dot before slash", "/queue/a./b", reasonEmptyToken},
-		{"dot as unknown prefix", "/.", reasonEmptyToken},
-		{"dot in a reply name", "/reply/a.", reasonEmptyToken},
 
 		{"spaces only", "  ", "it is empty"},
 		{"space after the prefix", "/topic/ a", reasonSpaceAtEdge},

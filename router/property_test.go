@@ -271,6 +271,9 @@ func TestSeparators(t *testing.T) {
 		secondDestination := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
 		a, okA := checkParse(t, r, c, firstDestination, use)
 		b, okB := checkParse(t, r, c, secondDestination, use)
+		if segmentWithoutName.MatchString(firstDestination) || segmentWithoutName.MatchString(secondDestination) {
+			continue // Only dots can delimit an empty token.
+		}
 		if okA != okB || a != b {
 			t.Fatalf("got %+v for %q and %+v for %q, want the same", a, firstDestination, b, secondDestination)
 		}
@@ -282,6 +285,9 @@ func TestSeparators(t *testing.T) {
 		t.Errorf("got %d routes, want at least %d", parsedCount, iterations/50)
 	}
 }
+
+// segmentWithoutName matches a destination with a segment that is empty or consists only of dots.
+var segmentWithoutName = regexp.MustCompile(`/\.*(/| *$)`)
 
 // FuzzParse uses checkParse on arbitrary input. It also treats the input as a subject that a NATS client published to.
 // The destination derived from that subject must not parse to a different subject.

@@ -34,7 +34,7 @@ func (r *Router) checkReserved(subject string) error {
 
 // Destination converts the NATS subject of a received message to the destination header of a MESSAGE frame. The result
 // is the destination prefix for p, such as "/topic/", followed by the tokens of the channel. The tokens are joined with
-// dots if useDots is true and with slashes otherwise.
+// dots if useDots is true or a token is empty, and with slashes otherwise.
 //
 // Destination returns false in these cases:
 //   - p is Reply, TempQueue, TempTopic or User, or subject does not start with the subject prefix of p.
@@ -105,10 +105,13 @@ func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
 	if isDeadLetterChannel(p, channel) {
 		maxLength += len(DeadLetterPrefix)
 	}
-	if !allTokensNonEmpty(channel) || hasSpaceAtTokenEdge(channel) || strings.IndexByte(channel, '/') >= 0 || len(channel) > maxLength || checkCharacters(channel) != nil {
+	if !allTokensNonEmpty(channel) || !isValidName(channel, maxLength) {
 		return "", false
 	}
 	prefix := patternNames[p].prefix
+	if name := restoreEmptyTokens(channel); name != channel && !hasDotSegment(name) {
+		return prefix + name, true // Only dots can delimit an empty token.
+	}
 	if useDots {
 		return prefix + channel, true
 	}
@@ -120,6 +123,12 @@ func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
 		}
 	}
 	return string(b), true
+}
+
+// isValidName reports whether name, whose tokens are separated by dots, can follow the prefix of a destination.
+func isValidName(name string, maxLength int) bool {
+	return name != "" && len(name) <= maxLength && !hasSpaceAtTokenEdge(name) && strings.IndexByte(name, '/') < 0 &&
+		checkCharacters(name) == nil
 }
 
 // allTokensNonEmpty reports whether the dot-separated channel has at least one token and no empty tokens.

@@ -25,8 +25,8 @@ func (route Route) ForUser(name string) (Route, error) {
 func ParseUserSubject(subject string) (name, channel string, ok bool) {
 	rest, ok := strings.CutPrefix(subject, UserSubjectPrefix)
 	token, channel, hasChannel := strings.Cut(rest, ".")
-	name, isValidName := unescapeToken(token)
-	return name, unescapeSpaces(channel), ok && hasChannel && isValidName
+	name, isValidUser := unescapeToken(token)
+	return name, unescapeSpaces(channel), ok && hasChannel && isValidUser
 }
 
 // EscapeToken encodes name as a single subject token. It percent-encodes every byte except ASCII letters, digits, "-"

@@ -100,7 +100,7 @@ func DefaultLimits() Limits {
 		Connections:        10_000,
 		ConnectTimeout:     10 * time.Second,
 		Heartbeat:          time.Second,
-		Subscriptions:      256,
+		Subscriptions:      1_024,
 		SelectorBytes:      2 << 20,
 		Transactions:       16,
 		TransactionFrames:  900,

@@ -170,12 +170,13 @@ func (b *buffer) consumeFrame(n int) {
 	}
 }
 
-// skipLineEnds advances b.start past any buffered LF and CRLF. Any number of line ends may follow a frame, and
-// heart-beats are line ends too (STOMP 1.2, "Augmented BNF").
-func (b *buffer) skipLineEnds() {
+// skipPadding advances b.start past any buffered LF, CRLF and NUL. Any number of line ends may follow a frame, and
+// heart-beats are line ends too (STOMP 1.2, "Augmented BNF"). Some clients also send a second NUL after a frame, which
+// other servers skip.
+func (b *buffer) skipPadding() {
 	for b.start < b.end {
 		switch {
-		case b.data[b.start] == '\n':
+		case b.data[b.start] == '\n', b.data[b.start] == 0:
 			b.start++
 		case b.data[b.start] == '\r' && b.start+1 < b.end && b.data[b.start+1] == '\n':
 			b.start += 2

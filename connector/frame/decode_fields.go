@@ -157,9 +157,13 @@ func (d *Decoder) decodeSizedBody() error {
 // maxContentLength is the largest content-length that is accepted when the body size is unlimited.
 const maxContentLength = unlimited / 2
 
-// parseContentLength parses a content-length value, which must consist of digits. A value that is too large yields a
-// result above maxContentLength instead of overflowing.
+// parseContentLength parses a content-length value, which must consist of digits. As on other servers, a plus sign may
+// precede them, and spaces and tabs may surround the number. A value that is too large yields a result above
+// maxContentLength instead of overflowing.
 func parseContentLength(value []byte) (int, bool) {
+	if len(value) > 0 && (value[0] < '0' || value[len(value)-1] < '0') {
+		value = bytes.TrimPrefix(bytes.Trim(value, " \t"), []byte("+"))
+	}
 	n := 0
 	for _, c := range value {
 		if c < '0' || c > '9' {

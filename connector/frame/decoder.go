@@ -44,6 +44,8 @@ func (d *Decoder) SetLimits(l Limits) { d.limits = l.normalize() }
 // Decode reads the next frame into f. The headers and the body point into the decoder's buffer and are valid only until
 // the next call. Use [Frame.Clone] to retain them.
 //
+// Line ends and NUL bytes between frames are skipped.
+//
 // Decode returns [io.EOF] if the stream ends between frames and [io.ErrUnexpectedEOF] if it ends inside a frame. Any
 // other error is a *[SyntaxError], a *[LimitError] or an error from the reader. Errors are permanent: later calls
 // return the same result.
@@ -65,7 +67,7 @@ func (d *Decoder) Decode(f *Frame) error {
 	b := d.in.data[d.in.start:d.in.end]
 	f.Body = b[d.bodySpan.start:d.bodySpan.end:d.bodySpan.end]
 	d.in.consumeFrame(d.pos)
-	d.in.skipLineEnds()
+	d.in.skipPadding()
 	return nil
 }
 

@@ -51,8 +51,6 @@ var (
 	nonEscapingVersions   = []frame.Version{noVersion, frame.V10}
 )
 
-const leadingNULErrorText = "expected a command but got a NUL byte; this is an empty frame or an unexpected PROXY protocol header"
-
 func TestDecodeFrames(t *testing.T) {
 	for _, c := range []decodeCase{
 		{name: "empty input", in: ""},
@@ -92,7 +90,9 @@ func TestDecodeBetweenFrames(t *testing.T) {
 		{name: "two carriage returns", in: "\r\r\n", err: "carriage return without line feed between frames"},
 		{name: "carriage return at the end of the stream", in: "\n\r", err: io.ErrUnexpectedEOF.Error()},
 		{name: "leading space", in: " SEND\n\n\x00", err: `unknown command " SEND"`},
-		{name: "second NUL", in: "SEND\n\n\x00\x00", want: []string{`SEND{}""`}, err: leadingNULErrorText},
+		{name: "second NUL", in: "SEND\n\n\x00\x00", want: []string{`SEND{}""`}},
+		{name: "NULs among line ends", in: "\x00\r\n\x00SEND\n\na\x00\x00\n\x00\x00SEND\n\nb\x00", want: []string{`SEND{}"a"`, `SEND{}"b"`}},
+		{name: "NUL after a carriage return", in: "\r\x00", err: "carriage return without line feed between frames"},
 	} {
 		c.run(t)
 	}
@@ -170,7 +170,7 @@ func TestDecodeOtherProtocols(t *testing.T) {
 		{name: "TLS without an early NUL", in: "\x16\x03\x01\x02\x01" + path, err: `expected a command, but the line "?????` + path[:27] + `..." is longer than 32 bytes; this looks like a TLS handshake on a listener without TLS`},
 		{name: "PROXY 1", in: "PROXY TCP4 1.2.3.4 5.6.7.8 1 2\r\nSTOMP\n\n\x00", err: `unknown command "PROXY TCP4 1.2.3.4 5.6.7.8 1 2"; this looks like a PROXY protocol header, which the listener does not expect from this address`},
 		{name: "PROXY 1 of usual length", in: "PROXY TCP4 192.168.100.100 192.168.100.101 56324 61613\r\n", err: `expected a command, but the line "PROXY TCP4 192.168.100.100 192.1..." is longer than 32 bytes; this looks like a PROXY protocol header, which the listener does not expect from this address`},
-		{name: "PROXY 2", in: "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c", err: leadingNULErrorText},
+		{name: "PROXY 2", in: "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c", err: `unknown command "QUIT"; this looks like a PROXY protocol header, which the listener does not expect from this address`},
 		{name: "garbage", in: strings.Repeat("\xff\xfe", 40), err: `expected a command, but the line "` + strings.Repeat(`??`, 16) + `..." is longer than 32 bytes`},
 		{name: "line of 32 bytes", in: path[:32] + "\n", err: `unknown command "` + path[:32] + `"`},
 		{name: "line of 33 bytes", in: path[:33], err: `expected a command, but the line "` + path[:32] + `..." is longer than 32 bytes`},
@@ -197,10 +197,13 @@ func TestDecodeContentLength(t *testing.T) {
 		{name: "too small", in: "SEND\ncontent-length:4\n\nhello\x00", err: "SEND frame has no NUL byte after its body; check that content-length (4) is the size of the body in bytes"},
 		{name: "too large for the stream", in: "SEND\ncontent-length:9\n\nhello\x00", err: io.ErrUnexpectedEOF.Error()},
 		{name: "negative", in: "SEND\ncontent-length:-1\n\nx\x00", err: notANumberErrorText("-1")},
-		{name: "plus", in: "SEND\ncontent-length:+1\n\nx\x00", err: notANumberErrorText("+1")},
-		{name: "leading space", versions: escapingVersions, in: "SEND\ncontent-length: 1\n\nx\x00", err: notANumberErrorText(" 1")},
-		{name: "trailing space", in: "SEND\ncontent-length:1 \n\nx\x00", err: notANumberErrorText("1 ")},
+		{name: "plus", in: "SEND\ncontent-length:+1\n\nx\x00", want: []string{`SEND{"content-length":"+1"}"x"`}},
+		{name: "leading space", versions: escapingVersions, in: "SEND\ncontent-length: 1\n\nx\x00", want: []string{`SEND{"content-length":" 1"}"x"`}},
+		{name: "trailing space", in: "SEND\ncontent-length:1 \n\nx\x00", want: []string{`SEND{"content-length":"1 "}"x"`}},
 		{name: "empty", in: "SEND\ncontent-length:\n\nx\x00", err: notANumberErrorText("")},
+		{name: "only a space", versions: escapingVersions, in: "SEND\ncontent-length: \n\n\x00", err: notANumberErrorText(" ")},
+		{name: "only a plus", in: "SEND\ncontent-length:+\n\n\x00", err: notANumberErrorText("+")},
+		{name: "space inside", in: "SEND\ncontent-length:1 0\n\nx\x00", err: notANumberErrorText("1 0")},
 		{name: "hexadecimal", in: "SEND\ncontent-length:0x1\n\nx\x00", err: notANumberErrorText("0x1")},
 		{name: "exponent", in: "SEND\ncontent-length:1e9\n\nx\x00", err: notANumberErrorText("1e9")},
 		{name: "underscore", in: "SEND\ncontent-length:1_0\n\nx\x00", err: notANumberErrorText("1_0")},

@@ -22,6 +22,7 @@ func FuzzDecode(f *testing.F) {
 		"SEND\ndestination:/queue/a\ncontent-length:5\nx:a\\cb\\\\\\n\\r\n\na\x00b\x00c\x00\n\nSEND\n\nbody\n\x00",
 		"SEND\ncontent-length:6\n\nhello\x00",
 		"SEND\ncontent-length:1\ncontent-length:2\n\nx\x00\x00",
+		"\x00\nSEND\ncontent-length: +1\t\n\nx\x00\x00\r\n\x00ACK\n\n\x00",
 		"SEND\nx:c\\d\n\n\x00",
 		"SEND\nx:a\r\nb:\r\n\r\n\x00",
 		"ACK\nmessage-id:m-1\ncontent-length:5\n\n\x00\rACK\n\n\x00",

@@ -16,7 +16,7 @@ const maxCommandLineLength = 32
 // findFrame advances in.start to the first byte of the next frame.
 func (d *Decoder) findFrame() error {
 	for {
-		d.in.skipLineEnds()
+		d.in.skipPadding()
 		undecodedBytes := d.in.data[d.in.start:d.in.end]
 		if len(undecodedBytes) > 0 && undecodedBytes[0] != '\r' {
 			return nil
@@ -87,8 +87,6 @@ func (d *Decoder) decodeCommand() error {
 // NUL nor a line end is reported as too long.
 func (d *Decoder) commandError(line []byte, nulIndex int, isComplete bool) error {
 	switch {
-	case nulIndex == 0:
-		return syntaxErrorf("expected a command but got a NUL byte; this is an empty frame or an unexpected PROXY protocol header")
 	case nulIndex > 0:
 		return syntaxErrorf("frame ended before the end of its command line %s%s", quoteInput(line[:nulIndex]), wrongProtocolHint(line[:nulIndex]))
 	case isComplete:

@@ -3,6 +3,7 @@ package selector
 import (
 	"math"
 	"slices"
+	"strings"
 )
 
 // expr is a node in the syntax tree of a selector.
@@ -32,7 +33,7 @@ func (e *headerExpr) eval(m Message) value {
 type deliveryModeExpr struct{}
 
 func (deliveryModeExpr) eval(m Message) value {
-	if v, _ := m.Header("persistent"); v == "true" {
+	if v, _ := m.Header("persistent"); strings.EqualFold(v, "true") {
 		return stringValue("PERSISTENT")
 	}
 	return stringValue("NON_PERSISTENT")

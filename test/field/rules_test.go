@@ -26,7 +26,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"Empty segments are rejected.", "destination/empty-segments"},
 		{"The first segment selects the pattern and is case-sensitive.", "topic/prefix-case topic/separate-from-queue store/separate-from-topic-and-queue"},
 		{"Dots and slashes are equivalent token separators.", "topic/spelling-dots queue/spelling rpc/aliases reports/fr-084-dot-and-slash"},
-		{"Empty tokens are rejected.", "destination/empty-tokens"},
+		{"An empty token next to a dot is part of the name.", "destination/empty-tokens"},
 		{"A channel has at most 32 tokens.", "topic/deep-channel destination/depth"},
 		{"A prefix without a channel is rejected.", "destination/no-channel"},
 		{"Tokens are passed to NATS unchanged.", "topic/odd-tokens topic/other-channels"},
@@ -152,7 +152,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"Beginning an open transaction or using an unknown transaction causes an ERROR.", "transaction/begin-twice transaction/unknown transaction/unknown-1.0 transaction/ended"},
 		{"A second CONNECT causes an ERROR.", "connect/second-connect connect/second-stomp"},
 		{"An unknown command causes an ERROR.", "error/receipt-of-unknown-command frame/unknown-command frame/server-command frame/command-case"},
-		{"A missing required header causes an ERROR.", "error/send-without-destination subscribe/without-destination subscribe/without-id unsubscribe/without-id-or-destination ack/without-id nack/without-id transaction/without-header"},
+		{"A missing required header causes an ERROR.", "error/send-without-destination subscribe/without-destination unsubscribe/without-id-or-destination ack/without-id nack/without-id transaction/without-header"},
 		{"A header line without a colon or without a name causes an ERROR.", "frame/header-without-colon frame/header-without-name frame/nul-in-header"},
 	},
 	"heart-beats": {

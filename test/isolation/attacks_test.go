@@ -133,8 +133,8 @@ func rejectInLongestQueue(e *attacker) {
 	})
 }
 
-// subscribeUntilRefused opens connCount connections. On each, it subscribes until the server refuses or
-// limits.subscriptions is reached. If the first connection is refused, the others stop just before that point, so that
+// subscribeUntilRefused opens connCount connections. On each, it subscribes 256 times or until the server
+// refuses. If the first connection is refused, the others stop just before that point, so that
 // they stay open. frameOf gets a different number for each subscription.
 func subscribeUntilRefused(e *attacker, connCount int, frameOf func(n int) stompclient.Frame) {
 	maxPerConn := 256

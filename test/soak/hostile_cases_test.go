@@ -70,7 +70,7 @@ func lengthAttacks() []attack {
 		addAttack("content-length "+length, "1.2", "SEND\ndestination:/topic/side/effect\ncontent-length:"+length+"\n\nx", "limits.body")
 	}
 	for _, length := range []string{
-		"-1", "-9223372036854775808", "1e9", "+5", " 5", "5 ", "0x5", "", "5,5", "five", "5.0", "\t5",
+		"-1", "-9223372036854775808", "1e9", "++5", "+ 5", "0 5", "0x5", "", "5,5", "five", "5.0", "\t",
 	} {
 		addAttack(fmt.Sprintf("content-length %q", length), "1.2",
 			"SEND\ndestination:/topic/side/effect\ncontent-length:"+length+"\n\nhello\x00", "content-length")
@@ -131,7 +131,7 @@ func injectionAttacks() []attack {
 	}
 	addSendAndSubscribe("LF in 1.1", "1.1", `/topic/a\nPUB`, "destination")
 	for _, destination := range []string{
-		"/topic//a", "/topic/a/", "/topic/", "/topic", "//topic/a", "/", "", "/topic/a..b", "/topic/.a", "/topic/a.", "/queue//a", "/queue/",
+		"/topic//a", "/topic/a/", "/topic/", "/topic", "//topic/a", "/", "", "/topic/a/../b", "/topic/./a", "/topic/a/.", "/queue//a", "/queue/",
 		"/topic/a*", "/topic/>/a", "/topic/a>", "/queue/*", "/queue/>", "/queue/#",
 		"/topic/" + strings.Repeat("a/", 32) + "a", "/topic/" + strings.Repeat("x", 506), "/queue/" + strings.Repeat("x", 100_000)[:506],
 		"/exchange/amq.other/b", "/amq/queue/a", "/reply-queue/a", "/dsub/a", "/user/a", "/topic/a,/reply/b", "/queue/a?consumer.prefetchSize=1",
@@ -157,7 +157,7 @@ func malformedFrameAttacks() []attack {
 		{name: "escape at the end", version: "1.1", rawInput: rawFrame("SEND", `destination:/topic/a\`), wantError: "escape"},
 		{name: "CR escape in 1.1", version: "1.1", rawInput: rawFrame("SEND", `destination:/topic/a\r`), wantError: "escape"},
 		{name: "NUL in a header", version: "1.2", rawInput: "SEND\ndestination:/topic/a\x00\n\n\x00", wantError: "header"},
-		{name: "NUL for a command", version: "1.2", rawInput: "\x00\x00\x00\n\n\x00", wantError: "command"},
+		{name: "NUL in a command", version: "1.2", rawInput: "\x00\x00SE\x00ND\n\n\x00", wantError: "command"},
 		{name: "unknown command", version: "1.2", rawInput: rawFrame("DELETE", "destination:/topic/a"), wantError: "unknown command"},
 		{name: "lower case", version: "1.2", rawInput: rawFrame("send", "destination:/topic/a"), wantError: "unknown command"},
 		{name: "server's frame", version: "1.2", rawInput: rawFrame("MESSAGE", "destination:/topic/a"), wantError: "MESSAGE"},

@@ -43,7 +43,7 @@ func Prefetch(f *frame.Frame) (n int, present bool, err error) {
 		}
 		return 0, false, nil
 	}
-	limit, err := strconv.ParseUint(string(v), 10, 31)
+	limit, err := strconv.ParseUint(numberText(v), 10, 31)
 	if err != nil {
 		return 0, true, clienterr.Newf("header %s must be a number, not %q", name, clienterr.Sanitize(v))
 	}
@@ -67,7 +67,7 @@ func ConsumerPriority(f *frame.Frame, setting *config.QueueSetting, warn WarnFun
 		warn(compat.QueueNotPrioritized, []byte(name))
 		return 0, nil
 	}
-	n, err := strconv.ParseUint(string(v), 10, 8)
+	n, err := strconv.ParseUint(numberText(v), 10, 8)
 	if err != nil || n > maxPriority {
 		return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
 	}

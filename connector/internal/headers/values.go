@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"bytes"
 	"strconv"
 	"time"
 
@@ -24,7 +25,7 @@ func Milliseconds(f *frame.Frame, name string, minValue, maxValue time.Duration)
 	if !present {
 		return 0, false, nil
 	}
-	n, parseErr := strconv.ParseInt(string(v), 10, 64)
+	n, parseErr := strconv.ParseInt(numberText(v), 10, 64)
 	if parseErr != nil || n < minValue.Milliseconds() || n > maxValue.Milliseconds() {
 		return 0, false, clienterr.Newf("header %s must be a number of milliseconds from %d to %d, not %q",
 			name, minValue.Milliseconds(), maxValue.Milliseconds(), clienterr.Sanitize(v))
@@ -32,13 +33,16 @@ func Milliseconds(f *frame.Frame, name string, minValue, maxValue time.Duration)
 	return time.Duration(n) * time.Millisecond, true, nil
 }
 
-// Bool parses a header whose value must be "true" or "false". An absent header counts as false.
+// numberText returns the value of a numeric header without the spaces and the plus sign that RabbitMQ ignores.
+func numberText(v []byte) string { return string(bytes.TrimPrefix(bytes.Trim(v, " "), []byte("+"))) }
+
+// Bool parses a header whose value must be "true" or "false", in any case. An absent header counts as false.
 func Bool(f *frame.Frame, name string) (bool, error) {
 	v, name, ok := Lookup(f, name)
-	if !ok || string(v) == "false" {
+	if !ok || bytes.EqualFold(v, []byte("false")) {
 		return false, nil
 	}
-	if string(v) == "true" {
+	if bytes.EqualFold(v, []byte("true")) {
 		return true, nil
 	}
 	return false, clienterr.Newf("header %s must be true or false, not %q", name, clienterr.Sanitize(v))

@@ -92,10 +92,12 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	if !ack.isNack {
 		return ack, nil
 	}
-	if v, ok := f.Lookup("requeue"); ok {
-		if ack.noRequeue = string(v) == "false"; !ack.noRequeue && string(v) != "true" {
-			return ack, clienterr.Newf("header requeue on NACK must be true or false, not %s", clienterr.Sanitize(v))
+	if _, ok := f.Lookup("requeue"); ok {
+		requeue, err := headers.Bool(f, "requeue")
+		if err != nil {
+			return ack, err
 		}
+		ack.noRequeue = !requeue
 	}
 	ack.delay, ack.hasDelay, err = headers.Milliseconds(f, "x-delay", 0, maxNackDelay)
 	if _, hasRequeue := f.Lookup("requeue"); !hasRequeue && !ack.hasDelay {
@@ -105,7 +107,7 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 }
 
 // resolveMessageID returns the subscription that a message id belongs to, and the message's number within that
-// subscription.
+// subscription. The id alone decides; as on RabbitMQ, the subscription header is ignored.
 //
 // If the message has already been requeued, the subscription is nil and there is no error. That happens when the client
 // acks a message from its previous connection, or acks a message after UNSUBSCRIBE.
@@ -120,10 +122,6 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 			return nil, n, nil
 		}
 		return nil, 0, newUnknownMessageError(f.Command, clienterr.Sanitize(id))
-	}
-	if subID, has := f.Lookup("subscription"); has && c.subs[string(subID)] != s {
-		return nil, 0, clienterr.Newf("cannot %s message %s because it does not belong to subscription %s", f.Command,
-			clienterr.Sanitize(id), clienterr.Sanitize(subID))
 	}
 	if s.mode == ackAuto {
 		return nil, 0, clienterr.Newf("cannot %s message %s because its subscription uses ack mode auto", f.Command, clienterr.Sanitize(id))

@@ -112,6 +112,23 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 	})
 }
 
+func TestPaddingDoesNotExtendConnectTimeout(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, peer := newTestConn(t)
+		c.reader.ConnectDeadline = time.Now().Add(50 * time.Millisecond)
+		go func() {
+			for err := error(nil); err == nil; time.Sleep(7 * time.Millisecond) {
+				_, err = io.WriteString(peer, "\x00\n\x00")
+			}
+		}()
+		if got := serveAndReadAll(t, c, peer); !strings.Contains(got, "limits.connect_timeout") {
+			t.Errorf("got %q", got)
+		}
+		time.Sleep(time.Second) // Let the writing goroutine see that the pipe is closed.
+	})
+}
+
 func TestPortProbeGetsNoErrorFrame(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -64,7 +64,7 @@ func (s *subscription) snapshot() admin.Subscription {
 	return s.describeLocked()
 }
 
-// clientAssignedID returns the id that the client gave the subscription. It is empty if a STOMP 1.0 client gave none.
+// clientAssignedID returns the id that the client gave the subscription. It is empty if the client gave none.
 func (s *subscription) clientAssignedID() string {
 	id, _, _ := strings.Cut(s.key, "\x00")
 	return id

@@ -101,7 +101,7 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 	c.lastSubIndex++
 	s := &subscription{
 		conn: c, index: c.lastSubIndex, route: route,
-		destination: destinationHeader(route, key, key), key: key, rawDestination: key, isImplicit: true,
+		destination: c.destinationHeader(route, key, key), key: key, rawDestination: key, isImplicit: true,
 	}
 	if err := s.reserveMemory(false, ""); err != nil {
 		return nil, err

@@ -29,10 +29,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if string(destination) == tokenRefreshDestination {
 		return clienterr.Newf("cannot subscribe to destination %s; it only accepts a SEND with a new token", tokenRefreshDestination)
 	}
-	key, err := c.subscriptionKey(f, destination)
-	if err != nil {
-		return err
-	}
+	key := subscriptionKey(f, destination)
 	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
@@ -120,25 +117,20 @@ func (c *Conn) checkSubscriptionLimit(newCount int) error {
 	return nil
 }
 
-// subscriptionKey returns the key for Conn.subs, which is the id header. STOMP 1.0 allows a subscription without an id;
-// its key is a NUL byte followed by the destination.
-func (c *Conn) subscriptionKey(f *frame.Frame, destination []byte) (string, error) {
-	id, ok := f.Lookup("id")
-	switch {
-	case ok && len(id) > 0:
-		return string(id), nil
-	case c.version == frame.V10:
-		return "\x00" + string(destination), nil
+// subscriptionKey returns the key for Conn.subs, which is the id header. STOMP 1.0 allows a subscription without an id,
+// and RabbitMQ allows it in all versions. Its key is a NUL byte followed by the destination.
+func subscriptionKey(f *frame.Frame, destination []byte) string {
+	if id, _ := f.Lookup("id"); len(id) > 0 {
+		return string(id)
 	}
-	_, err := headers.Required(f, "id")
-	return "", err
+	return "\x00" + string(destination)
 }
 
 func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, destination string) (*subscription, error) {
 	c.lastSubIndex++
 	s := &subscription{
 		conn: c, index: c.lastSubIndex, route: route,
-		destination: destinationHeader(route, destination, key), key: key, rawDestination: destination,
+		destination: c.destinationHeader(route, destination, key), key: key, rawDestination: destination,
 	}
 	ack, hasAckHeader := f.Lookup("ack")
 	switch {
@@ -169,11 +161,12 @@ func (c *Conn) registerSubscription(s *subscription) {
 // destinationHeader returns the destination header for the subscription's MESSAGE frames. It returns an empty string
 // for a wildcard subscription, because each message then names its own destination. A STOMP 1.0 subscription without an
 // id is an exception: it always gets the destination exactly as the client wrote it.
-func destinationHeader(route router.Route, destination, key string) string {
+func (c *Conn) destinationHeader(route router.Route, destination, key string) string {
+	repeatsDestination := c.version == frame.V10 && strings.HasPrefix(key, "\x00")
 	switch {
-	case strings.HasPrefix(key, "\x00") && strings.Contains(key, ","):
+	case repeatsDestination && strings.Contains(key, ","):
 		return destination // One entry of a list.
-	case strings.HasPrefix(key, "\x00"):
+	case repeatsDestination:
 		return key[1:]
 	case route.Wildcard:
 		return ""

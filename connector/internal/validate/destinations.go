@@ -178,8 +178,12 @@ func (v *validator) invalidQueueReason(configuredName, channel string) string {
 	if strings.Contains(channel, "/") {
 		return strconv.Quote(configuredName) + " must not contain a slash"
 	}
-	if _, err := v.router.Parse("/queue/"+channel, router.Send); err != nil {
+	route, err := v.router.Parse("/queue/"+channel, router.Send)
+	if err != nil {
 		return err.Error()
+	}
+	if route.Channel != channel { // A pattern such as "orders." is more often a typo than the name of one queue.
+		return strconv.Quote(configuredName) + " has an empty token; remove the extra dot, or write %00 for the empty token"
 	}
 	return ""
 }

@@ -23,7 +23,6 @@ var requiredDocTextBySession = map[string]string{
 	"login/none-given":           "clients that send no login",
 	"queue/composite":            "`SEND /queue/a,/topic/b`",
 	"queue/wildcard":             "`SUBSCRIBE /queue/a.*`",
-	"subscribe/no-id":            "SUBSCRIBE without an `id`",
 	"subscribe/same-id-twice":    "an `id` that is already in use on the connection",
 	"subscribe/unknown-ack-mode": "an unknown `ack` mode",
 	"topic/no-wildcard-in-name":  "`SUBSCRIBE /topic/a.b*`",

@@ -1,0 +1,37 @@
+package router
+
+import "strings"
+
+// emptyToken stands for an empty token in a channel, because a NATS subject cannot have one. For example, /queue/a. has
+// the channel "a.%00". Policies, wildcards and streams then treat it like any other token. A destination may also
+// contain emptyToken itself, with the same meaning, so every channel is a valid name for its own destination.
+//
+// The empty routing key of an exchange is a single emptyToken. The pattern stomp.exchange.<name>.> therefore covers all
+// messages of an exchange.
+const emptyToken = "%00"
+
+// restoreEmptyTokens returns name, whose tokens are separated by dots, with the empty string for each emptyToken. It
+// does not allocate unless name contains emptyToken.
+func restoreEmptyTokens(name string) string {
+	if !strings.Contains(name, emptyToken) {
+		return name
+	}
+	tokens := strings.Split(name, ".")
+	for i, token := range tokens {
+		if token == emptyToken {
+			tokens[i] = ""
+		}
+	}
+	return strings.Join(tokens, ".")
+}
+
+// hasDotSegment reports whether path has nothing but dots between two slashes or at either end. Such a path is
+// rejected, because a hook or an application might read "a/../b" as a relative path.
+func hasDotSegment(path string) bool {
+	for segment := range strings.SplitSeq(path, "/") {
+		if strings.Trim(segment, ".") == "" {
+			return true
+		}
+	}
+	return false
+}

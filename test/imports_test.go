@@ -35,7 +35,10 @@ var allowedImports = map[string][]string{
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},
-	"connector/internal/admin": {"connector/internal/pending"},
+	"connector/auth":              {"connector/internal/ipgroup"},
+	"connector/internal/loglimit": {"connector/internal/ipgroup"},
+	"connector/internal/pending":  {"connector/internal/ipgroup"},
+	"connector/internal/admin":    {"connector/internal/pending"},
 	"connector/internal/backend": {
 		"bridge", "bridge/broker", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
 		"connector/frame", "router",

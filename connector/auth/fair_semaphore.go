@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+
+	"github.com/natstomp/natstomp/connector/internal/ipgroup"
 )
 
 // fairSemaphore limits the number of concurrent password checks, each of which takes about 100 ms of CPU. When all
@@ -24,7 +26,7 @@ func newFairSemaphore(slotCount int) *fairSemaphore {
 
 // acquire waits for a slot. If it returns nil, the caller must call release.
 func (s *fairSemaphore) acquire(ctx context.Context, clientAddr netip.Addr) error {
-	clientAddr = sourceNetwork(clientAddr)
+	clientAddr = ipgroup.Of(clientAddr)
 	slotGranted := make(chan bool, 1)
 	s.mu.Lock()
 	if s.freeSlotCount > 0 {

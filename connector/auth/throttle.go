@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/ipgroup"
 )
 
 const (
@@ -37,7 +39,7 @@ func newLoginThrottle(now func() time.Time) *LoginThrottle {
 // the first five failures in a second and then grows up to one second. IPv6 addresses are grouped by their /64.
 func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	const refillTimePerFailure = time.Second / undelayedFailuresPerSecond
-	key := sourceNetwork(clientAddr)
+	key := ipgroup.Of(clientAddr)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
@@ -68,7 +70,7 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 func (t *LoginThrottle) isThrottled(clientAddr netip.Addr) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	bucketFullAt, isTracked := t.bucketFullAt[sourceNetwork(clientAddr)]
+	bucketFullAt, isTracked := t.bucketFullAt[ipgroup.Of(clientAddr)]
 	if !isTracked {
 		bucketFullAt = t.bucketFullAt[netip.Addr{}]
 	}
@@ -83,18 +85,4 @@ func (t *LoginThrottle) removeIdleAddresses(now time.Time) {
 			delete(t.bucketFullAt, key)
 		}
 	}
-}
-
-// sourceNetwork returns an IPv4 address unchanged and the /64 network of an IPv6 address, because a single host usually
-// controls a whole /64.
-func sourceNetwork(a netip.Addr) netip.Addr {
-	a = a.Unmap().WithZone("")
-	if !a.Is6() {
-		return a
-	}
-	p, err := a.Prefix(64)
-	if err != nil {
-		return a
-	}
-	return p.Addr()
 }

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/ipgroup"
 )
 
 const (
@@ -70,7 +72,7 @@ func New(burst int, onSummary func(Summary)) *Limiter {
 // Allow records an event and reports whether the caller should log it. If not, the event is included in a summary
 // within a minute.
 func (l *Limiter) Allow(source netip.Addr, event string) bool {
-	key := counterKey{sourceNetwork(source), event}
+	key := counterKey{ipgroup.Of(source), event}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopped {
@@ -97,7 +99,7 @@ func (l *Limiter) Allow(source netip.Addr, event string) bool {
 func (l *Limiter) IsLimited(source netip.Addr, event string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := l.counters[counterKey{sourceNetwork(source), event}]
+	c := l.counters[counterKey{ipgroup.Of(source), event}]
 	return c != nil && c.remainingAllowedEvents == 0
 }
 
@@ -137,18 +139,4 @@ func (l *Limiter) Stop() {
 			l.onSummary(Summary{SourceAddr: key.source, Event: key.event, SuppressedCount: c.suppressedCount})
 		}
 	}
-}
-
-// sourceNetwork returns an IPv4 address unchanged and the /64 network of an IPv6 address, because a single host
-// usually controls a whole /64.
-func sourceNetwork(addr netip.Addr) netip.Addr {
-	addr = addr.Unmap().WithZone("")
-	if !addr.Is6() {
-		return addr
-	}
-	prefix, err := addr.Prefix(64)
-	if err != nil {
-		return addr
-	}
-	return prefix.Addr()
 }

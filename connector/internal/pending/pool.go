@@ -14,6 +14,8 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+
+	"github.com/natstomp/natstomp/connector/internal/ipgroup"
 )
 
 const (
@@ -155,7 +157,7 @@ func (p *Pool) link(t *Ticket) *source {
 	t.seq, t.places, t.bytes = p.lastSeq, min(1+int(extraBytes/placeBytes), p.limit/2), baseBytes+extraBytes
 	p.count += t.places
 	p.bytes += t.bytes
-	network := networkOf(t.client)
+	network := ipgroup.Of(t.client)
 	s := p.sources[network]
 	if s == nil {
 		s = &source{places: t.places}
@@ -193,7 +195,7 @@ func (p *Pool) unlink(t *Ticket) {
 	if t.element == nil {
 		return
 	}
-	network := networkOf(t.client)
+	network := ipgroup.Of(t.client)
 	s := p.sources[network]
 	s.tickets.Remove(t.element)
 	t.element = nil
@@ -206,14 +208,6 @@ func (p *Pool) unlink(t *Ticket) {
 	}
 	heap.Remove(&p.byExcess, s.heapIndex)
 	delete(p.sources, network)
-}
-
-// networkOf returns an IPv4 address unchanged and the /64 network of an IPv6 address.
-func networkOf(addr netip.Addr) netip.Addr {
-	if addr = addr.Unmap(); !addr.Is6() {
-		return addr
-	}
-	return netip.PrefixFrom(addr, 64).Masked().Addr()
 }
 
 // source holds the pending connections of one address.

@@ -1,7 +1,6 @@
 package backlog
 
 import (
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -10,8 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -135,7 +134,7 @@ func (d *dropper) deleteUnneeded(batch []storedMessage) error {
 		for _, seq := range seqs {
 			deletions.Go(func() {
 				// A message that cannot be deleted is already gone, or is acked by advanceSubscriptions.
-				if _, err := d.callAPI("STREAM.MSG.DELETE.", fmt.Appendf(nil, `{"seq":%d,"no_erase":true}`, seq)); err == nil {
+				if d.deleteMessage(seq) == nil {
 					d.droppedCount.Add(1)
 				}
 			})
@@ -144,35 +143,24 @@ func (d *dropper) deleteUnneeded(batch []storedMessage) error {
 	return nil
 }
 
+// deleteMessage deletes one message without overwriting its data.
+func (d *dropper) deleteMessage(seq uint64) error {
+	ctx, cancel := d.cfg.Client.WithTimeout(stream.APITimeout)
+	defer cancel()
+	request := map[string]any{"seq": seq, "no_erase": true}
+	return d.cfg.Broker.CallAPI(ctx, "STREAM.MSG.DELETE."+d.cfg.Stream, request, &broker.APIResponse{})
+}
+
 // purge deletes the messages up to seq that match filter.
 func (d *dropper) purge(filter string, seq uint64) error {
-	request, err := json.Marshal(jetstream.StreamPurgeRequest{Subject: filter, Sequence: seq + 1})
-	if err != nil {
-		return err
-	}
-	count, err := d.callAPI("STREAM.PURGE.", request)
+	ctx, cancel := d.cfg.Client.WithTimeout(stream.APITimeout)
+	defer cancel()
+	count, err := d.cfg.Broker.PurgeSubjectBefore(ctx, d.cfg.Stream, filter, seq+1)
 	if err != nil {
 		return fmt.Errorf("purging subject %s: %w", filter, err)
 	}
 	d.droppedCount.Add(count)
 	return nil
-}
-
-// callAPI sends a request for the stream to JetStream. For a purge it returns the number of deleted messages, which the
-// client library does not report.
-func (d *dropper) callAPI(operation string, request []byte) (purgedCount uint64, err error) {
-	m, err := d.request(d.cfg.Client.APIPrefix+operation+d.cfg.Stream, request, stream.APITimeout)
-	if err != nil {
-		return 0, err
-	}
-	var response struct {
-		Error  *jetstream.APIError `json:"error"`
-		Purged uint64              `json:"purged"`
-	}
-	if err := json.Unmarshal(m.Data, &response); err != nil || response.Error == nil {
-		return response.Purged, err
-	}
-	return 0, response.Error
 }
 
 func (d *dropper) request(subject string, data []byte, timeout time.Duration) (*nats.Msg, error) {

@@ -46,10 +46,15 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 
 // PurgeSubject removes the messages that match subject from a stream, and returns their number.
 func (b *Broker) PurgeSubject(ctx context.Context, stream, subject string) (uint64, error) {
+	return b.PurgeSubjectBefore(ctx, stream, subject, 0)
+}
+
+// PurgeSubjectBefore is like PurgeSubject, but keeps the messages from sequence number seq on. A seq of 0 keeps none.
+func (b *Broker) PurgeSubjectBefore(ctx context.Context, stream, subject string, seq uint64) (uint64, error) {
 	var response struct {
 		APIResponse
 		PurgedCount uint64 `json:"purged"`
 	}
-	err := b.CallAPI(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject}, &response)
+	err := b.CallAPI(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject, "seq": seq}, &response)
 	return response.PurgedCount, err
 }

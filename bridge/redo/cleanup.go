@@ -184,15 +184,16 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var streamNames []string
-	streamLister := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.DedupMarkerWildcard))
-	for info := range streamLister.Info() {
-		// Each marker has its own subject, so a stream with several messages on a single subject has none.
-		if info.Config.Name != redoStreamName && (info.State.NumSubjects > 1 || info.State.Msgs == 1) {
-			streamNames = append(streamNames, info.Config.Name)
-		}
+	list, err := l.cfg.Broker.ListStreams(ctx, stream.DedupMarkerWildcard)
+	if err != nil {
+		return err
 	}
-	for _, name := range streamNames {
+	for _, info := range list.Streams {
+		name := info.Config.Name
+		// Each marker has its own subject, so a stream with several messages on a single subject has none.
+		if name == redoStreamName || info.State.NumSubjects <= 1 && info.State.Msgs != 1 {
+			continue
+		}
 		target, err := scan.findTarget(ctx, name)
 		if err != nil {
 			return err
@@ -203,7 +204,7 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 			}
 		}
 	}
-	return streamLister.Err()
+	return nil
 }
 
 // staleMarkerPatterns returns ID patterns that match exactly those markers in a stream whose records are gone. target

@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
+	"github.com/natstomp/natstomp/bridge/internal/rotation"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -61,7 +62,8 @@ type Client struct {
 	delayedNacks      nackBatcher
 	serverClosing     atomic.Bool // see SetServerClosing
 	backlogReadLimiter
-	largePullSemaphore chan struct{} // semaphore for pulls without a byte limit
+	largePullSemaphore chan struct{}  // semaphore for pulls without a byte limit
+	rotations          rotation.Table // the order in which the subscriptions of each consumer pull
 
 	// wildcardSubscribeMu keeps this node from subscribing to all subjects while it cancels a pull request. A pull is
 	// canceled by unsubscribing from its inbox. A subscription to all subjects matches that inbox too, so the server

@@ -16,7 +16,8 @@
 // A [Subscription] reads a queue or a durable subscription through a [Consumer] that it shares with other subscribers
 // (subscription.go, priority.go). An [OrderedReader] replays a stream through a private consumer without acks
 // (ordered.go). Both run the same pull loop (pull.go), which requests only as much as the receiver has credit for
-// (pull_budget.go). Readers of large backlogs take turns (bulk.go).
+// (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do the subscriptions of one consumer
+// (round_robin.go).
 //
 // Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
 // unacked messages in stream order (requeue.go).

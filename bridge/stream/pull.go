@@ -66,7 +66,7 @@ type CreditSource interface {
 //   - An OrderedReader may have several pulls open, which wait on the server for messages.
 //   - A Subscription has only one pull open, so that it knows which messages to requeue when it stops. While there is a
 //     backlog, it sends no-wait pulls, which end as soon as no message is available. Otherwise it waits for one
-//     message.
+//     message. The subscriptions of a consumer take turns (round_robin.go).
 //   - A Subscription to a prioritized queue sends the next pull before the previous one ends. If it had no open pull
 //     even briefly, JetStream would deliver to a subscription with a lower priority.
 //
@@ -123,6 +123,8 @@ type pullLoop struct {
 type pullHandler interface {
 	// receive handles a message from the inbox. It must pass server statuses to handleStatus.
 	receive(m *nats.Msg)
+	// sendNextPull sends a pull request if one is needed and allowed. It is called after every event.
+	sendNextPull()
 	// tick is called periodically, at the interval given to runUntilHalted.
 	tick(now time.Time)
 	// handleLostPulls is called when the server may no longer have the open pulls, after missed heartbeats or a
@@ -181,9 +183,7 @@ func (p *pullLoop) runUntilHalted(tickInterval time.Duration, handler pullHandle
 	var tickPauseDetector, heartbeatPauseDetector broker.PauseDetector
 	defer p.releaseBacklogTurn()
 	for {
-		if p.retryTimer == nil && !p.consumerMissing {
-			p.sendNextPull()
-		}
+		handler.sendNextPull()
 		select {
 		case m := <-p.messages:
 			p.lastActivityAt = time.Now()

@@ -21,6 +21,8 @@ func (p *pullLoop) pullSubject() string {
 // overlapped it, the pull loop could not tell which pull the arriving bytes belong to.
 func (p *pullLoop) nextPullLimits() (messageLimit, byteLimit int) {
 	switch {
+	case p.retryTimer != nil, p.consumerMissing:
+		return 0, 0
 	case p.isLargePullOpen, p.messageSizeTracker != nil && p.outstandingMessages > 0 && !p.keepPullOpen:
 		return 0, 0
 	case p.outstandingMessages == 0 && p.outstandingBytes > 0:

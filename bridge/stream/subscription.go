@@ -156,6 +156,7 @@ type Subscription struct {
 	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
 	// requeued.
 	receiverFull bool
+	turn         turnState
 }
 
 // SubscribeOptions configures a Subscription.
@@ -192,9 +193,11 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
+	s.turn.member = s.client.rotations.Join(s.pullSubject(), s.pullLoop.Wake)
 	c.Source.subscribers.Store(s, nil)
 	if !s.client.StartGoroutine(s.run) {
 		c.Source.subscribers.Delete(s)
+		s.turn.member.Close()
 		return nil, ErrStopped
 	}
 	return s, nil
@@ -203,6 +206,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 func (s *Subscription) run() {
 	defer close(s.done)
 	s.runUntilHalted(s.AckTimeout.CheckInterval, s)
+	s.turn.member.Close()
 	s.closePulls()
 }
 
@@ -224,7 +228,7 @@ func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
 	if s.hasBacklog && s.consecutiveSkippedMessages > MaxPageMessages {
 		return s.limitPullToBacklogPage(s.DeliveryOptions.Account, maxPageMessagesWhileSkipping, messageCredit, byteCredit)
 	}
-	return messageCredit, byteCredit
+	return min(messageCredit, s.turn.share), byteCredit
 }
 
 // handleLostPulls implements pullHandler. It switches to a new inbox for future pull requests. A pull that seems lost
@@ -309,10 +313,14 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		if !s.handleStatus(m) {
 			s.verifyConsumerAsync()
 		}
+		if code := m.Header.Get("Status"); code == "404" || code == "408" {
+			s.turn.recordEmptyPull()
+		}
 		return
 	}
 	s.countDelivery(m)
 	s.hasBacklog = info.NumPending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
+	s.turn.recordDelivery(info)
 	if s.consumer.Policy == Exclusive {
 		if pinID := message.LastHeaderValue(m.Header, pinIDHeader); pinID != s.pinID {
 			s.setPinID(pinID)

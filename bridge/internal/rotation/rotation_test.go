@@ -1,0 +1,95 @@
+package rotation
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// testMember is a Member that records whether it has been woken.
+type testMember struct {
+	*Member
+	woken chan struct{}
+}
+
+// newLine returns three members that have each pulled one message, in that order.
+func newLine(table *Table) (a, b, c testMember) {
+	join := func() testMember {
+		m := testMember{woken: make(chan struct{}, 16)}
+		m.Member = table.Join("consumer", func() { m.woken <- struct{}{} })
+		m.Pulled(1)
+		return m
+	}
+	return join(), join(), join()
+}
+
+func (m testMember) wantShare(t *testing.T, backlog Backlog, want int) {
+	t.Helper()
+	if got := m.Share(backlog); got != want {
+		t.Fatalf("got a share of %d, want %d", got, want)
+	}
+	if want > 0 {
+		m.Pulled(want)
+	}
+}
+
+func backlogAt(second int64, count int) Backlog {
+	return Backlog{Count: count, StoredAt: time.Unix(second, 0)}
+}
+
+func TestMembersPullInOrder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a, b, c := newLine(&Table{})
+		c.wantShare(t, Backlog{}, 0)
+		a.wantShare(t, Backlog{}, 1)
+		a.wantShare(t, Backlog{}, 0)
+		b.StepOut()
+		if len(c.woken) != 1 || len(a.woken) != 0 {
+			t.Fatal("want only the next member woken")
+		}
+		c.wantShare(t, Backlog{}, 1)
+		b.wantShare(t, Backlog{}, 1) // A member that has stepped out needs no turn.
+		a.wantShare(t, Backlog{}, 1)
+	})
+}
+
+func TestRoundSharesTheBacklogEqually(t *testing.T) {
+	t.Parallel()
+	a, b, c := newLine(&Table{})
+	a.wantShare(t, backlogAt(1, 35), 10)
+	b.wantShare(t, backlogAt(2, 34), 10)
+	c.wantShare(t, backlogAt(3, 33), 10)
+	a.wantShare(t, backlogAt(33, 3), 1)
+	b.wantShare(t, backlogAt(4, 90), 1) // An outdated report is ignored.
+}
+
+func TestNewMemberIsWaitedFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		a, _, _ := newLine(&table)
+		newMember := testMember{Member: table.Join("consumer", func() {})}
+		newMember.Enter()
+		a.wantShare(t, Backlog{}, 0)
+		newMember.wantShare(t, Backlog{}, 1)
+		a.wantShare(t, Backlog{}, 1)
+	})
+}
+
+func TestStuckMembersAreSkipped(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		a, b, c := newLine(&table)
+		c.wantShare(t, Backlog{}, 0)
+		<-c.woken
+		c.wantShare(t, Backlog{}, Unlimited)
+		for _, m := range []testMember{a, b, c} {
+			m.Close()
+		}
+		if len(table.lines) != 0 {
+			t.Error("the line of a consumer without members was kept")
+		}
+	})
+}

@@ -1,0 +1,66 @@
+package stream
+
+import (
+	"sync"
+
+	"github.com/natstomp/natstomp/bridge/internal/rotation"
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// turnState is a Subscription's state in the round-robin among the subscriptions of its consumer on this node.
+type turnState struct {
+	member    *rotation.Member
+	enterOnce sync.Once
+
+	// Only the pull loop uses the following fields.
+	share          int              // the limit on the number of messages in the next pull
+	backlog        rotation.Backlog // reported by the latest delivery
+	isRedelivering bool             // the latest delivery was a redelivery; JetStream does not report how many more are due
+}
+
+func (t *turnState) recordDelivery(info message.DeliveryInfo) {
+	t.backlog = rotation.Backlog{Count: int(info.NumPending), StoredAt: info.StoredAt} //nolint:gosec // A count of messages fits in an int.
+	t.isRedelivering = info.DeliveryCount > 1
+}
+
+// recordEmptyPull is called when a pull has ended because there were no more messages.
+func (t *turnState) recordEmptyPull() {
+	t.backlog, t.isRedelivering = rotation.Backlog{}, false
+	t.member.ReportEmpty()
+}
+
+// Wake signals that the receiver may have credit again. It does not block. The first call gives the subscription its
+// place in the round-robin, before the client learns that it is subscribed.
+func (s *Subscription) Wake() {
+	s.turn.enterOnce.Do(s.turn.member.Enter)
+	s.pullLoop.Wake()
+}
+
+// sendNextPull implements pullHandler. It waits for the subscription's turn, and limits the pull to its share.
+//
+// Subscriptions do not take turns if the queue has its own dispatch policy, or if the size of a fair share is unknown
+// because messages are being redelivered or skipped.
+func (s *Subscription) sendNextPull() {
+	t := &s.turn
+	if s.consumer.Policy != Shared || t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
+		t.member.StepOut()
+		t.share = rotation.Unlimited
+		s.pullLoop.sendNextPull()
+		return
+	}
+	if s.outstandingMessages+s.outstandingBytes > 0 {
+		return
+	}
+	if t.share = t.member.Share(t.backlog); t.share == 0 {
+		return
+	}
+	if t.share != rotation.Unlimited {
+		s.hasBacklog = t.share > 1
+	}
+	s.pullLoop.sendNextPull()
+	if s.outstandingMessages > 0 {
+		t.member.Pulled(s.outstandingMessages)
+	} else {
+		t.member.StepOut()
+	}
+}

@@ -2,8 +2,12 @@ package compat
 
 var flowControlRules = []*Rule{
 	{
-		Name: "prefetch-count", Brokers: RabbitMQ, Scope: subscribeAcked | SubscribeReplay, Handling: Supported, Example: "10",
+		Name: "prefetch-count", Brokers: RabbitMQ, Scope: Subscribe &^ (SubscribeBrowser | SubscribeResponder), Handling: Supported, Example: "10",
 		Text: "the maximum number of unacknowledged messages",
+	},
+	{
+		Name: "prefetch-count", Brokers: RabbitMQ, Scope: SubscribeBrowser | SubscribeResponder, Handling: Warned, Example: "10",
+		Text: "queue browsers and responders have no prefetch, so you can remove the header",
 	},
 	{Name: "activemq.prefetchSize", Brokers: ActiveMQ | Artemis, AliasOf: "prefetch-count"},
 	{

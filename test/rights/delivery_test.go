@@ -332,3 +332,21 @@ func TestExchangePermissions(t *testing.T) {
 	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/exchange/amq.direct/secret")
 	c.ExpectDenied("read", "/exchange/amq.direct/secret")
 }
+
+// TestRevokedReadDiscardsMessagesThatWaitForThePrefetch checks that a user cannot use a small prefetch to keep topic
+// messages for the time after the read permission has been revoked.
+func TestRevokedReadDiscardsMessagesThatWaitForThePrefetch(t *testing.T) {
+	t.Parallel()
+	const policyAfterRevocation = "p, root, *, >, *, allow\n"
+	s := startServer(t, policyAfterRevocation+"p, mallory, *, news, *, allow\n", nil)
+	rootClient, c := s.loginAs("root"), s.loginAs("mallory")
+	c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/news", "ack", "client", "activemq.prefetchSize", "1")
+	rootClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/news")
+	for _, body := range []string{"delivered", "waiting"} {
+		rootClient.SendCommand("SEND", "destination", "/topic/news", "body", body)
+		rootClient.ExpectMessage(body)
+	}
+	c.ExpectMessage("delivered")
+	s.setPolicy(policyAfterRevocation)
+	c.ExpectDenied("read", "/topic/news")
+}

@@ -1,18 +1,21 @@
-// Package ackwindow tracks which recent messages of a subscription are unacked. It serves subscriptions whose acks are
-// handled in natstomp and are not forwarded to JetStream.
+// Package ackwindow does the bookkeeping for a subscription's prefetch limit. A [Window] tracks the unacked messages of
+// a subscription whose acks are not forwarded to JetStream. A [Backlog] holds live messages for which the window has no
+// room. [UncommittedAcks] records the acks in open transactions, which can make room before they take effect.
+//
+// Messages are numbered from 1 within their subscription. The zero value of each type is empty and ready to use. None
+// of the types is safe for concurrent use.
 package ackwindow
 
-// MaxTrackedMessages is the number of messages that a Window tracks.
+// MaxTrackedMessages is the number of messages that a Window tracks individually.
 const MaxTrackedMessages = 1_024
 
-// Window records which of the last MaxTrackedMessages messages of a subscription are unacked. It is used to detect a
-// repeated ack and to enforce the prefetch limit. Its users are subscriptions to live topics and non-durable
-// subscriptions to stored topics, with ack:client or ack:client-individual.
-//
-// Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
+// Window counts the unacked messages of a subscription, and records which of the last MaxTrackedMessages messages they
+// are. It is used to detect a repeated ack and to enforce the prefetch limit. Its users are subscriptions to live
+// messages and non-durable subscriptions to stored topics, with ack:client or ack:client-individual.
 type Window struct {
-	unackedBits  []uint64
-	UnackedCount int // the number of unacked messages in the window
+	unackedBits    []uint64
+	UnackedCount   int // the number of unacked messages, including those that are too old to be tracked
+	untrackedCount int // the number of unacked messages that are too old to be tracked
 }
 
 // locateBit returns the word of unackedBits and the bit in that word that represent message n.
@@ -28,27 +31,56 @@ func (w *Window) Add(n uint64) {
 		w.unackedBits = make([]uint64, MaxTrackedMessages/64)
 	}
 	word, bit := w.locateBit(n)
-	if *word&bit == 0 {
-		w.UnackedCount++
+	if *word&bit != 0 {
+		w.untrackedCount++
 	}
+	w.UnackedCount++
 	*word |= bit
 }
 
-// Ack marks message n as acked, and all earlier messages too if cumulative is set. newestMsgNum is the number of the
-// most recent message. Ack returns false if n had already been acked.
-func (w *Window) Ack(n, newestMsgNum uint64, cumulative bool) bool {
+// IsUnacked reports whether message n may be unacked. newestMsgNum is the number of the most recent message.
+func (w *Window) IsUnacked(n, newestMsgNum uint64) bool {
 	if newestMsgNum-n >= MaxTrackedMessages {
-		return true // The message is too old to be tracked, so accept the ack.
+		return w.untrackedCount > 0
+	}
+	if w.unackedBits == nil {
+		return false
 	}
 	word, bit := w.locateBit(n)
-	if *word&bit == 0 {
+	return *word&bit != 0
+}
+
+// Ack marks message n as acked, and all earlier messages too if cumulative is set. newestMsgNum is the number of the
+// most recent message. Ack returns false if n had already been acked. It accepts every ack of a message that is too old
+// to be tracked.
+func (w *Window) Ack(n, newestMsgNum uint64, cumulative bool) bool {
+	if age := newestMsgNum - n; age >= MaxTrackedMessages {
+		stillUnacked := w.untrackedCount - 1
+		if cumulative {
+			stillUnacked = int(age - MaxTrackedMessages) //nolint:gosec // A count of messages fits in an int.
+		}
+		w.limitUntracked(max(stillUnacked, 0))
+		return true
+	}
+	if !w.IsUnacked(n, newestMsgNum) {
 		return false
 	}
 	w.markAcked(n)
-	for i := n; cumulative && i > 1 && newestMsgNum-(i-1) < MaxTrackedMessages; i-- {
-		w.markAcked(i - 1)
+	if cumulative {
+		w.limitUntracked(0)
+		for i := n; i > 1 && newestMsgNum-(i-1) < MaxTrackedMessages; i-- {
+			w.markAcked(i - 1)
+		}
 	}
 	return true
+}
+
+// limitUntracked records that at most count of the untracked messages are still unacked.
+func (w *Window) limitUntracked(count int) {
+	if count < w.untrackedCount {
+		w.UnackedCount -= w.untrackedCount - count
+		w.untrackedCount = count
+	}
 }
 
 func (w *Window) markAcked(n uint64) {

@@ -33,14 +33,20 @@ func GroupName(f *frame.Frame) (string, error) {
 	return string(v), nil
 }
 
-// Prefetch returns the prefetch limit given by prefetch-count or one of its aliases. Without them, Artemis's
-// consumer-window-size:0 means a limit of 1. present is false if f sets no limit.
+// QueuePrefetch is like Prefetch, but also takes Artemis's consumer-window-size:0 to mean a limit of 1.
+func QueuePrefetch(f *frame.Frame) (n int, present bool, err error) {
+	n, present, err = Prefetch(f)
+	if window, _ := f.Lookup("consumer-window-size"); !present && string(window) == "0" {
+		return 1, true, nil
+	}
+	return n, present, err
+}
+
+// Prefetch returns the prefetch limit given by prefetch-count or one of its aliases. present is false if f has none of
+// these headers.
 func Prefetch(f *frame.Frame) (n int, present bool, err error) {
 	v, name, ok := Lookup(f, "prefetch-count")
 	if !ok {
-		if window, _ := f.Lookup("consumer-window-size"); string(window) == "0" {
-			return 1, true, nil
-		}
 		return 0, false, nil
 	}
 	limit, err := strconv.ParseUint(numberText(v), 10, 31)
@@ -48,6 +54,13 @@ func Prefetch(f *frame.Frame) (n int, present bool, err error) {
 		return 0, true, clienterr.Newf("header %s must be a number, not %q", name, clienterr.Sanitize(v))
 	}
 	return int(limit), true, nil
+}
+
+// UncommittedAcksFreePrefetch reports whether an ACK in a transaction makes room under the prefetch limit at once, as
+// on ActiveMQ, rather than at COMMIT, as on RabbitMQ. That is the case if the SUBSCRIBE f has ActiveMQ's header.
+func UncommittedAcksFreePrefetch(f *frame.Frame) bool {
+	_, ok := f.Lookup("activemq.prefetchSize")
+	return ok
 }
 
 // ConsumerPriority returns the consumer's priority, or 0 if f gives none. It also checks the request to be an exclusive

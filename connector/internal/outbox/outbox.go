@@ -71,11 +71,15 @@ type Outbox[S any] struct {
 	bytesPassedToWriter uint64    // total bytes passed to the writer
 	BytesWritten        uint64    // total bytes written to the socket
 	LastWrite           time.Time // when the last burst was written
+	HeldBytes           int       // the size of the messages that wait outside the outbox for room under a prefetch limit
 	Closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 }
 
 // PendingBytes returns the number of bytes that have not been written yet.
 func (o *Outbox[S]) PendingBytes() int { return int(o.bytesAppended - o.BytesWritten) }
+
+// BufferedBytes returns PendingBytes plus HeldBytes, which is the memory that waits for the client.
+func (o *Outbox[S]) BufferedBytes() int { return o.PendingBytes() + o.HeldBytes }
 
 // IsEmpty reports whether the writer has taken all chunks.
 func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }

@@ -141,6 +141,8 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		if !sub.ackWindow.Ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
 			return nil, ack.unknownMessageError()
 		}
+		sub.uncommittedAcks.Remove(ack.msgNum)
+		sub.releaseBacklog()
 		return nil, nil
 	}
 	if sub.mode == ackClient {

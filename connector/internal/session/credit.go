@@ -31,7 +31,7 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 			c.pullBlocked = true
 			return 0, 0
 		}
-		maxMessages = s.prefetch - s.unackedCount - requestedCount
+		maxMessages = s.freePrefetch() - requestedCount
 		if limits.Unacked > 0 {
 			maxMessages = min(maxMessages, max((limits.Unacked-c.unackedCount)/numSubs, 1)-requestedCount)
 		}
@@ -40,7 +40,7 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 			maxBytes, minBytes = min(maxBytes, freeUnackedBytes), min(minBytes, freeUnackedBytes)
 		}
 	case s.prefetch > 0:
-		maxMessages = s.prefetch - s.ackWindow.UnackedCount - requestedCount
+		maxMessages = s.freePrefetch() - requestedCount
 	default:
 		maxMessages = math.MaxInt32 // Without a prefetch limit, only the number of bytes limits the pull request.
 	}

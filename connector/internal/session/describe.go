@@ -42,7 +42,7 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
 		Subscriptions: subs,
-		PendingBytes:  c.outbox.PendingBytes(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
+		PendingBytes:  c.outbox.BufferedBytes(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
 		FramesIn: traffic.Total(c.traffic.FramesReceived[:]), FramesOut: traffic.Total(c.traffic.FramesSent[:]),
 		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true

@@ -25,8 +25,8 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
-		PendingBytes: c.outbox.PendingBytes(), BytesWritten: c.outbox.BytesWritten, LastWrite: c.outbox.LastWrite,
-		HasPulls: c.pullSubCount.Load() > 0,
+		PendingBytes: c.outbox.BufferedBytes(), BytesWritten: c.outbox.BytesWritten, LastWrite: c.outbox.LastWrite,
+		HeldBytes: c.outbox.HeldBytes, HasPulls: c.pullSubCount.Load() > 0,
 	})
 }
 
@@ -71,7 +71,7 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 func (c *Conn) CloseForMemory() {
 	c.env.Stats.ConnsClosedForMemory.Add(1)
 	c.mu.Lock()
-	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.PendingBytes()
+	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.BufferedBytes()
 	c.mu.Unlock()
 	c.auditLog.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
 	c.Abort()

@@ -36,6 +36,6 @@ func (c *Conn) AddToSample(sample *metrics.Sample) {
 		sample.SubscriptionsByPattern[s.route.Pattern.String()]++
 	}
 	sample.PendingReceipts += c.receipts.Len()
-	sample.PendingBytes += c.outbox.PendingBytes()
+	sample.PendingBytes += c.outbox.BufferedBytes()
 	sample.UnackedMessages += c.unackedCount
 }

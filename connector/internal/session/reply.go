@@ -144,7 +144,7 @@ func (s *subscription) acceptReply(headersAndBody []byte, isBufferShared bool) b
 		c.failSlowConsumer(errSlowConsumer, "limits.pending_bytes")
 		return false
 	}
-	s.enqueueMessage(headersAndBody, isBufferShared, "")
+	s.enqueueOrHold(headersAndBody, isBufferShared, "")
 	return true
 }
 

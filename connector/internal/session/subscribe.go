@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -143,6 +144,17 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 	default:
 		return nil, clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
 	}
+	if s.mode != ackAuto {
+		// Without a header there is no limit, so a client that never acks still gets all messages. subscribePull sets
+		// its own default.
+		var err error
+		if s.prefetch, _, err = headers.Prefetch(f); err != nil {
+			return nil, err
+		}
+		if headers.UncommittedAcksFreePrefetch(f) {
+			s.uncommittedAcks = &ackwindow.UncommittedAcks{}
+		}
+	}
 	s.initFramePrefix()
 	return s, nil
 }
@@ -256,7 +268,7 @@ func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
 // existing JetStream consumer, and may be shared by several clients.
 func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpener) error {
 	var err error
-	if s.prefetch, err = c.parsePrefetch(f); err != nil {
+	if s.prefetch, err = c.parsePrefetch(f, s.mode); err != nil {
 		return err
 	}
 	if s.ackWait == 0 {
@@ -290,17 +302,19 @@ func ackCheckInterval(ackWait time.Duration) time.Duration {
 }
 
 // parsePrefetch returns how many unacked messages the subscription may have, at most limits.unacked.
-func (c *Conn) parsePrefetch(f *frame.Frame) (int, error) {
+func (c *Conn) parsePrefetch(f *frame.Frame, mode ackMode) (int, error) {
 	limit := c.env.Limits.Unacked
 	if limit == 0 {
 		limit = 1 << 16
 	}
-	n, hasPrefetchHeader, err := headers.Prefetch(f)
+	n, hasPrefetchHeader, err := headers.QueuePrefetch(f)
 	switch {
 	case !hasPrefetchHeader:
 		n = c.env.Queues.Prefetch
 	case n == 0:
 		n = limit // As in RabbitMQ, a prefetch of 0 means unlimited, so only limits.unacked applies.
+	case mode == ackAuto:
+		n = max(n, c.env.Queues.Prefetch) // A message is acked when it is written, so a small prefetch only costs time.
 	}
 	return min(n, limit), err
 }

@@ -5,7 +5,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
@@ -59,11 +58,6 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 			start.Kind = stream.StartFirst
 		}
 	}
-	if s.mode != ackAuto {
-		if s.prefetch, err = c.parseEphemeralPrefetch(f); err != nil {
-			return err
-		}
-	}
 	s.awaitsReceipt = true
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery)
 	filterSubjects := []string(nil)
@@ -97,13 +91,6 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription) error {
 		}
 		return c.env.Backend.SubscribeDurable(topic, "", id, nil, deliveryOpts, prefetch, policy, r)
 	})
-}
-
-// parseEphemeralPrefetch returns the prefetch limit for a non-durable subscription to a stored topic. If the client did
-// not ask for a limit, it returns 0, which means no limit. A client that never acks then still gets all messages.
-func (c *Conn) parseEphemeralPrefetch(f *frame.Frame) (int, error) {
-	n, _, err := headers.Prefetch(f)
-	return min(n, ackwindow.MaxTrackedMessages), err
 }
 
 // DeliverStored implements stream.OrderedReceiver.

@@ -14,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
@@ -101,7 +100,7 @@ type subscription struct {
 	// refusedMsgSize is the size in bytes of the largest fetched message that the limits on unacked messages refused.
 	// The subscription fetches again when there is room for that size. It is 0 if no message was refused.
 	refusedMsgSize int
-	ackWindow      ackwindow.Window // tracks unacked messages if acksToJetStream is false
+	prefetchState
 }
 
 // pendingAck is a delivery that the client has not acked yet.
@@ -212,13 +211,13 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 	}
 	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
 	wasEmpty := c.outbox.IsEmpty()
-	s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
-	return true, false, wasEmpty && !s.awaitsReceipt
+	isHeld := s.enqueueOrHold(headersAndBody, isBufferShared, senderConnID)
+	return true, false, wasEmpty && !isHeld && !s.awaitsReceipt
 }
 
 // exceedsPendingLimit reports whether size more bytes would exceed limits.pending_bytes. The caller holds conn.mu.
 func (s *subscription) exceedsPendingLimit(size int) bool {
-	return s.conn.outbox.PendingBytes()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
+	return s.conn.outbox.BufferedBytes()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
 }
 
 // enqueueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
@@ -348,6 +347,7 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 func (s *subscription) removePendingAck(n uint64) stream.Delivery {
 	d := s.pendingAcks[n].delivery
 	delete(s.pendingAcks, n)
+	s.uncommittedAcks.Remove(n)
 	s.unackedCount--
 	s.conn.unackedCount--
 	s.conn.unackedBytes -= d.Size
@@ -384,6 +384,7 @@ func (s *subscription) stopDelivery() {
 	c.mu.Lock()
 	s.closed = true
 	s.framesBeforeReceipt = nil
+	c.outbox.HeldBytes -= s.backlog.Clear()
 	delete(c.pullSubs, s)
 	s.stopWaitingForRoom()
 	c.mu.Unlock()

@@ -48,9 +48,11 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 
 // handleAbort handles ABORT. It discards the transaction. ACKs in the transaction have no effect.
 func (c *Conn) handleAbort(f *frame.Frame) error {
-	if _, err := c.removeTransaction(f); err != nil {
+	t, err := c.removeTransaction(f)
+	if err != nil {
 		return err
 	}
+	c.undoUncommittedAcks(t)
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
@@ -112,6 +114,14 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	}
 	t.Operations = append(t.Operations, txOperation{ack: ack})
 	c.sendReceipt(c.receiptIDOf(f))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ack.recordUncommittedAck() {
+		ack.sub.releaseBacklog()
+		if ack.sub.pull != nil {
+			ack.sub.pull.Wake()
+		}
+	}
 	return nil
 }
 

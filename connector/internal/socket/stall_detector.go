@@ -31,6 +31,7 @@ type StallDetector struct {
 // Output describes the frames that a connection has to write.
 type Output struct {
 	PendingBytes int    // queued and not written yet
+	HeldBytes    int    // the part of PendingBytes that waits for the client's acks
 	BytesWritten uint64 // since the connection was accepted
 	LastWrite    time.Time
 	HasPulls     bool // the connection has subscriptions that fetch from JetStream
@@ -42,7 +43,7 @@ func (d *StallDetector) RecordPauseStart(bytesWritten uint64) { d.bytesWrittenAt
 // StalledOutputBytes returns out.PendingBytes if the client of nc has stopped reading, and otherwise 0.
 //
 // With pressure.ReasonLongPause, a slow client also counts as stopped. A client is slow if more bytes are pending than
-// it has read since publishers were paused.
+// it has read since publishers were paused, or if many bytes are still waiting for its acks.
 func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason pressure.ShedReason, out Output) int {
 	if out.PendingBytes < minOutboxBytesToClose {
 		return 0
@@ -53,7 +54,8 @@ func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason pr
 		isStalled = isStalled || out.PendingBytes >= urgentBacklogBytes && !out.HasPulls &&
 			now.Sub(out.LastWrite) >= urgentStallTimeout
 	case pressure.ReasonLongPause:
-		isStalled = isStalled || out.BytesWritten-d.bytesWrittenAtPause < uint64(out.PendingBytes)
+		isStalled = isStalled || out.BytesWritten-d.bytesWrittenAtPause < uint64(out.PendingBytes) ||
+			out.HeldBytes >= minOutboxBytesToClose
 	}
 	if !isStalled {
 		return 0

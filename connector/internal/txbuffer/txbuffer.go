@@ -3,6 +3,9 @@
 package txbuffer
 
 import (
+	"iter"
+	"maps"
+
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/socket"
@@ -84,6 +87,9 @@ func (b *Buffer[Op]) Remove(name string) (*Transaction[Op], error) {
 	b.memory.AddTransactionBytes(-t.SizeBytes)
 	return t, nil
 }
+
+// All returns the open transactions, in no particular order.
+func (b *Buffer[Op]) All() iter.Seq[*Transaction[Op]] { return maps.Values(b.open) }
 
 // Clear discards all open transactions and stops counting their size.
 func (b *Buffer[Op]) Clear() {

@@ -36,7 +36,7 @@ const compatibilityColumns = [
   clientColumn,
   { title: "Header", class: "wraps", cell: (w) => w.header || w.kind },
   { title: "Destination", class: "wraps", wideScreenOnly: true, cell: (w) => w.destination },
-  { title: "Advice", class: "wraps", cell: (w) => w.advice.split("`").map((text, i) => i % 2 ? h("code", {}, text) : text) },
+  { title: "Advice", class: "wraps advice", cell: (w) => w.advice.split("`").map((text, i) => i % 2 ? h("code", {}, text) : text) },
   ...countColumns,
 ];
 

@@ -3,12 +3,9 @@ package bridge
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -28,6 +25,10 @@ var (
 	ErrDurableStartMismatch = errors.New("the durable subscription exists with a different start position")
 	// ErrDurableSelectorMismatch means that the durable subscription was created with another selector.
 	ErrDurableSelectorMismatch = errors.New("the durable subscription exists with a different selector")
+	// ErrDurableExpiryMismatch means that the durable subscription was created with another DurableID.Expires.
+	ErrDurableExpiryMismatch = errors.New("the durable subscription exists with a different expiry")
+	// ErrDurableAmbiguous means that several durable subscriptions have the id, and the caller gave no route.
+	ErrDurableAmbiguous = errors.New("several durable subscriptions have this id")
 	// ErrDurableLimit means that creating another durable subscription would exceed StoreConfig.MaxDurables.
 	ErrDurableLimit = errors.New("too many durable subscriptions")
 )
@@ -38,6 +39,8 @@ const (
 	// Consumer metadata keys for a durable subscription's owner, name, start position and filters.
 	identityMetadataKey      = share.IdentityMetadataKey
 	durableNameMetadataKey   = "natstomp_name"
+	clientIDMetadataKey      = "natstomp_client_id"
+	namingMetadataKey        = "natstomp_naming"
 	startPositionMetadataKey = "natstomp_start"
 	selectorMetadataKey      = "natstomp_selector"
 	// routingPatternMetadataKey is the consumer metadata key for the routing key pattern of a subscription to an
@@ -46,29 +49,16 @@ const (
 	routingPatternMetadataKey = "natstomp_pattern"
 )
 
-// DurableID identifies a durable subscription by its identity and name.
-type DurableID struct {
-	// Identity is the user who can attach to the subscription.
-	Identity string
-	// Name is the name that the client chose.
-	Name string
-	// IsVirtualTopicQueue is true if the subscription implements a consumer queue of an ActiveMQ-style virtual topic.
-	// Such a subscription has no Identity, and Name is the queue's channel.
-	IsVirtualTopicQueue bool
-	// Owner is the user whose share a new subscription counts towards (see package share), or empty. Only
-	// SubscribeDurable uses it, and it does not distinguish subscriptions.
-	Owner string
+// IdleDurableError wraps ErrDurableDestinationMismatch or ErrDurableSelectorMismatch if the existing subscription has
+// no subscriber and no delivery that awaits an ack. The caller may then delete the subscription and try again.
+type IdleDurableError struct {
+	// Route is the destination of the existing subscription.
+	Route router.Route
+	err   error
 }
 
-// consumerName returns the name of the subscription's JetStream consumer, which is a hash of owner and name.
-func (id DurableID) consumerName() string {
-	owner := strconv.Itoa(len(id.Identity)) + ":" + id.Identity
-	if id.IsVirtualTopicQueue {
-		owner = "queue:"
-	}
-	sum := sha256.Sum256([]byte(owner + id.Name))
-	return durableConsumerPrefix + hex.EncodeToString(sum[:8])
-}
+func (e *IdleDurableError) Error() string { return e.err.Error() }
+func (e *IdleDurableError) Unwrap() error { return e.err }
 
 // SubscribeDurable attaches r to a durable subscription on the route's channels, and creates the subscription if it
 // does not exist. Messages that deliveryOpts.Selector rejects are acked without being delivered.
@@ -103,23 +93,20 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	var c jetstream.Consumer
 	filtersChanged, isNew := false, false
 	err = b.Streams.Retry(func(ctx context.Context) (err error) {
-		c, err = b.cfg.Broker.JS.Consumer(ctx, st.Name, id.consumerName())
-		if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		c, err = b.fetchDurable(ctx, st.Name, route, id)
+		if errors.Is(err, ErrNoDurable) {
 			filtersChanged, isNew = true, true
-			c, err = b.createDurable(ctx, st.Name, filters, id, startPosition, map[string]string{selectorMetadataKey: selector, routingPatternMetadataKey: route.Filter})
+			c, err = b.createDurable(ctx, st.Name, route, filters, id, startPosition, selector)
 		}
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("attaching to consumer %s of stream %s: %w", id.consumerName(), st.Name, err)
+		return nil, fmt.Errorf("attaching to consumer %s of stream %s: %w", id.consumerName(route), st.Name, err)
 	}
-	cfg := c.CachedInfo().Config
-	if err := id.checkConsumerMatches(cfg, route, startPosition); err != nil {
+	if err := b.checkDurableResumable(st, c.CachedInfo(), route, id, startPosition, selector); err != nil {
 		return nil, err
 	}
-	if cfg.Metadata[selectorMetadataKey] != selector {
-		return nil, ErrDurableSelectorMismatch
-	}
+	cfg := c.CachedInfo().Config
 	if !slices.Equal(consumerFilters(cfg), filters) { // Updating the filters preserves the consumer's position.
 		stream.SetFilters(&cfg, filters)
 		err := b.Streams.Retry(func(ctx context.Context) error {
@@ -127,11 +114,11 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 			return err
 		})
 		if err != nil {
-			return nil, fmt.Errorf("updating the filter of consumer %s of stream %s: %w", id.consumerName(), st.Name, err)
+			return nil, fmt.Errorf("updating the filter of consumer %s of stream %s: %w", cfg.Durable, st.Name, err)
 		}
 		filtersChanged = true
 	}
-	durableConsumer := st.NewConsumer(id.consumerName(), cfg, ErrNoDurable)
+	durableConsumer := st.NewConsumer(cfg.Durable, cfg, ErrNoDurable)
 	durableConsumer.Created, durableConsumer.Filters, durableConsumer.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
 	if cfg.OptStartTime != nil {
 		durableConsumer.MinTime = *cfg.OptStartTime
@@ -145,6 +132,26 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		err = errors.Join(err, b.DeleteDurable(route, id))
 	}
 	return durableConsumer, err
+}
+
+// checkDurableResumable returns an error unless an existing consumer matches the arguments of SubscribeDurable.
+func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.ConsumerInfo, route router.Route, id DurableID, startPosition *stream.StartPosition, selector string) error {
+	cfg := info.Config
+	err := id.checkConsumerMatches(cfg, route, startPosition)
+	switch {
+	case err == nil && cfg.Metadata[selectorMetadataKey] != selector:
+		err = ErrDurableSelectorMismatch
+	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[namingMetadataKey] != "":
+		return ErrDurableExpiryMismatch
+	case !errors.Is(err, ErrDurableDestinationMismatch):
+		return err
+	}
+	// A subscriber on another node either waits for messages or has not acked those that it received.
+	isInUse := st.HasSubscription(info.Name) || info.NumWaiting > 0 || info.NumAckPending > 0
+	if existingRoute, routeErr := b.routeOfDurable(st.Name, cfg); routeErr == nil && !isInUse {
+		return &IdleDurableError{Route: existingRoute, err: err}
+	}
+	return err
 }
 
 // streamForDurable returns the stream that holds a durable subscription. For a new subscription, it returns the stream
@@ -164,22 +171,24 @@ func consumerFilters(cfg jetstream.ConsumerConfig) []string {
 	return []string{cfg.FilterSubject}
 }
 
-// createDurable creates the consumer of a durable subscription and records the non-empty entries of filterMetadata in
-// its metadata. If another node created the consumer first, createDurable returns that consumer.
-func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, startPosition *stream.StartPosition, filterMetadata map[string]string) (jetstream.Consumer, error) {
+// createDurable creates the consumer of a durable subscription. If another node created the consumer first,
+// createDurable returns that consumer.
+func (b *Bridge) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *stream.StartPosition, selector string) (jetstream.Consumer, error) {
 	if startPosition == nil {
 		startPosition = &stream.StartPosition{}
 	}
-	cfg := baseConsumerConfig(id.consumerName())
-	cfg.Description = "natstomp durable subscription"
-	cfg.Metadata = map[string]string{identityMetadataKey: id.Identity, durableNameMetadataKey: id.Name, startPositionMetadataKey: startPosition.String()}
-	for key, value := range filterMetadata {
+	cfg := baseConsumerConfig(id.consumerName(route))
+	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
+	cfg.Metadata = map[string]string{
+		identityMetadataKey: id.Identity, durableNameMetadataKey: id.Name, namingMetadataKey: cmp.Or(string(id.Naming), "name"),
+		startPositionMetadataKey: startPosition.String(),
+	}
+	for key, value := range map[string]string{
+		clientIDMetadataKey: id.ClientID, share.OwnerMetadataKey: id.Owner, selectorMetadataKey: selector, routingPatternMetadataKey: route.Filter,
+	} {
 		if value != "" {
 			cfg.Metadata[key] = value
 		}
-	}
-	if id.Owner != "" {
-		cfg.Metadata[share.OwnerMetadataKey] = id.Owner
 	}
 	stream.SetFilters(&cfg, filters)
 	startPosition.Apply(&cfg)
@@ -255,7 +264,7 @@ func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig
 	switch {
 	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
 		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)
-	case consumerFilters(existingConfig)[0] != subjectFilter(route) || existingConfig.Metadata[routingPatternMetadataKey] != route.Filter:
+	case !hasDestination(existingConfig, route):
 		return ErrDurableDestinationMismatch
 	case startPosition != nil && existingConfig.Metadata[startPositionMetadataKey] != startPosition.String():
 		return ErrDurableStartMismatch
@@ -270,6 +279,11 @@ func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
 	if err != nil {
 		return router.Route{}, err
 	}
+	return b.routeOfDurable(streamName, cfg)
+}
+
+// routeOfDurable returns the destination of the durable subscription whose consumer has the configuration cfg.
+func (b *Bridge) routeOfDurable(streamName string, cfg jetstream.ConsumerConfig) (router.Route, error) {
 	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[routingPatternMetadataKey]}
 	if streamName == storeStreamName {
 		route.Pattern = router.Store
@@ -302,26 +316,40 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName strin
 	case route.Pattern == router.Store:
 		candidateStreams = candidateStreams[2:]
 	}
-	err = b.Streams.Retry(func(ctx context.Context) (err error) {
-		for _, streamName = range candidateStreams {
-			if cfg, err = b.fetchDurableConfig(ctx, streamName, id); !errors.Is(err, ErrNoDurable) {
+	mayBeAmbiguous := id.Naming == NamedByID && route == router.Route{}
+	err = b.Streams.Retry(func(ctx context.Context) error {
+		streamName = ""
+		for _, name := range candidateStreams {
+			c, err := b.fetchDurable(ctx, name, route, id)
+			switch {
+			case errors.Is(err, ErrNoDurable):
+				continue
+			case err != nil:
 				return err
+			case streamName != "":
+				return ErrDurableAmbiguous
 			}
+			if streamName, cfg = name, c.CachedInfo().Config; !mayBeAmbiguous {
+				break
+			}
+		}
+		if streamName != "" {
+			return nil
 		}
 		if route.Pattern == router.Store {
-			return err
+			return ErrNoDurable
 		}
 		// A durable subscription on a topic may also be in a stream that natstomp did not create.
-		names, foundStreamName := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
+		names := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">")))
 		for name := range names.Name() {
-			if foundStreamName != "" || name == storeStreamName || slices.Contains(candidateStreams, name) || isInternalStream(name) {
+			if streamName != "" || name == storeStreamName || slices.Contains(candidateStreams, name) || isInternalStream(name) {
 				continue // Read the remaining names. Otherwise the goroutine that lists the streams would block.
 			}
-			if cfg, err = b.fetchDurableConfig(ctx, name, id); err == nil {
-				foundStreamName = name
+			if c, err := b.fetchDurable(ctx, name, route, id); err == nil {
+				streamName, cfg = name, c.CachedInfo().Config
 			}
 		}
-		if streamName = foundStreamName; foundStreamName == "" {
+		if streamName == "" {
 			return errors.Join(names.Err(), ErrNoDurable)
 		}
 		return nil
@@ -335,30 +363,18 @@ func isInternalStream(name string) bool {
 	return slices.ContainsFunc([]string{queueStreamPrefix, "KV_", "OBJ_", "natstomp_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// fetchDurableConfig returns the consumer configuration of a durable subscription in a stream, or ErrNoDurable.
-func (b *Bridge) fetchDurableConfig(ctx context.Context, streamName string, id DurableID) (cfg jetstream.ConsumerConfig, err error) {
-	c, err := b.cfg.Broker.JS.Consumer(ctx, streamName, id.consumerName())
-	if errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
-		return cfg, ErrNoDurable
-	}
-	if err != nil {
-		return cfg, err
-	}
-	return c.CachedInfo().Config, nil
-}
-
 // DeleteDurable deletes a durable subscription and its position. The route selects the streams to search. JetStream
 // immediately notifies the attached clients that have an open pull request. A client whose prefetch is used up has no
 // such request, and notices the deletion within a few seconds.
 func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
-	streamName, _, err := b.findDurable(route, id)
+	streamName, cfg, err := b.findDurable(route, id)
 	if err != nil {
 		return err
 	}
 	attempts := 0
 	err = b.Streams.Retry(func(ctx context.Context) error {
 		attempts++
-		return b.cfg.Broker.JS.DeleteConsumer(ctx, streamName, id.consumerName())
+		return b.cfg.Broker.JS.DeleteConsumer(ctx, streamName, cfg.Durable)
 	})
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		if attempts > 1 {

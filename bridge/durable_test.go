@@ -1,11 +1,15 @@
 package bridge_test
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -99,6 +103,65 @@ func TestDurableNamesAreScopedByOwner(t *testing.T) {
 			t.Errorf("consumer %q, want d_ and 16 hex digits", name)
 		}
 	}
+}
+
+func TestDurableNamingsDoNotCollide(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	ids := []bridge.DurableID{
+		{Identity: "a", Name: "bc"},
+		{Identity: "a", ClientID: "b", Name: "c"},
+		{Identity: "a", ClientID: "b", Name: `""c`},
+		{Identity: "a", ClientID: `b""`, Name: "c"},
+		{Identity: `a""b`, Name: "c"},
+		{Identity: "a", Name: "bc", Naming: bridge.NamedByID},
+		{Identity: "a", Name: "bc", Naming: bridge.NamedByQueueName},
+		{Identity: "ab", Name: "c", Naming: bridge.NamedByQueueName},
+		{Name: "bc", IsVirtualTopicQueue: true},
+	}
+	for _, id := range ids {
+		consumer := newFakeConsumer(1)
+		node.subscribeDurable("/topic-store/a", id, nil, consumer).Stop(consumer.takeUnacked)
+	}
+	if got := len(node.storeConsumerNames()); got != len(ids) {
+		t.Errorf("consumers: got %d, want %d", got, len(ids))
+	}
+}
+
+// TestDurableOfEarlierBuildKeepsBacklog resumes a subscription that was named by identity and name alone.
+func TestDurableOfEarlierBuildKeepsBacklog(t *testing.T) {
+	t.Parallel()
+	for _, id := range []bridge.DurableID{{Identity: "me", Name: "n", Naming: bridge.NamedByID}, {Identity: "me", Name: "n", ClientID: "app"}} {
+		node, c := newTestNode(t, nil), newFakeConsumer(10)
+		node.mustSend("/topic-store/a", "backlog")
+		sum := sha256.Sum256([]byte("2:men"))
+		node.createConsumer("STORE", jetstream.ConsumerConfig{
+			Durable: "d_" + hex.EncodeToString(sum[:8]), AckPolicy: jetstream.AckExplicitPolicy,
+			FilterSubject: node.route("/topic-store/a", router.Subscribe).Subject,
+			Metadata:      map[string]string{"natstomp_identity": "me", "natstomp_name": "n"},
+		})
+		sub := node.subscribeDurable("/topic-store/a", id, nil, c)
+		c.expectBodies(t, "backlog")
+		node.ackAllAndStop(sub, c)
+		node.deleteDurable("/topic-store/a", id)
+		if names := node.storeConsumerNames(); len(names) != 0 {
+			t.Errorf("%+v: consumers after the deletion: %v", id, names)
+		}
+	}
+}
+
+// TestAttachedDurableDoesNotExpire checks a subscriber that has no credit, and so sends neither pulls nor acks.
+func TestAttachedDurableDoesNotExpire(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	node := newTestNode(t, nil)
+	c := newFakeConsumer(0)
+	sub := node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: "n", Expires: time.Second}, nil, c)
+	time.Sleep(2500 * time.Millisecond) // NATS adds up to a second to the expiry.
+	if len(node.storeConsumerNames()) != 1 {
+		t.Error("the subscription expired while a subscriber was attached")
+	}
+	sub.Stop(c.takeUnacked)
 }
 
 func TestDurableChangesAreRefused(t *testing.T) {

@@ -61,6 +61,7 @@ type Subscription struct {
 //
 // The headers have the same meaning as on a SUBSCRIBE frame (for example x-group, prefetch-count or x-ack-wait) and may
 // be nil. The headers destination, id, receipt, transaction, ack and content-length are reserved and cause an error.
+// All subscriptions have the same id, so durable:true alone names one durable subscription for each destination.
 //
 // Canceling ctx only aborts the Subscribe call. The subscription lasts until Close or Shutdown is called, or until the
 // server closes it, for example as a slow consumer; see [Subscription.Done] and [Subscription.Err].

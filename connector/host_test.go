@@ -176,6 +176,26 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 	got.expectEmpty(t)
 }
 
+// TestHostDurableSubscriptionsToTwoTopics checks that durable:true works on several topics, although all subscriptions
+// of the host application have the same id.
+func TestHostDurableSubscriptionsToTwoTopics(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, embeddedConfig(t))
+	got, topics, headers := make(inbox, 10), []string{"/topic/a", "/topic/b"}, map[string]string{"durable": "true"}
+	for _, topic := range topics {
+		if err := subscribe(t, s, topic, headers, got.handle).Close(); err != nil {
+			t.Fatal(err)
+		}
+		publish(t, s, topic, nil, topic)
+	}
+	for _, topic := range topics {
+		subscribe(t, s, topic, headers, got.handle)
+		if m := got.next(t); string(m.Body) != topic {
+			t.Errorf("got %+v, want the message of %s", m, topic)
+		}
+	}
+}
+
 func TestHostSubscriptionSelector(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))

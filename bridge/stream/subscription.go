@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -38,6 +39,7 @@ type Consumer struct {
 	maxPullExpiry                 time.Duration
 
 	ackWait            time.Duration  // JetStream redelivers a message after this time without an ack or progress report
+	inactiveThreshold  time.Duration  // JetStream deletes the consumer after this time without activity; 0 means never
 	errConsumerGone    error          // reported to subscriptions if the consumer no longer exists
 	Policy             DispatchPolicy // how messages are distributed among the subscriptions
 	messageSizeTracker sizeTracker
@@ -57,12 +59,22 @@ type Consumer struct {
 func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errConsumerGone error) *Consumer {
 	c := &Consumer{
 		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxPullBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
-		ackWait: cfg.AckWait, errConsumerGone: errConsumerGone,
+		ackWait: cfg.AckWait, inactiveThreshold: cfg.InactiveThreshold, errConsumerGone: errConsumerGone,
 	}
 	for _, wait := range cfg.BackOff {
 		c.ackWait = min(c.ackWait, wait)
 	}
 	return c
+}
+
+// HasSubscription reports whether a Subscription on this node reads from the consumer with the given name.
+func (st *Stream) HasSubscription(consumerName string) bool {
+	for subscriber := range st.subscribers.Range {
+		if s, ok := subscriber.(*Subscription); ok && s.consumer.Name == consumerName {
+			return true
+		}
+	}
+	return false
 }
 
 // verifyExists checks that the stream and the consumer exist. It returns c.errConsumerGone if the consumer was deleted
@@ -188,7 +200,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
 	s.selectorAccount = opts.DeliveryOptions.SelectorAccount()
 	s.messageSizeTracker, s.keepPullOpen = &c.messageSizeTracker, c.Policy == Prioritized
-	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3)
+	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3, cmp.Or(c.inactiveThreshold, c.ackWait)/3)
 	s.setPinID("")
 	if err := s.openInbox(); err != nil {
 		return nil, err
@@ -396,6 +408,10 @@ func (s *Subscription) tick(now time.Time) {
 		if s.outstandingMessages == 0 && !s.consumer.Created.IsZero() {
 			s.client.StartGoroutine(func() { s.checkConsumerExists(2) })
 		}
+	}
+	if c := s.consumer; c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
+		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
+		stillHeld = append(stillHeld, Delivery{Reply: "$JS.ACK." + c.Source.Name + "." + c.Name + ".1.0.0.0.0"})
 	}
 	s.refreshExclusivePin()
 	for _, d := range stillHeld {

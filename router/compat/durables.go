@@ -1,9 +1,35 @@
 package compat
 
-var durableRules = []*Rule{
+import "slices"
+
+// subscribeAnyTopic is every subscription to a topic, an exchange or /topic-store that is not bound to a consumer.
+const subscribeAnyTopic = SubscribeTopic | SubscribeDurable | SubscribeReplay
+
+// Warnings about the names of durable subscriptions.
+var (
+	DurableReplaced = &Rule{
+		Name: "activemq.subscriptionName", Brokers: ActiveMQ, Scope: SubscribeDurable, Handling: Warned, Example: "d",
+		Condition: "the `client-id` has an unused subscription of this name with another destination or selector",
+		Text:      "as in ActiveMQ, the old subscription and its messages were deleted, so use a new name to keep them",
+	}
+	QueueNameOverridden = &Rule{
+		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeDurable, Handling: Warned, Example: "q",
+		Condition: "the frame also has `durable-subscription-name` or one of its aliases",
+		Text:      "the other header names the subscription, so you can remove this one",
+	}
+	NoDurableDeleted = &Rule{
+		Name: "durable", Brokers: RabbitMQ, Scope: Unsubscribe, Handling: Warned, Example: "true",
+		Condition: "the subscription is not durable, or another header names it",
+		Text:      "no durable subscription was deleted; to delete one, repeat the header that names it",
+	}
+)
+
+var durableRules = slices.Concat(durableNameRules, topicQueueRules)
+
+var durableNameRules = []*Rule{
 	{
 		Name: "client-id", Brokers: ActiveMQ | Artemis, Scope: Connect, Handling: Supported, Example: "app-1",
-		Text: "identifies the owner of durable subscriptions",
+		Text: "each client-id of a user has its own values of `durable-subscription-name`; without authentication it is the identity",
 	},
 	{
 		Name: "durable-subscription-name", Brokers: Artemis, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "d",
@@ -11,6 +37,8 @@ var durableRules = []*Rule{
 	},
 	{Name: "activemq.subscriptionName", Brokers: ActiveMQ | Artemis, AliasOf: "durable-subscription-name"},
 	{Name: "activemq.subcriptionName", Brokers: ActiveMQ, AliasOf: "durable-subscription-name"},
+	{Name: "durable-subscriber-name", Brokers: Artemis, AliasOf: "durable-subscription-name"},
+	DurableReplaced,
 	{
 		Name: "durable-subscription-name", Brokers: Artemis, Scope: subscribeAnyQueue | SubscribeBrowser, Handling: Refused, Example: "d",
 		Text: "queues are always durable, and durable subscriptions apply only to `/topic` and `/topic-store`",
@@ -24,13 +52,14 @@ var durableRules = []*Rule{
 		Handling: Refused, Example: "d", Text: "messages to this destination are not stored, so use `/queue`",
 	},
 	{
-		Name: "durable-subscriber-name", Brokers: Artemis, Scope: Subscribe, Handling: Refused, Example: "d",
-		Text: "use `durable-subscription-name`",
+		Name: "durable", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "true",
+		Text: "a durable subscription that is named by its destination and `id`",
 	},
 	{
-		Name: "durable", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "true",
-		Text: "a durable subscription whose name is the `id`",
+		Name: "durable", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Warned, Example: "true",
+		Text: "as in RabbitMQ, the subscription is not durable if `auto-delete` or `exclusive` is true",
 	},
+	NoDurableDeleted,
 	{
 		Name: "durable", Brokers: RabbitMQ, Scope: SubscribeBoundConsumer, Handling: Refused, OffValue: "false", Example: "true",
 		Text: "the destination is bound to a NATS consumer, which is already durable",
@@ -40,12 +69,71 @@ var durableRules = []*Rule{
 		Example: "true", Text: "messages to this destination are not stored, so use `/queue`",
 	},
 	{
-		Name: "auto-delete", Brokers: RabbitMQ, Scope: SubscribeDurable | SubscribeReplay | SubscribeBoundConsumer, Handling: Refused,
-		OffValue: "false", Example: "true",
-		Text: "use UNSUBSCRIBE to delete a durable subscription, or subscribe without a durable name",
+		Name: "persistent", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "true",
+		Text: "the old spelling of `durable`; on SUBSCRIBE, `auto-delete` must be false",
 	},
 	{
-		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeDurable | SubscribeReplay, Handling: Refused, Example: "q",
-		Text: "the destination header sets the queue name",
+		Name: "persistent", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Warned, OffValue: "false", Example: "true",
+		Text: "as in RabbitMQ, the subscription is durable only if `auto-delete` is false",
+	},
+	{
+		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic, Handling: Supported, Example: "q",
+		Text: "the user's subscribers with this name share the messages",
+	},
+	{
+		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "q",
+		Text: "names the durable subscription instead of the destination and `id`",
+	},
+	QueueNameOverridden,
+	{
+		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeReplay, Handling: Refused, Example: "q",
+		Text: "subscribers can share stored messages only through a durable subscription",
 	},
 }
+
+// topicQueueRules are about the queue that RabbitMQ creates for a subscription to a topic or an exchange.
+var topicQueueRules = slices.Concat(
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Supported, OffValue: "false", Example: "true",
+		Text: "the subscription ends with its subscribers, even if `durable` is true",
+	}, "auto-delete", "exclusive"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: SubscribeDurable | SubscribeBoundConsumer, Handling: Warned, OffValue: "false", Example: "true",
+		Text: "the durable subscription outlasts the connection, and other connections can attach to it",
+	}, "auto-delete", "exclusive"),
+	[]*Rule{
+		{
+			Name: "x-expires", Brokers: RabbitMQ, Scope: SubscribeDurable, Handling: Supported, Example: "60000",
+			Text: "deletes the durable subscription after this time without a subscriber",
+		},
+		{
+			Name: "x-expires", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Warned, Example: "60000",
+			Text: "the subscription is not durable, so it ends as soon as its subscriber leaves",
+		},
+		{
+			Name: "x-queue-type", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeDurable, Handling: Refused,
+			Values: []string{"stream"}, Example: "stream",
+			Text: "for a log that every subscriber reads in full, subscribe to `/topic-store/` without a durable name",
+		},
+		{
+			Name: "x-queue-type", Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "quorum",
+			Text: "the server's settings decide how the messages of a topic are stored",
+		},
+	},
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "60000",
+		Text: "use `expiration` on each SEND, or the setting `store.max_age`",
+	}, "x-message-ttl"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "1000",
+		Text: "only `store.max_bytes` and `limits.pending_bytes` limit the messages that wait for a topic's subscriber",
+	}, "x-max-length", "x-max-length-bytes"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "drop-head",
+		Text: "a subscription to a topic has no length limit of its own",
+	}, "x-overflow"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Refused, Example: "dead",
+		Text: "among the subscriptions to a topic only durable ones have dead letters, which go to `/queue/dlq/<topic>`",
+	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
+)

@@ -134,6 +134,10 @@ var clientErrorsByCause = []struct {
 	{bridge.ErrDurableSelectorMismatch, &Error{
 		Text: "the durable subscription already exists with a different selector; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
+	{bridge.ErrDurableExpiryMismatch, &Error{
+		Text: "the durable subscription already exists with a different x-expires; to change it, first delete it with an UNSUBSCRIBE that names it",
+	}},
+	{bridge.ErrDurableAmbiguous, &Error{Text: "several durable subscriptions have this id, so UNSUBSCRIBE requires the destination header"}},
 	{bridge.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
 	{share.ErrDurables, &Error{
 		Text: "cannot create the durable subscription because this user has reached limits.user_share of the durable subscriptions",

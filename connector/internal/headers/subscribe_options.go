@@ -2,9 +2,7 @@ package headers
 
 import (
 	"strconv"
-	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -14,16 +12,17 @@ import (
 // maxPriority is the highest consumer priority. NATS supports the levels 0 to 9.
 const maxPriority = 9
 
-// GroupName returns the value of x-group, or "" if the header is absent. Subscribers with the same x-group form a NATS
-// queue group, so each message goes to only one of them.
-func GroupName(f *frame.Frame) (string, error) {
+// maxGroupNameLength limits the value of x-group, in bytes.
+const maxGroupNameLength = 64
+
+// publicGroupName returns the value of x-group, or "" if the header is absent.
+func publicGroupName(f *frame.Frame) (string, error) {
 	v, ok := f.Lookup("x-group")
 	if !ok {
 		return "", nil
 	}
-	const maxLength = 64
-	if len(v) == 0 || len(v) > maxLength {
-		return "", clienterr.Newf("header x-group must be 1 to %d characters long", maxLength)
+	if len(v) == 0 || len(v) > maxGroupNameLength {
+		return "", clienterr.Newf("header x-group must be 1 to %d characters long", maxGroupNameLength)
 	}
 	for _, b := range v {
 		if b <= ' ' || b >= 0x7f || b == '*' || b == '>' {
@@ -85,39 +84,4 @@ func ConsumerPriority(f *frame.Frame, setting *config.QueueSetting, warn WarnFun
 		return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
 	}
 	return int(n), nil
-}
-
-// DurableID returns the id of the durable subscription that f names, or nil if f names none. The name comes from
-// durable-subscription-name or, as in RabbitMQ, from the id header if f has durable:true.
-//
-// The userName parameter is the user who owns the subscription. The maxNameBytes parameter limits the name in bytes; 0
-// means no limit.
-func DurableID(f *frame.Frame, userName string, maxNameBytes int) (*bridge.DurableID, error) {
-	isDurable, err := Bool(f, "durable")
-	if err != nil {
-		return nil, err
-	}
-	durableName, headerName, isNamed := Lookup(f, "durable-subscription-name")
-	if !isNamed {
-		if !isDurable {
-			return nil, nil
-		}
-		headerName = "id"
-		if durableName, _ = f.Lookup(headerName); len(durableName) == 0 {
-			return nil, clienterr.Newf("header durable on %s requires an id header with the name of the durable subscription", f.Command)
-		}
-	}
-	switch {
-	case len(durableName) == 0:
-		return nil, clienterr.Newf("header %s is empty; it must contain the name of the durable subscription", headerName)
-	case maxNameBytes > 0 && len(durableName) > maxNameBytes:
-		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", headerName, maxNameBytes, len(durableName))
-	case !utf8.Valid(durableName):
-		return nil, clienterr.Newf("header %s must be valid UTF-8 because it is the name of the durable subscription", headerName)
-	// Authentication rejects names with invalid UTF-8, so this case occurs only for an unauthenticated client.
-	case !utf8.ValidString(userName):
-		return nil, clienterr.Newf(
-			"header client-id or login of CONNECT must be valid UTF-8 because it identifies the owner of the durable subscription")
-	}
-	return &bridge.DurableID{Identity: userName, Name: string(durableName)}, nil
 }

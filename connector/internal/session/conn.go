@@ -66,11 +66,12 @@ type Conn struct {
 	sessionID string
 	// userName is the client's identity. Each user has a separate namespace for durable subscription names and
 	// x-dedup-id values. shareOwner owns the queues and durable subscriptions that the client creates (package share).
-	userName, shareOwner  string
-	handshake             login.Handshake          // login data from the WebSocket's HTTP request; cleared after CONNECT
-	subs                  map[string]*subscription // keyed by subscription id; see subscriptionKey
-	subsByIndex           map[uint32]*subscription
-	lastMsgNumByClosedSub map[uint32]uint64 // maps the index of a closed subscription to its last message number
+	// clientID is the client-id header of CONNECT.
+	userName, shareOwner, clientID string
+	handshake                      login.Handshake          // login data from the WebSocket's HTTP request; cleared after CONNECT
+	subs                           map[string]*subscription // keyed by subscription id; see subscriptionKey
+	subsByIndex                    map[uint32]*subscription
+	lastMsgNumByClosedSub          map[uint32]uint64 // maps the index of a closed subscription to its last message number
 	// maxForgottenSubIndex is set to lastSubIndex whenever lastMsgNumByClosedSub is full and gets cleared. A late ACK
 	// for a closed subscription up to this index can no longer be validated, so it is accepted.
 	maxForgottenSubIndex uint32

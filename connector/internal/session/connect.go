@@ -47,6 +47,8 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 		return err
 	}
 	c.enableWarnings(f)
+	clientID, _ := f.Lookup("client-id")
+	c.clientID = string(clientID)
 	return c.startSession(f, version)
 }
 

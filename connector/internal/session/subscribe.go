@@ -1,7 +1,6 @@
 package session
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -69,7 +68,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := s.parseSelector(f); err != nil {
 		return nil, 0, err
 	}
-	group, _ := headers.GroupName(f) // subscribeTopics reports an invalid name.
+	group, _ := headers.GroupName(f, c.userName, &route) // subscribeTopics reports an invalid name.
 	if err := s.reserveMemory(scope&storedScopes != 0, group); err != nil {
 		return nil, 0, err
 	}
@@ -187,27 +186,15 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 }
 
 // subscribeTopics subscribes to the live messages of one or more topics. The first of subs delivers all of them.
-func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) error {
-	s := subs[0]
-	group, err := headers.GroupName(f)
-	if err != nil {
-		return err
-	}
-	for _, entry := range subs {
+func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error) {
+	s, groups := subs[0], make([]string, len(subs))
+	for i, entry := range subs {
+		if groups[i], err = headers.GroupName(f, c.userName, &entry.route); err != nil {
+			return err
+		}
 		if err := entry.parseNoLocal(f); err != nil {
 			return err
 		}
-	}
-	const headerConflictFormat = "headers x-group and %s cannot be used together on SUBSCRIBE; " +
-		"the group would lose the messages that this subscriber filters out"
-	switch {
-	case group != "" && s.noLocal:
-		return clienterr.Newf(headerConflictFormat, "no-local")
-	case group != "" && s.selector != nil:
-		return clienterr.Newf(headerConflictFormat, "selector")
-	case group != "" && slices.ContainsFunc(subs, func(entry *subscription) bool { return entry.route.Filter != "" }):
-		return clienterr.Newf("header x-group requires that # appears only at the end of the routing key; " +
-			"the group would lose the messages that this subscriber filters out")
 	}
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
@@ -218,9 +205,9 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) error {
 		close(subscribeConfirmed)
 	})
 	mustWait := false
-	for _, entry := range subs {
-		entry.topicSub = c.env.Backend.SubscribeTopic(entry.route, group, entry.deliveryOptions(), entry, operationDone)
-		c.subscribeParentTopic(entry, group, func() { operationDone(nil) })
+	for i, entry := range subs {
+		entry.topicSub = c.env.Backend.SubscribeTopic(entry.route, groups[i], entry.deliveryOptions(), entry, operationDone)
+		c.subscribeParentTopic(entry, groups[i], func() { operationDone(nil) })
 		c.registerSubscription(entry)
 		mustWait = mustWait || !entry.reachesNATSBeforeLaterSends()
 	}

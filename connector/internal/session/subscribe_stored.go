@@ -1,6 +1,8 @@
 package session
 
 import (
+	"errors"
+
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -30,13 +32,29 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	}
 	s.durable = *id
 	id.Owner = c.shareOwner // Not part of s.durable, which is compared with ids that have no Owner.
+	if id.Expires, err = headers.DurableExpiry(f, id, c.warnAboutHeader(f)); err != nil {
+		return err
+	}
 	return c.subscribePull(f, s, func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
 		r stream.Receiver,
 	) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(route, c.includeStoredParentTopic(s), *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r)
+		parentSubject := c.includeStoredParentTopic(s)
+		pull, err := c.env.Backend.SubscribeDurable(route, parentSubject, *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r)
+		var existing *bridge.IdleDurableError
+		if !errors.As(err, &existing) || !headers.MayReplaceDurable(f, c.namingClient()) {
+			return pull, err
+		}
+		if err := c.authorizeDurableRoute(existing.Route); err != nil {
+			return nil, err
+		}
+		if err := c.env.Backend.DeleteDurable(route, *id); err != nil {
+			return nil, err
+		}
+		c.warnAboutHeader(f)(compat.DurableReplaced, []byte(compat.DurableReplaced.Name))
+		return c.env.Backend.SubscribeDurable(route, parentSubject, *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r)
 	})
 }
 

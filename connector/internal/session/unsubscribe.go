@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // maxClosedSubs limits the size of Conn.lastMsgNumByClosedSub.
@@ -22,6 +23,9 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	if s == nil || supportsDurables(s.route.Pattern) {
 		if durable, durableErr := c.durableID(f); durableErr != nil {
 			return durableErr
+		} else if durable != nil && s != nil && s.durable != *durable && durable.Naming != bridge.NamedBySubscriptionName {
+			// RabbitMQ ends the subscription even if it finds no queue to delete.
+			c.warn(compat.NoDurableDeleted, []byte(compat.NoDurableDeleted.Name), []byte(s.rawDestination))
 		} else if durable != nil {
 			if _, hasID := f.Lookup("id"); !hasID {
 				s = c.findDurableSubscriber(f, *durable)
@@ -216,10 +220,20 @@ func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id 
 	if err != nil {
 		return err
 	}
+	return c.authorizeDurableRoute(route)
+}
+
+// authorizeDurableRoute checks that the client may read the destination of a stored durable subscription.
+func (c *Conn) authorizeDurableRoute(route router.Route) error {
 	return c.authorizeRead(&route, []byte(route.Prefix()+strings.ReplaceAll(route.Channel, ".", "/")))
 }
 
 // durableID returns the durable subscription that f names for this client, or nil if it names none.
 func (c *Conn) durableID(f *frame.Frame) (*bridge.DurableID, error) {
-	return headers.DurableID(f, c.userName, c.env.Limits.ID)
+	return headers.DurableID(f, c.namingClient())
+}
+
+// namingClient returns the properties of the connection that the names of its subscriptions depend on.
+func (c *Conn) namingClient() headers.Client {
+	return headers.Client{UserName: c.userName, ClientID: c.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID}
 }

@@ -11,7 +11,7 @@ import (
 const maxCopies = 32
 
 var errTooManyCopies = clienterr.Newf("too many overlapping topic subscriptions, "+
-	"one user may have at most %d different wildcard layouts and x-group names", maxCopies)
+	"one user may have at most %d different wildcard layouts and x-group or x-queue-name names", maxCopies)
 
 // Overlaps limits how many of a user's NATS subscriptions can match the same topic message. NATS sends a copy for each
 // of them over a connection that all users share. Subscriptions with the same subject and group get one copy together.

@@ -1,0 +1,115 @@
+package bridge
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/router"
+)
+
+// DurableNaming says how a client names a durable subscription. Each value has its own set of names.
+type DurableNaming string
+
+const (
+	// NamedBySubscriptionName is the naming of ActiveMQ and Artemis: a client id and a subscription name.
+	NamedBySubscriptionName DurableNaming = ""
+	// NamedByID is the default naming of RabbitMQ: the destination and the id header.
+	NamedByID DurableNaming = "id"
+	// NamedByQueueName is the naming of RabbitMQ for a client that sends x-queue-name.
+	NamedByQueueName DurableNaming = "x-queue-name"
+)
+
+// DurableID identifies a durable subscription. With NamedByID, the subscription's route is also part of its name.
+type DurableID struct {
+	// Identity is the user who can attach to the subscription.
+	Identity string
+	// ClientID separates the subscriptions of one user's applications. It may be empty.
+	ClientID string
+	// Name is the name that the client chose.
+	Name   string
+	Naming DurableNaming
+	// IsVirtualTopicQueue is true if the subscription implements a consumer queue of an ActiveMQ-style virtual topic.
+	// Such a subscription has no Identity, and Name is the queue's channel.
+	IsVirtualTopicQueue bool
+
+	// The remaining fields do not distinguish subscriptions. Only SubscribeDurable uses them.
+
+	// Owner is the user whose share a new subscription counts towards (see package share), or empty.
+	Owner string
+	// Expires is how long a new subscription may have no subscriber before NATS deletes it. 0 means no limit.
+	Expires time.Duration
+}
+
+func shortHash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
+}
+
+// consumerPrefix returns the part of the consumer's name that does not depend on the route. The hashed text starts
+// differently in each case, so a client cannot choose a name that stands for another subscription.
+func (id DurableID) consumerPrefix() string {
+	switch {
+	case id.IsVirtualTopicQueue:
+		return durableConsumerPrefix + shortHash("queue:"+id.Name)
+	case id.Naming == NamedBySubscriptionName && id.ClientID == "":
+		return durableConsumerPrefix + shortHash(strconv.Itoa(len(id.Identity))+":"+id.Identity+id.Name)
+	}
+	return durableConsumerPrefix + shortHash(fmt.Sprintf("%q%q%q%q", id.Naming, id.Identity, id.ClientID, id.Name))
+}
+
+// consumerName returns the name of the JetStream consumer of a subscription to route.
+func (id DurableID) consumerName(route router.Route) string {
+	if id.Naming != NamedByID {
+		return id.consumerPrefix()
+	}
+	return id.consumerPrefix() + "_" + shortHash(fmt.Sprintf("%q%q%q", route.Prefix(), route.Channel, route.Filter))
+}
+
+// fetchDurable returns the consumer of a durable subscription in a stream, or ErrNoDurable. The route is the zero value
+// if the client has not named the destination.
+func (b *Bridge) fetchDurable(ctx context.Context, streamName string, route router.Route, id DurableID) (jetstream.Consumer, error) {
+	name, hasRoute := id.consumerPrefix(), route != router.Route{}
+	if hasRoute {
+		name = id.consumerName(route)
+	} else if id.Naming == NamedByID {
+		names, err := b.consumerNames(ctx, streamName)
+		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return nil, err
+		}
+		switch names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, name) }); {
+		case len(names) > 1:
+			return nil, ErrDurableAmbiguous
+		case len(names) == 1:
+			name = names[0]
+		}
+	}
+	c, err := b.cfg.Broker.JS.Consumer(ctx, streamName, name)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) && (id.Naming == NamedByID || id.ClientID != "") {
+		// A consumer without namingMetadataKey was created when only the identity and the name identified a
+		// subscription. It stays in use until the client deletes it, so that its backlog is not lost.
+		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, DurableID{Identity: id.Identity, Name: id.Name}.consumerPrefix())
+		if err == nil {
+			if cfg := c.CachedInfo().Config; cfg.Metadata[namingMetadataKey] != "" || hasRoute && !hasDestination(cfg, route) {
+				return nil, ErrNoDurable
+			}
+		}
+	}
+	if errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, ErrNoDurable
+	}
+	return c, err
+}
+
+// hasDestination reports whether the consumer of a durable subscription was created for route.
+func hasDestination(cfg jetstream.ConsumerConfig, route router.Route) bool {
+	return consumerFilters(cfg)[0] == subjectFilter(route) && cfg.Metadata[routingPatternMetadataKey] == route.Filter
+}

@@ -1,0 +1,183 @@
+package headers
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
+)
+
+// The range of x-expires on a durable subscription. A smaller value counts as minDurableExpiry, so that an attached
+// subscriber has time to show NATS that the subscription is in use.
+const (
+	minDurableExpiry = time.Second
+	maxDurableExpiry = 100 * 365 * 24 * time.Hour
+)
+
+// Client describes the connection that names a subscription.
+type Client struct {
+	// UserName is the client's identity. ClientID is the client-id header of its CONNECT, which is not verified.
+	UserName, ClientID string
+	Version            frame.Version
+	// MaxNameBytes limits the name of a subscription and the ClientID. 0 means no limit.
+	MaxNameBytes int
+}
+
+// hasValue reports whether f has the header with the given value, in any case.
+func hasValue(f *frame.Frame, name, value string) bool {
+	v, _ := f.Lookup(name)
+	return bytes.EqualFold(v, []byte(value))
+}
+
+// hasDurableFlag reports whether f has durable:true or its old spelling persistent:true.
+func hasDurableFlag(f *frame.Frame) bool {
+	return hasValue(f, "durable", "true") || hasValue(f, "persistent", "true")
+}
+
+// hasQueueName reports whether f has x-queue-name. As in RabbitMQ, an empty value is no name.
+func hasQueueName(f *frame.Frame) bool { return !hasValue(f, "x-queue-name", "") }
+
+// asksForDurableQueue reports whether the RabbitMQ headers of a SUBSCRIBE create a durable subscription, or whether
+// those of an UNSUBSCRIBE delete one.
+//
+// RabbitMQ deletes the queue of a topic subscription with its last consumer, unless the SUBSCRIBE has
+// auto-delete:false. natstomp is more careful with durable:true, which is enough unless another header contradicts it.
+func asksForDurableQueue(f *frame.Frame) bool {
+	switch {
+	case f.Command == frame.Unsubscribe:
+		return hasDurableFlag(f)
+	case hasValue(f, "auto-delete", "false"):
+		return hasDurableFlag(f) || hasQueueName(f)
+	}
+	return hasValue(f, "durable", "true") && !hasValue(f, "auto-delete", "true") && !hasValue(f, "exclusive", "true")
+}
+
+// DurableID returns the id of the durable subscription that a SUBSCRIBE or UNSUBSCRIBE names, or nil if it names none.
+// It returns an error if the name or the client's id is empty, too long or not UTF-8. See docs/reference/topics.md for
+// the rules.
+func DurableID(f *frame.Frame, client Client) (*bridge.DurableID, error) {
+	if _, err := Bool(f, "durable"); err != nil {
+		return nil, err
+	}
+	id := bridge.DurableID{Identity: client.UserName}
+	_, header, isNamed := Lookup(f, "durable-subscription-name")
+	switch {
+	case isNamed:
+		// Without authentication, the client-id is the identity. It then adds nothing to the name.
+		if client.ClientID != client.UserName {
+			id.ClientID = client.ClientID
+		}
+	case !asksForDurableQueue(f):
+		// RabbitMQ requires an id with persistent:true. ActiveMQ ignores that header, but requires an id since 1.1.
+		if hasValue(f, "persistent", "true") && hasValue(f, "id", "") && client.Version > frame.V10 {
+			return nil, clienterr.Newf("header persistent on %s requires an id header", f.Command)
+		}
+		return nil, nil
+	case hasQueueName(f):
+		id.Naming, header = bridge.NamedByQueueName, "x-queue-name"
+	case hasValue(f, "id", ""):
+		return nil, clienterr.Newf("header durable on %s requires an id header with the name of the durable subscription", f.Command)
+	default:
+		id.Naming, header = bridge.NamedByID, "id"
+	}
+	name, _ := f.Lookup(header)
+	id.Name = string(name)
+	switch limit := client.MaxNameBytes; {
+	case id.Name == "":
+		return nil, clienterr.Newf("header %s is empty; it must contain the name of the durable subscription", header)
+	case limit > 0 && len(id.Name) > limit:
+		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", header, limit, len(id.Name))
+	case limit > 0 && len(id.ClientID) > limit:
+		return nil, clienterr.Newf("header client-id of CONNECT too long for a durable subscription, limits.id is %d (got %d)",
+			limit, len(id.ClientID))
+	case !utf8.ValidString(id.Name):
+		return nil, clienterr.Newf("header %s must be valid UTF-8 because it is the name of the durable subscription", header)
+	case !utf8.ValidString(id.Identity) || !utf8.ValidString(id.ClientID):
+		return nil, clienterr.Newf(
+			"header client-id or login of CONNECT must be valid UTF-8 because it identifies the owner of the durable subscription")
+	}
+	return &id, nil
+}
+
+// MayReplaceDurable reports whether a SUBSCRIBE replaces a durable subscription of the same name that has another
+// destination or selector. That is ActiveMQ's rule. It requires a client-id, because without one, the subscription
+// could belong to another application of the same user.
+func MayReplaceDurable(f *frame.Frame, client Client) bool {
+	_, header, _ := Lookup(f, "durable-subscription-name")
+	return client.ClientID != "" && strings.HasPrefix(header, "activemq.")
+}
+
+// DurableExpiry returns how long the durable subscription id may be unused according to x-expires, or 0 if f does not
+// have that header. It also warns if x-queue-name has no effect.
+func DurableExpiry(f *frame.Frame, id *bridge.DurableID, warn WarnFunc) (time.Duration, error) {
+	if id.Naming != bridge.NamedByQueueName && hasQueueName(f) {
+		warn(compat.QueueNameOverridden, []byte("x-queue-name"))
+	}
+	d, ok, err := Milliseconds(f, "x-expires", time.Millisecond, maxDurableExpiry)
+	if !ok {
+		return 0, err
+	}
+	return max(d, minDurableExpiry), nil
+}
+
+// GroupName returns the NATS queue group of a non-durable subscription to a topic, or "" if it is in no group. Each
+// message goes to only one member of a group. GroupName returns an error if the group could lose messages because this
+// member filters them out.
+//
+// The group of x-group is open to all users. A subscription that has a named queue in RabbitMQ gets a group that is
+// private to userName.
+func GroupName(f *frame.Frame, userName string, route *router.Route) (string, error) {
+	name, err := publicGroupName(f)
+	if err != nil {
+		return "", err
+	}
+	const reason = "the group would lose the messages that this subscriber filters out"
+	privateName, header := privateGroupName(f, userName, route)
+	selector, _ := f.Lookup("selector")
+	switch {
+	case name == "":
+		name = privateName
+	case privateName != "":
+		return "", clienterr.Newf("headers x-group and %s cannot be used together on SUBSCRIBE; each selects a group", header)
+	case len(bytes.TrimSpace(selector)) > 0:
+		return "", clienterr.Newf("headers x-group and selector cannot be used together on SUBSCRIBE; " + reason)
+	case route.Filter != "":
+		return "", clienterr.Newf("header x-group requires that # appears only at the end of the routing key; " + reason)
+	default:
+		header = "x-group"
+	}
+	if isNoLocal, _ := Bool(f, "no-local"); isNoLocal && name != "" {
+		return "", clienterr.Newf("headers %s and no-local cannot be used together on SUBSCRIBE; "+reason, header)
+	}
+	return name, nil
+}
+
+// privateGroupName returns the group that stands for a RabbitMQ queue, and the header that asks for it. Both are empty
+// if RabbitMQ would give the subscription a queue of its own.
+func privateGroupName(f *frame.Frame, userName string, route *router.Route) (name, header string) {
+	var queue string
+	switch {
+	case hasValue(f, "exclusive", "true"):
+	case hasQueueName(f):
+		v, _ := f.Lookup("x-queue-name")
+		header, queue = "x-queue-name", string(v)
+	case hasDurableFlag(f) && hasValue(f, "auto-delete", "true") && !hasValue(f, "id", ""):
+		id, _ := f.Lookup("id")
+		header, queue = "auto-delete", fmt.Sprintf("%q%q", route.Channel, id)
+	}
+	if header == "" {
+		return "", ""
+	}
+	// Members with different filters are in different groups, so that none drops a message that another one wants. The
+	// name is longer than maxGroupNameLength, so x-group cannot select it.
+	selector, _ := f.Lookup("selector")
+	return fmt.Sprintf("user.%x", sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q%q", userName, header, queue, route.Filter, selector))), header
+}

@@ -96,6 +96,7 @@ type Bridge struct {
 	missingStreamCount       atomic.Uint64 // streams that were missing from the store at startup
 	deletedQueueCount        atomic.Uint64
 	droppedGroupMessageCount atomic.Uint64
+	trimmedMessageCount      atomic.Uint64
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -180,6 +181,8 @@ type Stats struct {
 	// DroppedDurableMessages counts topic messages that this node has dropped from the backlogs of durable
 	// subscriptions, because their stream was full.
 	DroppedDurableMessages uint64
+	// TrimmedMessages counts the messages that this node has dropped from queues that exceeded their MaxLengthBytes.
+	TrimmedMessages uint64
 }
 
 // Stats returns the counters.
@@ -187,6 +190,7 @@ func (b *Bridge) Stats() Stats {
 	s := Stats{
 		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
 		DroppedGroupMessages: b.droppedGroupMessageCount.Load(), DroppedDurableMessages: b.storedTopics.trimmer.DroppedCount(),
+		TrimmedMessages: b.trimmedMessageCount.Load(),
 	}
 	s.ExpiredMessages += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreamCount.Load()

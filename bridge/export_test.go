@@ -24,7 +24,7 @@ func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r st
 // StoreOnce stores messages in a queue unless an earlier call used the same id. The done callback reports whether the
 // id had been used before.
 func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, err error)) {
-	q, err := b.queues.getOrCreateQueue(sends[0].Route, "", 0)
+	q, err := b.queues.getOrCreateQueue(sends[0].Route, "", nil, false)
 	if err != nil {
 		done(false, err)
 		return

@@ -1,19 +1,21 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queuelength"
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/queueusage"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -61,8 +63,14 @@ type queue struct {
 	// creationCount and deletionCount are the numbers of goroutines that are creating and deleting the queue.
 	creationCount, deletionCount atomic.Int32
 	// requestedExpiryMillis is how long the queue may be unused before it is deleted, in milliseconds. The value comes
-	// from a SUBSCRIBE or from the stream's metadata. 0 means that no expiry was requested.
+	// from a frame or from the stream's metadata. 0 means that no expiry was requested.
 	requestedExpiryMillis atomic.Int64
+	// requestedArguments are those with which the stream is created or recreated. arguments are those in effect, and
+	// come only from the settings and the stream's metadata. Neither is nil.
+	requestedArguments atomic.Pointer[queueargs.Arguments]
+	arguments          atomic.Pointer[loadedArguments]
+	meter              *queuelength.Meter
+	trimmedAtBytes     atomic.Int64 // the value of PublishWindow.PublishedBytes at the last trim; -1 if a trim is due
 
 	activity queueusage.Activity
 }
@@ -91,6 +99,9 @@ func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 	st.EnsureExists = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
 	q.consumer.IsRecreatedWithStream, q.consumer.Policy = true, q.settings.Policy
+	q.meter = queuelength.New(queuelength.Config{Broker: qm.b.cfg.Broker, Stream: st.Name, Subject: subject, Arguments: q.settings.Arguments})
+	qm.loadArguments(q, &jetstream.StreamInfo{})
+	q.trimmedAtBytes.Store(-1)
 	q.owner.Store(owner)
 	q.activity.MarkUsed()
 	return q
@@ -100,26 +111,29 @@ func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 // belongs to owner, which may be empty (see package share). If there is no room for it, the error wraps ErrQueueLimit
 // or share.ErrQueues.
 func (b *Bridge) EnsureQueue(route router.Route, owner string) error {
-	_, err := b.queues.getOrCreateQueue(route, owner, 0)
+	_, err := b.queues.getOrCreateQueue(route, owner, nil, false)
 	return err
 }
 
 // getOrCreateQueue returns the route's queue. It blocks while the queue is created on NATS.
 //
-// If idleExpiry is positive and this call creates the queue, the queue is deleted after being unused for that long. An
-// existing queue gets no expiry, because it may hold the messages of other clients.
-func (qm *queueManager) getOrCreateQueue(route router.Route, owner string, idleExpiry time.Duration) (*queue, error) {
+// If this call creates the queue, the queue gets the arguments of request, which may be nil. An existing queue keeps its
+// arguments, because it may hold the messages of other clients.
+func (qm *queueManager) getOrCreateQueue(route router.Route, owner string, request *queueargs.Request, isForConsumer bool) (*queue, error) {
 	for attempt := 1; ; attempt++ {
 		q, err := qm.lookupOrRegister(route, owner)
-		if err != nil || q.isReady.Load() {
-			return q, err
+		if err != nil {
+			return nil, err
 		}
-		if idleExpiry > 0 {
-			q.requestedExpiryMillis.CompareAndSwap(0, max(idleExpiry.Milliseconds(), 1))
+		if !q.isReady.Load() {
+			err = qm.ensureExists(q, owner, request, isForConsumer)
+		}
+		if err == nil && request != nil {
+			qm.handleRepeatedArguments(q, request)
 		}
 		// After share.ErrQueues, the table knows the owner's queues on other nodes, so the next attempt can evict one.
 		// The error may also be that of another user who tried to create the same queue at the same time.
-		if err := qm.ensureExists(q, owner); !errors.Is(err, share.ErrQueues) || attempt == maxCreationAttempts {
+		if err == nil || !errors.Is(err, share.ErrQueues) || attempt == maxCreationAttempts {
 			return q, err
 		}
 	}
@@ -147,13 +161,16 @@ func (qm *queueManager) lookupOrRegister(route router.Route, owner string) (*que
 func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
 
 // ensureExists creates the queue's stream and consumer if they are missing. Concurrent callers share one attempt, and a
-// new stream belongs to the owner that the first of them passed.
-func (qm *queueManager) ensureExists(q *queue, owner string) error {
+// new stream gets the owner and the arguments that the first of them passed.
+func (qm *queueManager) ensureExists(q *queue, owner string, request *queueargs.Request, isForConsumer bool) error {
 	q.creationCount.Add(1)
 	defer q.creationCount.Add(-1)
 	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) {
 		if !q.stream.IsKnownToExist() {
 			q.owner.Store(owner)
+		}
+		if !q.isReady.Load() {
+			q.requestArguments(cmp.Or(request, &queueargs.Request{}).Arguments, isForConsumer)
 		}
 		return nil, qm.b.Streams.Retry(q.stream.EnsureExists)
 	})
@@ -174,7 +191,7 @@ func (qm *queueManager) unregister(q *queue) {
 // caller must call removeSubscription afterwards.
 func (qm *queueManager) addSubscription(route router.Route, opts QueueOptions) (*queue, error) {
 	for {
-		q, err := qm.getOrCreateQueue(route, opts.Owner, opts.IdleExpiry)
+		q, err := qm.getOrCreateQueue(route, opts.Owner, opts.Arguments, true)
 		if err != nil {
 			return nil, err
 		}
@@ -188,6 +205,7 @@ func (qm *queueManager) addSubscription(route router.Route, opts QueueOptions) (
 			qm.removeSubscription(q)
 			return nil, err
 		}
+		qm.trim(q)
 		return q, nil
 	}
 }
@@ -206,11 +224,11 @@ func (qm *queueManager) announceQueueUse(q *queue) error {
 	return qm.b.Streams.Retry(q.stream.EnsureExists)
 }
 
-// applyAutoDelete makes the queue expire after it has been unused for QueueSettings.AutoDeleteDelay, by storing that
-// duration in the stream's metadata. It is called on SUBSCRIBE, because AutoDeleteDelay applies only to queues that
+// applyAutoDelete makes an auto-delete queue expire after it has been unused for its delay, by storing that
+// duration in the stream's metadata. It is called on SUBSCRIBE, because the delay applies only to queues that
 // have had a subscription.
 func (qm *queueManager) applyAutoDelete(q *queue) error {
-	expiryMillis := q.settings.AutoDeleteDelay.Milliseconds()
+	expiryMillis := q.autoDeleteDelay(q.arguments.Load().Arguments).Milliseconds()
 	if requestedMillis := q.requestedExpiryMillis.Load(); expiryMillis == 0 || requestedMillis > 0 && requestedMillis <= expiryMillis {
 		return nil
 	}
@@ -246,9 +264,8 @@ func (qm *queueManager) removeSubscription(q *queue) {
 
 // QueueOptions holds the options of a SUBSCRIBE to a queue.
 type QueueOptions struct {
-	// IdleExpiry is the idle time after which the queue is deleted with its messages. It applies only if this
-	// subscription creates the queue. 0 means no expiry is requested.
-	IdleExpiry time.Duration
+	// Arguments, if not nil, configure the queue if this subscription creates it.
+	Arguments *queueargs.Request
 	// Priority ranges from 0 to 9. On a prioritized queue, subscriptions with a higher value are served first.
 	Priority int
 	// Owner owns the queue if this subscription creates it (see package share). It may be empty.
@@ -287,6 +304,7 @@ func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int
 		DeliveryOptions: deliveryOpts.ForRoute(route), Receiver: r,
 	}
 	if route.Binding == nil {
+		b.queues.trim(b.queues.table.Get(route.Channel))
 		return browse.Start(cfg)
 	}
 	consumer, info, err := b.bindings.findConsumer(route.Binding)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -52,10 +53,17 @@ type QueueSettings struct {
 	MaxBytes int64
 	// MaxAge is how long the queue retains a message. 0 means forever.
 	MaxAge time.Duration
+	// MaxLength, MaxLengthBytes and Overflow take precedence over the queueargs.Arguments of the same names, unless
+	// they are zero.
+	MaxLength, MaxLengthBytes int64
+	Overflow                  string
 	// Policy determines how subscriptions share the queue.
 	Policy stream.DispatchPolicy
 	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
 	IdleExpiry time.Duration
+	// HasOwnExpiry is true if IdleExpiry was set for this queue in particular. It then replaces a client's expiry.
+	// Otherwise the shorter of the two applies.
+	HasOwnExpiry bool
 	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
 	AutoDeleteDelay time.Duration
 	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
@@ -100,6 +108,11 @@ func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
+	requested := *q.requestedArguments.Load()
+	q.settings.Arguments(requested).ApplyMaxLength(&c)
+	if encoded := requested.Encode(); encoded != "" {
+		c.Metadata[queueargs.MetadataKey] = encoded
+	}
 	if expiryMillis := q.requestedExpiryMillis.Load(); expiryMillis > 0 {
 		c.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
 	}
@@ -123,8 +136,12 @@ func streamNeedsUpdate(current, desired jetstream.StreamConfig) bool {
 	return !slices.Equal(current.Subjects, desired.Subjects) || current.MaxBytes != desired.MaxBytes || current.MaxAge != desired.MaxAge ||
 		current.Duplicates != desired.Duplicates || current.Discard != desired.Discard || current.AllowMsgTTL != desired.AllowMsgTTL ||
 		current.AllowAtomicPublish != desired.AllowAtomicPublish || current.AllowDirect != desired.AllowDirect ||
-		current.AllowBatchPublish != desired.AllowBatchPublish ||
+		current.AllowBatchPublish != desired.AllowBatchPublish || maxLengthDiffers(current, desired) ||
 		current.Metadata[channelMetadataKey] != desired.Metadata[channelMetadataKey] || current.Metadata[expiryMetadataKey] != desired.Metadata[expiryMetadataKey]
+}
+
+func maxLengthDiffers(a, b jetstream.StreamConfig) bool {
+	return max(a.MaxMsgsPerSubject, 0) != max(b.MaxMsgsPerSubject, 0) || a.DiscardNewPerSubject != b.DiscardNewPerSubject
 }
 
 // baseConsumerConfig returns the settings common to the consumers of queues and durable subscriptions.

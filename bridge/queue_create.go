@@ -90,8 +90,16 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	if err := qm.ensureConsumer(ctx, q, info); err != nil {
 		return err
 	}
-	q.loadExpiry(existingConfig.Metadata)
+	qm.loadArguments(q, info)
 	q.owner.Store(share.Owner(existingConfig.Metadata))
+	// The operator may have set a length limit after the queue was created.
+	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" {
+		if q.arguments.Load().ApplyMaxLength(&existingConfig); maxLengthDiffers(info.Config, existingConfig) {
+			if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, existingConfig); err != nil {
+				return fmt.Errorf("applying max_length from queues.settings: %w", err)
+			}
+		}
+	}
 	return qm.b.enableStreamFeatures(ctx, existingConfig, q.subject, q.stream.DedupMarkerSubject(">"))
 }
 

@@ -38,13 +38,13 @@ const (
 var ErrInUse = queueusage.ErrInUse
 
 // idleExpiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
-// subscription ask for an expiry, the shorter time applies.
+// client ask for an expiry, the shorter time applies, except with QueueSettings.HasOwnExpiry.
 func (q *queue) idleExpiry() time.Duration {
 	requestedExpiry, configuredExpiry := time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.settings.IdleExpiry
 	switch {
 	case q.settings.IsDeclared:
 		return 0
-	case requestedExpiry == 0 || configuredExpiry > 0 && configuredExpiry < requestedExpiry:
+	case q.settings.HasOwnExpiry && q.settings.AutoDeleteDelay == 0, requestedExpiry == 0 || configuredExpiry > 0 && configuredExpiry < requestedExpiry:
 		return configuredExpiry
 	}
 	return requestedExpiry

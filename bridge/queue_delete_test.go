@@ -18,6 +18,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -259,7 +260,7 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 func (node *testNode) subscribeWithExpiry(destination string, idleExpiry time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{IdleExpiry: idleExpiry}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{Arguments: &queueargs.Request{Arguments: queueargs.Arguments{Expires: idleExpiry}}}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}

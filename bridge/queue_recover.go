@@ -31,10 +31,11 @@ func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams
 		qm.b.hasRecoveredQueues = true
 	}
 	qm.expiryLoopWG.Go(qm.runExpiryLoop)
+	qm.expiryLoopWG.Go(qm.runTrimLoop)
 	return nil
 }
 
-// stop ends the expiry loop and waits for it.
+// stop ends the expiry and trim loops and waits for them.
 func (qm *queueManager) stop() {
 	qm.stopDeletions()
 	qm.expiryLoopWG.Wait()
@@ -94,7 +95,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 		return nil, false // The stream has a queue's metadata, but not that queue's stream name.
 	}
 	q := qm.newQueue(channel, route.Subject, share.Owner(streamConfig.Metadata))
-	q.loadExpiry(streamConfig.Metadata)
+	qm.loadArguments(q, info)
 	if q.activity.SetLastUse(info.Created); info.State.LastTime.After(info.Created) {
 		q.activity.SetLastUse(info.State.LastTime)
 	}
@@ -153,8 +154,8 @@ func (qm *queueManager) registerDiscovered(info *jetstream.StreamInfo) {
 			qm.table.Add(q.channel, q)
 		}
 	} else if q.stream.Name == info.Config.Name {
-		if q.stream.IsKnownToExist() {
-			q.loadExpiry(info.Config.Metadata) // Another node may have changed the stream's idle expiry.
+		if q.stream.IsKnownToExist() && q.creationCount.Load() == 0 && !info.Created.Before(q.arguments.Load().streamCreatedAt) {
+			qm.loadArguments(q, info) // Another node may have changed the idle expiry, or recreated the queue.
 		}
 		q.loadOwner(info.Config.Metadata)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -66,6 +67,8 @@ type Send struct {
 	// ReserveRoom makes SendQueue check that the queue has room, so that it reports a full queue before it returns.
 	// The route must not have a binding.
 	ReserveRoom bool
+	// QueueArguments, if not nil, configure the queue if this SEND creates it.
+	QueueArguments *queueargs.Request
 }
 
 // NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
@@ -194,7 +197,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 			defer endClaim() // Later publishes are queued behind this one, so they cannot take its room.
 		}
 		if err == nil {
-			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes)
+			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes, batch.Length)
 		}
 		switch {
 		case err == nil && sends[0].Route.Pattern == router.Events:
@@ -243,6 +246,8 @@ type Batch struct {
 	Messages []*nats.Msg
 	// Bytes is an upper bound on the room that the messages need in the stream.
 	Bytes int
+	// Length is what the messages count towards the length limits of a queue.
+	Length window.Length
 }
 
 // NewBatch builds the NATS messages for one or more SENDs to the same stream, and creates the stream if necessary.
@@ -255,17 +260,25 @@ func (b *Bridge) NewBatch(sends []Send, sentAt time.Time) (Batch, error) {
 func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batch, error) {
 	batch := Batch{Messages: buf}
 	for i := range sends {
-		st, subject, err := b.resolveStreamAndSubject(sends[i].Route, sends[i].Options.Owner)
+		s := &sends[i]
+		st, subject, ttl, err := b.resolveStreamAndSubject(s)
 		if err != nil {
 			return Batch{}, err
 		}
-		m := sends[i].natsMessage(subject, sentAt)
+		if ttl > 0 {
+			limited := *s
+			limited.Options.limitLifetime(ttl, sentAt)
+			s = &limited
+		}
+		m := s.natsMessage(subject, sentAt)
 		st.ExpectStream(m)
-		storedBytes, err := b.Streams.CheckMessageSize(m, sends[i].spareHeaderBytes(), true)
+		storedBytes, err := b.Streams.CheckMessageSize(m, s.spareHeaderBytes(), true)
 		if err != nil {
 			return Batch{}, err
 		}
 		batch.Stream, batch.Messages, batch.Bytes = st, append(batch.Messages, m), batch.Bytes+storedBytes
+		batch.Length.Messages++
+		batch.Length.BodyBytes += int64(len(m.Data))
 	}
 	return batch, b.cfg.Broker.ReserveDiskSpace(batch.Bytes)
 }
@@ -307,24 +320,29 @@ func StreamName(route router.Route) string {
 	return QueueStream(route.Channel)
 }
 
-// resolveStreamAndSubject returns the stream and subject in which a SEND to the route is stored. It creates the stream
-// if necessary. A new queue belongs to owner.
-func (b *Bridge) resolveStreamAndSubject(route router.Route, owner string) (st *stream.Stream, subject string, err error) {
+// resolveStreamAndSubject returns the stream and subject in which a SEND is stored. It creates the stream if necessary.
+// ttl is the lifetime that the queue's arguments give each message, or 0.
+func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject string, ttl time.Duration, err error) {
+	route := s.Route
 	switch {
 	case route.Pattern == router.Events:
 		st, err = b.storedTopics.streamForSubject(route.Subject)
-		return st, route.Subject, err
+		return st, route.Subject, 0, err
 	case route.Binding != nil:
-		return b.bindings.resolveStreamAndSubject(route)
+		st, subject, err = b.bindings.resolveStreamAndSubject(route)
+		return st, subject, 0, err
 	case route.Pattern == router.Store:
 		st, err = b.storeStream.open()
-		return st, route.Subject, err
+		return st, route.Subject, 0, err
 	}
-	q, err := b.queues.getOrCreateQueue(route, owner, 0)
+	q, err := b.queues.getOrCreateQueue(route, s.Options.Owner, s.QueueArguments, false)
 	if err != nil {
-		return nil, "", err
+		return nil, "", 0, err
 	}
-	return q.stream, q.subject, nil
+	if q.settings.MaxAge == 0 { // JetStream applies the operator's max_age itself.
+		ttl = q.arguments.Load().MessageTTL
+	}
+	return q.stream, q.subject, ttl, nil
 }
 
 // SameStream reports whether SENDs to the two routes are stored in the same stream.

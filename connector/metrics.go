@@ -41,6 +41,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.PullRequests, m.ExpiredMessages, m.DeletedQueues = stats.PullRequests, stats.ExpiredMessages, stats.DeletedQueues
 		m.GroupMessagesLost = stats.DroppedGroupMessages
 		m.DurableMessagesLost = stats.DroppedDurableMessages
+		m.TrimmedMessages = stats.TrimmedMessages
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.QueueTotals = s.adminService.QueueTotals()

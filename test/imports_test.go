@@ -49,6 +49,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/compatlog": {"connector/internal/admin", "connector/internal/clienterr", "router/compat"},
 	"connector/internal/headers": {
+		"bridge/queueargs",
 		"bridge", "bridge/stream", "connector/config", "connector/frame", "connector/internal/clienterr", "router",
 		"router/compat",
 		"router/exchange",
@@ -73,6 +74,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/session": {
 		"connector/internal/compatlog",
+		"bridge/queueargs",
 		"authz", "bridge", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
 		"bridge/share",
 		"bridge/user", "connector/auth", "connector/config", "connector/frame", "connector/internal/ackwindow",
@@ -113,10 +115,12 @@ var allowedImports = map[string][]string{
 		"bridge/message", "connector/auth", "connector/config", "connector/resolve", "router", "router/exchange",
 	},
 	"connector/resolve": {
+		"bridge/queueargs",
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
 	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {
+		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
 		"bridge/backlog",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
@@ -131,13 +135,16 @@ var allowedImports = map[string][]string{
 	"bridge/internal/rotation": {},
 	"bridge/internal/window":   {"bridge/broker"},
 	"bridge/message":           {"bridge/fairqueue", "connector/frame", "router", "router/selector"},
-	"bridge/monitor":           {"bridge/broker", "router"},
+	"bridge/monitor":           {"bridge/broker", "bridge/queueargs", "router"},
 	"bridge/native":            {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":             {"bridge/broker"},
 	"bridge/pacer":             {},
+	"bridge/queueargs":         {},
+	"bridge/queuelength":       {"bridge/broker", "bridge/browse", "bridge/internal/window", "bridge/queueargs", "bridge/stream"},
 	"bridge/queuetable":        {"bridge/share"},
 	"bridge/queueusage":        {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
+		"bridge/queueargs",
 		"bridge/internal/window", "bridge/warning",
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
@@ -156,6 +163,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
+		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
 		"bridge/backlog",
 		"bridge/clusterlock", "bridge/queueusage",

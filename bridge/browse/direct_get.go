@@ -9,13 +9,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// batchRequest is the body of a batched Direct Get request (NATS ADR-31). The server sends the messages to the reply
+// BatchRequest is the body of a batched Direct Get request (NATS ADR-31). The server sends the messages to the reply
 // inbox one by one.
-type batchRequest struct {
+type BatchRequest struct {
 	Sequence    uint64 `json:"seq"`
 	Subject     string `json:"next_by_subj"`
 	MaxMessages int    `json:"batch"`
@@ -25,21 +26,30 @@ type batchRequest struct {
 // readBatch fetches the next messages with one Direct Get request and delivers them. hasMore is false if the responding
 // server has no further messages. That server may be a lagging replica.
 func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
-	nc := r.Broker.ControlConn
+	params := BatchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.FreeBytes(), stream.MaxPageBytes)}
+	if r.Limit > 0 {
+		params.MaxMessages = min(params.MaxMessages, r.Limit-r.numDelivered)
+	}
+	return GetBatch(ctx, r.Broker, r.Stream, params, r.lastSeq, r.handleMessage)
+}
+
+// GetBatch sends one Direct Get request to a stream, and calls handle for each message up to lastSeq. It stops at the
+// first error of handle. hasMore is false if the responding server, which may be a lagging replica, has no further
+// messages up to lastSeq.
+func GetBatch(ctx context.Context, b *broker.Broker, streamName string, params BatchRequest, lastSeq uint64,
+	handle func(m *nats.Msg, seq uint64, storedAt time.Time) error,
+) (hasMore bool, err error) {
+	nc := b.ControlConn
 	sub, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
-	params := batchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.FreeBytes(), stream.MaxPageBytes)}
-	if r.Limit > 0 {
-		params.MaxMessages = min(params.MaxMessages, r.Limit-r.numDelivered)
-	}
 	request, err := json.Marshal(params)
 	if err != nil {
 		return false, err
 	}
-	if err := nc.PublishRequest(r.Client.APIPrefix+"DIRECT.GET."+r.Stream, sub.Subject, request); err != nil {
+	if err := nc.PublishRequest(b.APIPrefix()+"DIRECT.GET."+streamName, sub.Subject, request); err != nil {
 		return false, err
 	}
 	for range params.MaxMessages {
@@ -55,10 +65,10 @@ func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 			numPending := m.Header.Get("Nats-Num-Pending")
 			return numPending != "" && numPending != "0", nil
 		}
-		if seq > r.lastSeq {
+		if seq > lastSeq {
 			return false, nil
 		}
-		if err := r.handleMessage(&nats.Msg{Subject: message.LastHeaderValue(m.Header, "Nats-Subject"), Header: m.Header, Data: m.Data}, seq, storedAt); err != nil {
+		if err := handle(&nats.Msg{Subject: message.LastHeaderValue(m.Header, "Nats-Subject"), Header: m.Header, Data: m.Data}, seq, storedAt); err != nil {
 			return false, err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -51,6 +52,8 @@ type Queue struct {
 	Created time.Time
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxBytes uint64
+	// Arguments are those with which a client created the queue. The operator's settings may override them.
+	Arguments queueargs.Arguments
 	// TotalStoredCount counts the messages added since Created. TotalRemovedCount counts those that were acked, expired
 	// or purged.
 	TotalStoredCount, TotalRemovedCount uint64
@@ -212,7 +215,7 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 		}
 		s := &info.State
 		q := Queue{
-			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created,
+			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created, Arguments: queueargs.FromStream(&info.Config),
 			MessageCount: s.Msgs, Bytes: s.Bytes, MaxBytes: uint64(max(info.Config.MaxBytes, 0)),
 			subject: subject, TotalStoredCount: s.LastSeq, TotalRemovedCount: s.LastSeq - s.Msgs, subjectCount: s.NumSubjects, cluster: info.Cluster,
 		}

@@ -69,7 +69,10 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
 			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
-				return ErrAlreadyAcked
+				// In a queue that discards messages, a missing message need not have been consumed.
+				if !l.cfg.Bridge.DiscardsMessages(&streams[info.Stream].CachedInfo().Config) {
+					return ErrAlreadyAcked
+				}
 			} else if err != nil {
 				return err
 			}

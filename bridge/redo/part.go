@@ -188,7 +188,7 @@ func (l *Log) admitBatches(rec *redoRecord) (rs reservations, err error) {
 	for _, p := range rec.streamParts() {
 		w := p.batch.Stream.PublishWindow
 		endClaim := w.Claim(0)
-		if err := w.Admit(len(p.batch.Messages)+1, p.batch.Bytes); err != nil {
+		if err := w.Admit(len(p.batch.Messages)+1, p.batch.Bytes, p.batch.Length); err != nil {
 			endClaim()
 			return rs, err
 		}

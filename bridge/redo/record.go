@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -60,6 +61,8 @@ type storedSend struct {
 	Header  nats.Header
 	Body    []byte
 	Options bridge.SendOptions
+	// QueueArguments are the encoded arguments with which recovery recreates the queue if it has been deleted.
+	QueueArguments string
 	// HasPreviousBody is true if Body is omitted because it equals that of the previous message.
 	HasPreviousBody bool
 }
@@ -155,6 +158,9 @@ func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err err
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
 		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.NATSHeaders(), Body: s.Body, Options: s.Options})
+		if s.QueueArguments != nil {
+			stored.Sends[i].QueueArguments = s.QueueArguments.Encode()
+		}
 		if rec.hasPreviousBody(i) {
 			stored.Sends[i].Body, stored.Sends[i].HasPreviousBody = nil, true
 		}
@@ -205,6 +211,9 @@ func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id 
 			s.Body = rec.Sends[i-1].Body
 		}
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
+		if s.QueueArguments != "" {
+			rec.Sends[i].QueueArguments = &queueargs.Request{Arguments: queueargs.Decode(s.QueueArguments)}
+		}
 	}
 	rec.parts = splitIntoParts(rec.Sends)
 	for i, p := range rec.parts {

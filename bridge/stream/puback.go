@@ -52,7 +52,8 @@ func ParsePubAck(m *nats.Msg) error {
 	case ack.Error == nil:
 		return nil
 	case strings.Contains(ack.Error.Description, "maximum bytes exceeded"),
-		strings.Contains(ack.Error.Description, "maximum messages exceeded"):
+		strings.Contains(ack.Error.Description, "maximum messages exceeded"),
+		strings.Contains(ack.Error.Description, "maximum messages per subject exceeded"):
 		return ErrQueueFull
 	case ack.Error.ErrorCode == codeWrongStream:
 		return ErrBindingNotFound

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
@@ -14,7 +14,7 @@ import (
 
 const (
 	// AutoDeleteDelay is how long an auto-delete queue remains after its last consumer has left.
-	AutoDeleteDelay = 30 * time.Second
+	AutoDeleteDelay = queueargs.AutoDeleteDelay
 	// embeddedQueueMaxBytes is the size limit of a queue on the embedded NATS server when queues.max_bytes is auto.
 	embeddedQueueMaxBytes = 1 << 30
 )
@@ -23,13 +23,7 @@ const (
 // fills in its zero fields from the queues section. DeadLetterQueue is not filled in, because a client's choice takes
 // precedence over the general setting.
 func QueueSettingFor(q *config.Queues, channel string) config.QueueSetting {
-	var setting config.QueueSetting
-	for _, entry := range q.Settings {
-		if matchesQueuePattern(entry.Queue, channel) {
-			setting = entry
-			break
-		}
-	}
+	setting := findQueueSetting(q, channel)
 	if setting.AckTimeout == 0 {
 		setting.AckTimeout = q.AckTimeout
 	}
@@ -43,6 +37,16 @@ func QueueSettingFor(q *config.Queues, channel string) config.QueueSetting {
 		setting.Expires = q.Expires
 	}
 	return setting
+}
+
+// findQueueSetting returns the first entry of queues.settings that matches a channel, or the zero value.
+func findQueueSetting(q *config.Queues, channel string) config.QueueSetting {
+	for _, entry := range q.Settings {
+		if matchesQueuePattern(entry.Queue, channel) {
+			return entry
+		}
+	}
+	return config.QueueSetting{}
 }
 
 // matchesQueuePattern reports whether a channel matches a queue pattern. In the pattern, "*" matches any part of one
@@ -97,6 +101,8 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 		setting := QueueSettingFor(q, channel)
 		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
 		result.DeadLetterQueue = setting.DeadLetterQueue
+		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
+		result.HasOwnExpiry = findQueueSetting(q, channel).Expires > 0
 		if !result.IsDeclared && IsAutoDelete(q, channel) {
 			result.AutoDeleteDelay = AutoDeleteDelay
 		}

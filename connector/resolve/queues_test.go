@@ -34,7 +34,7 @@ func TestQueueSettings(t *testing.T) {
 		"a":        {MaxBytes: gib},
 		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, Policy: stream.Exclusive},
 		"a.c":      {MaxBytes: 5 << 20, Policy: stream.Prioritized},
-		"e-user7":  {MaxBytes: gib, IdleExpiry: time.Minute},
+		"e-user7":  {MaxBytes: gib, IdleExpiry: time.Minute, HasOwnExpiry: true},
 		"kept":     {MaxBytes: gib, IsDeclared: true},
 		"kept.too": {MaxBytes: gib, IsDeclared: true},
 	} {

@@ -52,8 +52,11 @@ func (w *Window) Claim(extraBytes int) (endClaim func()) {
 // While the stream has a claim, Admit may block to ask the server for the stream's size, and returns ErrFull if the
 // messages do not fit. Without a claim it leaves that check to JetStream. It returns ErrDeleted where Acquire returns
 // false.
-func (w *Window) Admit(messageCount, byteCount int) error {
-	if w.claimCount.Load() == 0 {
+//
+// If the Window has a length limit, Admit also returns ErrFull if length exceeds it, and may block for that check too.
+func (w *Window) Admit(messageCount, byteCount int, length Length) (err error) {
+	lengthLimit := w.lengthLimit.Load()
+	if w.claimCount.Load() == 0 && lengthLimit == nil {
 		if !w.Acquire(messageCount, byteCount) {
 			return ErrDeleted
 		}
@@ -67,7 +70,12 @@ func (w *Window) Admit(messageCount, byteCount int) error {
 		return broker.ErrTimeout
 	}
 	defer func() { <-w.admission }()
-	err := w.checkRoom(int64(byteCount))
+	if w.claimCount.Load() > 0 {
+		err = w.checkRoom(int64(byteCount))
+	}
+	if err == nil && lengthLimit != nil {
+		err = w.takeLength(*lengthLimit, length)
+	}
 	if err == nil && !w.Acquire(messageCount, byteCount) {
 		err = ErrDeleted
 	}

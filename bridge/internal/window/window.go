@@ -32,6 +32,9 @@ type Window struct {
 	claimCount      atomic.Int64
 	claimedBytes    atomic.Int64
 	lastMeasurement atomic.Pointer[measurement]
+	lengthLimit     atomic.Pointer[LengthLimit]
+	freeLength      Length    // guarded by admission; the room that this node may still use without asking the server
+	freeLengthAt    time.Time // guarded by admission; when the server was last asked
 
 	mu                              sync.Mutex
 	stateChanged                    sync.Cond

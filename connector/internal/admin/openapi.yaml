@@ -464,6 +464,10 @@ components:
         in_per_second: {type: number}
         out_per_second: {type: number}
         dead_letters: {type: integer}
+        arguments:
+          type: object
+          additionalProperties: {type: string}
+          description: "The arguments in effect, from the client that created the queue or from the settings. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete and dead_letter_queue. An argument that is not set is omitted."
         remark: {type: string, description: "A warning if the queue needs attention, and otherwise empty. The warnings are 'nearly full', 'not acknowledged', 'no consumers' and 'dead letters'."}
     Reader:
       type: object

@@ -29,6 +29,9 @@ type Queue struct {
 	InPerSecond     float64    `json:"in_per_second"`
 	OutPerSecond    float64    `json:"out_per_second"`
 	DeadLetterCount uint64     `json:"dead_letters"` // The number of messages in the dead-letter queue, dlq.<name>.
+	// Arguments holds the queue's arguments in effect, from its creator or from the settings. The keys are those of
+	// queues.settings, and auto_delete. It is never null.
+	Arguments map[string]string `json:"arguments"`
 	// Warning is a short warning if the queue needs attention, and otherwise empty.
 	Warning string `json:"remark"`
 }

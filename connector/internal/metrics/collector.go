@@ -52,6 +52,7 @@ var (
 	pullRequestsDesc         = newDesc("pulls_total", "Total pull requests sent to JetStream to fetch messages.")
 	outageDropsDesc          = newDesc("outage_drops_total", "Total topic messages sent without a receipt and dropped because NATS was unavailable.")
 	durableDropsDesc         = newDesc("durable_drops_total", "Total topic messages deleted to stay within store.max_bytes before all durable subscriptions received them.")
+	trimmedMessagesDesc      = newDesc("trimmed_messages_total", "Total messages that this node dropped from queues to stay within x-max-length-bytes or max_length_bytes.")
 	groupDropsDesc           = newDesc("group_drops_total", "Total topic messages lost because their x-group subscriber had left and no other member could receive them.")
 	publishRetriesDesc       = newDesc("publish_retries_total", "Total retries of publishes to JetStream.")
 	lostStreamsDesc          = newDesc("lost_streams_total", "Total streams that were deleted outside natstomp or lost stored messages.")
@@ -63,7 +64,7 @@ var (
 var serverDescs = []*prometheus.Desc{
 	connectionsDesc, acceptedConnsDesc, rejectedConnsDesc, framesReceivedDesc, framesSentDesc, bytesReceivedDesc, bytesSentDesc, deliveriesDesc, subscriptionsDesc,
 	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
-	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, publishRetriesDesc, lostStreamsDesc,
+	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, trimmedMessagesDesc, publishRetriesDesc, lostStreamsDesc,
 	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, compatWarningsDesc, waitingTransactionsDesc,
 }
 
@@ -129,6 +130,7 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitCounter(outageDropsDesc, s.SendsDroppedInOutage)
 	emitCounter(groupDropsDesc, s.GroupMessagesLost)
 	emitCounter(durableDropsDesc, s.DurableMessagesLost)
+	emitCounter(trimmedMessagesDesc, s.TrimmedMessages)
 	emitCounter(publishRetriesDesc, s.PublishRetries)
 	emitCounter(lostStreamsDesc, s.LostStreams)
 	s.QueueTotals.collect(emitGauge)

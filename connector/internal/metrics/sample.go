@@ -69,6 +69,8 @@ type Sample struct {
 	// DurableMessagesLost counts stored topic messages that were deleted to stay within store.max_bytes, although a
 	// durable subscription had not received them yet.
 	DurableMessagesLost uint64
+	// TrimmedMessages counts the messages that were dropped because their queue exceeded its length limit in bytes.
+	TrimmedMessages uint64
 	// PublishRetries counts how often the publish of a message to JetStream was retried.
 	PublishRetries uint64
 	// LostStreams counts the streams that were deleted from outside natstomp or lost their messages in a NATS restart.

@@ -106,6 +106,9 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
 			adminQueue.DeadLetterCount = messageCounts[redo.DLQChannel(route)]
 		}
+		if adminQueue.Arguments = map[string]string{}; !q.IsOperatorManaged {
+			adminQueue.Arguments = o.bridge.QueueArguments(q.Channel, q.Arguments).BySettingName()
+		}
 		if !q.OldestMessageAt.IsZero() {
 			adminQueue.OldestMessageAt = &q.OldestMessageAt
 		}

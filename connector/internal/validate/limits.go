@@ -97,6 +97,11 @@ func (v *validator) checkQueues(c Input) {
 		v.checkDeadLetterQueue(path+".dead_letter_queue", s.DeadLetterQueue)
 		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritDefaultHint)
 		v.checkMaxAge(path+".max_age", s.MaxAge)
+		checkMin(v, path+".max_length", s.MaxLength, 0, "0 means no limit")
+		checkMin(v, path+".max_length_bytes", s.MaxLengthBytes, 0, "0 means no limit")
+		if s.Overflow != "" {
+			v.checkOneOf(path+".overflow", s.Overflow, "drop-head", "reject-publish")
+		}
 		v.checkExpires(path+".expires", s.Expires, inheritDefaultHint)
 	})
 }

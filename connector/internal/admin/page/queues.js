@@ -165,6 +165,7 @@ export function queueView(name) {
             ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")]]),
           definitionList([["Destination", detail.destination], ["JetStream stream", detail.stream], ["JetStream consumer", detail.consumer],
             ["Dead letters", detail.dead_letters ? h("a", { href: `#/queues/${encodeName(`dlq.${detail.name}`)}` }, formatCount(detail.dead_letters)) : detail.name.startsWith("dlq.") ? "" : "0"]])),
+        Object.keys(detail.arguments).length > 0 && h("div", {}, h("h2", {}, "Arguments"), definitionList(Object.entries(detail.arguments))),
         h("h2", {}, "Consumers"), staticTable("Consumers", consumerColumns, detail.readers, "This queue has no consumers."));
     } catch (err) {
       if (err.name === "AbortError") throw err;

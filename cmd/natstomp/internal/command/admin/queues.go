@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -54,6 +55,8 @@ type queueInfo struct {
 	MessagesOutPerSecond float64    `json:"out_per_second"`
 	DeadLetterCount      uint64     `json:"dead_letters"`
 	Warning              string     `json:"remark"`
+
+	Arguments map[string]string `json:"arguments"`
 }
 
 // fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
@@ -214,6 +217,9 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 			limitText = "limit " + formatSize(q.MaxBytes)
 		}
 		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
+	}
+	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
+		printRow(name, "%s", sanitizeForTerminal(q.Arguments[name]))
 	}
 	printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
 	printRow("dead letters", "%d", q.DeadLetterCount)

@@ -1,0 +1,55 @@
+package window
+
+import (
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+// Length is an amount of messages, as the length limits of a queue count it: without headers and markers.
+type Length struct{ Messages, BodyBytes int64 }
+
+func (l Length) covers(other Length) bool {
+	return l.Messages >= other.Messages && l.BodyBytes >= other.BodyBytes
+}
+
+// LengthLimit asks the server how much more a queue accepts. It may return less than that, but not less than needed if
+// needed fits.
+type LengthLimit func(needed Length) (free Length, err error)
+
+// SetLengthLimit makes Admit check every publish against limit. A nil limit ends the checks.
+func (w *Window) SetLengthLimit(limit LengthLimit) {
+	if limit == nil {
+		w.lengthLimit.Store(nil)
+	} else {
+		w.lengthLimit.Store(&limit)
+	}
+}
+
+// takeLength subtracts needed from the room in the queue, or returns ErrFull. It asks the server only when the room of
+// the last measurement is used up or may be outdated. The caller must hold w.admission.
+func (w *Window) takeLength(limit LengthLimit, needed Length) error {
+	if time.Since(w.freeLengthAt) >= maxMeasurementAge || !w.freeLength.covers(needed) {
+		if !w.Drain(w.timeout) {
+			return broker.ErrTimeout
+		}
+		free, err := limit(needed)
+		if err != nil {
+			return err
+		}
+		if w.freeLength, w.freeLengthAt = free, time.Now(); !free.covers(needed) {
+			return ErrFull
+		}
+	}
+	w.freeLength.Messages -= needed.Messages
+	w.freeLength.BodyBytes -= needed.BodyBytes
+	return nil
+}
+
+// PublishedBytes returns the total size of the publishes that have ended. It changes whenever this node may have added
+// a message to the stream.
+func (w *Window) PublishedBytes() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.releasedBytes
+}

@@ -1,0 +1,146 @@
+package bridge
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/internal/window"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// trimTimeout limits one attempt to bring a queue within its MaxLengthBytes. The next attempt continues the work.
+const trimTimeout = 2 * time.Second
+
+// Arguments returns the arguments in effect for a queue that has these settings and was created with the given
+// arguments. The settings take precedence.
+func (s QueueSettings) Arguments(created queueargs.Arguments) queueargs.Arguments {
+	operator := queueargs.Arguments{
+		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
+		AutoDelete: s.AutoDeleteDelay > 0,
+	}
+	if s.IdleExpiry > 0 && (s.HasOwnExpiry || created.Expires == 0 || created.Expires > s.IdleExpiry) {
+		created.Expires = s.IdleExpiry
+	}
+	if s.HasOwnExpiry {
+		operator.Expires = s.IdleExpiry
+	}
+	if s.MaxBytes > 0 {
+		created.MaxLengthBytes = min(created.MaxLengthBytes, s.MaxBytes)
+	}
+	inEffect := created.OverriddenBy(operator)
+	if s.IsDeclared {
+		inEffect.Expires, inEffect.AutoDelete = 0, false
+	}
+	return inEffect
+}
+
+// QueueArguments returns the arguments in effect for a channel's queue that was created with the given arguments.
+func (b *Bridge) QueueArguments(channel string, created queueargs.Arguments) queueargs.Arguments {
+	return b.cfg.Queues.Settings(channel).Arguments(created)
+}
+
+// DiscardsMessages reports whether a stream is a queue whose arguments remove messages, even unacked ones.
+func (b *Bridge) DiscardsMessages(cfg *jetstream.StreamConfig) bool {
+	channel, created := cfg.Metadata[channelMetadataKey], queueargs.FromStream(cfg)
+	return channel != "" && (created.MessageTTL > 0 || b.QueueArguments(channel, created).DropsOverflow())
+}
+
+// loadedArguments are the arguments in effect for the stream that was created at streamCreatedAt.
+type loadedArguments struct {
+	queueargs.Arguments
+	streamCreatedAt time.Time
+}
+
+// requestArguments sets the arguments that the queue gets if its stream is created next.
+func (q *queue) requestArguments(requested queueargs.Arguments, isForConsumer bool) {
+	q.requestedArguments.Store(&requested)
+	expiry := requested.Expires
+	if q.settings.HasOwnExpiry {
+		expiry = 0
+	}
+	if delay := q.autoDeleteDelay(q.settings.Arguments(requested)); isForConsumer && delay > 0 && (expiry == 0 || delay < expiry) {
+		expiry = delay
+	}
+	q.requestedExpiryMillis.Store(expiry.Milliseconds())
+}
+
+// autoDeleteDelay returns how long the queue remains after its last consumer has left, or 0 if that does not matter.
+func (q *queue) autoDeleteDelay(inEffect queueargs.Arguments) time.Duration {
+	if q.settings.AutoDeleteDelay == 0 && inEffect.AutoDelete {
+		return queueargs.AutoDeleteDelay
+	}
+	return q.settings.AutoDeleteDelay
+}
+
+// loadArguments reads the queue's arguments and idle expiry from the metadata of its stream.
+func (qm *queueManager) loadArguments(q *queue, info *jetstream.StreamInfo) {
+	q.loadExpiry(info.Config.Metadata)
+	created := queueargs.FromStream(&info.Config)
+	inEffect := q.settings.Arguments(created)
+	var limit window.LengthLimit
+	if inEffect.RejectsOverflow() {
+		limit = func(needed window.Length) (free window.Length, err error) {
+			err = qm.b.Streams.Retry(func(ctx context.Context) (err error) {
+				free, err = q.meter.Free(ctx, needed)
+				return err
+			})
+			return free, err
+		}
+	}
+	q.stream.PublishWindow.SetLengthLimit(limit)
+	q.requestedArguments.Store(&created)
+	q.arguments.Store(&loadedArguments{inEffect, info.Created})
+}
+
+// handleRepeatedArguments is called when a frame with arguments has found its queue. As in RabbitMQ, a frame with an
+// expiry counts as a use of the queue, so the queue does not expire while its producers keep declaring it.
+func (qm *queueManager) handleRepeatedArguments(q *queue, request *queueargs.Request) {
+	if expiry := q.idleExpiry(); request.Expires > 0 && expiry > 0 && q.activity.IdleTime() > expiry/usageNoticesPerExpiryPeriod {
+		q.activity.MarkUsed()
+		_ = qm.usageTracker.AnnounceUse(q.channel) // This fails only without NATS, and then the frame fails too.
+	}
+	if request.OnQueueFound != nil {
+		request.OnQueueFound(q.arguments.Load().Arguments)
+	}
+}
+
+// runTrimLoop periodically trims the queues to which this node has sent messages, until the manager stops.
+func (qm *queueManager) runTrimLoop() {
+	for range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryCheckInterval) {
+		forEachParallel(slices.DeleteFunc(qm.table.All(), func(q *queue) bool {
+			return !q.needsTrimming() || q.trimmedAtBytes.Load() == q.stream.PublishWindow.PublishedBytes()
+		}), qm.trim)
+	}
+}
+
+func (q *queue) needsTrimming() bool {
+	inEffect := q.arguments.Load()
+	return inEffect.MaxLengthBytes > 0 && inEffect.DropsOverflow()
+}
+
+// trim drops the oldest messages of a queue that exceeds its MaxLengthBytes. q may be nil.
+func (qm *queueManager) trim(q *queue) {
+	if q == nil || !q.needsTrimming() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(qm.ctx, trimTimeout)
+	defer cancel()
+	publishedBytes := q.stream.PublishWindow.PublishedBytes()
+	droppedCount, err := q.meter.Trim(ctx)
+	if qm.b.trimmedMessageCount.Add(droppedCount); err != nil {
+		qm.b.log.Debug("failed to drop the oldest messages of a queue; will retry", "stream", q.stream.Name, "err", err)
+		publishedBytes = -1
+	}
+	q.trimmedAtBytes.Store(publishedBytes)
+}
+
+// limitLifetime makes a message that is stored at now expire at most ttl after it is due.
+func (o *SendOptions) limitLifetime(ttl time.Duration, now time.Time) {
+	if limit, own := now.Add(o.Delay).Add(ttl).UnixMilli(), o.expiresAt(now); own == 0 || limit < own {
+		o.Expires = limit
+	}
+}

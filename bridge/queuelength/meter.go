@@ -1,0 +1,202 @@
+// Package queuelength measures a queue for its length limits, and drops the messages that exceed its limit in bytes.
+//
+// JetStream's own byte limit does not fit: it includes headers and the markers of transactions, and it would remove the
+// markers. A [Meter] therefore reads each message once to learn the size of its body. It does so only while the size of
+// the whole stream exceeds the limit.
+//
+// This package is not a supported API and may change in any release.
+package queuelength
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/internal/window"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// A page is closed when it has maxPageMessages messages or maxPageBytes bytes. Larger pages need less memory, but take
+// longer to read again when some of their messages have left the queue.
+const maxPageMessages, maxPageBytes = 128, 256 << 10
+
+// Config configures a Meter. All fields are required.
+type Config struct {
+	Broker *broker.Broker
+	// Stream is the name of the queue's stream, and Subject is the subject of its messages.
+	Stream, Subject string
+	// Arguments returns the arguments in effect for a queue that was created with the given ones.
+	Arguments func(created queueargs.Arguments) queueargs.Arguments
+}
+
+// Meter measures one queue. It takes the limits from the stream each time, because the queue may have been recreated
+// with others. Its methods are safe for concurrent use, also by the Meters of several nodes.
+type Meter struct {
+	cfg  Config
+	turn chan struct{} // capacity 1; held by the call that uses the following fields
+
+	streamCreatedAt time.Time
+	pages           []page // in stream order
+	lastSeq         uint64 // the last sequence that has been read
+}
+
+// page sums up the messages in a range of sequences, as of the time at which they were read.
+type page struct {
+	firstSeq, lastSeq uint64
+	window.Length
+}
+
+// New returns a Meter. It does not contact NATS.
+func New(cfg Config) *Meter { return &Meter{cfg: cfg, turn: make(chan struct{}, 1)} }
+
+// Free returns a lower bound on the room in a queue that rejects overflow. The result is less than needed only if the
+// room really is. If ctx ends first, the next call continues the work.
+func (m *Meter) Free(ctx context.Context, needed window.Length) (free window.Length, err error) {
+	free = window.Length{Messages: math.MaxInt64, BodyBytes: math.MaxInt64}
+	err = m.withState(ctx, func(limits queueargs.Arguments, state *jetstream.StreamState) (err error) {
+		if !limits.RejectsOverflow() {
+			return nil
+		}
+		if limits.MaxLength > 0 {
+			free.Messages = limits.MaxLength - int64(state.Subjects[m.cfg.Subject])
+		}
+		if limits.MaxLengthBytes == 0 {
+			return nil
+		}
+		if free.BodyBytes = limits.MaxLengthBytes - int64(state.Bytes); free.BodyBytes < needed.BodyBytes {
+			err = m.updatePages(ctx, state)
+			free.BodyBytes = limits.MaxLengthBytes - m.total().BodyBytes
+		}
+		return err
+	})
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return needed, nil // The publish recreates the queue.
+	}
+	return free, err
+}
+
+// Trim drops the oldest messages of a queue that drops overflow, until their bodies fit into MaxLengthBytes. It returns
+// the number of dropped messages. If ctx ends first, the next call continues the work.
+func (m *Meter) Trim(ctx context.Context) (droppedCount uint64, err error) {
+	err = m.withState(ctx, func(limits queueargs.Arguments, state *jetstream.StreamState) error {
+		if !limits.DropsOverflow() || limits.MaxLengthBytes == 0 || int64(state.Bytes) <= limits.MaxLengthBytes {
+			return nil
+		}
+		if err := m.updatePages(ctx, state); err != nil {
+			return err
+		}
+		lastSeqToDrop, err := m.findLastToDrop(ctx, limits.MaxLengthBytes)
+		if err == nil && lastSeqToDrop > 0 {
+			droppedCount, err = m.cfg.Broker.PurgeSubjectBefore(ctx, m.cfg.Stream, m.cfg.Subject, lastSeqToDrop+1)
+		}
+		return err
+	})
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		err = nil
+	}
+	return droppedCount, err
+}
+
+// withState calls f with the queue's current limits and state, while no other call uses the pages.
+func (m *Meter) withState(ctx context.Context, f func(queueargs.Arguments, *jetstream.StreamState) error) error {
+	select {
+	case m.turn <- struct{}{}:
+		defer func() { <-m.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	var info struct {
+		broker.APIResponse
+		jetstream.StreamInfo
+	}
+	if err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.Stream, map[string]any{"subjects_filter": m.cfg.Subject}, &info); err != nil {
+		return err
+	}
+	if !info.Created.Equal(m.streamCreatedAt) || info.State.LastSeq < m.lastSeq {
+		m.streamCreatedAt, m.pages, m.lastSeq = info.Created, nil, 0
+	}
+	return f(m.cfg.Arguments(queueargs.FromStream(&info.Config)), &info.State)
+}
+
+// updatePages makes the pages describe the messages that the queue has in the given state.
+func (m *Meter) updatePages(ctx context.Context, state *jetstream.StreamState) error {
+	m.pages = slices.DeleteFunc(m.pages, func(p page) bool { return p.lastSeq < state.FirstSeq || p.Messages == 0 })
+	err := m.read(ctx, max(m.lastSeq+1, state.FirstSeq), state.LastSeq, func(seq uint64, bodyBytes int64) {
+		if n := len(m.pages); n == 0 || m.pages[n-1].Messages >= maxPageMessages || m.pages[n-1].BodyBytes >= maxPageBytes {
+			m.pages = append(m.pages, page{firstSeq: seq})
+		}
+		p := &m.pages[len(m.pages)-1]
+		p.lastSeq, p.Messages, p.BodyBytes, m.lastSeq = seq, p.Messages+1, p.BodyBytes+bodyBytes, seq
+	})
+	// Find the messages that have left the queue since they were read. Usually those are the oldest ones.
+	removedCount := m.total().Messages - int64(state.Subjects[m.cfg.Subject])
+	for i := 0; i < len(m.pages) && removedCount > 0 && err == nil; i++ {
+		p, current := &m.pages[i], window.Length{}
+		err = m.read(ctx, p.firstSeq, p.lastSeq, func(_ uint64, bodyBytes int64) {
+			current.Messages++
+			current.BodyBytes += bodyBytes
+		})
+		if err == nil {
+			removedCount -= p.Messages - current.Messages
+			p.Length = current
+		}
+	}
+	return err
+}
+
+// findLastToDrop returns the sequence of the newest message that does not fit into maxBodyBytes together with all later
+// messages, or 0 if all fit.
+func (m *Meter) findLastToDrop(ctx context.Context, maxBodyBytes int64) (uint64, error) {
+	freeBytes := maxBodyBytes
+	for _, p := range slices.Backward(m.pages) {
+		if p.BodyBytes <= freeBytes {
+			freeBytes -= p.BodyBytes
+			continue
+		}
+		var seqs []uint64
+		var sizes []int64
+		err := m.read(ctx, p.firstSeq, p.lastSeq, func(seq uint64, bodyBytes int64) {
+			seqs, sizes = append(seqs, seq), append(sizes, bodyBytes)
+		})
+		if err != nil {
+			return 0, err
+		}
+		for i, size := range slices.Backward(sizes) {
+			if freeBytes -= size; freeBytes < 0 {
+				return seqs[i], nil
+			}
+		}
+	}
+	return 0, nil
+}
+
+func (m *Meter) total() (sum window.Length) {
+	for _, p := range m.pages {
+		sum.Messages += p.Messages
+		sum.BodyBytes += p.BodyBytes
+	}
+	return sum
+}
+
+// read calls f for each message of the queue from firstSeq to lastSeq. A replica that lags behind may omit the newest.
+func (m *Meter) read(ctx context.Context, firstSeq, lastSeq uint64, f func(seq uint64, bodyBytes int64)) (err error) {
+	for hasMore := true; hasMore && err == nil && firstSeq <= lastSeq; {
+		request := browse.BatchRequest{
+			Sequence: firstSeq, Subject: m.cfg.Subject, MaxMessages: int(min(lastSeq-firstSeq+1, maxPageMessages)), MaxBytes: stream.MaxPageBytes,
+		}
+		hasMore, err = browse.GetBatch(ctx, m.cfg.Broker, m.cfg.Stream, request, lastSeq, func(msg *nats.Msg, seq uint64, _ time.Time) error {
+			f(seq, int64(len(msg.Data)))
+			firstSeq = seq + 1
+			return nil
+		})
+	}
+	return err
+}

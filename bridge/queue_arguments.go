@@ -20,7 +20,7 @@ const trimTimeout = 2 * time.Second
 func (s QueueSettings) Arguments(created queueargs.Arguments) queueargs.Arguments {
 	operator := queueargs.Arguments{
 		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
-		AutoDelete: s.AutoDeleteDelay > 0,
+		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue,
 	}
 	if s.IdleExpiry > 0 && (s.HasOwnExpiry || created.Expires == 0 || created.Expires > s.IdleExpiry) {
 		created.Expires = s.IdleExpiry

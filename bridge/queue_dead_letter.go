@@ -16,7 +16,10 @@ func (b *Bridge) DeadLetterTarget(source router.Route) (channel string, ok bool)
 	if source.Pattern != router.Queues {
 		return shared, true
 	}
-	channel = cmp.Or(b.cfg.Queues.Settings(source.Channel).DeadLetterQueue, shared)
+	if q := b.queues.table.Get(source.Channel); q != nil {
+		channel = q.arguments.Load().DeadLetterQueue
+	}
+	channel = cmp.Or(b.cfg.Queues.Settings(source.Channel).DeadLetterQueue, channel, shared)
 	if isDeadLetterChannel(source.Channel) || source.Channel == shared || source.Channel == channel {
 		return "", false
 	}

@@ -2,22 +2,115 @@ package compat
 
 import "slices"
 
+const (
+	// createsQueue is every frame that can create an ordinary queue.
+	createsQueue = SubscribeQueue | SendQueue
+	// usesOtherQueue is every other frame whose destination starts with /queue.
+	usesOtherQueue = SubscribeBrowser | SubscribeBoundQueue | SubscribeVirtualTopic | SendBoundQueue
+	usesAnyQueue   = createsQueue | usesOtherQueue
+)
+
+// The rows about queue arguments that depend on the queue, the client's permissions or other headers.
+var (
+	ArgumentDiffers = &Rule{
+		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,
+		Condition: "the queue exists with another value, or the server's settings override the value",
+		Text: "the queue has another value, from its creation or from the server's settings; " +
+			"`natstomp queues show` lists the values, and `queues.settings` changes them",
+	}
+	ArgumentNotPermitted = &Rule{
+		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,
+		Condition: "the client lacks a permission that the argument needs",
+		Text: "limits and expiry need permission to write to the queue, and a dead-letter target needs permission to " +
+			"read the queue and to write to the target; grant those, or use `queues.settings`",
+	}
+	DiscardedDeadLetters = &Rule{
+		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue, Handling: Refused,
+		Condition: "the frame also has a TTL, an expiry time, or a length limit that drops messages",
+		Text: "expired and overflowing messages are not dead-lettered; use `x-delay` to deliver a message later, " +
+			"or set `x-overflow` to `reject-publish`",
+	}
+	InvalidDeadLetterTarget = &Rule{
+		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue, Handling: Refused,
+		Condition: "the exchange and the routing key do not lead to exactly one other ordinary queue",
+		Text: "dead letters must go to exactly one other ordinary queue; leave `x-dead-letter-exchange` empty and name the queue in " +
+			"`x-dead-letter-routing-key`, or bind the exchange to one queue in `destinations.exchanges`",
+	}
+	TransientQueue = &Rule{
+		Name: "durable", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned, Example: "false",
+		Condition: "the value is `false`",
+		Text:      "every queue is durable and can be shared; use `auto-delete` or `x-expires` to have it deleted, or `/temp-queue`",
+	}
+)
+
 var queueArgumentRules = slices.Concat(
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned, Values: []string{"0"}, Example: "0",
+		Text: "a queue always stores messages, so 0 is ignored; use a topic to reach only the current subscribers",
+	}, "x-max-length", "x-max-length-bytes"),
 	[]*Rule{
 		{
-			Name: "auto-delete", Brokers: RabbitMQ, Scope: SubscribeQueue, Handling: Supported, Example: "true",
-			Text: "deletes the queue after its last consumer leaves",
+			Name: "x-message-ttl", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "60000",
+			Text: "discards each message of a new queue after this time",
 		},
 		{
-			Name: "x-expires", Brokers: RabbitMQ, Scope: SubscribeQueue, Handling: Supported, Example: "60000",
-			Text: "deletes the queue after this time without a consumer",
+			Name: "x-max-length", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "100",
+			Text: "limits the number of messages in a new queue",
 		},
+		{
+			Name: "x-max-length-bytes", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "1000000",
+			Text: "limits the total size of the bodies in a new queue",
+		},
+		{
+			Name: "x-overflow", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Refused, Values: []string{"reject-publish-dlx"},
+			Example: "reject-publish-dlx", Text: "overflowing messages are not dead-lettered, so use `reject-publish`",
+		},
+		{
+			Name: "x-overflow", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "reject-publish",
+			Text: "chooses whether a new queue drops its oldest messages at its length limit, or rejects new ones",
+		},
+		{
+			Name: "x-expires", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "60000",
+			Text: "deletes a new queue after this time without a consumer",
+		},
+		{
+			Name: "auto-delete", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, OffValue: "false", Example: "true",
+			Text: "deletes a new queue after its last consumer leaves",
+		},
+		{
+			Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "dlx",
+			Text: "chooses the dead-letter queue of a new queue, together with the routing key",
+		},
+		{
+			Name: "x-dead-letter-routing-key", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "dead",
+			Text: "names the dead-letter queue of a new queue if `x-dead-letter-exchange` is empty",
+		},
+		DiscardedDeadLetters, InvalidDeadLetterTarget, ArgumentDiffers, ArgumentNotPermitted,
+		{
+			Name: "x-queue-type", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Refused, Values: []string{"stream"}, Example: "stream",
+			Text: "the consumers of a queue share its messages, so use `/topic-store/` to let each reader receive all of them",
+		},
+		{
+			Name: "x-queue-type", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Warned, OffValue: "classic", Example: "quorum",
+			Text: "there is one type of queue, and the server's settings decide whether it is replicated",
+		},
+		{
+			Name: "x-queue-name", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Warned, Example: "q",
+			Text: "the destination names the queue, as in RabbitMQ, so you can remove the header",
+		},
+		{
+			Name: "exclusive", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Warned, OffValue: "false", Example: "true",
+			Text: "every client with permission can use the queue, so use `/temp-queue` for a private one",
+		},
+		{
+			Name: "durable", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Warned, OffValue: "false", Example: "true",
+			Text: "every queue is durable, so you can remove the header",
+		},
+		TransientQueue,
 	},
 	forEach(Rule{
-		Brokers: RabbitMQ, Scope: SubscribeBrowser | SubscribeBoundQueue | SubscribeVirtualTopic, Handling: Refused,
-		OffValue: "false", Example: "true", Text: "only a consumer of a regular queue can have the queue deleted",
-	}, "auto-delete", "x-expires"),
-	forEach(Rule{
-		Brokers: RabbitMQ, Scope: Subscribe, Handling: Refused, Example: "1", Text: "see `queues.settings`",
-	}, "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-name"),
+		Brokers: RabbitMQ, Scope: usesOtherQueue, Handling: Warned, Example: "1",
+		Text: "queue arguments do not apply to a browser, a bound queue or the queue of a virtual topic",
+	}, "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-expires", "auto-delete", "x-dead-letter-exchange",
+		"x-dead-letter-routing-key"),
 )

@@ -127,6 +127,20 @@ func (e *Exchange) matchingTargets(key string) (targets []Target) {
 	return targets
 }
 
+// OnlyTarget returns the destination to which an exchange forwards every message that is sent to route. ok is false
+// unless route belongs to an exchange whose bindings lead to exactly one destination.
+func (s Set) OnlyTarget(route router.Route) (target Target, ok bool) {
+	name, key, _ := router.ExchangeOf(route)
+	if s[name] == nil || s[name].IsDynamic {
+		return Target{}, false
+	}
+	targets := s[name].matchingTargets(key)
+	if len(targets) == 0 || slices.ContainsFunc(targets, func(t Target) bool { return t.Route != targets[0].Route }) {
+		return Target{}, false
+	}
+	return targets[0], true
+}
+
 // TargetResolver computes the final destinations of one message by following exchanges. Set Exchanges, Authorize and
 // DynamicTargets, call Add for each destination of the message, then read Targets.
 type TargetResolver struct {

@@ -1,16 +1,17 @@
 package session
 
 import (
-	"math"
-	"time"
+	"slices"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // parseQueueOptions parses the queue options of a SUBSCRIBE.
@@ -20,37 +21,66 @@ func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 	if route.Binding != nil {
 		return options, nil
 	}
-	if options.IdleExpiry, err = c.parseQueueExpiry(f, route.Channel); err != nil {
+	if options.Arguments, err = c.parseQueueArguments(f, &route, ""); err != nil {
 		return options, err
 	}
 	options.Priority, err = headers.ConsumerPriority(f, &setting, c.warnAboutHeader(f))
 	return options, err
 }
 
-// parseQueueExpiry returns how long the queue may be without consumers before it is deleted, according to x-expires,
-// auto-delete and the configuration. It returns 0 if no expiry was requested.
-func (c *Conn) parseQueueExpiry(f *frame.Frame, channel string) (time.Duration, error) {
-	idleExpiry, hasExpires, err := headers.Milliseconds(f, "x-expires", time.Millisecond, math.MaxInt64)
+// parseQueueSend fills in the options of a SEND to a queue. destination is that of the queue, or empty if the frame
+// names the queue itself.
+func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string) (err error) {
+	if s.Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err == nil {
+		s.QueueArguments, err = c.parseQueueArguments(f, &s.Route, destination)
+	}
+	return err
+}
+
+// parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. Once the queue
+// is found, each argument of f that is not in effect becomes a warning. destination is as for parseQueueSend.
+func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destination string) (*queueargs.Request, error) {
+	if route.Binding != nil || !headers.HasQueueArguments(f) {
+		return nil, nil
+	}
+	if destination == "" {
+		destination = f.Get("destination")
+	}
+	queue := exchange.Target{Destination: destination, Route: *route}
+	wanted, err := headers.QueueArguments(f, c.warnAboutHeader(f))
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	autoDelete, err := headers.Bool(f, "auto-delete")
+	path, err := headers.DeadLetterPath(f, route, c.env.Router, c.env.Exchanges)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	if c.env.DeclaredQueues[channel] {
-		switch {
-		case autoDelete:
-			return 0, clienterr.Newf("header auto-delete on SUBSCRIBE is not supported; queues listed in queues.declare are never deleted automatically")
-		case hasExpires:
-			return 0, clienterr.Newf("header x-expires on SUBSCRIBE is not supported; queues listed in queues.declare are never deleted automatically")
+	request := &queueargs.Request{}
+	// These arguments discard or reject the messages of other clients. A SEND has already passed the check.
+	if wanted != (queueargs.Arguments{}) && (f.Command == frame.Send || c.isPermitted(authz.Write, queue)) {
+		request.Arguments = wanted
+	}
+	if len(path) > 0 {
+		wanted.DeadLetterQueue = path[len(path)-1].Route.Channel
+		// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
+		if (f.Command == frame.Subscribe || c.isPermitted(authz.Read, queue)) &&
+			!slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
+			request.DeadLetterQueue = wanted.DeadLetterQueue
 		}
-		return 0, nil
 	}
-	if autoDelete || resolve.IsAutoDelete(&c.env.Queues, channel) {
-		if !hasExpires || idleExpiry > resolve.AutoDeleteDelay {
-			idleExpiry = resolve.AutoDeleteDelay
+	request.OnQueueFound = func(inEffect queueargs.Arguments) {
+		for _, header := range wanted.DifferingHeaders(inEffect) {
+			rule := compat.ArgumentDiffers
+			if slices.Contains(wanted.DifferingHeaders(request.Arguments), header) {
+				rule = compat.ArgumentNotPermitted
+			}
+			c.warn(rule, []byte(header), []byte(destination))
 		}
 	}
-	return idleExpiry, nil
+	return request, nil
+}
+
+// isPermitted is like authorize, for an action whose denial does not close the connection.
+func (c *Conn) isPermitted(action authz.Action, t exchange.Target) bool {
+	return c.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.hooks.CallAllow(action, []byte(t.Destination)) == nil)
 }

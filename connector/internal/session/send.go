@@ -58,7 +58,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	}
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 	if route.Pattern == router.Queues {
-		if s.Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err != nil {
+		if err := c.parseQueueSend(f, &s, ""); err != nil {
 			return err
 		}
 	}

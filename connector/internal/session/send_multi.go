@@ -11,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -73,8 +72,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target, isCompos
 		}
 		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 		if t.Route.Pattern == router.Queues {
-			var err error
-			if sends[i].Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err != nil {
+			if err := c.parseQueueSend(f, &sends[i], t.Destination); err != nil {
 				return err
 			}
 		}

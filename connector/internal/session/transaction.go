@@ -288,6 +288,11 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 			return err
 		}
 	}
+	if s := sendOp.send; s.QueueArguments != nil && s.QueueArguments.DeadLetterQueue != "" {
+		if err := c.parseQueueSend(frameOf(*s), s, ""); err != nil { // This checks the permissions for the target.
+			return err
+		}
+	}
 	return c.authorizeWrite(&sendOp.send.Route, headers.Destination(sendOp.send.Headers))
 }
 

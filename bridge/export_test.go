@@ -58,3 +58,6 @@ func (b *Bridge) ExpireQueue(channel string) error {
 	}
 	return b.queues.deleteUnusedQueue(q, false, q.idleExpiry())
 }
+
+// TrimQueue drops the messages that exceed a queue's limit in bytes, without waiting for the next periodic check.
+func (b *Bridge) TrimQueue(channel string) { b.queues.trim(b.queues.table.Get(channel)) }

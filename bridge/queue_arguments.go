@@ -12,8 +12,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// trimTimeout limits one attempt to bring a queue within its MaxLengthBytes. The next attempt continues the work.
-const trimTimeout = 2 * time.Second
+const (
+	// trimTimeout limits one attempt to bring a queue within its MaxLengthBytes. The next attempt continues the work.
+	trimTimeout = 2 * time.Second
+	// trimDrainTimeout limits how long an attempt waits for the messages in flight, which a busy queue always has.
+	trimDrainTimeout = 100 * time.Millisecond
+)
 
 // Arguments returns the arguments in effect for a queue that has these settings and was created with the given
 // arguments. The settings take precedence.
@@ -129,6 +133,7 @@ func (qm *queueManager) trim(q *queue) {
 	}
 	ctx, cancel := context.WithTimeout(qm.ctx, trimTimeout)
 	defer cancel()
+	q.stream.PublishWindow.Drain(trimDrainTimeout)
 	publishedBytes := q.stream.PublishWindow.PublishedBytes()
 	droppedCount, err := q.meter.Trim(ctx)
 	if qm.b.trimmedMessageCount.Add(droppedCount); err != nil {

@@ -1,0 +1,199 @@
+package bridge_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+func (node *testNode) newSendWithArguments(destination, body string, arguments queueargs.Arguments) bridge.Send {
+	s := node.newSend(destination, body, bridge.SendOptions{})
+	s.QueueArguments = &queueargs.Request{Arguments: arguments}
+	return s
+}
+
+// sendWithArguments stores one message and waits for the PubAck.
+func (node *testNode) sendWithArguments(destination, body string, arguments queueargs.Arguments) {
+	node.t.Helper()
+	result := make(chan error, 1)
+	node.SendQueue(node.newSendWithArguments(destination, body, arguments), func(err error) { result <- err })
+	if err := awaitResult(node.t, "SendQueue", result); err != nil {
+		node.t.Fatal(err)
+	}
+}
+
+// TestArgumentsKeepMarkers checks that a transaction's marker outlasts the messages that the queue's arguments discard,
+// so that recovery does not store them again.
+func TestArgumentsKeepMarkers(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		arguments  queueargs.Arguments
+		wantLength uint64
+	}{
+		"max length":       {queueargs.Arguments{MaxLength: 2}, 2},
+		"max length bytes": {queueargs.Arguments{MaxLengthBytes: 2}, 2},
+		"message TTL":      {queueargs.Arguments{MessageTTL: time.Millisecond}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if tt.arguments.MessageTTL > 0 {
+				tier.Full(t)
+			}
+			node := newTestNode(t, func(cfg *bridge.Config) { cfg.ExpiryCheckInterval = shortPollInterval })
+			node.commitAndKeepRedoRecord(redo.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", tt.arguments)}})
+			node.mustSend("/queue/q", "1", "2", "3")
+			poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("q"), tt.wantLength })
+			node.restartRedoLog()
+			st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if state := st.CachedInfo().State; state.LastSeq != 5 || state.Msgs != tt.wantLength+1 {
+				t.Errorf("got %+v, want the marker and no message from recovery", state)
+			}
+		})
+	}
+}
+
+// TestRecoveryRecreatesQueueWithArguments checks that a redo record holds the arguments of its messages.
+func TestRecoveryRecreatesQueueWithArguments(t *testing.T) {
+	t.Parallel()
+	node, arguments := newTestNode(t, nil), queueargs.Arguments{MaxLength: 7}
+	node.commitAndKeepRedoRecord(redo.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", arguments)}})
+	if err := node.ExpireQueue("q"); err != nil {
+		t.Fatal(err)
+	}
+	node.restartRedoLog()
+	st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+	if err != nil || queueargs.FromStream(&st.CachedInfo().Config) != arguments {
+		t.Errorf("the queue was not recreated with its arguments (error: %v)", err)
+	}
+}
+
+// TestSlowTransactionCanAckDroppedMessage checks a COMMIT that comes so late that it verifies its acked messages.
+func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
+	t.Parallel()
+	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
+	node.sendWithArguments("/queue/in", "job", queueargs.Arguments{MaxLength: 1})
+	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
+	consumer.expectBodies(t, "job")
+	node.mustSend("/queue/in", "next")
+	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now().Add(-time.Hour)}
+	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestByteLimitFollowsRemovedMessages checks that the limit in bytes stays exact in a long queue from whose middle
+// messages are removed, also on a node that did not create the queue.
+func TestByteLimitFollowsRemovedMessages(t *testing.T) {
+	t.Parallel()
+	const count, body = 300, "0123456789"
+	for _, overflow := range []string{queueargs.DropHead, queueargs.RejectPublish} {
+		t.Run(overflow, func(t *testing.T) {
+			t.Parallel()
+			creator := newTestNode(t, nil)
+			node := creator.newPeerNode()
+			creator.sendWithArguments("/queue/q", body, queueargs.Arguments{MaxLengthBytes: count * int64(len(body)), Overflow: overflow})
+			for range count - 1 {
+				node.mustSend("/queue/q", body)
+			}
+			st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			node.TrimQueue("q")
+			if err := errors.Join(st.DeleteMsg(t.Context(), 2), st.DeleteMsg(t.Context(), 200)); err != nil {
+				t.Fatal(err)
+			}
+			node.mustSend("/queue/q", strings.Repeat(body, 2))
+			if node.TrimQueue("q"); node.queueLength("q") != count-1 {
+				t.Fatalf("got %d messages in a queue that is exactly full, want %d", node.queueLength("q"), count-1)
+			}
+			sendErr := node.send("/queue/q", body+"x")
+			node.TrimQueue("q")
+			if overflow == queueargs.RejectPublish {
+				if !errors.Is(sendErr, stream.ErrQueueFull) {
+					t.Errorf("got %v, want %v", sendErr, stream.ErrQueueFull)
+				}
+				return
+			}
+			oldest, err := st.GetMsg(t.Context(), 1, jetstream.WithGetMsgSubject(">"))
+			if err = errors.Join(sendErr, err); err != nil || oldest.Sequence != 4 {
+				t.Errorf("got %+v, %v as the oldest message, want sequence 4", oldest, err)
+			}
+			poll.Equal(t, "dropped messages", func() (got, want any) {
+				return node.Stats().TrimmedMessages + creator.Stats().TrimmedMessages, uint64(2)
+			})
+		})
+	}
+}
+
+// TestAutoDeleteStartsWithFirstConsumer checks that a queue that a SEND creates with AutoDelete gets its expiry only
+// from a SUBSCRIBE, on any node.
+func TestAutoDeleteStartsWithFirstConsumer(t *testing.T) {
+	t.Parallel()
+	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
+	expectExpiry := func(want string) {
+		t.Helper()
+		st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := st.CachedInfo().Config.Metadata["natstomp_expires"]; got != want {
+			t.Errorf("got the expiry %q, want %q", got, want)
+		}
+	}
+	node.sendWithArguments("/queue/q", "x", queueargs.Arguments{AutoDelete: true})
+	expectExpiry("")
+	peer := node.newPeerNode()
+	defer peer.ackAllAndStop(peer.subscribe("/queue/q", consumer), consumer)
+	expectExpiry("30000")
+}
+
+// TestLaterSettingsReplaceLengthLimit checks that a node applies its max_length to a queue that a client has created
+// with another limit.
+func TestLaterSettingsReplaceLengthLimit(t *testing.T) {
+	t.Parallel()
+	srv := startNATS(t)
+	node := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
+		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxLength: 3} }
+	})
+	node.newPeerNode().sendWithArguments("/queue/q", "1", queueargs.Arguments{MaxLength: 1, DeadLetterQueue: "dead"})
+	node.mustSend("/queue/q", "2", "3", "4")
+	if target, _ := node.DeadLetterTarget(node.route("/queue/q", router.Send)); node.queueLength("q") != 3 || target != "dead" {
+		t.Errorf("got %d messages and the target %q, want 3 and the creator's target", node.queueLength("q"), target)
+	}
+}
+
+func TestSettingsOverrideArguments(t *testing.T) {
+	t.Parallel()
+	type arguments = queueargs.Arguments
+	for name, tt := range map[string]struct {
+		settings     bridge.QueueSettings
+		client, want arguments
+	}{
+		"max age":                {bridge.QueueSettings{MaxAge: time.Hour}, arguments{MessageTTL: time.Second}, arguments{MessageTTL: time.Hour}},
+		"length limits":          {bridge.QueueSettings{MaxLength: 5}, arguments{MaxLengthBytes: 1, Overflow: queueargs.RejectPublish}, arguments{MaxLength: 5}},
+		"max bytes":              {bridge.QueueSettings{MaxBytes: 5}, arguments{MaxLengthBytes: 9}, arguments{MaxLengthBytes: 5}},
+		"shorter expiry":         {bridge.QueueSettings{IdleExpiry: time.Hour}, arguments{Expires: time.Second}, arguments{Expires: time.Second}},
+		"longer expiry":          {bridge.QueueSettings{IdleExpiry: time.Second}, arguments{Expires: time.Hour}, arguments{Expires: time.Second}},
+		"the queue's own expiry": {bridge.QueueSettings{IdleExpiry: time.Hour, HasOwnExpiry: true}, arguments{Expires: 1, AutoDelete: true}, arguments{Expires: time.Hour}},
+		"declared queue":         {bridge.QueueSettings{IsDeclared: true}, arguments{Expires: 1, AutoDelete: true}, arguments{}},
+	} {
+		if got := tt.settings.Arguments(tt.client); got != tt.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)
+		}
+	}
+}

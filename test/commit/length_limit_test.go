@@ -1,0 +1,32 @@
+package commit_test
+
+import (
+	"testing"
+
+	"github.com/natstomp/natstomp/test/rig"
+)
+
+// TestCommitRespectsLengthLimit checks that a COMMIT can fill a queue that rejects overflow exactly, although the queue
+// also holds markers, and that a COMMIT beyond the limit has no effect.
+func TestCommitRespectsLengthLimit(t *testing.T) {
+	t.Parallel()
+	runOnBothServers(t, func(t *testing.T, n *node) {
+		for header, limit := range map[string]string{"x-max-length": "4", "x-max-length-bytes": "8"} {
+			limited, other := "/queue/"+header, "/queue/other."+header
+			n.connect().Publish(limited, "m1", header, limit, "x-overflow", "reject-publish")
+			n.commit(sends(limited, "m2"), sends(other, "a"))
+			n.expectRefusedCommit("queue full", sends(limited, "no", "no", "no"), sends(other, "no"))
+			n.expectRefusedCommit("queue full", sends(limited, "no", "no", "no"))
+			n.commit(sends(limited, "m3", "m4"), sends(other, "b"))
+			c := n.connect()
+			c.SendFrame(rig.Send(limited, "no"))
+			c.ExpectError("queue full")
+			c = n.connect()
+			c.Subscribe("s", limited)
+			for _, body := range []string{"m1", "m2", "m3", "m4"} {
+				c.ExpectMessage(body)
+			}
+			n.expectQueue(other, "a", "b")
+		}
+	})
+}

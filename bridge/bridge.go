@@ -33,7 +33,8 @@ type Config struct {
 	PublishTimeout time.Duration
 	// RequestTimeout is how long a STOMP responder may take to reply to a request.
 	RequestTimeout time.Duration
-	// ExpiryCheckInterval is how often the Bridge checks for expired queues. The default is 1 s.
+	// ExpiryCheckInterval is how often the Bridge checks for expired queues, and for queues that exceed their length
+	// limit in bytes. The default is 1 s.
 	ExpiryCheckInterval time.Duration
 	// DurableCheckInterval is how often the Bridge polls the stream of durable subscriptions for subscriptions that
 	// native clients have deleted. The default is 10 s.

@@ -117,8 +117,8 @@ func (b *Bridge) EnsureQueue(route router.Route, owner string) error {
 
 // getOrCreateQueue returns the route's queue. It blocks while the queue is created on NATS.
 //
-// If this call creates the queue, the queue gets the arguments of request, which may be nil. An existing queue keeps its
-// arguments, because it may hold the messages of other clients.
+// If this call creates the queue, the queue gets the arguments of request, which may be nil. An existing queue keeps
+// its arguments, because it may hold the messages of other clients.
 func (qm *queueManager) getOrCreateQueue(route router.Route, owner string, request *queueargs.Request, isForConsumer bool) (*queue, error) {
 	for attempt := 1; ; attempt++ {
 		q, err := qm.lookupOrRegister(route, owner)

@@ -177,7 +177,7 @@ func TestCompositeDestinations(t *testing.T) {
 		}
 	}
 	for to, want := range map[string]string{
-		"/queue/a,b": "has no prefix", "/topic/a,/topic/*": "wildcard", "/topic/a,/command/b": "cannot be combined", "/topic/a,": "has no prefix",
+		"/queue/a,b*": "wildcard", "/topic/a,/topic/*": "wildcard", "/topic/a,/command/b": "cannot be combined", "/topic/a,": "is empty",
 		strings.Repeat("/topic/a,", 16) + "/topic/a": "at most 16",
 	} {
 		c := srv.dial()

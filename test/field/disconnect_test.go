@@ -185,7 +185,7 @@ func sendRejectedFrame(srv *testserver.Server) error {
 	if _, err := c.Connect("1.2"); err != nil {
 		return err
 	}
-	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "sub-0", "destination", "/exchange/secret")); err != nil {
+	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "sub-0", "destination", "/exchange/amq.secret")); err != nil {
 		return err
 	}
 	f, err := c.Read(poll.Timeout)

@@ -37,7 +37,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"The first SEND to such a destination causes a compatibility warning that names the setting.", "connector.TestDefaultPatternWarning"},
 		{"Unsupported destination types of other brokers are rejected with an error that names them.", "destination/foreign destination/foreign-both-ways"},
 		{"RabbitMQ's exchanges amq.topic and amq.direct are supported.", "destination/exchange test/rights.TestExchangePermissions"},
-		{"A destination with a question mark is rejected.", "destination/composite"},
+		{"A destination with a question mark is rejected.", "destination/options"},
 		{"The error for an invalid destination names the destination and the reason.", "destination/spaces-at-the-ends destination/empty-segments destination/length"},
 	},
 	"destination prefixes": {

@@ -134,7 +134,7 @@ func injectionAttacks() []attack {
 		"/topic//a", "/topic/a/", "/topic/", "/topic", "//topic/a", "/", "", "/topic/a/../b", "/topic/./a", "/topic/a/.", "/queue//a", "/queue/",
 		"/topic/a*", "/topic/>/a", "/topic/a>", "/queue/*", "/queue/>", "/queue/#",
 		"/topic/" + strings.Repeat("a/", 32) + "a", "/topic/" + strings.Repeat("x", 506), "/queue/" + strings.Repeat("x", 100_000)[:506],
-		"/exchange/amq.other/b", "/amq/queue/a", "/reply-queue/a", "/dsub/a", "/user/a", "/topic/a,/reply/b", "/queue/a?consumer.prefetchSize=1",
+		"/exchange/amq.other/b", "/amq/queue//a", "/reply-queue/amq.gen-a", "/dsub/a", "/user/a", "/topic/a,/reply/b", "/queue/a?b",
 	} {
 		want := "destination"
 		if destination == "/queue/*" || destination == "/queue/>" || destination == "/queue/#" {

@@ -185,7 +185,7 @@ func TestCompositeDestinations(t *testing.T) {
 		c.ExpectError(want)
 	}
 	c = srv.dial()
-	c.SendCommand("SUBSCRIBE", "destination", "/topic/a,/topic/b", "id", "1")
+	c.SendCommand("SUBSCRIBE", "destination", "/queue/a,/topic/b", "id", "1")
 	c.ExpectError("comma")
 	got.expectEmpty(t)
 }

@@ -211,7 +211,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"An invalid start position is rejected with an error that quotes it.", "store/bad-start"},
 		{"Delivery pauses while the client's outbox is full.", "store/full-queue-pauses"},
 		{"Without a durable name, ACK and NACK only free space in the prefetch window.", "store/ack-moves-window store/ack-none-needed store/independent-positions"},
-		{"Three different headers can name a durable subscription.", "durable/resume durable/name durable/activemq-name durable/activemq-misspelt durable/id-or-name-header durable/without-id"},
+		{"Several different headers can name a durable subscription.", "durable/resume durable/name durable/activemq-name durable/activemq-misspelt durable/id-or-name-header durable/without-id"},
 		{"A durable subscription belongs to the client-id, or else the login, or else the empty identity.", "durable/by-client-id durable/without-identity"},
 		{"A durable subscription resumes where it stopped, on any node.", "durable/resume durable/restart bridge.TestDurableResumesOnAnotherNode"},
 		{"An UNSUBSCRIBE with the durable name deletes the durable subscription.", "durable/delete durable/delete-by-name durable/delete-detached durable/delete-other durable/deleted-elsewhere durable/plain-unsubscribe"},

@@ -135,7 +135,7 @@ func TestClientCertificate(t *testing.T) {
 	_ = billingClient.Close()
 	poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 0 })
 	otherIdentityClient := srv.dial(dialOptionsWithCert("spiffe://example.org/other"))
-	otherIdentityClient.Login()
+	otherIdentityClient.Login("client-id", "admin")
 	otherIdentityClient.Subscribe("1", "/topic-store/kept", durableHeaders...)
 	// Both clients use the same durable subscription name, but have different identities. This UNSUBSCRIBE must delete
 	// only the subscription of otherIdentityClient.
@@ -144,7 +144,7 @@ func TestClientCertificate(t *testing.T) {
 	otherIdentityClient.Publish("/topic-store/kept", "meanwhile", "receipt", "stored")
 	otherIdentityClient.ExpectReceipt("stored")
 	resumedClient := srv.dial(dialOptionsWithCert("spiffe://example.org/billing"))
-	resumedClient.Login()
+	resumedClient.Login("client-id", "admin") // The client-id is part of the subscription's name.
 	resumedClient.Subscribe("1", "/topic-store/kept", durableHeaders...)
 	if got := resumedClient.ExpectFrame("MESSAGE"); string(got.Body) != "meanwhile" {
 		t.Errorf("got %s", got)

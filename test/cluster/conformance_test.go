@@ -60,7 +60,7 @@ func TestConformance(t *testing.T) {
 
 // launchForScript starts natstomp in dir with the script's configuration, and connects it to the NATS server n.
 func launchForScript(dir string, n *natsServer, s *conformance.Script) (permissionCheckedServer, error) {
-	if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600); err != nil {
+	if err := s.WriteConfig(dir); err != nil {
 		return permissionCheckedServer{}, err
 	}
 	urlForUser := func(name string) string { return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(n.port) }

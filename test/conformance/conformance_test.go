@@ -136,11 +136,8 @@ func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run s
 
 // launchServer starts natstomp in dir with the flags and the configuration file of script.
 func launchServer(dir string, script *conformance.Script) (*testserver.Server, error) {
-	if script.ConfigFileText != "" {
-		// natstomp loads natstomp.yaml from its working directory, so no flag is needed to name the file.
-		if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(script.ConfigFileText), 0o600); err != nil {
-			return nil, err
-		}
+	if err := script.WriteConfig(dir); err != nil {
+		return nil, err
 	}
 	// Together, the scripts that share a server create more queues than the default limit allows.
 	return testserver.Launch(dir, append([]string{"--limits-queues", "10000"}, script.Flags...)...)

@@ -3,7 +3,9 @@ package conformance
 import (
 	"fmt"
 	"io/fs"
+	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -33,6 +35,18 @@ type Script struct {
 
 	lines []string
 	steps []scriptStep
+}
+
+// WriteConfig writes the script's configuration file, if it has one, and the policy allow-all.csv to dir. natstomp
+// loads natstomp.yaml from its working directory, so no flag is needed to name the file.
+func (s *Script) WriteConfig(dir string) error {
+	if s.ConfigFileText == "" {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(dir, "allow-all.csv"), []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600)
 }
 
 // scriptStep is one parsed line of a script.

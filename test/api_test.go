@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/api.txt")
+var update = flag.Bool("update", false, "rewrite testdata/api.txt and the tables of docs/reference/compatibility.md")
 
 // TestSupportedAPI compares the exported names of the supported packages with testdata/api.txt, so that the API does
 // not change by accident. After an intended change, run go test ./test -run SupportedAPI -update.

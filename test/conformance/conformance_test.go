@@ -109,8 +109,9 @@ func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server],
 	wg.Wait()
 }
 
-func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run scriptRun) {
-	script := run.script
+// serverFor returns a server with the settings of script. If the script needs its own server, that stops with the test.
+func serverFor(t *testing.T, servers *testserver.Pool[*testserver.Server], script *conformance.Script) *testserver.Server {
+	t.Helper()
 	key := strings.Join(script.Flags, " ") + " " + script.ConfigFileText
 	if script.NeedsOwnServer {
 		key += " " + t.Name()
@@ -120,8 +121,14 @@ func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run s
 		t.Fatal(err)
 	}
 	if script.NeedsOwnServer {
-		defer servers.Stop(t, key)
+		t.Cleanup(func() { servers.Stop(t, key) })
 	}
+	return server
+}
+
+func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run scriptRun) {
+	script := run.script
+	server := serverFor(t, servers, script)
 	env := conformance.Env{Server: server, UseWebSocket: run.useWebSocket}
 	if run.useWebSocket {
 		env.IDSuffix = "ws"

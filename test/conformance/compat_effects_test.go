@@ -1,0 +1,180 @@
+package conformance_test
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/router/compat"
+	"github.com/natstomp/natstomp/test/conformance"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/testserver"
+)
+
+// effectScripts names, for each command and supported header, the scripts that show the header's effect. It needs as
+// many scripts as the table has supported rows for that command and header, and one script for each alias.
+var effectScripts = map[string][]string{
+	"CONNECT request-id":                 {"connect/request-id"},
+	"SEND reply-to":                      {"temp/explicit"},
+	"SEND expires":                       {"expiry/past"},
+	"SEND expiration":                    {"delay/ttl"},
+	"SEND x-delay":                       {"delay/x-delay"},
+	"NACK x-delay":                       {"nack/x-delay"},
+	"SEND AMQ_SCHEDULED_DELAY":           {"delay/amq"},
+	"SEND AMQ_SCHEDULED_TIME":            {"delay/scheduled-time"},
+	"SEND _AMQ_SCHED_DELIVERY":           {"delay/scheduled-time"},
+	"SEND x-dedup-id":                    {"dedup/suppressed"},
+	"SEND _AMQ_DUPL_ID":                  {"dedup/artemis"},
+	"SUBSCRIBE prefetch-count":           {"subscribe/prefetch-count"},
+	"SUBSCRIBE activemq.prefetchSize":    {"subscribe/prefetch-size"},
+	"SUBSCRIBE consumer-window-size":     {"subscribe/consumer-window-size"},
+	"SUBSCRIBE x-ack-wait":               {"ack/timeout-to-other-consumer"},
+	"NACK requeue":                       {"deadletter/requeue-false"},
+	"SUBSCRIBE selector":                 {"selector/topic"},
+	"SUBSCRIBE no-local":                 {"topic/no-local"},
+	"SUBSCRIBE activemq.noLocal":         {"topic/no-local"},
+	"SUBSCRIBE browser":                  {"browse/all-messages"},
+	"SUBSCRIBE activemq.exclusive":       {"settings/policy-refused"},
+	"SUBSCRIBE x-single-active-consumer": {"settings/policy-refused"},
+	"SUBSCRIBE x-priority":               {"settings/prioritized"},
+	"SUBSCRIBE activemq.priority":        {"settings/prioritized"},
+	"SUBSCRIBE x-group":                  {"topic/group-with-native"},
+	"SUBSCRIBE x-start":                  {"durable/start"},
+	"SUBSCRIBE x-stream-offset":          {"store/stream-offset"},
+	"SUBSCRIBE x-end":                    {"store/end"},
+	"SUBSCRIBE x-limit":                  {"store/end"},
+}
+
+// conditionScripts names, for each row with a condition, a script that meets the condition.
+var conditionScripts = map[*compat.Rule]string{
+	compat.OtherHeader:         "foreign/activemq",
+	compat.QueueNotExclusive:   "settings/policy-refused",
+	compat.QueueNotPrioritized: "settings/policy-refused",
+}
+
+var scopesByCommand = map[string]compat.Scope{
+	"CONNECT": compat.Connect, "SEND": compat.Send, "SUBSCRIBE": compat.Subscribe, "UNSUBSCRIBE": compat.Unsubscribe, "NACK": compat.Nack,
+}
+
+// TestEveryRowHasScripts checks that effectScripts and conditionScripts cover the table.
+func TestEveryRowHasScripts(t *testing.T) {
+	wantedCounts := map[string]int{}
+	for _, rule := range slices.Concat(headerRules(), compat.Destinations) {
+		switch {
+		case rule.Condition != "":
+			if conditionScripts[rule] == "" {
+				t.Errorf("conditionScripts lacks %s (%s)", rule.Name, rule.Condition)
+			}
+		case rule.AliasOf != "":
+			if len(effectScripts["SEND "+rule.Name])+len(effectScripts["SUBSCRIBE "+rule.Name]) == 0 {
+				t.Errorf("effectScripts lacks the alias %s", rule.Name)
+			}
+		case rule.Handling == compat.Supported && !slices.Contains(compat.Destinations, rule):
+			for command, scope := range scopesByCommand {
+				if rule.Scope&scope != 0 {
+					wantedCounts[command+" "+rule.Name]++
+				}
+			}
+		}
+	}
+	for key, want := range wantedCounts {
+		if got := len(effectScripts[key]); got < want {
+			t.Errorf("effectScripts[%q] has %d scripts, want %d", key, got, want)
+		}
+	}
+	for key, names := range effectScripts {
+		for _, name := range names {
+			if text := readScript(t, name); withoutHeader(text, key) == text {
+				t.Errorf("%s does not send %s", name, key)
+			}
+		}
+	}
+}
+
+// TestSupportedHeadersTakeEffect removes each supported header from its script, which must then fail. TestConformance
+// checks that the unchanged script passes.
+func TestSupportedHeadersTakeEffect(t *testing.T) {
+	if testing.Short() {
+		t.Skip("many scripts fail only by waiting for a frame")
+	}
+	defer func(timeout time.Duration) { poll.Timeout = timeout }(poll.Timeout)
+	poll.Timeout = 3 * time.Second
+	servers := testserver.NewPool[*testserver.Server](t)
+	var wg sync.WaitGroup
+	semaphore := make(chan struct{}, maxConcurrentSlowScripts)
+	for key, names := range effectScripts {
+		for _, name := range names {
+			script := parseScript(t, name+"/"+key, withoutHeader(readScript(t, name), key))
+			wg.Go(func() {
+				semaphore <- struct{}{}
+				defer func() { <-semaphore }()
+				t.Run(key, func(t *testing.T) {
+					if err := runNewestVersion(serverFor(t, servers, script), script); err == nil {
+						t.Errorf("%s also passes without the header", name)
+					} else {
+						t.Log(err)
+					}
+				})
+			})
+		}
+	}
+	wg.Wait()
+}
+
+// TestConditionalRows runs the script of each row that has a condition, and checks that the server gives the row's
+// advice.
+func TestConditionalRows(t *testing.T) {
+	servers := testserver.NewPool[*testserver.Server](t)
+	for rule, name := range conditionScripts {
+		script := parseScript(t, name+"/"+rule.Condition[:min(len(rule.Condition), 40)], readScript(t, name))
+		if script.IsSlow && testing.Short() {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			server := serverFor(t, servers, script)
+			if err := runNewestVersion(server, script); err != nil {
+				t.Fatal(err)
+			}
+			if rule.Handling == compat.Refused {
+				server.WaitForLog(t, jsonText(plainText(rule)))
+			} else {
+				server.WaitForLog(t, jsonText(rule.Text))
+			}
+		})
+	}
+}
+
+func runNewestVersion(server *testserver.Server, script *conformance.Script) error {
+	return conformance.Run(conformance.Env{Server: server}, script, slices.Max(script.Versions))
+}
+
+func readScript(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile("testdata/" + name + ".txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// parseScript parses a script under another name, which gives it another ${id}.
+func parseScript(t *testing.T, name, text string) *conformance.Script {
+	t.Helper()
+	script, err := conformance.Parse(strings.ToLower(name), text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return script
+}
+
+// withoutHeader removes a header from the frames that a script sends. key is the command, a space and the header.
+func withoutHeader(text, key string) string {
+	command, header, _ := strings.Cut(key, " ")
+	sendsCommand := regexp.MustCompile(`(?m)^.*\b[a-z]\d?(> ` + command + `| ` + strings.ToLower(command) + `) .*$`)
+	headerWord := regexp.MustCompile(` (` + regexp.QuoteMeta(header) + `:\S*|"` + regexp.QuoteMeta(header) + `:[^"]*")`)
+	return sendsCommand.ReplaceAllStringFunc(text, func(step string) string { return headerWord.ReplaceAllString(step, "") })
+}

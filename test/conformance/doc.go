@@ -64,7 +64,7 @@
 //	${i}          The iteration of the enclosing repeat, counted from 0.
 //	${300*ab}     The text "ab", repeated 300 times.
 //	${m}          The header value that was captured with $m.
-//	${in:1h}      The time one hour from now, in milliseconds since the Unix epoch.
+//	${hour}       The time one hour from now, in milliseconds since the Unix epoch.
 //	${stream:x}   The name of the JetStream stream of the queue /queue/x.
 //
 // # Steps on a STOMP connection

@@ -53,7 +53,10 @@ type ackTarget struct{ id, subscription string }
 func Run(env Env, s *Script, version string) error {
 	r := &runner{
 		env: env, script: s, version: version,
-		scriptVars: map[string]string{"version": version, "id": runID(s.Name, version, env.IDSuffix)},
+		scriptVars: map[string]string{
+			"version": version, "id": runID(s.Name, version, env.IDSuffix),
+			"hour": strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10),
+		},
 		ackTargets: map[string]ackTarget{},
 		subs:       map[string]*nats.Subscription{},
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // effectScripts names, for each command and supported header, the scripts that show the header's effect. It needs as
-// many scripts as the table has supported rows for that command and header, and one script for each alias.
+// many scripts as the table has supported rows for that command and header, and one script for each of their aliases.
 var effectScripts = map[string][]string{
 	"CONNECT request-id":                 {"connect/request-id"},
 	"SEND reply-to":                      {"temp/explicit"},
@@ -42,15 +42,20 @@ var effectScripts = map[string][]string{
 	"SUBSCRIBE x-single-active-consumer": {"settings/policy-refused"},
 	"SUBSCRIBE x-priority":               {"settings/prioritized"},
 	"SUBSCRIBE activemq.priority":        {"settings/prioritized"},
-	"SUBSCRIBE x-group":                  {"topic/group-with-native"},
+	"SUBSCRIBE x-group":                  {"topic/group"},
 	"SUBSCRIBE x-start":                  {"durable/start"},
 	"SUBSCRIBE x-stream-offset":          {"store/stream-offset"},
 	"SUBSCRIBE x-end":                    {"store/end"},
+	"SEND destination-type":              {"destination/destination-type"},
+	"SUBSCRIBE destination-type":         {"destination/destination-type"},
+	"SUBSCRIBE subscription-type":        {"destination/subscription-type"},
 	"SUBSCRIBE x-limit":                  {"store/end"},
 }
 
 // conditionScripts names, for each row with a condition, a script that meets the condition.
 var conditionScripts = map[*compat.Rule]string{
+	compat.AnotherHost:         "connect/host-second-value",
+	compat.UnknownPrefix:       "topic/default-pattern",
 	compat.OtherHeader:         "foreign/activemq",
 	compat.QueueNotExclusive:   "settings/policy-refused",
 	compat.QueueNotPrioritized: "settings/policy-refused",
@@ -62,6 +67,9 @@ var scopesByCommand = map[string]compat.Scope{
 
 // TestEveryRowHasScripts checks that effectScripts and conditionScripts cover the table.
 func TestEveryRowHasScripts(t *testing.T) {
+	hasScript := func(header string) bool {
+		return len(effectScripts["SEND "+header])+len(effectScripts["SUBSCRIBE "+header]) > 0
+	}
 	wantedCounts := map[string]int{}
 	for _, rule := range slices.Concat(headerRules(), compat.Destinations) {
 		switch {
@@ -70,7 +78,7 @@ func TestEveryRowHasScripts(t *testing.T) {
 				t.Errorf("conditionScripts lacks %s (%s)", rule.Name, rule.Condition)
 			}
 		case rule.AliasOf != "":
-			if len(effectScripts["SEND "+rule.Name])+len(effectScripts["SUBSCRIBE "+rule.Name]) == 0 {
+			if hasScript(rule.AliasOf) && !hasScript(rule.Name) {
 				t.Errorf("effectScripts lacks the alias %s", rule.Name)
 			}
 		case rule.Handling == compat.Supported && !slices.Contains(compat.Destinations, rule):

@@ -69,6 +69,8 @@ type QueueSettings struct {
 	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
 	// QueueConfig.DeadLetterQueue applies.
 	DeadLetterQueue string
+	// IsDeadLetterQueue is true if the configuration names this queue as the target of dead letters.
+	IsDeadLetterQueue bool
 	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
 	// count towards QueueConfig.MaxQueues.
 	IsDeclared bool

@@ -9,8 +9,9 @@ import (
 // DeadLetterTarget returns the channel of the queue that receives the dead letters of a subscription to source. An
 // empty channel stands for the destination's own dead-letter queue (see router.Router.DeadLetterQueue).
 //
-// ok is false if messages in source are never dead-lettered. That is the case for a queue with DeadLetterPrefix, for
-// QueueConfig.DeadLetterQueue, and for a queue that is its own target. DeadLetterTarget does not block.
+// ok is false if source is a dead-letter queue whose messages are never moved again. That is the case for a queue with
+// DeadLetterPrefix, for QueueConfig.DeadLetterQueue, for a queue that is its own target, and for any other configured
+// target that has no target itself. DeadLetterTarget does not block.
 func (b *Bridge) DeadLetterTarget(source router.Route) (channel string, ok bool) {
 	shared := b.cfg.Queues.DeadLetterQueue
 	if source.Pattern != router.Queues {
@@ -19,8 +20,10 @@ func (b *Bridge) DeadLetterTarget(source router.Route) (channel string, ok bool)
 	if q := b.queues.table.Get(source.Channel); q != nil {
 		channel = q.arguments.Load().DeadLetterQueue
 	}
-	channel = cmp.Or(b.cfg.Queues.Settings(source.Channel).DeadLetterQueue, channel, shared)
-	if isDeadLetterChannel(source.Channel) || source.Channel == shared || source.Channel == channel {
+	settings := b.cfg.Queues.Settings(source.Channel)
+	channel = cmp.Or(settings.DeadLetterQueue, channel, shared)
+	if isDeadLetterChannel(source.Channel) || source.Channel == shared || source.Channel == channel ||
+		settings.IsDeadLetterQueue && settings.DeadLetterQueue == "" {
 		return "", false
 	}
 	return channel, true

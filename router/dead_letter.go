@@ -50,3 +50,10 @@ func (r *Router) DeadLetterQueue(source Route, subject string) (queue Route, ori
 	queue, err := r.ParseQueueName(DeadLetterPrefix + strings.Join(tokens, "."))
 	return queue, source.Prefix() + strings.ReplaceAll(channel, ".", "/"), err == nil
 }
+
+// ParseOrigin returns the pattern and the channel of an origin that DeadLetterQueue has returned. The other fields of
+// the route are not set. The pattern is 0 if origin has no known prefix.
+func ParseOrigin(origin string) Route {
+	prefix, path, _ := strings.Cut(strings.TrimPrefix(origin, "/"), "/")
+	return Route{Pattern: patternForPrefix(prefix), Channel: strings.ReplaceAll(path, "/", ".")}
+}

@@ -183,24 +183,6 @@ func SetHeader(m *nats.Msg, name, value string) {
 // subscriber.
 func IsNoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
 
-// NATS headers that record the original destination of a dead letter and the reason it was dead-lettered.
-const (
-	deadLetterFromHeader   = "Nats-Stomp-Dead-From"
-	deadLetterReasonHeader = "Nats-Stomp-Dead-Reason"
-)
-
-// DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
-// the original destination. The copy does not expire.
-func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Header {
-	headers := UserHeaders(h)
-	delete(headers, ExpiresHeader)
-	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{sourceDestination}, []string{reason}
-	return headers
-}
-
-// DeadLetterSource returns the original destination of a dead letter, or "" for any other message.
-func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
-
 // UserHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The copy keeps
 // formEncodedHeadersKey, which holds the publisher's form-encoded STOMP headers.
 func UserHeaders(h nats.Header) nats.Header {

@@ -64,9 +64,11 @@ type DeadLetter struct {
 
 	// hasTargetFailed is true once the move to the queue that Bridge.DeadLetterTarget names has failed.
 	hasTargetFailed bool
+	// isFlush marks an entry of FlushDeadLetters, which has no message.
+	isFlush bool
 }
 
-// IsDLQ reports whether route is a dead-letter queue. Such a queue has no dead-letter queue of its own.
+// IsDLQ reports whether route is the dead-letter queue of one destination, such as /queue/dlq/orders.
 func IsDLQ(route router.Route) bool {
 	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterPrefix)
 }
@@ -120,6 +122,21 @@ func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	}
 }
 
+// FlushDeadLetters waits until the moves that MoveToDLQ has accepted for owner so far have succeeded or failed.
+func (l *Log) FlushDeadLetters(owner string) {
+	done := make(chan struct{})
+	l.mu.Lock()
+	queued, isMoving := l.deadLetters.byOwner[owner]
+	if isMoving {
+		l.deadLetters.byOwner[owner] = append(queued, DeadLetter{isFlush: true, Done: func(error) { close(done) }})
+		l.deadLetters.count++
+	}
+	l.mu.Unlock()
+	if isMoving {
+		<-done
+	}
+}
+
 // moveDeadLetters moves an owner's queued dead letters in batches until none are left.
 func (l *Log) moveDeadLetters(owner string) {
 	for hasMore := true; hasMore; {
@@ -147,6 +164,10 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	streams := make(streamCache)
 	for _, deadLetter := range batch {
+		if deadLetter.isFlush {
+			defer deadLetter.Done(nil)
+			continue
+		}
 		send, err := l.prepareDeadLetter(ctx, deadLetter, streams)
 		switch {
 		case err == nil:
@@ -217,9 +238,10 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	if !ok {
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
+	// A target that a client has chosen may have become a bound queue since, which a transaction cannot write to.
 	if target := l.targetOf(deadLetter); target != "" {
-		if dlq, err = l.cfg.Router.ParseQueueName(target); err != nil {
-			return send, err
+		if route, err := l.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
+			dlq = route
 		}
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data

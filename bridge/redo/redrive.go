@@ -25,21 +25,12 @@ var ErrNoDLQ = errors.New("dead-letter queue not found")
 // twice. It is much longer than stream.AckWait, after which JetStream could deliver the message again.
 const redriveDedupIDRetention = time.Hour
 
-// DLQChannel returns the channel name of the dead-letter queue that belongs to queue. If queue is itself a dead-letter
-// queue, its own channel name is returned.
-func DLQChannel(queue router.Route) string {
-	if IsDLQ(queue) {
-		return queue.Channel
-	}
-	return bridge.DeadLetterPrefix + queue.Channel
-}
-
 // RedriveResult is the outcome of a call to Redrive.
 type RedriveResult struct {
 	// MovedCount is the number of messages that were moved back to their queue.
 	MovedCount int
-	// SkippedCount is the number of messages that were left in the dead-letter queue because they did not come from
-	// its queue. Some came from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a
+	// SkippedCount is the number of messages that were left in the dead-letter queue because they cannot be
+	// moved back. Some came from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a
 	// second time. The others were sent directly to the dead-letter queue.
 	SkippedCount int
 	// HasMoreMessages is true if the context ended before all messages were examined. The next call examines the
@@ -47,15 +38,37 @@ type RedriveResult struct {
 	HasMoreMessages bool
 }
 
-// Redrive moves the dead letters in the dead-letter queue with the given channel back to their queue. They keep
-// their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes the current batch
-// and returns. It ignores messages that are unacked at a client or waiting for a delay.
-func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
-	rd := &redriver{consumerFetcher: consumerFetcher{log: l}}
-	// Parsing fails for the consumer queue of a virtual topic.
-	if queue, err := l.cfg.Router.ParseQueueName(strings.TrimPrefix(channel, bridge.DeadLetterPrefix)); err == nil && queue.Binding == nil {
-		rd.queue, rd.queueDestination = queue, queue.Prefix()+strings.ReplaceAll(queue.Channel, ".", "/")
+// Redrive moves dead letters back to the queues that they came from. If queue is a dead-letter queue, it handles the
+// messages in it. Otherwise it handles the dead letters of queue, in its own dead-letter queue and in its target (see
+// bridge.Bridge.DeadLetterTarget). It returns ErrNoDLQ if none of these queues exists.
+//
+// The messages keep their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes
+// the current batch and returns. It ignores messages that are unacked at a client or waiting for a delay.
+func (l *Log) Redrive(ctx context.Context, queue router.Route) (result RedriveResult, err error) {
+	target, hasTarget := l.cfg.Bridge.DeadLetterTarget(queue)
+	switch {
+	case IsDLQ(queue):
+		err = l.redriveFrom(ctx, queue.Channel, strings.TrimPrefix(queue.Channel, bridge.DeadLetterPrefix), &result)
+		return result, err
+	case !hasTarget:
+		err = l.redriveFrom(ctx, queue.Channel, "", &result)
+		return result, err
 	}
+	ownDLQ := bridge.DeadLetterPrefix + queue.Channel
+	err = l.redriveFrom(ctx, ownDLQ, queue.Channel, &result)
+	if target != "" && target != ownDLQ && (err == nil || errors.Is(err, ErrNoDLQ)) {
+		if targetErr := l.redriveFrom(ctx, target, queue.Channel, &result); !errors.Is(targetErr, ErrNoDLQ) {
+			err = targetErr
+		}
+	}
+	return result, err
+}
+
+// redriveFrom moves the dead letters of the queue source out of the queue channel, and adds to result. If source is
+// empty, it moves the dead letters of all queues.
+func (l *Log) redriveFrom(ctx context.Context, channel, source string, result *RedriveResult) (err error) {
+	rd := &redriver{consumerFetcher: consumerFetcher{log: l}, source: source}
+	rd.countsAllSkipped = source == "" || channel == bridge.DeadLetterPrefix+source
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
 		if rd.dlq, err = l.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
 			return err
@@ -67,13 +80,13 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 		return err
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return result, ErrNoDLQ
+		return ErrNoDLQ
 	}
 	if err != nil {
-		return result, fmt.Errorf("opening the dead-letter queue: %w", err)
+		return fmt.Errorf("opening the dead-letter queue: %w", err)
 	}
 	defer func() {
-		result.SkippedCount = len(rd.skippedDeliveries)
+		result.SkippedCount += rd.skippedCount
 		err = errors.Join(err, rd.close())
 	}()
 	dlqState := rd.dlq.CachedInfo().State
@@ -88,19 +101,21 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 		fetchedCount, movedCount, err := rd.redriveBatch(min(remainingCount, maxDeadLetterBatchMessages, max(maxDeadLetterBatchBytes/averageMessageBytes, 1)))
 		result.MovedCount += movedCount
 		if err != nil || fetchedCount == 0 {
-			return result, err
+			return err
 		}
 		remainingCount -= fetchedCount
 	}
-	return result, nil
+	return nil
 }
 
 // redriver holds the state of one call to Redrive.
 type redriver struct {
 	consumerFetcher
 	dlq               jetstream.Stream
-	queue             router.Route // the queue to which dead letters are moved
-	queueDestination  string       // the origin that its dead letters record; empty if no message can be moved
+	source string // the channel of the queue whose dead letters are moved; empty for all queues
+	// countsAllSkipped is false if the dead-letter queue is shared. The messages of others then do not count as skipped.
+	countsAllSkipped bool
+	skippedCount int
 	skippedDeliveries []stream.Delivery
 }
 
@@ -126,13 +141,17 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetchedCount, movedCount int,
 		info, _ := message.ParseAckSubject(deadLetter.Reply)
 		fetchedCount++
 		d := stream.Delivery{Reply: deadLetter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(deadLetter.Data)}
-		if !rd.isMovable(deadLetter) {
+		queue, ok := rd.queueOf(deadLetter)
+		if !ok {
+			if rd.countsAllSkipped {
+				rd.skippedCount++
+			}
 			rd.skippedDeliveries = append(rd.skippedDeliveries, d)
 			continue
 		}
 		tx.DedupIDs = append(tx.DedupIDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
-		tx.Sends = append(tx.Sends, bridge.Send{Route: rd.queue, StoredHeaders: message.UserHeaders(deadLetter.Header), Body: deadLetter.Data, Options: options})
+		tx.Sends = append(tx.Sends, bridge.Send{Route: queue, StoredHeaders: message.RedriveHeaders(deadLetter.Header), Body: deadLetter.Data, Options: options})
 	}
 	if err != nil {
 		return fetchedCount, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.Requeue(tx.Acks))
@@ -174,8 +193,15 @@ func (l *Log) commitRedrive(tx Transaction) (movedCount int, err error) {
 	return movedCount, nil
 }
 
-// isMovable reports whether natstomp moved the message here from the queue that the redrive fills. STOMP clients cannot
-// set the header that records the origin, so a message that a client sent to the dead-letter queue is never movable.
-func (rd *redriver) isMovable(deadLetter *nats.Msg) bool {
-	return rd.queueDestination != "" && message.DeadLetterSource(deadLetter.Header) == rd.queueDestination
+// queueOf returns the queue to move a message to. ok is false unless natstomp moved the message here from a queue that
+// the redrive fills. STOMP clients cannot set the header that records the origin, so a message that a client sent to
+// the dead-letter queue is never moved.
+func (rd *redriver) queueOf(deadLetter *nats.Msg) (queue router.Route, ok bool) {
+	origin := router.ParseOrigin(message.DeadLetterSource(deadLetter.Header))
+	if origin.Pattern != router.Queues || rd.source != "" && origin.Channel != rd.source {
+		return queue, false
+	}
+	// Parsing fails for the consumer queue of a virtual topic.
+	queue, err := rd.log.cfg.Router.ParseQueueName(origin.Channel)
+	return queue, err == nil && queue.Binding == nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/fairqueue"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 )
 
 const (
@@ -79,7 +80,7 @@ type pullLoop struct {
 	selectorAccount *fairqueue.Account                     // nil if the subscription has no selector
 	// messageSizeTracker estimates the size of the largest recent message, so that each pull leaves room for its
 	// redelivery. It is nil for an OrderedReader, which never requeues messages.
-	messageSizeTracker     *sizeTracker
+	messageSizeTracker     *msgsize.Tracker
 	maxOutstandingMessages int           // limit on the messages requested and not yet received
 	heartbeatPeriod        time.Duration // idle heartbeat interval of the pulls
 	wake                   chan struct{}

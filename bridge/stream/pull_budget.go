@@ -3,7 +3,6 @@ package stream
 import (
 	"math/rand/v2"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -104,7 +103,7 @@ func (p *pullLoop) sendNextPull() {
 	// If a requeued message does not fit into a pull's remaining byte limit, JetStream moves it behind the other
 	// messages, which breaks the order. To prevent that, assume that every message is as large as the largest recent
 	// one, and request only as many as then fit.
-	largestMessageBytes := p.messageSizeTracker.largestSize()
+	largestMessageBytes := p.messageSizeTracker.Largest()
 	needsLargePull := p.minNextMessageBytes > 0 && (p.messageSizeTracker != nil || p.minNextMessageBytes >= byteLimit) || largestMessageBytes > byteLimit && !p.wasLastLargePullEmpty
 	waitForMessages := false
 	switch {
@@ -186,7 +185,7 @@ func (p *pullLoop) appendExpiry(request []byte, expiry time.Duration) []byte {
 // countDelivery records the size of a delivered message, and subtracts the message from what the open pulls have yet to
 // deliver. A message that arrives on an old inbox is not subtracted, because its pull is no longer counted.
 func (p *pullLoop) countDelivery(m *nats.Msg) {
-	p.messageSizeTracker.recordSize(m.Size())
+	p.messageSizeTracker.Record(m.Size())
 	if m.Sub != p.sub {
 		return
 	}
@@ -213,37 +212,6 @@ func (p *pullLoop) undeliveredPullCounts(m *nats.Msg, statusCode string) (undeli
 	}
 	undeliveredBytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
 	return undeliveredMessages, undeliveredBytes
-}
-
-// redeliverySizeMarginBytes is added to a message's size, in bytes, to allow for its redelivery. The size includes the
-// reply subject, whose delivery count and sequence numbers can have more digits the next time.
-const redeliverySizeMarginBytes = 64
-
-// sizeTracker estimates the size of the largest message that a consumer has recently delivered to this node. That
-// message may be requeued, so each pull request must have a byte limit large enough to receive it again.
-//
-// The estimate decays by 1/1024 with each message, so that one large message does not slow the consumer down forever. A
-// nil sizeTracker reports 0.
-type sizeTracker struct{ estimatedLargestBytes atomic.Int64 }
-
-func (s *sizeTracker) largestSize() int {
-	if s == nil {
-		return 0
-	}
-	return int(s.estimatedLargestBytes.Load())
-}
-
-func (s *sizeTracker) recordSize(size int) {
-	if s == nil {
-		return
-	}
-	for {
-		old := s.estimatedLargestBytes.Load()
-		estimate := max(int64(size+redeliverySizeMarginBytes), old-old/1024)
-		if estimate == old || s.estimatedLargestBytes.CompareAndSwap(old, estimate) {
-			return
-		}
-	}
 }
 
 // subtractOutstandingBytes reduces the number of bytes that the open pulls may still deliver. When a pull's byte limit

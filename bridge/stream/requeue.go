@@ -2,6 +2,7 @@ package stream
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -36,7 +37,8 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
 	s.stream.subscribers.Delete(s)
-	s.deliveriesToRequeue = append(takeUnacked(), s.deliveriesToRequeue...)
+	withheld, _ := s.withheld.Take(false)
+	s.deliveriesToRequeue = slices.Concat(takeUnacked(), withheld, s.deliveriesToRequeue)
 	s.requeueRefusedMessages(true)
 	if s.OnStopped != nil {
 		s.OnStopped()
@@ -46,9 +48,9 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	}
 }
 
-// requeueRefusedMessages requeues the messages that the receiver did not accept. If isStopping is true, it also hands
+// requeueRefusedMessages requeues the messages that the receiver did not accept. If handOver is true, it also hands
 // an exclusive queue over to the next subscription.
-func (s *Subscription) requeueRefusedMessages(isStopping bool) {
+func (s *Subscription) requeueRefusedMessages(handOver bool) {
 	refusedDeliveries := s.deliveriesToRequeue
 	s.deliveriesToRequeue, s.receiverFull = nil, false
 	resumeConsumer := func() {}
@@ -58,7 +60,7 @@ func (s *Subscription) requeueRefusedMessages(isStopping bool) {
 	if err := s.client.Requeue(refusedDeliveries); err != nil {
 		s.client.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "stream", s.stream.Name, "err", err)
 	}
-	if isStopping {
+	if handOver {
 		s.releaseExclusivePin()
 	}
 	resumeConsumer()
@@ -83,9 +85,7 @@ func (s *Subscription) requeueIfNoneInFlight() {
 func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 	isNonExclusive := s.consumer.Policy != Exclusive
 	if isNonExclusive && s.outstandingMessages > 0 {
-		if s.closePulls(); !s.hasOpenPull() {
-			_ = s.openInbox() // openInbox fails only if the connection is closed.
-		}
+		s.restartPulls()
 		s.requeueIfNoneInFlight()
 	}
 	var maxDelay time.Duration
@@ -293,7 +293,7 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 			if !ok {
 				return nil // A status means that no more messages are available.
 			}
-			s.messageSizeTracker.recordSize(m.Size())
+			s.messageSizeTracker.Record(m.Size())
 			s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
 		case <-timeout.C:
 			return ErrTimeout

@@ -12,6 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/msgsize"
+	"github.com/natstomp/natstomp/bridge/internal/withhold"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
 )
@@ -42,7 +44,7 @@ type Consumer struct {
 	inactiveThreshold  time.Duration  // JetStream deletes the consumer after this time without activity; 0 means never
 	errConsumerGone    error          // reported to subscriptions if the consumer no longer exists
 	Policy             DispatchPolicy // how messages are distributed among the subscriptions
-	messageSizeTracker sizeTracker
+	messageSizeTracker msgsize.Tracker
 	// IsRecreatedWithStream is true if Source.EnsureExists recreates the consumer along with the stream. Checking the
 	// stream is then enough to know that the consumer exists.
 	IsRecreatedWithStream bool
@@ -163,6 +165,7 @@ type Subscription struct {
 	lastPinRefreshAt     time.Time
 	pinID                string // set while this is the active subscription of an exclusive queue
 	encodeBuf            []byte
+	withheld withhold.List[Delivery] // dead letters that the client may not read
 	deliveriesToRequeue  []Delivery // messages that the receiver did not accept
 	// receiverFull is true after the receiver has refused a message. While it is true, later messages are not offered
 	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
@@ -351,6 +354,12 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
 		s.consecutiveSkippedMessages++
 		s.client.delayedNacks.add(d, time.UnixMilli(dueAtMillis))
+		return
+	}
+	// A closed receiver refuses every message, which is then requeued below.
+	if s.DeliveryOptions.Denies(m.Header) && !s.receiver.IsClosed() {
+		s.consecutiveSkippedMessages++
+		s.withheld.Add(d, s.Wake)
 		return
 	}
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0

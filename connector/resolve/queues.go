@@ -97,10 +97,11 @@ func IsAutoDelete(q *config.Queues, channel string) bool {
 // BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. declaredQueues is
 // the result of DeclaredQueues, and isExternalNATS is true if an external NATS server is used.
 func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) bridge.QueueSettings {
+	deadLetterQueues := DeadLetterQueues(q)
 	return func(channel string) bridge.QueueSettings {
 		setting := QueueSettingFor(q, channel)
 		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
-		result.DeadLetterQueue = setting.DeadLetterQueue
+		result.DeadLetterQueue, result.IsDeadLetterQueue = setting.DeadLetterQueue, slices.Contains(deadLetterQueues, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
 		result.HasOwnExpiry = findQueueSetting(q, channel).Expires > 0
 		if !result.IsDeclared && IsAutoDelete(q, channel) {

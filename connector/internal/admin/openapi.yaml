@@ -155,6 +155,7 @@ paths:
                 properties:
                   messages: {type: integer}
                   stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic or a bound queue, or were sent directly to the dead-letter queue."}
+                  shared: {type: boolean, description: "True if the queue is a shared dead-letter queue, whose messages were moved to their different queues."}
                   more: {type: boolean, description: True if the request ran out of time before it had examined all messages. Repeat the request as long as it moves messages.}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/transactions:
@@ -463,7 +464,8 @@ components:
         oldest_at: {type: [string, "null"], format: date-time}
         in_per_second: {type: number}
         out_per_second: {type: number}
-        dead_letters: {type: integer}
+        dead_letter_queue: {type: string, description: "The name of the queue that receives this queue's dead letters. Empty if this queue is itself a dead-letter queue."}
+        dead_letters: {type: integer, description: "The number of dead letters. Those in a shared dead-letter queue are not counted."}
         arguments:
           type: object
           additionalProperties: {type: string}

@@ -28,7 +28,11 @@ type Queue struct {
 	OldestMessageAt *time.Time `json:"oldest_at"`
 	InPerSecond     float64    `json:"in_per_second"`
 	OutPerSecond    float64    `json:"out_per_second"`
-	DeadLetterCount uint64     `json:"dead_letters"` // The number of messages in the dead-letter queue, dlq.<name>.
+	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It is empty if this queue is
+	// itself a dead-letter queue.
+	DeadLetterQueue string `json:"dead_letter_queue"`
+	// DeadLetterCount is the number of messages in dlq.<name>, and in DeadLetterQueue unless that queue is shared.
+	DeadLetterCount uint64     `json:"dead_letters"`
 	// Arguments holds the queue's arguments in effect, from its creator or from the settings. The keys are those of
 	// queues.settings, and auto_delete. It is never null.
 	Arguments map[string]string `json:"arguments"`
@@ -134,6 +138,8 @@ type RedriveResult struct {
 	// SkippedCount is the number of dead letters that were left in the dead-letter queue because they came from a
 	// topic or a bound queue, or were sent directly to the dead-letter queue.
 	SkippedCount int `json:"stayed"`
+	// IsShared is true if the request named a shared dead-letter queue, whose messages go to their different queues.
+	IsShared bool `json:"shared,omitempty"`
 	// HasMore is true if the request ran out of time before it had examined all dead letters.
 	HasMore bool `json:"more"`
 }

@@ -81,6 +81,8 @@ type Backend interface {
 	DeadLetterTarget(source router.Route) (channel string, ok bool)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
 	MoveToDLQ(deadLetter redo.DeadLetter)
+	// FlushDeadLetters waits until the moves that a user has requested so far have finished.
+	FlushDeadLetters(owner string)
 
 	// Request sends a request to /command or /query. It may block briefly; see rpc.Node.Request.
 	Request(req rpc.Request) (PendingRequest, error)

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
-	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -81,12 +79,12 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 		o.cfg.Env.Logs.Log.Debug("failed to collect queue metrics", "err", err)
 		return
 	}
-	c.totals, c.scannedAt, c.scanDuration = sumQueues(queues), time.Now(), time.Since(start)
+	c.totals, c.scannedAt, c.scanDuration = o.sumQueues(queues), time.Now(), time.Since(start)
 }
 
 // sumQueues computes the totals over queues. Messages in dead-letter queues are counted separately and do not affect
 // the time of the oldest message.
-func sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
+func (o *Operator) sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
 	totals := &metrics.QueueTotals{QueueCount: len(queues), UnresponsiveServerCount: len(monitor.AbsentServers(queues))}
 	for i := range queues {
 		q := &queues[i]
@@ -94,7 +92,7 @@ func sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
 		if q.MaxBytes > 0 {
 			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
 		}
-		if redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
+		if o.deadLetterQueueOf(q.Channel) == "" {
 			totals.DeadLetterCount += q.MessageCount
 			continue
 		}

@@ -88,10 +88,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	messageCounts := make(map[string]uint64, len(queues))
-	for _, q := range queues {
-		messageCounts[q.Channel] = q.MessageCount
-	}
+	deadLetters := o.locateDeadLetters(queues)
 	list := admin.QueueList{
 		Queues:                  make([]admin.Queue, 0, len(queues)),
 		UnresponsiveNodes:       unresponsiveNodes,
@@ -103,9 +100,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
 			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, InPerSecond: q.StoredPerSecond, OutPerSecond: q.RemovedPerSecond,
 		}
-		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
-			adminQueue.DeadLetterCount = messageCounts[redo.DLQChannel(route)]
-		}
+		adminQueue.DeadLetterQueue, adminQueue.DeadLetterCount = deadLetters[q.Channel].queue, deadLetters[q.Channel].count
 		if adminQueue.Arguments = map[string]string{}; !q.IsOperatorManaged {
 			adminQueue.Arguments = o.bridge.QueueArguments(q.Channel, q.Arguments).BySettingName()
 		}
@@ -128,7 +123,7 @@ func queueWarning(q *admin.Queue) string {
 	case q.MessageCount == 0:
 	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFullRatio*float64(q.MaxBytes):
 		return "nearly full"
-	case q.SubscriberCount == 0 && redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Name}):
+	case q.SubscriberCount == 0 && q.DeadLetterQueue == "":
 		return "dead letters"
 	case q.OutPerSecond > 0:
 	case q.SubscriberCount == 0:
@@ -242,7 +237,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 		return 0, err
 	}
 	if o.cfg.Env.DeclaredQueues[route.Channel] {
-		return 0, conflictError("cannot delete queue %q because it is listed in queues.declare: remove it from that setting first, or purge it instead", name)
+		return 0, conflictError("cannot delete queue %q because it is listed in queues.declare or as a dead_letter_queue: remove it from that setting first, or purge it instead", name)
 	}
 	q, err := o.Queue(ctx, name)
 	if err != nil {
@@ -280,17 +275,17 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	}
 	redriveCtx, cancel := context.WithTimeout(ctx, redriveTimeout)
 	defer cancel()
-	dlqChannel := redo.DLQChannel(route)
-	result, err := o.redoLog.Redrive(redriveCtx, dlqChannel)
+	result, err := o.redoLog.Redrive(redriveCtx, route)
 	if errors.Is(err, redo.ErrNoDLQ) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.
 		return admin.RedriveResult{}, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
 	if result.MovedCount > 0 {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", dlqChannel, "messages", result.MovedCount)
+		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", cmp.Or(o.deadLetterQueueOf(route.Channel), route.Channel), "messages", result.MovedCount)
 	}
-	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, HasMore: result.HasMoreMessages}, err
+	isShared := !redo.IsDLQ(route) && o.deadLetterQueueOf(route.Channel) == ""
+	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, IsShared: isShared, HasMore: result.HasMoreMessages}, err
 }
 
 // PeekMessages implements admin.Server.

@@ -9,6 +9,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // maxNackDelay is the largest x-delay that a NACK may request.
@@ -31,6 +33,9 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
+	if ack.isNack && !ack.noRequeue && ack.sub != nil && !ack.sub.acksToJetStream && ack.sub.route.Pattern != router.Queues {
+		c.warn(compat.NackWithoutRedelivery, nil, []byte(ack.sub.rawDestination))
+	}
 	if tx, ok := f.Lookup("transaction"); ok {
 		return c.ackInTransaction(ack, f, string(tx))
 	}
@@ -48,6 +53,7 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	}
 	c.mu.Lock()
 	deliveries, err := c.removeUnacked(ack, buf)
+	ack.pausePull(deliveries)
 	c.mu.Unlock()
 	if err != nil {
 		return err
@@ -224,8 +230,12 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 	return min(delay, q.RedeliveryDelayMax)
 }
 
-// sendAcks sends acks or nacks for deliveries to JetStream without asking for a confirmation.
+// sendAcks sends acks or nacks for deliveries to JetStream, and does not report the result.
 func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
+	if ack.pausesPull(deliveries) {
+		c.sendConfirmedAcks(ack, deliveries, c.logAckError)
+		return
+	}
 	if ack.isNack {
 		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
 		for _, d := range toDeadLetter {
@@ -259,7 +269,10 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 		for _, d := range toDeadLetter {
 			ack.sub.moveToDLQ(d, reason, operationDone)
 		}
-		c.env.Backend.ConfirmNack(toRedeliver, c.nackDelayFunc(ack), operationDone)
+		c.env.Backend.ConfirmNack(toRedeliver, c.nackDelayFunc(ack), func(err error) {
+			ack.resumePull(deliveries)
+			operationDone(err)
+		})
 	} else {
 		ack.sub.forgetFailures(deliveries...)
 		c.env.Backend.ConfirmAck(deliveries, done)
@@ -279,5 +292,37 @@ func (c *Conn) wakePullsAfterAck(s *subscription) {
 	c.mu.Unlock()
 	if wasPullBlocked {
 		c.wakePulls()
+	}
+}
+
+// pausesPull reports whether a is a NACK that requeues deliveries without a delay. JetStream processes nacks and pull
+// requests independently, so the subscription must wait for the confirmation to get these messages first.
+func (a ackRequest) pausesPull(deliveries []stream.Delivery) bool {
+	return a.isNack && !a.noRequeue && len(deliveries) > 0 && a.delay == 0 && (a.hasDelay || a.sub.conn.env.Queues.RedeliveryDelay == 0)
+}
+
+// pausePull keeps the subscription from fetching until resumePull is called with the same deliveries. The caller has
+// held conn.mu since it got the deliveries from removeUnacked.
+func (a ackRequest) pausePull(deliveries []stream.Delivery) {
+	if !a.pausesPull(deliveries) {
+		return
+	}
+	c := a.sub.conn
+	if c.unconfirmedNacks == nil {
+		c.unconfirmedNacks = make(map[*subscription]int)
+	}
+	c.unconfirmedNacks[a.sub]++
+}
+
+func (a ackRequest) resumePull(deliveries []stream.Delivery) {
+	if !a.pausesPull(deliveries) {
+		return
+	}
+	c := a.sub.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.unconfirmedNacks[a.sub]--; c.unconfirmedNacks[a.sub] == 0 {
+		delete(c.unconfirmedNacks, a.sub)
+		a.sub.pull.Wake()
 	}
 }

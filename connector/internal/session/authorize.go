@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
@@ -38,6 +39,30 @@ func (c *Conn) isAllowed(action authz.Action, route *router.Route) bool {
 		return true
 	}
 	return permissions.Allowed(action, route.Pattern.String(), route.Channel)
+}
+
+// CanReadOrigin implements message.OriginChecker. A client may read a dead letter if it may read the destination that
+// the message came from, or that destination's own dead-letter queue. A refusal is audited once for each connection.
+func (c *Conn) CanReadOrigin(destination string) bool {
+	origin, permissions := router.ParseOrigin(destination), c.permissions.Load()
+	if permissions.Allowed(authz.Read, origin.Pattern.String(), origin.Channel) {
+		return true
+	}
+	if dlq, _, ok := c.env.Router.DeadLetterQueue(origin, ""); ok && c.isAllowed(authz.Read, &dlq) {
+		return true
+	}
+	if !c.wasDeniedDeadLetter.Swap(true) {
+		c.auditDenied(authz.Read, []byte(destination))
+	}
+	return false
+}
+
+// originChecker returns the check for the dead letters that s receives, or nil if none is needed.
+func (s *subscription) originChecker() message.OriginChecker {
+	if s.route.Pattern != router.Queues || s.conn.permissions.Load() == nil {
+		return nil
+	}
+	return s.conn
 }
 
 // deny audits a denied action and returns the error for the client. The error reveals nothing about the policy.

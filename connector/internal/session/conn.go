@@ -100,6 +100,7 @@ type Conn struct {
 	heartbeatInterval time.Duration       // how often the server sends heart-beats; 0 if it sends none
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
+	wasDeniedDeadLetter atomic.Bool // see CanReadOrigin
 
 	// pullSubCount counts the subscriptions that fetch from JetStream. The writer reads it without taking mu.
 	pullSubCount atomic.Int32
@@ -125,6 +126,10 @@ type Conn struct {
 	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
 
 	stalls socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first
+
+	// unconfirmedNacks counts, for each subscription, the NACKs without a delay that JetStream has not confirmed. The
+	// subscription does not fetch meanwhile, because later messages could overtake the nacked ones.
+	unconfirmedNacks map[*subscription]int
 
 	pullBlocked bool // a subscription could not fetch messages because of the connection's limits
 	// nextSubToPull is the subscription that is waiting for acks to free room under limits.unacked or

@@ -26,6 +26,8 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	maxBytes = int(limits.PendingBytes)/2 - c.outbox.PendingBytes()
 	minBytes := minPullBytes
 	switch {
+	case c.unconfirmedNacks[s] > 0:
+		return 0, 0
 	case s.acksToJetStream:
 		if !s.tryStartPull(requestedCount) {
 			c.pullBlocked = true

@@ -235,6 +235,13 @@ type commitPlan struct {
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
+// resumePulls lets the subscriptions fetch again if the plan's NACKs will not be sent.
+func (p commitPlan) resumePulls() {
+	for i, ack := range p.acks {
+		ack.resumePull(p.deliveries[i])
+	}
+}
+
 // planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction
 // acks from their subscriptions' unacked messages.
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
@@ -313,6 +320,9 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		ack.sub.forgetFailures(p.deliveries[i]...)
 	}
 	err := c.env.Backend.Commit(tx)
+	if err != nil {
+		defer nackPlan.resumePulls()
+	}
 	switch {
 	case errors.Is(err, redo.ErrCommitInDoubt):
 		// It is unknown whether the commit will take effect, so do not requeue the messages that it acks. If the commit
@@ -389,6 +399,7 @@ func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.
 		// The error can be ignored, because all acks have already been validated. It only means that an earlier
 		// cumulative ack in this transaction has removed the same message.
 		deliveriesPerAck[i], _ = c.removeUnacked(ack, nil)
+		ack.pausePull(deliveriesPerAck[i])
 	}
 	return deliveriesPerAck, oldestDeliveredAt, nil
 }

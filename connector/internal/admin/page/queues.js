@@ -134,7 +134,12 @@ export function queueView(name) {
       title: `Delete ${name}?`, text: `The queue and its ${pluralize(detail?.messages ?? 0, "message")} will be permanently deleted.`, action: "Delete",
     }, [path, { method: "DELETE" }], (response) => `The queue and its ${pluralize(response.messages, "message")} were deleted.`, true),
   }, "Delete");
-  const deadLetterCount = () => detail.name.startsWith("dlq.") ? detail.messages : detail.dead_letters;
+  const deadLetterCount = () => detail.dead_letter_queue ? detail.dead_letters : detail.messages;
+  const describeDeadLetters = ({ name, dead_letter_queue: target, dead_letters: count }) => {
+    const link = (text) => h("a", { href: `#/queues/${encodeName(target)}` }, text);
+    if (count) return link(formatCount(count));
+    return target === `dlq.${name}` ? "0" : target && link(`see ${target}`);
+  };
   const redriveRequest = [`${path}/redrive`, { method: "POST" }];
   const redriveButton = h("button", {
     type: "button", onclick: () => runAction({
@@ -164,7 +169,7 @@ export function queueView(name) {
           definitionList([["Incoming", formatMessageRate(detail.in_per_second)], ["Outgoing", formatMessageRate(detail.out_per_second)],
             ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")]]),
           definitionList([["Destination", detail.destination], ["JetStream stream", detail.stream], ["JetStream consumer", detail.consumer],
-            ["Dead letters", detail.dead_letters ? h("a", { href: `#/queues/${encodeName(`dlq.${detail.name}`)}` }, formatCount(detail.dead_letters)) : detail.name.startsWith("dlq.") ? "" : "0"]])),
+            ["Dead letters", describeDeadLetters(detail)]])),
         Object.keys(detail.arguments).length > 0 && h("div", {}, h("h2", {}, "Arguments"), definitionList(Object.entries(detail.arguments))),
         h("h2", {}, "Consumers"), staticTable("Consumers", consumerColumns, detail.readers, "This queue has no consumers."));
     } catch (err) {

@@ -53,6 +53,7 @@ type queueInfo struct {
 	OldestMessageAt      *time.Time `json:"oldest_at"`
 	MessagesInPerSecond  float64    `json:"in_per_second"`
 	MessagesOutPerSecond float64    `json:"out_per_second"`
+	DeadLetterQueue string `json:"dead_letter_queue"`
 	DeadLetterCount      uint64     `json:"dead_letters"`
 	Warning              string     `json:"remark"`
 
@@ -223,6 +224,9 @@ func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now 
 	}
 	printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
 	printRow("dead letters", "%d", q.DeadLetterCount)
+	if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
+		printRow("dead-letter queue", "%s", q.DeadLetterQueue)
+	}
 	printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
 	printRow("consumers", "%d", q.ConsumerCount)
 	if len(consumers) > 0 {
@@ -299,6 +303,7 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 		Short: "Move dead letters back to their queue",
 		Long: `Move the messages in a queue's dead-letter queue back to the queue, in order.
 Each message is moved only once, even if a failure interrupts the command.
+If QUEUE is a shared dead-letter queue, each message returns to its own queue.
 
 The command skips a dead letter if a consumer has received it but has not yet
 acknowledged it, or if it is waiting for redelivery. The command also skips dead
@@ -315,6 +320,8 @@ that a client sent directly to the dead-letter queue is never moved.`,
 			Messages, Stayed int
 			// More is true if another request is needed to move the remaining dead letters.
 			More bool
+			// Shared is true if the named queue is a shared dead-letter queue.
+			Shared bool
 		}
 		movedCount := 0
 		for canContinue := true; canContinue; canContinue = result.More && result.Messages > 0 {
@@ -324,6 +331,9 @@ that a client sent directly to the dead-letter queue is never moved.`,
 			movedCount += result.Messages
 		}
 		text := fmt.Sprintf("Moved %s back to queue %s.", cli.FormatCount(movedCount, "dead letter"), args[0])
+		if result.Shared {
+			text = fmt.Sprintf("Moved %s from %s back to the original queues.", cli.FormatCount(movedCount, "dead letter"), args[0])
+		}
 		if result.Stayed > 0 {
 			text += fmt.Sprintf(" Skipped %s that came from a topic or a bound queue, or directly from a client.",
 				cli.FormatCount(result.Stayed, "dead letter"))

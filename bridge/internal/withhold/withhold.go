@@ -1,0 +1,53 @@
+// Package withhold decides how long a subscription keeps the dead letters that its client is not allowed to read.
+//
+// All subscriptions of a queue share one JetStream consumer, so a subscription cannot avoid fetching such messages. If
+// it requeued each of them at once, it would fetch the same message again and never reach the later ones. It therefore
+// keeps them while it reads on, and requeues them together as soon as it has no reason to continue. It then pauses, so
+// that other subscriptions get the messages.
+package withhold
+
+import "time"
+
+const (
+	// maxHoldTime limits how long messages are kept, and thereby how far a subscription can read past them.
+	maxHoldTime = time.Second
+	// pauseFactor is the length of the pause in relation to the time for which messages were kept.
+	pauseFactor = 4
+	// idlePause is added to the pause if the queue has no other messages for the subscription.
+	idlePause = 500 * time.Millisecond
+)
+
+// List holds the withheld messages of one subscription. The zero value is empty. It is not safe for concurrent use.
+type List[T any] struct {
+	messages []T
+	since    time.Time
+	timer    *time.Timer
+}
+
+// Add adds a message. wake is called from another goroutine when the messages are overdue, and must not block.
+func (l *List[T]) Add(message T, wake func()) {
+	if l.IsEmpty() {
+		l.since, l.timer = time.Now(), time.AfterFunc(maxHoldTime, wake)
+	}
+	l.messages = append(l.messages, message)
+}
+
+// IsEmpty reports whether no message is withheld.
+func (l *List[T]) IsEmpty() bool { return len(l.messages) == 0 }
+
+// IsOverdue reports whether the messages must be requeued, even if the subscription could read on.
+func (l *List[T]) IsOverdue() bool { return !l.IsEmpty() && time.Since(l.since) >= maxHoldTime }
+
+// Take empties the list. It returns the messages to requeue, and how long the subscription must then pause. isIdle says
+// that the subscription had room for more messages, but did not get to any.
+func (l *List[T]) Take(isIdle bool) (messages []T, pause time.Duration) {
+	if l.IsEmpty() {
+		return nil, 0
+	}
+	l.timer.Stop()
+	messages, l.messages = l.messages, nil
+	if pause = pauseFactor * min(time.Since(l.since), maxHoldTime); isIdle {
+		pause += idlePause
+	}
+	return messages, pause
+}

@@ -1,0 +1,62 @@
+package message
+
+import (
+	"cmp"
+
+	"github.com/nats-io/nats.go"
+)
+
+// The NATS headers of a dead letter. STOMP clients cannot set them.
+const (
+	deadLetterFromHeader   = "Nats-Stomp-Dead-From" // the destination that the message was last moved from
+	deadLetterReasonHeader = "Nats-Stomp-Dead-Reason"
+	// deadLetterFirstHeader is the destination that the message was first moved from. It is set only if the message
+	// was dead-lettered more than once.
+	deadLetterFirstHeader = "Nats-Stomp-Dead-First"
+)
+
+// DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
+// the original destination. The copy does not expire.
+func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Header {
+	headers := UserHeaders(h)
+	delete(headers, ExpiresHeader)
+	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{sourceDestination}, []string{reason}
+	if first := firstSource(h); first != "" {
+		headers[deadLetterFirstHeader] = []string{first}
+	}
+	return headers
+}
+
+// RedriveHeaders returns the headers with which a dead letter returns to the queue that it was last moved from. If the
+// message first came from another destination, it remains a dead letter of that destination.
+func RedriveHeaders(h nats.Header) nats.Header {
+	headers := UserHeaders(h)
+	if first := firstSource(h); first != DeadLetterSource(h) {
+		headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{first}, []string{h.Get(deadLetterReasonHeader)}
+	}
+	return headers
+}
+
+// DeadLetterSource returns the destination that a dead letter was last moved from, or "" for any other message.
+func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
+
+func firstSource(h nats.Header) string {
+	return cmp.Or(h.Get(deadLetterFirstHeader), DeadLetterSource(h))
+}
+
+// OriginChecker decides which dead letters a client may read.
+type OriginChecker interface {
+	// CanReadOrigin reports whether the client may read the dead letters of a destination, such as /queue/orders/eu. It
+	// must be safe for concurrent use and must not block.
+	CanReadOrigin(destination string) bool
+}
+
+// Denies reports whether h belongs to a dead letter that the client may not read. The client needs permission for both
+// the first and the last destination that the message was moved from.
+func (o *DeliveryOptions) Denies(h nats.Header) bool {
+	if o.Origins == nil || len(h[deadLetterFromHeader]) == 0 {
+		return false
+	}
+	first, last := firstSource(h), DeadLetterSource(h)
+	return !o.Origins.CanReadOrigin(last) || first != last && !o.Origins.CanReadOrigin(first)
+}

@@ -4,6 +4,9 @@ import (
 	"cmp"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
 )
 
 // The NATS headers of a dead letter. STOMP clients cannot set them.
@@ -42,6 +45,25 @@ func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader)
 
 func firstSource(h nats.Header) string {
 	return cmp.Or(h.Get(deadLetterFirstHeader), DeadLetterSource(h))
+}
+
+// foreignDeadLetterHeaders are the STOMP headers that ActiveMQ and RabbitMQ add to a dead letter. On a dead letter they
+// replace the sender's headers of the same names. On other messages they are ordinary headers.
+var foreignDeadLetterHeaders = [...]string{"original-destination", "dlqDeliveryFailureCause", "x-first-death-queue", "x-first-death-reason"}
+
+// appendDeadLetterHeaders appends the STOMP headers that say where a dead letter came from, and why.
+func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
+	reason := h.Get(deadLetterReasonHeader)
+	dst = frame.AppendHeader(dst, v, "x-dead-letter-reason", reason)
+	dst = frame.AppendHeader(dst, v, "x-dead-letter-from", DeadLetterSource(h))
+	origin, rabbitReason := router.ParseOrigin(firstSource(h)), "delivery_limit"
+	if reason == "requeue" {
+		rabbitReason = "rejected"
+	}
+	for i, value := range [len(foreignDeadLetterHeaders)]string{origin.Prefix() + origin.Channel, reason, origin.Channel, rabbitReason} {
+		dst = frame.AppendHeader(dst, v, foreignDeadLetterHeaders[i], value)
+	}
+	return dst
 }
 
 // OriginChecker decides which dead letters a client may read.

@@ -76,19 +76,24 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, h nats
 	start, v := len(dst), opts.Version
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	var expiresAtMillis int64
-	hasTimestamp := false
+	hasTimestamp, isDeadLetter := false, false
 	if len(h) > 0 {
 		if meta.isStored() {
-			expiresAtMillis = meta.ExpiresAtMillis(h)
+			expiresAtMillis, isDeadLetter = meta.ExpiresAtMillis(h), len(h[deadLetterReasonHeader]) > 0
 		}
-		dst = appendUserHeaders(dst, v, h, overriddenHeaders{timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0})
+		dst = appendUserHeaders(dst, v, h, overriddenHeaders{
+			timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0, deadLetter: isDeadLetter,
+		})
 		hasTimestamp = hasEncodedHeader(dst[start:], []byte("\n"+timestampHeader+":"))
 		if len(h[PossibleDuplicateHeader]) > 0 && !meta.Redelivered {
 			dst = append(dst, "redelivered:true\n"...)
 		}
 	}
 	if meta.isStored() {
-		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, h)
+		dst = meta.appendHeaders(dst)
+	}
+	if isDeadLetter {
+		dst = appendDeadLetterHeaders(dst, v, h)
 	}
 	if !hasTimestamp {
 		dst = appendIntHeader(dst, timestampHeader, max(meta.Timestamp, 0))
@@ -177,23 +182,14 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 
 // overriddenHeaders lists the optional headers that the broker sets on this message. The publisher's values for them
 // are dropped.
-type overriddenHeaders struct{ timestamp, expires, due bool }
+type overriddenHeaders struct{ timestamp, expires, due, deadLetter bool }
 
 // appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
 // it.
 func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden overriddenHeaders) []byte {
-	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader || !frame.Representable(v, name, value) {
+	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader ||
+		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || !frame.Representable(v, name, value) {
 		return dst
 	}
 	return frame.AppendHeader(dst, v, name, value)
-}
-
-// appendDeadLetterHeaders appends x-dead-letter-reason and x-dead-letter-from if the message is a dead letter.
-func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
-	reason := h[deadLetterReasonHeader]
-	if len(reason) == 0 {
-		return dst
-	}
-	dst = frame.AppendHeader(dst, v, "x-dead-letter-reason", reason[0])
-	return frame.AppendHeader(dst, v, "x-dead-letter-from", h.Get(deadLetterFromHeader))
 }

@@ -38,13 +38,14 @@ type RedriveResult struct {
 	HasMoreMessages bool
 }
 
-// Redrive moves dead letters back to the queues that they came from. If queue is a dead-letter queue, it handles the
-// messages in it. Otherwise it handles the dead letters of queue, in its own dead-letter queue and in its target (see
+// Redrive moves dead letters back to the queues that they came from. If channel names a dead-letter queue, it handles
+// the messages in it. Otherwise it handles that queue's dead letters, in its own dead-letter queue and in its target (see
 // bridge.Bridge.DeadLetterTarget). It returns ErrNoDLQ if none of these queues exists.
 //
 // The messages keep their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes
 // the current batch and returns. It ignores messages that are unacked at a client or waiting for a delay.
-func (l *Log) Redrive(ctx context.Context, queue router.Route) (result RedriveResult, err error) {
+func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
+	queue := router.Route{Pattern: router.Queues, Channel: channel}
 	target, hasTarget := l.cfg.Bridge.DeadLetterTarget(queue)
 	switch {
 	case IsDLQ(queue):
@@ -111,11 +112,11 @@ func (l *Log) redriveFrom(ctx context.Context, channel, source string, result *R
 // redriver holds the state of one call to Redrive.
 type redriver struct {
 	consumerFetcher
-	dlq               jetstream.Stream
+	dlq    jetstream.Stream
 	source string // the channel of the queue whose dead letters are moved; empty for all queues
 	// countsAllSkipped is false if the dead-letter queue is shared. The messages of others then do not count as skipped.
-	countsAllSkipped bool
-	skippedCount int
+	countsAllSkipped  bool
+	skippedCount      int
 	skippedDeliveries []stream.Delivery
 }
 

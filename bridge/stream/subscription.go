@@ -165,8 +165,8 @@ type Subscription struct {
 	lastPinRefreshAt     time.Time
 	pinID                string // set while this is the active subscription of an exclusive queue
 	encodeBuf            []byte
-	withheld withhold.List[Delivery] // dead letters that the client may not read
-	deliveriesToRequeue  []Delivery // messages that the receiver did not accept
+	withheld             withhold.List[Delivery] // dead letters that the client may not read
+	deliveriesToRequeue  []Delivery              // messages that the receiver did not accept
 	// receiverFull is true after the receiver has refused a message. While it is true, later messages are not offered
 	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
 	// requeued.
@@ -229,7 +229,7 @@ func (s *Subscription) run() {
 // consumer's existence is running. After a NATS outage, it also returns zero until the stream's Watermark has been
 // updated, because that decides which messages are flagged as redelivered.
 func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
-	if s.consumerCheckRunning.Load() {
+	if s.requeueWithheld(); s.retryTimer != nil || s.consumerCheckRunning.Load() {
 		return 0, 0
 	}
 	if !s.stream.isWatermarkValid() {

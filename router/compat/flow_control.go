@@ -35,4 +35,5 @@ var flowControlRules = []*Rule{
 		Name: "requeue", Brokers: RabbitMQ, Scope: Nack, Handling: Supported, Example: "false",
 		Text: "chooses between redelivery and the dead-letter queue",
 	},
+	NackWithoutRedelivery,
 }

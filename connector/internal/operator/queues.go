@@ -275,7 +275,7 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	}
 	redriveCtx, cancel := context.WithTimeout(ctx, redriveTimeout)
 	defer cancel()
-	result, err := o.redoLog.Redrive(redriveCtx, route)
+	result, err := o.redoLog.Redrive(redriveCtx, route.Channel)
 	if errors.Is(err, redo.ErrNoDLQ) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.

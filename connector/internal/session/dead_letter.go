@@ -2,13 +2,16 @@ package session
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // messageKey identifies a message of a queue or a durable subscription. It includes the time at which the message was
@@ -39,6 +42,14 @@ func (s *subscription) messageKeyOf(d stream.Delivery) messageKey {
 func (s *subscription) readsDLQ() bool {
 	_, hasTarget := s.conn.env.Backend.DeadLetterTarget(s.route)
 	return !hasTarget
+}
+
+// warnIfNoDeadLettersArrive warns about a subscription to ActiveMQ.DLQ if that is an ordinary queue.
+func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte) {
+	if route.Pattern == router.Queues && route.Channel == compat.ActiveMQDeadLetterQueue &&
+		!slices.Contains(resolve.DeadLetterQueues(&c.env.Queues), route.Channel) {
+		c.warn(compat.NoSharedDeadLetterQueue, nil, destination)
+	}
 }
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.

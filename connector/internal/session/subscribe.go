@@ -61,6 +61,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := headers.CheckDestination(destination, &route, scope, c.warn); err != nil {
 		return nil, 0, err
 	}
+	c.warnIfNoDeadLettersArrive(&route, destination)
 	s, err := c.newSubscription(f, key, route, string(destination))
 	if err != nil {
 		return nil, 0, err

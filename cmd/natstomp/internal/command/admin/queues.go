@@ -53,7 +53,7 @@ type queueInfo struct {
 	OldestMessageAt      *time.Time `json:"oldest_at"`
 	MessagesInPerSecond  float64    `json:"in_per_second"`
 	MessagesOutPerSecond float64    `json:"out_per_second"`
-	DeadLetterQueue string `json:"dead_letter_queue"`
+	DeadLetterQueue      string     `json:"dead_letter_queue"`
 	DeadLetterCount      uint64     `json:"dead_letters"`
 	Warning              string     `json:"remark"`
 

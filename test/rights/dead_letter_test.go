@@ -95,7 +95,7 @@ func TestDeadLettersAfterReloadOnAnotherNode(t *testing.T) {
 	first := startServer(t, tenantPolicy, useSharedDLQ)
 	second := startServer(t, tenantPolicy, func(cfg *connector.Config) {
 		useSharedDLQ(cfg)
-		cfg.NATS.Embedded.Listen, cfg.NATS.URLs = "", []string{"nats://" + first.Status().NATS.ClientAddress}
+		cfg.NATS.Embedded.Listen, cfg.NATS.URL = "", "nats://" + first.Status().NATS.ClientAddress
 	})
 	anna := second.loginAs("anna")
 	anna.Subscribe("1", sharedDLQ)
@@ -114,7 +114,7 @@ func TestDeadLetterTargetOfOneQueue(t *testing.T) {
 	t.Parallel()
 	const policy = "p, admin, *, >, *, allow\np, app, queues, q, *, allow\np, *, queues, DLQ.q, *, allow\np, *, queues, parked, *, allow\n"
 	s := startServer(t, policy, func(cfg *connector.Config) {
-		cfg.Admin.Address = "127.0.0.1:0"
+		cfg.Listeners.Admin.Address = "127.0.0.1:0"
 		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "q", DeadLetterQueue: "DLQ.q"}, {Queue: "DLQ.q", DeadLetterQueue: "parked"}}
 	})
 	s.deadLetter("/queue/q", "x")
@@ -157,7 +157,7 @@ func TestRedriveOfSharedQueue(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, tenantPolicy, func(cfg *connector.Config) {
 		useSharedDLQ(cfg)
-		cfg.Admin.Address = "127.0.0.1:0"
+		cfg.Listeners.Admin.Address = "127.0.0.1:0"
 	})
 	var forged []string
 	for _, name := range []string{"x-dead-letter-from", "original-destination", "Nats-Stomp-Dead-From", "Nats-Stomp-Dead-First"} {

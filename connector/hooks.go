@@ -39,8 +39,9 @@ type Hooks struct {
 	// The destination is passed as the client wrote it, and one channel has several spellings: /topic/a/b is the same
 	// as /events/a.b, and a subscription to /topic/> receives its messages too. A policy accounts for this, but a
 	// string comparison does not, so allow the destinations that you know and reject all others. That also covers
-	// dead-letter queues and the queues of virtual topics, for whose source destinations Allow is not called. If the
-	// header destination-type or subscription-type chooses the type of a name, hooks get the name with that prefix.
+	// dead-letter queues, including shared ones, and the queues of virtual topics, for whose source destinations Allow
+	// is not called. If the header destination-type or subscription-type chooses the type of a name, hooks get the name
+	// with that prefix.
 	Allow func(ctx context.Context, s *Session, a authz.Action, destination string) error
 	// Send is called for each authorized SEND before it takes effect, including a SEND in a transaction. It may modify
 	// the headers and the body of m. If it returns [ErrHandled], the message is not published and the client receives

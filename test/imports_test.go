@@ -131,7 +131,7 @@ var allowedImports = map[string][]string{
 	"bridge/browse":            {"bridge/broker", "bridge/message", "bridge/stream", "router"},
 	"bridge/clusterlock":       {"bridge/broker", "bridge/stream"},
 	"bridge/fanout":            {"bridge/fairqueue", "bridge/message", "router", "router/selector"},
-	"bridge/internal/msgsize": {},
+	"bridge/internal/msgsize":  {},
 	"bridge/internal/resend":   {"bridge/broker"},
 	"bridge/internal/rotation": {},
 	"bridge/internal/window":   {"bridge/broker"},

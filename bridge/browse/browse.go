@@ -222,7 +222,8 @@ func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) erro
 	return nil
 }
 
-// deliver passes m to the receiver unless it has expired or the client may not read it. It returns false if the receiver accepts no more messages.
+// deliver passes m to the receiver unless it has expired or the client may not read it. It returns false if the
+// receiver accepts no more messages.
 func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()

@@ -29,9 +29,9 @@ const redriveDedupIDRetention = time.Hour
 type RedriveResult struct {
 	// MovedCount is the number of messages that were moved back to their queue.
 	MovedCount int
-	// SkippedCount is the number of messages that were left in the dead-letter queue because they cannot be
-	// moved back. Some came from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a
-	// second time. The others were sent directly to the dead-letter queue.
+	// SkippedCount is the number of messages that were left in the dead-letter queue because they cannot be moved back.
+	// Some came from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a second
+	// time. The others were sent directly to the dead-letter queue.
 	SkippedCount int
 	// HasMoreMessages is true if the context ended before all messages were examined. The next call examines the
 	// skipped messages again, so repeating a call that moved no message is unlikely to help.
@@ -39,8 +39,8 @@ type RedriveResult struct {
 }
 
 // Redrive moves dead letters back to the queues that they came from. If channel names a dead-letter queue, it handles
-// the messages in it. Otherwise it handles that queue's dead letters, in its own dead-letter queue and in its target (see
-// bridge.Bridge.DeadLetterTarget). It returns ErrNoDLQ if none of these queues exists.
+// the messages in it. Otherwise it handles that queue's dead letters, in its own dead-letter queue and in its target
+// (see bridge.Bridge.DeadLetterTarget). It returns ErrNoDLQ if none of these queues exists.
 //
 // The messages keep their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes
 // the current batch and returns. It ignores messages that are unacked at a client or waiting for a delay.
@@ -114,7 +114,8 @@ type redriver struct {
 	consumerFetcher
 	dlq    jetstream.Stream
 	source string // the channel of the queue whose dead letters are moved; empty for all queues
-	// countsAllSkipped is false if the dead-letter queue is shared. The messages of others then do not count as skipped.
+	// countsAllSkipped is false if the dead-letter queue is shared. The messages of others then do not count as
+	// skipped.
 	countsAllSkipped  bool
 	skippedCount      int
 	skippedDeliveries []stream.Delivery

@@ -20,7 +20,8 @@
 // (round_robin.go).
 //
 // Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
-// unacked messages in stream order (requeue.go).
+// unacked messages in stream order (requeue.go). It also requeues dead letters that its client may not read
+// (withhold.go).
 //
 // # Failures
 //

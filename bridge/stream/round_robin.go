@@ -41,6 +41,7 @@ func (s *Subscription) Wake() {
 // Subscriptions do not take turns if the queue has its own dispatch policy, or if the size of a fair share is unknown
 // because messages are being redelivered or skipped.
 func (s *Subscription) sendNextPull() {
+	s.requeueWithheld()
 	t := &s.turn
 	if s.consumer.Policy != Shared || t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
 		t.member.StepOut()

@@ -229,7 +229,7 @@ func (s *Subscription) run() {
 // consumer's existence is running. After a NATS outage, it also returns zero until the stream's Watermark has been
 // updated, because that decides which messages are flagged as redelivered.
 func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
-	if s.requeueWithheld(); s.retryTimer != nil || s.consumerCheckRunning.Load() {
+	if s.consumerCheckRunning.Load() {
 		return 0, 0
 	}
 	if !s.stream.isWatermarkValid() {

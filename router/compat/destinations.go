@@ -17,7 +17,7 @@ var destinationTypeRules = []*Rule{
 }
 
 // Destinations lists the rows for destination forms and special names.
-var Destinations = slices.Concat(formRules, prefixRules, nameRules)
+var Destinations = slices.Concat(formRules, prefixRules, nameRules, []*Rule{sharedDeadLetterQueue, NoSharedDeadLetterQueue})
 
 // UnknownPrefix applies to a destination such as /topik/orders, which is often a typo.
 var UnknownPrefix = &Rule{

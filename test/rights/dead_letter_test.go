@@ -95,7 +95,7 @@ func TestDeadLettersAfterReloadOnAnotherNode(t *testing.T) {
 	first := startServer(t, tenantPolicy, useSharedDLQ)
 	second := startServer(t, tenantPolicy, func(cfg *connector.Config) {
 		useSharedDLQ(cfg)
-		cfg.NATS.Embedded.Listen, cfg.NATS.URL = "", "nats://" + first.Status().NATS.ClientAddress
+		cfg.NATS.Embedded.Listen, cfg.NATS.URL = "", "nats://"+first.Status().NATS.ClientAddress
 	})
 	anna := second.loginAs("anna")
 	anna.Subscribe("1", sharedDLQ)

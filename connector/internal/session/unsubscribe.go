@@ -192,7 +192,8 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 			err = c.checkDurableDeletion(route, hasDestination, id)
 		}
 		if err == nil {
-			// Deleting the durable subscription deletes its messages, including nacked ones that have not been moved yet.
+			// Deleting the durable subscription deletes its messages, including nacked ones that have not been moved
+			// yet.
 			c.env.Backend.FlushDeadLetters(c.shareOwner)
 			err = c.env.Backend.DeleteDurable(route, id)
 		}

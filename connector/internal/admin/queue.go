@@ -139,7 +139,7 @@ type RedriveResult struct {
 	// topic or a bound queue, or were sent directly to the dead-letter queue.
 	SkippedCount int `json:"stayed"`
 	// IsShared is true if the request named a shared dead-letter queue, whose messages go to their different queues.
-	IsShared bool `json:"shared,omitempty"`
+	IsShared bool `json:"shared"`
 	// HasMore is true if the request ran out of time before it had examined all dead letters.
 	HasMore bool `json:"more"`
 }

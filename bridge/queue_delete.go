@@ -183,7 +183,7 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 		return nil, err
 	case qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, queueusage.ShortResponseTimeout):
 		err = ErrInUse
-	case onlyIfEmpty || isDeadLetterChannel(q.channel):
+	case onlyIfEmpty || qm.holdsDeadLetters(ctx, q):
 		err = qm.usageTracker.RemoveSubjectIfEmpty(ctx, q.stream)
 	}
 	if err != nil {
@@ -208,7 +208,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	if info.Config.Metadata[channelMetadataKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
-	if isDeadLetterChannel(q.channel) && info.State.Msgs > 0 {
+	if info.State.Msgs > 0 && qm.holdsDeadLetters(ctx, q) {
 		q.activity.MarkUsed() // A dead-letter queue expires only when it is empty. Check it again after another expiry period.
 		return ErrInUse
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -46,7 +47,13 @@ type RedriveResult struct {
 // the current batch and returns. It ignores messages that are unacked at a client or waiting for a delay.
 func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
 	queue := router.Route{Pattern: router.Queues, Channel: channel}
-	target, hasTarget := l.cfg.Bridge.DeadLetterTarget(queue)
+	var arguments queueargs.Arguments
+	if s, err := l.cfg.Bridge.Streams.FindStream(bridge.QueueStream(channel)); err == nil {
+		arguments = queueargs.FromStream(&s.CachedInfo().Config)
+	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return result, fmt.Errorf("opening the queue: %w", err)
+	}
+	target, hasTarget := l.cfg.Bridge.QueueDeadLetterTarget(channel, arguments)
 	switch {
 	case IsDLQ(queue):
 		err = l.redriveFrom(ctx, queue.Channel, strings.TrimPrefix(queue.Channel, bridge.DeadLetterPrefix), &result)

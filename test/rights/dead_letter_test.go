@@ -176,3 +176,23 @@ func TestRedriveOfSharedQueue(t *testing.T) {
 	s.expectBrowsed("admin", "/queue/anna/jobs", "other job")
 	s.expectBrowsed("admin", sharedDLQ, "sent directly")
 }
+
+// TestDeadLetterTargetOfClient checks that only the readers of a queue get its dead letters from a target that a client
+// has chosen, and that a node that has never used the queue can redrive them.
+func TestDeadLetterTargetOfClient(t *testing.T) {
+	t.Parallel()
+	const policy = "p, app, queues, q, *, allow\np, *, queues, DLQ.q, *, allow\n"
+	first := startServer(t, policy, nil)
+	second := startServer(t, policy, func(cfg *connector.Config) {
+		cfg.Listeners.Admin.Address = "127.0.0.1:0"
+		cfg.NATS.Embedded.Listen, cfg.NATS.URL = "", "nats://"+first.Status().NATS.ClientAddress
+	})
+	app := first.loginAs("app")
+	app.Subscribe("1", "/queue/q", "ack", "client", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "DLQ.q")
+	app.SendFrame(rig.Send("/queue/q", "x"))
+	app.SendWithReceipt("NACK", "id", app.ExpectMessage("x").Get("ack"), "requeue", "false")
+	second.expectBrowsed("eve", "/queue/DLQ.q")
+	second.expectBrowsed("app", "/queue/DLQ.q", "x")
+	second.redrive("q", 1)
+	app.ExpectMessage("x")
+}

@@ -32,7 +32,7 @@ type Queue struct {
 	// itself a dead-letter queue.
 	DeadLetterQueue string `json:"dead_letter_queue"`
 	// DeadLetterCount is the number of messages in dlq.<name>, and in DeadLetterQueue unless that queue is shared.
-	DeadLetterCount uint64     `json:"dead_letters"`
+	DeadLetterCount uint64 `json:"dead_letters"`
 	// Arguments holds the queue's arguments in effect, from its creator or from the settings. The keys are those of
 	// queues.settings, and auto_delete. It is never null.
 	Arguments map[string]string `json:"arguments"`

@@ -14,12 +14,12 @@ type deadLetterSummary struct {
 }
 
 // deadLetterQueueOf returns the channel that receives a queue's dead letters, or "" for a dead-letter queue.
-func (o *Operator) deadLetterQueueOf(channel string) string {
-	target, ok := o.bridge.DeadLetterTarget(router.Route{Pattern: router.Queues, Channel: channel})
+func (o *Operator) deadLetterQueueOf(q *monitor.Queue) string {
+	target, ok := o.bridge.QueueDeadLetterTarget(q.Channel, q.Arguments)
 	if !ok {
 		return ""
 	}
-	return cmp.Or(target, router.DeadLetterPrefix+channel)
+	return cmp.Or(target, router.DeadLetterPrefix+q.Channel)
 }
 
 // locateDeadLetters returns a summary for each of the queues that is not a dead-letter queue, keyed by channel. The
@@ -30,7 +30,7 @@ func (o *Operator) locateDeadLetters(queues []monitor.Queue) map[string]deadLett
 	for i := range queues {
 		channel := queues[i].Channel
 		messageCounts[channel] = queues[i].MessageCount
-		if target := o.deadLetterQueueOf(channel); target != "" {
+		if target := o.deadLetterQueueOf(&queues[i]); target != "" {
 			summaries[channel] = deadLetterSummary{queue: target}
 			sourceCounts[target]++
 		}

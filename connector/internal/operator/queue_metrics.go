@@ -92,7 +92,7 @@ func (o *Operator) sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
 		if q.MaxBytes > 0 {
 			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
 		}
-		if o.deadLetterQueueOf(q.Channel) == "" {
+		if o.deadLetterQueueOf(q) == "" {
 			totals.DeadLetterCount += q.MessageCount
 			continue
 		}

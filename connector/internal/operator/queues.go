@@ -282,9 +282,10 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 		return admin.RedriveResult{}, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
 	if result.MovedCount > 0 {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", cmp.Or(o.deadLetterQueueOf(route.Channel), route.Channel), "messages", result.MovedCount)
+		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", result.MovedCount)
 	}
-	isShared := !redo.IsDLQ(route) && o.deadLetterQueueOf(route.Channel) == ""
+	_, hasTarget := o.bridge.DeadLetterTarget(route)
+	isShared := !hasTarget && !redo.IsDLQ(route)
 	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, IsShared: isShared, HasMore: result.HasMoreMessages}, err
 }
 

@@ -186,7 +186,7 @@ func recordSession(t *testing.T, s *judges.ScriptedSession, srv judges.Server) [
 	}
 	// Concurrent runs would receive each other's messages on a destination whose name is the same in every run.
 	text := s.String()
-	sharesDestination := strings.Contains(text, "SUBSCRIBE") && !strings.Contains(text, "${id}")
+	sharesDestination := strings.Contains(text, "SUBSCRIBE") && !strings.Contains(text, "${id}") || strings.Contains(text, "ActiveMQ.DLQ")
 	var playersWG sync.WaitGroup
 	for i := range playCount {
 		if s.RestartsServer() || sharesDestination {

@@ -8,6 +8,8 @@
 //   - Subscriptions form a line, and send their pulls in the same order as in the previous round.
 //   - If there is a backlog, all pulls of a round ask for the same share of it.
 //
+// Equal shares need more pulls than a race does, so a line under heavy traffic suspends both rules.
+//
 // A subscription that cannot pull, for example because it has reached its prefetch, steps out of the line and holds up
 // no other. Messages still go directly from JetStream to the subscription that asked for them.
 package rotation
@@ -26,7 +28,10 @@ const (
 	// minBatch is the smallest share that is fetched with one pull. A smaller backlog is fetched message by message,
 	// which deals it out in exact order.
 	minBatch = 4
-	// Unlimited is the share of a member that has the line to itself.
+	// A line becomes busy when its members send busyPulls pulls within a busyInterval, plus busyPullsPerMember for each
+	// of them. It stays busy until the end of the next interval.
+	busyInterval, busyPulls, busyPullsPerMember = time.Second, 500, 4
+	// Unlimited is the share of a member if it has the line to itself, or if the line is busy.
 	Unlimited = math.MaxInt
 )
 
@@ -41,10 +46,13 @@ type Table struct {
 type line struct {
 	memberCount int // includes members that have stepped out; guarded by Table.mu
 
-	mu        sync.Mutex
-	members   list.List // of *Member, in the order of their latest pulls
-	requested int       // the sum of Member.requested
-	backlog   Backlog   // the most recent report
+	mu            sync.Mutex
+	members       list.List // of *Member, in the order of their latest pulls
+	requested     int       // the sum of Member.requested
+	backlog       Backlog   // the most recent report
+	intervalStart time.Time // when the current busyInterval began
+	pullCount     int       // the number of pulls since intervalStart
+	wasBusy       bool      // the previous interval had too many pulls
 }
 
 // Backlog is the number of undelivered messages that JetStream reported with a delivery.
@@ -121,6 +129,9 @@ func (m *Member) Share(backlog Backlog) int {
 	if backlog.StoredAt.After(l.backlog.StoredAt) {
 		l.backlog = backlog
 	}
+	if l.isBusy() {
+		return Unlimited
+	}
 	if m.requested > 0 && m.place != l.members.Front() {
 		m.startWaiting()
 		return 0
@@ -155,6 +166,7 @@ func (m *Member) Pulled(count int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m.stopWaiting()
+	l.pullCount++
 	l.requested += count - m.requested
 	m.requested, m.share = count, 0
 	if m.place == nil {
@@ -211,6 +223,16 @@ func (m *Member) removeMembersAhead() {
 	for m.isWaiting && m.place != nil && m.place != l.members.Front() {
 		l.remove(memberAt(l.members.Front()))
 	}
+}
+
+// isBusy reports whether the members have sent too many pulls recently to take turns. The caller holds l.mu.
+func (l *line) isBusy() bool {
+	maxPulls := busyPulls + busyPullsPerMember*l.members.Len()
+	if elapsed := time.Since(l.intervalStart); elapsed >= busyInterval {
+		l.wasBusy = l.pullCount >= maxPulls && elapsed < 2*busyInterval
+		l.intervalStart, l.pullCount = time.Now(), 0
+	}
+	return l.wasBusy || l.pullCount >= maxPulls
 }
 
 // remove takes m out of the line, if it is in it. The caller holds l.mu.

@@ -93,3 +93,19 @@ func TestStuckMembersAreSkipped(t *testing.T) {
 		}
 	})
 }
+
+func TestBusyLineSuspendsTurns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := newLine(&Table{})
+		a.wantShare(t, Backlog{}, 1)
+		for range busyPulls + 3*busyPullsPerMember {
+			a.Pulled(1)
+		}
+		if got := a.Share(Backlog{}); got != Unlimited {
+			t.Fatalf("got a share of %d in a busy line, want no limit", got)
+		}
+		time.Sleep(2 * busyInterval)
+		b.wantShare(t, Backlog{}, 1)
+	})
+}

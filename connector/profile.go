@@ -18,5 +18,6 @@ func RabbitMQProfile() Config {
 	c.Headers.MessageDefaults = []string{"redelivered:false"}
 	c.Queues.MaxDeliveries = 0
 	c.Queues.RedeliveryDelay = 0
+	c.Transactions.DelayReceipts = true
 	return c
 }

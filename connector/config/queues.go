@@ -137,4 +137,7 @@ type Transactions struct {
 	// Remember is how long natstomp remembers the x-dedup-id header of a COMMIT frame. During this time, it discards
 	// further transactions with the same ID. The value must be at least 1 s. Default 24 h.
 	Remember time.Duration `yaml:"remember"`
+	// DelayReceipts holds back the RECEIPT for a SEND in a transaction until the COMMIT has succeeded, as RabbitMQ
+	// does. A client that waits for such a RECEIPT before it sends COMMIT then waits forever. Default false.
+	DelayReceipts bool `yaml:"delay_receipts"`
 }

@@ -88,8 +88,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target, isCompos
 			// so attach those exchanges only to the first of the buffered SENDs.
 			expansion.IntermediateExchanges = nil
 		}
-		c.sendReceipt(c.receiptIDOf(f))
-		return nil
+		return c.confirmBufferedSend(f, string(tx))
 	}
 	return c.sendAll(f, sends, isComposite)
 }

@@ -66,12 +66,22 @@ func (c *Conn) removeTransaction(f *frame.Frame) (*transaction, error) {
 	return c.transactions.Remove(string(name))
 }
 
-// sendInTransaction adds a SEND to its transaction. The RECEIPT only means that the frame was accepted.
+// sendInTransaction adds a SEND to its transaction.
 func (c *Conn) sendInTransaction(f *frame.Frame, s bridge.Send, name string) error {
 	if err := c.bufferSend(f, s, name, nil); err != nil {
 		return err
 	}
-	c.sendReceipt(c.receiptIDOf(f))
+	return c.confirmBufferedSend(f, name)
+}
+
+// confirmBufferedSend sends the RECEIPT for a SEND in the named transaction. It only means that the frame was accepted.
+// With transactions.delay_receipts, the RECEIPT waits for COMMIT instead.
+func (c *Conn) confirmBufferedSend(f *frame.Frame, name string) error {
+	receiptID := c.receiptIDOf(f)
+	if receiptID != "" && c.env.Transactions.DelayReceipts {
+		return c.transactions.DelayReceipt(name, receiptID)
+	}
+	c.sendReceipt(receiptID)
 	return nil
 }
 
@@ -125,11 +135,7 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	return nil
 }
 
-// handleCommit handles COMMIT. SENDs to a single stream are stored as one batch. A transaction with only acks applies
-// them in order.
-//
-// A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
-// lists all operations and is stored first, so the commit can be completed after a crash.
+// handleCommit handles COMMIT.
 func (c *Conn) handleCommit(f *frame.Frame) error {
 	id, err := c.commitID(f)
 	if err != nil {
@@ -139,6 +145,22 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
+	if err := c.commit(f, t, id); err != nil {
+		return err
+	}
+	// These RECEIPTs queue up behind the COMMIT's own, so the client gets them only if the COMMIT succeeds.
+	for _, receiptID := range t.ReceiptIDs {
+		c.sendReceipt(receiptID)
+	}
+	return nil
+}
+
+// commit applies a transaction. SENDs to a single stream are stored as one batch. A transaction with only acks applies
+// them in order.
+//
+// A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
+// lists all operations and is stored first, so the commit can be completed after a crash.
+func (c *Conn) commit(f *frame.Frame, t *transaction, id string) error {
 	// A client may retry a COMMIT with the same x-dedup-id. Detect the retry before planCommit validates the acks. The
 	// first COMMIT has already applied those acks, so planCommit could reject them as invalid.
 	if id != "" {

@@ -13,8 +13,9 @@ import (
 
 // Transaction holds the buffered frames of one transaction, each as an Op.
 type Transaction[Op any] struct {
-	Operations []Op // in the order of the client's frames; call Buffer.Reserve before each append
-	SizeBytes  int  // the total size that has been reserved
+	Operations []Op     // in the order of the client's frames; call Buffer.Reserve before each append
+	ReceiptIDs []string // the RECEIPTs that wait for COMMIT
+	SizeBytes  int      // the total size that has been reserved
 }
 
 // Buffer holds the open transactions of a connection by name. It is not safe for concurrent use. All its errors are
@@ -66,14 +67,30 @@ func (b *Buffer[Op]) Reserve(name string, size int) (*Transaction[Op], error) {
 	if limit := b.limits.TransactionFrames; limit > 0 && len(t.Operations) >= limit {
 		return nil, clienterr.Newf("transaction %s has too many frames, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
 	}
+	return t, b.addBytes(t, size)
+}
+
+// DelayReceipt adds a receipt id to the named transaction. It fails if the transaction is not open or becomes too
+// large.
+func (b *Buffer[Op]) DelayReceipt(name, receiptID string) error {
+	const stringOverheadBytes = 16
+	t, err := b.find(name)
+	if err != nil {
+		return err
+	}
+	t.ReceiptIDs = append(t.ReceiptIDs, receiptID)
+	return b.addBytes(t, stringOverheadBytes+len(receiptID))
+}
+
+func (b *Buffer[Op]) addBytes(t *Transaction[Op], size int) error {
 	if limit := int(b.limits.TransactionBytes); limit > 0 && b.memory.TransactionBytes()+size > limit {
-		return nil, clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
+		return clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
 	}
 	t.SizeBytes += size
 	if !b.memory.AddTransactionBytes(size) {
-		return nil, clienterr.ErrMemoryLimit
+		return clienterr.ErrMemoryLimit
 	}
-	return t, nil
+	return nil
 }
 
 // Remove closes and returns the named transaction, and stops counting its size. It fails if the transaction is not

@@ -138,6 +138,7 @@ var descriptions = map[string]string{
 	"rpc.timeout":                     "The maximum time that a request waits for its reply. It must be a whole number of milliseconds.",
 	"rpc.stomp_responders":            "Allows STOMP clients to subscribe to /command and /query destinations and reply to the requests.",
 	"transactions.remember":           "How long natstomp remembers the x-dedup-id header of a COMMIT frame. During this time, it discards further transactions with the same ID. The value must be at least 1 s.",
+	"transactions.delay_receipts":     "Holds back the RECEIPT for a SEND in a transaction until the COMMIT has succeeded, as RabbitMQ does. A client that waits for such a RECEIPT before it sends COMMIT then waits forever.",
 	"log.level":                       "The minimum log level: \"debug\", \"info\", \"warn\" or \"error\".",
 	"log.format":                      "The log format: \"auto\", \"text\" or \"json\". With \"auto\", natstomp writes text to a terminal and JSON to any other output.",
 	"log.audit":                       "The path of the audit log file. Audit records are appended as JSON lines, regardless of the log level. SIGHUP reopens the file. If the path is empty, audit records go to the main log.",

@@ -300,8 +300,9 @@ func invalidQueueCases() []invalidCase {
 		{"empty setting", withQueueSetting(connector.QueueSetting{}), wantErrorPaths(settingPath + ".queue")},
 		{"setting for a bad queue", withQueueSetting(connector.QueueSetting{Queue: "a\tb"}), wantErrorPaths(settingPath + ".queue")},
 		{"exclusive and prioritized", withQueueSetting(connector.QueueSetting{Queue: "a", Exclusive: true, Prioritized: true}), wantErrorPaths(settingPath + ".prioritized")},
-		{"setting with all fields invalid", withQueueSetting(connector.QueueSetting{Queue: "a", AckTimeout: -1, MaxDeliveries: -1, MaxBytes: 5, MaxAge: time.Millisecond, Expires: -1}), wantErrorPaths(
-			settingPath+".ack_timeout", settingPath+".max_deliveries", settingPath+".max_bytes", settingPath+".max_age", settingPath+".expires",
+		{"setting with all fields invalid", withQueueSetting(connector.QueueSetting{Queue: "a", AckTimeout: -1, MaxDeliveries: -1, MaxBytes: 5, MaxAge: time.Millisecond, MaxLength: -1, MaxLengthBytes: -2, Overflow: "drop", Expires: -1}), wantErrorPaths(
+			settingPath+".ack_timeout", settingPath+".max_deliveries", settingPath+".max_bytes", settingPath+".max_age",
+			settingPath+".max_length", settingPath+".max_length_bytes", settingPath+".overflow", settingPath+".expires",
 		)},
 		{"settings twice", func(c *connector.Config) {
 			c.Queues.Settings = []connector.QueueSetting{{Queue: "a"}, {Queue: "b"}, {Queue: "a"}}

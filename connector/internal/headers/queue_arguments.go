@@ -108,7 +108,7 @@ func argumentNumber(f *frame.Frame, name string, minValue, maxValue int64) (int6
 	if len(v) == 0 {
 		return -1, nil
 	}
-	n, err := strconv.ParseInt(string(v), 10, 64)
+	n, err := strconv.ParseInt(numberText(v), 10, 64)
 	if err != nil || n < minValue || n > maxValue {
 		return -1, clienterr.Newf("header %s must be a number from %d to %d, not %q", name, minValue, maxValue, clienterr.Sanitize(v))
 	}

@@ -5,6 +5,7 @@ package connector
 func ActiveMQProfile() Config {
 	c := DefaultConfig()
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
+	c.Headers.VerifyUserID = false
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
 	c.Queues.RequeueOnNack = false
 	return c

@@ -120,6 +120,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
 		TokenCookie:  cfg.Auth.JWT.Cookie,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
+		VerifyUserID:   cfg.Headers.VerifyUserID && (cfg.Auth.Mode != "none" || cfg.Hooks.Login != nil),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 

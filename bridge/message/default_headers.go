@@ -52,8 +52,8 @@ func CheckDefaultHeader(entry string) error {
 	}
 	name, _, _ := strings.Cut(entry, ":")
 	switch name {
-	case timestampHeader, ExpiresHeader, stompDueHeader, "browser", "reply-to", "correlation-id", "original-destination",
-		"x-stream-offset", "user-id", "JMSXUserID", "_AMQ_VALIDATED_USER":
+	case timestampHeader, ExpiresHeader, stompDueHeader, "browser", "reply-to", "correlation-id", "user-id",
+		"original-destination", "dlqDeliveryFailureCause", "x-first-death-queue", "x-first-death-reason":
 	default:
 		if !isBrokerHeader(name) && !isReservedHeader(name) {
 			return nil

@@ -32,6 +32,9 @@ type DeliveryOptions struct {
 	UseDotSeparator bool
 	// ShowStorageTime replaces the sender's timestamp header of a stored message with the time of storage.
 	ShowStorageTime bool
+	// ShowStreamOffset repeats the x-seq header of a stored message as x-stream-offset, which is RabbitMQ's name for
+	// it.
+	ShowStreamOffset bool
 	// Defaults are the headers to add if a message lacks them. It may be nil.
 	Defaults *DefaultHeaders
 

@@ -95,6 +95,9 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, h nats
 	if isDeadLetter {
 		dst = appendDeadLetterHeaders(dst, v, h)
 	}
+	if opts.ShowStreamOffset && meta.isStored() {
+		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')
+	}
 	if !hasTimestamp {
 		dst = appendIntHeader(dst, timestampHeader, max(meta.Timestamp, 0))
 	}

@@ -70,7 +70,8 @@ func DueTimeMillis(h nats.Header) int64 {
 func isBrokerHeader[T ~string | ~[]byte](name T) bool {
 	switch string(name) {
 	case "message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
-		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-executed", "x-deadline":
+		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-executed", "x-deadline",
+		"x-stream-offset", "JMSXUserID", "_AMQ_VALIDATED_USER":
 		return true
 	}
 	return len(name) > 6 && (strings.HasPrefix(string(name), "x-dead-letter-") || strings.HasPrefix(string(name), "x-error"))

@@ -109,7 +109,7 @@ func TestBrokerHeadersCannotBeForged(t *testing.T) {
 	brokerHeaders := []string{
 		"message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
 		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-dead-letter-reason",
-		"x-error", "x-error-code", "x-executed", "x-deadline",
+		"x-error", "x-error-code", "x-executed", "x-deadline", "x-stream-offset", "JMSXUserID", "_AMQ_VALIDATED_USER",
 	}
 	var headers []frame.Header
 	for _, name := range brokerHeaders {

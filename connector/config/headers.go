@@ -1,6 +1,6 @@
 package config
 
-// Headers configures the headers that natstomp adds to frames.
+// Headers configures the headers that natstomp adds or verifies.
 type Headers struct {
 	// ServerComment is the text in parentheses after natstomp/<version> in the server header of CONNECTED. Some client
 	// libraries search that header for "activemq" or "rabbitmq" to choose the headers that they send. The text may have
@@ -11,9 +11,12 @@ type Headers struct {
 	// Selectors see them too. A header that natstomp sets itself is not allowed, except for redelivered:false and
 	// expires:0.
 	MessageDefaults []string `yaml:"message_defaults"`
+	// VerifyUserID rejects a SEND whose user-id header is not the name of the logged-in user, as RabbitMQ does.
+	// Consumers can then trust that header. The setting has no effect if authentication is off. Default true.
+	VerifyUserID bool `yaml:"verify_user_id"`
 }
 
 // DefaultHeaders returns the defaults of the headers section.
 func DefaultHeaders() Headers {
-	return Headers{ServerComment: "ActiveMQ compatible"}
+	return Headers{ServerComment: "ActiveMQ compatible", VerifyUserID: true}
 }

@@ -43,6 +43,11 @@ var propertyRules = slices.Concat(
 		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
 		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
 	}, "message-id", "subscription", "redelivered", "ack"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "1",
+		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
+	}, "x-delivery-count", "x-stream-offset"),
+	senderIdentityRules,
 )
 
 var schedulingRules = slices.Concat(

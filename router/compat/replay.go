@@ -13,7 +13,7 @@ var replayRules = slices.Concat(
 		},
 		{
 			Name: "x-stream-offset", Brokers: RabbitMQ, Scope: subscribeWithRange | SubscribeDurable, Handling: Supported, Example: "first",
-			Text: "the first message to deliver",
+			Text: "the first message to deliver, which is `first`, `last`, `next`, `offset=<x-seq>` or `timestamp=<Unix time in seconds>`",
 		},
 	},
 	forEach(Rule{

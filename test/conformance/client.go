@@ -20,6 +20,7 @@ type client struct {
 	name              string
 	connected         bool
 	expectsHeartbeats bool            // The script sent a heart-beat header, so the server may send heart-beats.
+	isRabbitMQProfile bool            // The server header names RabbitMQ, so a MESSAGE may have redelivered:false.
 	closed            bool            // The client or the server has closed the connection.
 	seenMessageIDs    map[string]bool // The message-ids received so far.
 	pushedBackFrame   *stompclient.Frame

@@ -159,6 +159,7 @@ func (c *client) checkFrame(f stompclient.Frame) error {
 			return fmt.Errorf("a second CONNECTED: %s", f)
 		}
 		c.connected = true
+		c.isRabbitMQProfile = strings.Contains(f.Get("server"), "RabbitMQ")
 	case "RECEIPT":
 		for _, h := range f.Headers {
 			if h.Name != "receipt-id" && h.Name != "x-duplicate" {
@@ -199,7 +200,7 @@ func (c *client) checkMessage(f stompclient.Frame) error {
 	if ack, found := f.Lookup("ack"); found && ack != id {
 		return fmt.Errorf("ack %q differs from message-id %q", ack, id)
 	}
-	if v, found := f.Lookup("redelivered"); found && v != "true" {
+	if v, found := f.Lookup("redelivered"); found && v != "true" && (v != "false" || !c.isRabbitMQProfile) {
 		return fmt.Errorf("got redelivered:%s, want true or no such header", v)
 	}
 	return nil

@@ -84,6 +84,8 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 				{"/topic-store/jobs", "x-start", "first"},
 				{"/topic-store/jobs", "x-start", "seq:1"},
 				{"/topic-store/jobs", "x-stream-offset", "first"},
+				{"/topic-store/jobs", "x-stream-offset", "offset=0"},
+				{"/topic-store/jobs", "x-stream-offset", "timestamp=0"},
 				{"/topic-store/jobs", "durable-subscription-name", "d"},
 				{"/topic-store/jobs", "durable-subscription-name", "d", "x-start", "first", "ack", "client"},
 				{"/topic-store/jobs", "durable", "true"},

@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -74,29 +75,27 @@ func ReplayEnd(f *frame.Frame) (end stream.StopCondition, err error) {
 	return end, nil
 }
 
-// parseStreamOffset parses the value of x-stream-offset. It rejects numeric offsets and timestamps, because they refer
-// to positions in RabbitMQ's own streams.
+// parseStreamOffset parses the value of x-stream-offset. An offset is the x-seq of a message, and a timestamp is a Unix
+// time in seconds.
 func parseStreamOffset(v string) (*stream.StartPosition, error) {
-	startKind := stream.StartNew
+	kind, numberText, _ := strings.Cut(v, "=")
+	n, err := strconv.ParseUint(numberText, 10, 63)
 	switch {
 	case v == "next":
+		return &stream.StartPosition{Kind: stream.StartNew}, nil
 	case v == "first":
-		startKind = stream.StartFirst
+		return &stream.StartPosition{Kind: stream.StartFirst}, nil
 	case v == "last":
-		startKind = stream.StartLast
-	case strings.HasPrefix(v, "offset="):
-		return nil, clienterr.Newf(
-			"header x-stream-offset with %q is not supported; set x-start to seq followed by a colon and the x-seq of a message",
-			clienterr.Sanitize(v))
-	case strings.HasPrefix(v, "timestamp="):
-		return nil, clienterr.Newf(
-			"header x-stream-offset with %q is not supported; set x-start to time followed by a colon and an RFC 3339 time",
-			clienterr.Sanitize(v))
-	default:
-		return nil, clienterr.Newf("header x-stream-offset must be first, last or next, not %q; use x-start for other start positions",
-			clienterr.Sanitize(v))
+		return &stream.StartPosition{Kind: stream.StartLast}, nil
+	case kind == "offset" && err == nil:
+		// RabbitMQ's offsets start at 0, but sequence numbers start at 1.
+		return &stream.StartPosition{Kind: stream.StartSequence, Sequence: max(n, 1)}, nil
+	case kind == "timestamp" && err == nil && n <= math.MaxInt64/uint64(time.Second):
+		return &stream.StartPosition{Kind: stream.StartTime, Time: time.Unix(int64(n), 0)}, nil
 	}
-	return &stream.StartPosition{Kind: startKind}, nil
+	return nil, clienterr.Newf(
+		"header x-stream-offset has the value %q; it must be first, last, next, offset=<number> or timestamp=<Unix time in seconds>",
+		clienterr.Sanitize(v))
 }
 
 // parseStart parses the value of x-start. ok is false if the value is invalid.

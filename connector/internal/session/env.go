@@ -36,6 +36,7 @@ type Env struct {
 	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
 	ServerHeader   string          // the value of the server header of CONNECTED
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
+	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
 	// MessageDefaults is the setting headers.message_defaults.
 	MessageDefaults *message.DefaultHeaders
 

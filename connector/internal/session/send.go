@@ -27,6 +27,11 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	if string(destination) == tokenRefreshDestination {
 		return c.refreshToken(f)
 	}
+	if c.env.VerifyUserID && c.transport != traffic.InProcess {
+		if err := headers.CheckUserID(f, c.userName); err != nil {
+			return err
+		}
+	}
 	destination, err := headers.ApplyDestinationType(f, destination)
 	if err != nil {
 		return err

@@ -273,7 +273,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	s.awaitsReceipt = true
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
-	pull, err := openPull(s.route, s.deliveryOptions(), s.prefetch, policy, s)
+	pull, err := openPull(s.route, s.storedDeliveryOptions(f), s.prefetch, policy, s)
 	if err != nil {
 		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed

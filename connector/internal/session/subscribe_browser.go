@@ -25,7 +25,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.BrowseQueue(s.route, startSequence, end.MaxMessages, s.deliveryOptions(), s)
+	pull, err := c.env.Backend.BrowseQueue(s.route, startSequence, end.MaxMessages, s.storedDeliveryOptions(f), s)
 	if err != nil {
 		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed

@@ -85,7 +85,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.SubscribeOrdered(s.route, filterSubjects, *start, end, s.deliveryOptions(), s)
+	pull, err := c.env.Backend.SubscribeOrdered(s.route, filterSubjects, *start, end, s.storedDeliveryOptions(f), s)
 	if err != nil {
 		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed

@@ -137,9 +137,16 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
-		Origins:  s.originChecker(),
-		Defaults: s.conn.env.MessageDefaults, ShowStorageTime: s.conn.transport == traffic.InProcess && s.key == HistorySubscriptionID,
+		Origins: s.originChecker(), Defaults: s.conn.env.MessageDefaults,
 	}
+}
+
+// storedDeliveryOptions is like deliveryOptions, for a subscription to stored messages. f is the SUBSCRIBE.
+func (s *subscription) storedDeliveryOptions(f *frame.Frame) message.DeliveryOptions {
+	opts := s.deliveryOptions()
+	_, opts.ShowStreamOffset = f.Lookup("x-stream-offset")
+	opts.ShowStorageTime = s.conn.transport == traffic.InProcess && s.key == HistorySubscriptionID
+	return opts
 }
 
 // maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding OriginHeader.

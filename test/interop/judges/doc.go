@@ -45,4 +45,5 @@
 //	users               natstomp requires the login guest with the passcode guest, as the other brokers do.
 //	judge: activemq     Compare natstomp only with ActiveMQ, because RabbitMQ loses messages or lacks the feature.
 //	profile: rabbitmq   Run natstomp with this profile, and compare it only with the broker of the same name.
+//	compare: priority   Also compare these MESSAGE headers, which response.go otherwise ignores.
 package judges

@@ -162,7 +162,7 @@ func (p *sessionPlayer) formatEvent(e connEvent) string {
 	case frame.MESSAGE:
 		c.lastMessageByBody[string(e.receivedFrame.Body)] = e.receivedFrame
 	}
-	line := FormatResponse(c.version, e.receivedFrame, func(value string) bool {
+	line := FormatResponse(c.version, e.receivedFrame, p.session.ExtraHeaders, func(value string) bool {
 		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
 	})
 	return c.name + "< " + p.replaceRunIDWithPlaceholder(line)

@@ -41,12 +41,13 @@ var comparedHeaders = map[string][]string{
 
 // brokerGeneratedHeaders lists the headers whose values a broker may generate itself. Clients do not interpret a
 // generated value, so the recording stores * in its place.
-var brokerGeneratedHeaders = []string{"ack", "reply-to", "destination", "expires"}
+var brokerGeneratedHeaders = []string{"ack", "reply-to", "destination", "expires", "timestamp"}
 
 // FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
 // version. In the headers listed in brokerGeneratedHeaders, values that the broker generated are replaced by *. A value
-// counts as generated if wasSentByClient returns false for it.
-func FormatResponse(version string, f *frame.Frame, wasSentByClient func(value string) bool) string {
+// counts as generated if wasSentByClient returns false for it. extraHeaders lists MESSAGE headers to include even if
+// they are in ignoredMessageHeaders.
+func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
 		name, value := f.Header.GetAt(i)
@@ -54,7 +55,7 @@ func FormatResponse(version string, f *frame.Frame, wasSentByClient func(value s
 			if !slices.Contains(comparedNames, name) {
 				continue
 			}
-		} else if v, found := ignoredMessageHeaders[name]; found && (v == "*" || v == value) {
+		} else if v, found := ignoredMessageHeaders[name]; found && (v == "*" || v == value) && !slices.Contains(extraHeaders, name) {
 			continue
 		}
 		if name == "heart-beat" && value == "0,0" || name == "ack" && version != "1.2" {

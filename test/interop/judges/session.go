@@ -28,6 +28,8 @@ type ScriptedSession struct {
 	// RequiresLogin is true if natstomp must check logins during this session, as RabbitMQ always does. Otherwise
 	// natstomp accepts any login.
 	RequiresLogin bool
+	// ExtraHeaders lists the MESSAGE headers that this session compares although other sessions ignore them.
+	ExtraHeaders []string
 	// Profile is the profile with which natstomp runs, or "" for none.
 	Profile string
 	// ReferenceBrokers lists the brokers with which natstomp is compared. It is enough for natstomp to match one of
@@ -156,6 +158,8 @@ func (s *ScriptedSession) parseSetting(line string) error {
 	case line == "profile: "+ActiveMQ, line == "profile: "+RabbitMQ:
 		s.Profile = strings.TrimPrefix(line, "profile: ")
 		s.ReferenceBrokers = []string{s.Profile}
+	case strings.HasPrefix(line, "compare: "):
+		s.ExtraHeaders = strings.Fields(line)[1:]
 	case line == "users":
 		s.RequiresLogin = true
 	case line != "" && line[0] != '#':

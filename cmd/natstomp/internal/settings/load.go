@@ -32,7 +32,8 @@ type LoadedConfig struct {
 	sources map[string]source // where each value came from, by path
 }
 
-// loader merges the layers of the configuration: defaults, profile, file, environment and flags. It can be used only once.
+// loader merges the layers of the configuration: defaults, profile, file, environment and flags. It can be used only
+// once.
 type loader struct {
 	environ     []string       // "NAME=value" entries, as returned by os.Environ
 	searchPaths []string       // files to try if none is specified

@@ -27,8 +27,8 @@ func TestProfile(t *testing.T) {
 	}
 }
 
-// TestSettingsOverrideProfile checks the values and their sources. An explicit value wins even if it equals the default,
-// and even if the profile is chosen by a source of higher precedence.
+// TestSettingsOverrideProfile checks the values and their sources. An explicit value wins even if it equals the
+// default, and even if the profile is chosen by a source of higher precedence.
 func TestSettingsOverrideProfile(t *testing.T) {
 	t.Parallel()
 	in := configInputs{

@@ -168,7 +168,7 @@ var rulesByTopic = map[string][]behaviorRule{
 	},
 	"headers set by the broker": {
 		{"Headers that only the broker may set are removed from a SEND.", "headers/broker-owned-topic headers/broker-owned-queue headers/broker-owned-case store/headers rpc/forged-error rpc/headers-out"},
-		{"The sender's timestamp and expires headers are passed on unless the broker sets them.", "headers/timestamp expiry/none"},
+		{"The sender's timestamp is passed on. So is expires, unless the broker sets it.", "headers/timestamp expiry/none"},
 		{"Headers that only the broker may set are also removed from messages of native clients.", "native/broker-owned native/broker-owned-packed test/field.TestNativeHeadersAreHarmless"},
 	},
 	"WebSocket (in addition to the scripts, which run over both transports)": {

@@ -140,7 +140,7 @@ func TestPeek(t *testing.T) {
 	firstNode, secondNode := sharedNodes(t)
 	sender := rig.Connect(t, firstNode.TCPAddr)
 	for n := range 30 {
-		sender.SendFrameWithReceipt(rig.Send("/queue/peek", fmt.Sprint(n), "n", fmt.Sprint(n), "browser", "mine"))
+		sender.SendFrameWithReceipt(rig.Send("/queue/peek", fmt.Sprint(n), "n", fmt.Sprint(n), "browser", "mine", "timestamp", "1"))
 	}
 	sender.SendFrameWithReceipt(rig.Send("/queue/peek", "\xff\x00"))
 	for _, n := range []*node{firstNode, secondNode} {
@@ -153,7 +153,8 @@ func TestPeek(t *testing.T) {
 				Destination, Body string
 				Headers           map[string]string
 			}
-			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Body != fmt.Sprint(i) || m.Headers["n"] != m.Body || m.Destination != "/queue/peek" {
+			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Body != fmt.Sprint(i) || m.Headers["n"] != m.Body || m.Destination != "/queue/peek" ||
+				len(m.Headers["timestamp"]) != 13 { // The time of storage replaces the sender's value.
 				t.Errorf("message %d: got %s, %v", i, line, err)
 			}
 		}

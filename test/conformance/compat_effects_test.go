@@ -18,7 +18,24 @@ import (
 // effectScripts names, for each command and supported header, the scripts that show the header's effect. It needs as
 // many scripts as the table has supported rows for that command and header, and one script for each of their aliases.
 var effectScripts = map[string][]string{
-	"CONNECT request-id":                 {"connect/request-id"},
+	"CONNECT request-id": {"connect/request-id"},
+
+	"CONNECT client-id":                     {"topic-durable/client-id"},
+	"SUBSCRIBE durable-subscription-name":   {"durable/name"},
+	"UNSUBSCRIBE durable-subscription-name": {"destination/exchange-pattern-durable"},
+	"SUBSCRIBE activemq.subscriptionName":   {"durable/activemq-name"},
+	"SUBSCRIBE activemq.subcriptionName":    {"durable/activemq-misspelt"},
+	"SUBSCRIBE durable-subscriber-name":     {"topic-durable/subscriber-name"},
+	"SUBSCRIBE durable":                     {"topic-durable/destination-and-id"},
+	"UNSUBSCRIBE durable":                   {"topic-durable/destination-and-id"},
+	"SUBSCRIBE persistent":                  {"topic-durable/persistent"},
+	"UNSUBSCRIBE persistent":                {"topic-durable/persistent"},
+	"SUBSCRIBE x-queue-name":                {"topic/queue-name", "topic-durable/queue-name"},
+	"UNSUBSCRIBE x-queue-name":              {"topic-durable/queue-name"},
+	"SUBSCRIBE exclusive":                   {"topic-durable/exclusive"},
+	"SUBSCRIBE auto-delete":                 {"topic-durable/auto-delete"},
+	"SUBSCRIBE x-expires":                   {"topic-durable/x-expires"},
+
 	"SEND reply-to":                      {"temp/explicit"},
 	"SEND expires":                       {"expiry/past"},
 	"SEND expiration":                    {"delay/ttl"},
@@ -54,6 +71,9 @@ var effectScripts = map[string][]string{
 
 // conditionScripts names, for each row with a condition, a script that meets the condition.
 var conditionScripts = map[*compat.Rule]string{
+	compat.DurableReplaced:     "topic-durable/activemq-replace",
+	compat.QueueNameOverridden: "topic-durable/two-names",
+	compat.NoDurableDeleted:    "topic-durable/queue-name",
 	compat.AnotherHost:         "connect/host-second-value",
 	compat.UnknownPrefix:       "topic/default-pattern",
 	compat.OtherHeader:         "foreign/activemq",

@@ -133,6 +133,9 @@ func TestHeaderRows(t *testing.T) {
 				continue // An earlier row may decide in some of the row's situations.
 			}
 			isReached = true
+			if rule.Name == "durable" && scope&(compat.SubscribeTopic|compat.SubscribeReplay) != 0 {
+				s.headers += " auto-delete:true" // Otherwise the header would select another situation.
+			}
 			for _, name := range append([]string{rule.Name}, compat.Aliases(rule.Name)...) {
 				t.Run(name+"/"+s.name, func(t *testing.T) {
 					s := s

@@ -2,6 +2,7 @@ package bridge_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,7 +16,8 @@ import (
 // expectEndOfReplay checks that the next MESSAGE has the header browser:end and that the subscription stops.
 func (r *fakeReader) expectEndOfReplay(t *testing.T, s *stream.OrderedReader) {
 	t.Helper()
-	if headerText, body := r.nextMessage(t); !strings.HasPrefix(headerText, "destination:shown\nbrowser:end\n") || body != "" {
+	want := regexp.MustCompile("^destination:shown\ntimestamp:[0-9]+\nbrowser:end\n")
+	if headerText, body := r.nextMessage(t); !want.MatchString(headerText) || body != "" {
 		t.Errorf("the end: got %q, %q", headerText, body)
 	}
 	<-s.Halted()

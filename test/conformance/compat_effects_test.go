@@ -75,6 +75,7 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.QueueNameOverridden: "topic-durable/two-names",
 	compat.NoDurableDeleted:    "topic-durable/queue-name",
 	compat.AnotherHost:         "connect/host-second-value",
+	compat.ForeignUserID:       "headers/user-id",
 	compat.UnknownPrefix:       "topic/default-pattern",
 	compat.OtherHeader:         "foreign/activemq",
 	compat.QueueNotExclusive:   "settings/policy-refused",

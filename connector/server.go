@@ -121,6 +121,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		TokenCookie:  cfg.Auth.JWT.Cookie,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		VerifyUserID:   cfg.Headers.VerifyUserID && (cfg.Auth.Mode != "none" || cfg.Hooks.Login != nil),
+		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 

@@ -47,6 +47,14 @@ var propertyRules = slices.Concat(
 		Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "1",
 		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
 	}, "x-delivery-count", "x-stream-offset"),
+	forEach(Rule{
+		Scope: Send, Handling: Warned, Example: "1",
+		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
+	}, "x-seq", "x-deadline", "x-executed", "x-error", "x-error-code", "x-error-text", "x-dead-letter-from", "x-dead-letter-reason"),
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
+		Text: "this header belongs to CONNECT or CONNECTED, so subscribers do not receive it",
+	}, "login", "passcode", "heart-beat", "session", "server"),
 	senderIdentityRules,
 )
 

@@ -34,8 +34,12 @@ var replayRules = slices.Concat(
 	}, "x-end", "x-limit"),
 	[]*Rule{
 		{
+			Name: "activemq.retroactive", Brokers: ActiveMQ, Scope: SubscribeReplay, Handling: Supported, Example: "true",
+			Text: "on a stored topic, the same as setting `x-start` to `first`",
+		},
+		{
 			Name: "activemq.retroactive", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, OffValue: "false", Example: "true",
-			Text: "to receive earlier messages, use `x-start` with `/topic-store` or a topic listed in `destinations.stored_topics`",
+			Text: "to receive earlier messages, list the topic in `destinations.stored_topics`",
 		},
 		{
 			Name: "x-stream-filter-value", Brokers: RabbitMQ, Scope: Send, Handling: Forwarded, Example: "eu",

@@ -62,6 +62,7 @@ var effectScripts = map[string][]string{
 	"SUBSCRIBE x-group":                  {"topic/group"},
 	"SUBSCRIBE x-start":                  {"durable/start"},
 	"SUBSCRIBE x-stream-offset":          {"store/stream-offset"},
+	"SUBSCRIBE activemq.retroactive":     {"stored/retroactive"},
 	"SUBSCRIBE x-end":                    {"store/end"},
 	"SEND destination-type":              {"destination/destination-type"},
 	"SUBSCRIBE destination-type":         {"destination/destination-type"},

@@ -1,7 +1,9 @@
 package headers
 
 import (
+	"bytes"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router"
 )
 
 // maxReplayAge is the largest duration allowed in x-start:age:<duration>. It is long enough to include every message.
@@ -36,6 +39,20 @@ func ReplayStart(f *frame.Frame) (*stream.StartPosition, error) {
 		return nil, clienterr.Newf("header x-start has the value %q; it must be %s", clienterr.Sanitize(v), startValuesHelp)
 	}
 	return &start, nil
+}
+
+// ApplyRetroactive implements activemq.retroactive for a SUBSCRIBE that is not durable. If route is a stored topic, it
+// adds x-start:first to f, unless f already has a start position or lists several destinations. storedSubjects are the
+// subjects of destinations.stored_topics.
+func ApplyRetroactive(f *frame.Frame, route *router.Route, storedSubjects []string) {
+	if isRetroactive, _ := Bool(f, "activemq.retroactive"); !isRetroactive { // As on ActiveMQ, any other value means false.
+		return
+	}
+	isStored := route.Pattern == router.Store && (route.Binding == nil || route.Binding.Consumer == "") ||
+		route.Pattern == router.Events && slices.ContainsFunc(storedSubjects, func(s string) bool { return router.Covers(s, route.Subject) })
+	if start, err := ReplayStart(f); isStored && start == nil && err == nil && !bytes.ContainsRune(Destination(f.Headers), ',') {
+		f.Headers = append(f.Headers, frame.Header{Name: []byte("x-start"), Value: []byte("first")})
+	}
 }
 
 // BrowseStart returns the sequence number at which a queue browser starts, or 0 for the head of the queue. The only

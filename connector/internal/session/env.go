@@ -35,6 +35,7 @@ type Env struct {
 	Transactions   config.Transactions
 	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
 	ServerHeader   string          // the value of the server header of CONNECTED
+	StoredTopics   []string        // the subjects of the setting destinations.stored_topics
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
 	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
 	// MessageDefaults is the setting headers.message_defaults.

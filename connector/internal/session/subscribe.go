@@ -83,6 +83,9 @@ func (c *Conn) checkSubscribeHeaders(f *frame.Frame, route *router.Route) (compa
 	if err != nil && supportsDurables(route.Pattern) {
 		return 0, err
 	}
+	if id == nil {
+		headers.ApplyRetroactive(f, route, c.env.StoredTopics)
+	}
 	scope, err := headers.SubscribeScope(f, c.env.Router, route, id != nil)
 	if err != nil {
 		return 0, err

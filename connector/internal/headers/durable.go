@@ -26,6 +26,7 @@ const (
 type Client struct {
 	// UserName is the client's identity. ClientID is the client-id header of its CONNECT, which is not verified.
 	UserName, ClientID string
+	Version            frame.Version
 	// MaxNameBytes limits the name of a subscription and the ClientID. 0 means no limit.
 	MaxNameBytes int
 }
@@ -75,9 +76,9 @@ func DurableID(f *frame.Frame, client Client) (*bridge.DurableID, error) {
 			id.ClientID = client.ClientID
 		}
 	case !asksForDurableQueue(f):
-		// As in RabbitMQ, persistent:true requires an id even if the subscription is not durable.
-		if hasValue(f, "persistent", "true") && hasValue(f, "id", "") {
-			return nil, clienterr.Newf("header persistent on %s requires an id header; add one, or remove persistent", f.Command)
+		// RabbitMQ requires an id with persistent:true. ActiveMQ ignores that header, but requires an id since 1.1.
+		if hasValue(f, "persistent", "true") && hasValue(f, "id", "") && client.Version > frame.V10 {
+			return nil, clienterr.Newf("header persistent on %s requires an id header", f.Command)
 		}
 		return nil, nil
 	case hasQueueName(f):

@@ -238,5 +238,5 @@ func (c *Conn) durableID(f *frame.Frame) (*bridge.DurableID, error) {
 
 // namingClient returns the properties of the connection that the names of its subscriptions depend on.
 func (c *Conn) namingClient() headers.Client {
-	return headers.Client{UserName: c.userName, ClientID: c.clientID, MaxNameBytes: c.env.Limits.ID}
+	return headers.Client{UserName: c.userName, ClientID: c.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID}
 }

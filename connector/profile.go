@@ -5,7 +5,6 @@ package connector
 func ActiveMQProfile() Config {
 	c := DefaultConfig()
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
-	c.Headers.VerifyUserID = false
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
 	c.Queues.RequeueOnNack = false
 	return c
@@ -17,6 +16,7 @@ func RabbitMQProfile() Config {
 	c := DefaultConfig()
 	c.Headers.ServerComment = "RabbitMQ compatible"
 	c.Headers.MessageDefaults = []string{"redelivered:false"}
+	c.Headers.VerifyUserID = true
 	c.Queues.MaxDeliveries = 0
 	c.Queues.RedeliveryDelay = 0
 	c.Transactions.DelayReceipts = true

@@ -12,11 +12,11 @@ type Headers struct {
 	// expires:0.
 	MessageDefaults []string `yaml:"message_defaults"`
 	// VerifyUserID rejects a SEND whose user-id header is not the name of the logged-in user, as RabbitMQ does.
-	// Consumers can then trust that header. The setting has no effect if authentication is off. Default true.
+	// Consumers can then trust that header. The setting has no effect if authentication is off. Default false.
 	VerifyUserID bool `yaml:"verify_user_id"`
 }
 
 // DefaultHeaders returns the defaults of the headers section.
 func DefaultHeaders() Headers {
-	return Headers{ServerComment: "ActiveMQ compatible", VerifyUserID: true}
+	return Headers{ServerComment: "ActiveMQ compatible"}
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,8 +34,23 @@ var effectScripts = map[string][]string{
 	"SUBSCRIBE x-queue-name":                {"topic/queue-name", "topic-durable/queue-name"},
 	"UNSUBSCRIBE x-queue-name":              {"topic-durable/queue-name"},
 	"SUBSCRIBE exclusive":                   {"topic-durable/exclusive"},
-	"SUBSCRIBE auto-delete":                 {"topic-durable/auto-delete"},
-	"SUBSCRIBE x-expires":                   {"topic-durable/x-expires"},
+	"SUBSCRIBE auto-delete":                 {"topic-durable/auto-delete", "arguments/remembered"},
+	"SUBSCRIBE x-expires":                   {"topic-durable/x-expires", "arguments/remembered"},
+
+	"SEND auto-delete":                    {"arguments/remembered"},
+	"SEND x-expires":                      {"arguments/remembered"},
+	"SEND x-message-ttl":                  {"arguments/message-ttl"},
+	"SEND x-max-length":                   {"arguments/max-length"},
+	"SEND x-max-length-bytes":             {"arguments/max-length-bytes"},
+	"SEND x-overflow":                     {"arguments/reject-publish"},
+	"SEND x-dead-letter-exchange":         {"arguments/dead-letter"},
+	"SEND x-dead-letter-routing-key":      {"arguments/dead-letter"},
+	"SUBSCRIBE x-message-ttl":             {"arguments/subscribe"},
+	"SUBSCRIBE x-max-length":              {"arguments/subscribe"},
+	"SUBSCRIBE x-max-length-bytes":        {"arguments/subscribe"},
+	"SUBSCRIBE x-overflow":                {"arguments/subscribe"},
+	"SUBSCRIBE x-dead-letter-exchange":    {"arguments/dead-letter"},
+	"SUBSCRIBE x-dead-letter-routing-key": {"arguments/dead-letter"},
 
 	"SEND reply-to":                      {"temp/explicit"},
 	"SEND expires":                       {"expiry/past"},
@@ -72,15 +88,22 @@ var effectScripts = map[string][]string{
 
 // conditionScripts names, for each row with a condition, a script that meets the condition.
 var conditionScripts = map[*compat.Rule]string{
-	compat.DurableReplaced:     "topic-durable/activemq-replace",
-	compat.QueueNameOverridden: "topic-durable/two-names",
-	compat.NoDurableDeleted:    "topic-durable/queue-name",
-	compat.AnotherHost:         "connect/host-second-value",
-	compat.ForeignUserID:       "headers/user-id",
-	compat.UnknownPrefix:       "topic/default-pattern",
-	compat.OtherHeader:         "foreign/activemq",
-	compat.QueueNotExclusive:   "settings/policy-refused",
-	compat.QueueNotPrioritized: "settings/policy-refused",
+	compat.DurableReplaced:         "topic-durable/activemq-replace",
+	compat.QueueNameOverridden:     "topic-durable/two-names",
+	compat.NoDurableDeleted:        "topic-durable/queue-name",
+	compat.DiscardedDeadLetters:    "arguments/refused",
+	compat.InvalidDeadLetterTarget: "arguments/refused",
+	compat.ArgumentDiffers:         "arguments/remembered",
+	compat.TransientQueue:          "arguments/remembered",
+	compat.ArgumentNotPermitted:    "arguments/not-permitted",
+	compat.NackWithoutRedelivery:   "nack/topic-warning",
+	compat.NoSharedDeadLetterQueue: "deadletter/activemq-dlq-warning",
+	compat.AnotherHost:             "connect/host-second-value",
+	compat.ForeignUserID:           "headers/user-id",
+	compat.UnknownPrefix:           "topic/default-pattern",
+	compat.OtherHeader:             "foreign/activemq",
+	compat.QueueNotExclusive:       "settings/policy-refused",
+	compat.QueueNotPrioritized:     "settings/policy-refused",
 }
 
 var scopesByCommand = map[string]compat.Scope{
@@ -159,8 +182,10 @@ func TestSupportedHeadersTakeEffect(t *testing.T) {
 // advice.
 func TestConditionalRows(t *testing.T) {
 	servers := testserver.NewPool[*testserver.Server](t)
+	scriptCount := 0
 	for rule, name := range conditionScripts {
-		script := parseScript(t, name+"/"+rule.Condition[:min(len(rule.Condition), 40)], readScript(t, name))
+		scriptCount++
+		script := parseScript(t, name+strconv.Itoa(scriptCount), readScript(t, name))
 		if script.IsSlow && testing.Short() {
 			continue
 		}

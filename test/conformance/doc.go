@@ -31,7 +31,7 @@
 //	versions: 1.0 1.1 1.2   The STOMP versions to run in. Required.
 //	flags: --limits-x 1     Extra command-line arguments for the server.
 //	file: queues: {...}     One line of the server's YAML configuration file. May be repeated.
-//	                        The file can name allow-all.csv as authz.policy, to let logged-in clients do everything.
+//	                        The file can name allow-all.csv or read-only.csv as authz.policy.
 //	alone                   Start a separate server for each run. Required for server steps.
 //	tcp only                Do not run over WebSocket, for example because the script half-closes a socket.
 //	slow                    The script depends on real time or has its own server. See Tiers.

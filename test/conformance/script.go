@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -37,16 +38,17 @@ type Script struct {
 	steps []scriptStep
 }
 
-// WriteConfig writes the script's configuration file, if it has one, and the policy allow-all.csv to dir. natstomp
+// WriteConfig writes the script's configuration file, if it has one, and the policies that it can name to dir. natstomp
 // loads natstomp.yaml from its working directory, so no flag is needed to name the file.
 func (s *Script) WriteConfig(dir string) error {
 	if s.ConfigFileText == "" {
 		return nil
 	}
-	if err := os.WriteFile(filepath.Join(dir, "allow-all.csv"), []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600)
+	return errors.Join(
+		os.WriteFile(filepath.Join(dir, "allow-all.csv"), []byte("p, *, *, >, *, allow\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "read-only.csv"), []byte("p, *, *, >, read, allow\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600),
+	)
 }
 
 // scriptStep is one parsed line of a script.

@@ -17,7 +17,10 @@ func trustLogins(cfg *connector.Config) {
 // TestSenderCannotClaimAnotherName checks the headers by which other brokers vouch for the sender of a message.
 func TestSenderCannotClaimAnotherName(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, "p, *, *, >, *, allow\n", trustLogins)
+	s := startServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) {
+		trustLogins(cfg)
+		cfg.Headers.VerifyUserID = true
+	})
 	for _, destination := range []string{"/topic/a", "/queue/a"} {
 		consumer := s.loginAs("root")
 		consumer.Subscribe("1", destination)

@@ -19,7 +19,8 @@ import (
 var migrationRowPattern = regexp.MustCompile("(?m)^\\| `(SEND|SUBSCRIBE) ([^`]+)`(?: with `([^:`]+):([^`]*)`)? \\| ([a-z]+) \\| ")
 
 // TestMigrationDocs checks that each destination and header in the migration guides is accepted or rejected as
-// documented, and that the guides' shell commands work.
+// documented, and that the guides' shell commands work. The guides for ActiveMQ and RabbitMQ must name their profile
+// before the first section, and are tested with that profile.
 func TestMigrationDocs(t *testing.T) {
 	t.Parallel()
 	for _, broker := range []string{"rabbitmq", "activemq", "kubemq"} {
@@ -29,8 +30,14 @@ func TestMigrationDocs(t *testing.T) {
 				t.Fatal(err)
 			}
 			var args []string
+			if broker != "kubemq" {
+				if introduction, _, _ := strings.Cut(string(text), "\n## "); !strings.Contains(introduction, "\nprofile: "+broker+"\n") {
+					t.Errorf("the page does not open with the profile %s", broker)
+				}
+				args = []string{"--profile", broker}
+			}
 			if storedTopics := regexp.MustCompile(`stored_topics: \[(.*)\]`).FindStringSubmatch(string(text)); storedTopics != nil {
-				args = []string{"--destinations-stored-topics", strings.ReplaceAll(storedTopics[1], " ", "")}
+				args = append(args, "--destinations-stored-topics", strings.ReplaceAll(storedTopics[1], " ", ""))
 			}
 			srv := testserver.Start(t, args...)
 			rows := migrationRowPattern.FindAllStringSubmatch(string(text), -1)

@@ -1,6 +1,7 @@
 package judges_test
 
 import (
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -15,24 +16,22 @@ import (
 var requiredDocTextBySession = map[string]string{
 	"ack/in-auto-mode":           "An ACK on a subscription with `ack:auto`",
 	"whitespace/ack-mode":        "Spaces around a header value",
-	"destination/leading-dot":    "`SEND /queue/a..b`",
 	"destination/star-in-send":   "`SEND /topic/a.*`",
 	"destination/trailing-slash": "`SEND /queue/a/`",
 	"error/header-without-colon": "A header line without a colon",
 	"error/http":                 "natstomp speaks STOMP only",
 	"login/none-given":           "clients that send no login",
-	"queue/composite":            "`SEND /queue/a,/topic/b`",
 	"queue/wildcard":             "`SUBSCRIBE /queue/a.*`",
 	"subscribe/same-id-twice":    "an `id` that is already in use on the connection",
 	"subscribe/unknown-ack-mode": "an unknown `ack` mode",
 	"topic/no-wildcard-in-name":  "`SUBSCRIBE /topic/a.b*`",
-	"topic/virtual":              "`SUBSCRIBE /queue/Consumer.",
 	"transaction/twice":          "BEGIN with the name of an open transaction",
 }
 
 // TestMigrationPages finds the recorded frames that natstomp rejects but ActiveMQ or RabbitMQ accepts. It checks that
 // the migration guide for that broker mentions the header or destination that causes the rejection.
 func TestMigrationPages(t *testing.T) {
+	obsoleteEntries := maps.Clone(requiredDocTextBySession)
 	for broker, ignoredPrefixes := range map[string][]string{
 		// Each list has the prefixes of the headers that the broker does not support. The broker's users do not send
 		// those headers, so its migration page need not mention them.
@@ -48,6 +47,7 @@ func TestMigrationPages(t *testing.T) {
 				if !isRejection(step.Responses[judges.Natstomp]) || isRejection(step.Responses[broker]) {
 					continue
 				}
+				delete(obsoleteEntries, s.Name)
 				requiredTexts := []string{requiredDocTextBySession[s.Name]}
 				if requiredTexts[0] == "" {
 					requiredTexts = extensionHeaders(step, ignoredPrefixes)
@@ -59,6 +59,9 @@ func TestMigrationPages(t *testing.T) {
 				}
 			}
 		}
+	}
+	for name := range obsoleteEntries {
+		t.Errorf("%s is in requiredDocTextBySession, but natstomp rejects nothing there that another broker accepts", name)
 	}
 }
 

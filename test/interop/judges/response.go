@@ -46,13 +46,15 @@ var brokerGeneratedHeaders = []string{"ack", "reply-to", "destination", "expires
 // FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
 // version. In the headers listed in brokerGeneratedHeaders, values that the broker generated are replaced by *. A value
 // counts as generated if wasSentByClient returns false for it. extraHeaders lists MESSAGE headers to include even if
-// they are in ignoredMessageHeaders.
+// they are in ignoredMessageHeaders. It may also contain "server", the header of CONNECTED.
 func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
 		name, value := f.Header.GetAt(i)
 		if comparedNames := comparedHeaders[f.Command]; comparedNames != nil {
-			if !slices.Contains(comparedNames, name) {
+			if name == "server" && slices.Contains(extraHeaders, name) {
+				value = brokerNamedIn(value)
+			} else if !slices.Contains(comparedNames, name) {
 				continue
 			}
 		} else if v, found := ignoredMessageHeaders[name]; found && (v == "*" || v == value) && !slices.Contains(extraHeaders, name) {
@@ -72,6 +74,16 @@ func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSe
 		line += " | " + conformance.QuoteBody(string(f.Body))
 	}
 	return line
+}
+
+// brokerNamedIn returns the broker that a client library recognizes in the server header of CONNECTED, or "" for none.
+func brokerNamedIn(server string) string {
+	for _, name := range []string{RabbitMQ, ActiveMQ} {
+		if strings.Contains(strings.ToLower(server), name) {
+			return name
+		}
+	}
+	return ""
 }
 
 var connAndSubscriptionPattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)

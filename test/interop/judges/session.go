@@ -28,7 +28,7 @@ type ScriptedSession struct {
 	// RequiresLogin is true if natstomp must check logins during this session, as RabbitMQ always does. Otherwise
 	// natstomp accepts any login.
 	RequiresLogin bool
-	// ExtraHeaders lists the MESSAGE headers that this session compares although other sessions ignore them.
+	// ExtraHeaders lists the headers that this session compares although other sessions ignore them.
 	ExtraHeaders []string
 	// Profile is the profile with which natstomp runs, or "" for none.
 	Profile string

@@ -80,10 +80,11 @@ func formatCells(rule *compat.Rule) string {
 		return fmt.Sprintf("%s | | alias | The same as `%s`.", from, rule.AliasOf)
 	}
 	notes := rule.Text + "."
-	if rule.Condition != "" {
-		notes = "If " + rule.Condition + ": " + notes
-	} else if !strings.HasPrefix(notes, "natstomp") {
+	if !strings.HasPrefix(notes, "natstomp") {
 		notes = strings.ToUpper(notes[:1]) + notes[1:]
+	}
+	if rule.Condition != "" {
+		notes = "*Only if " + rule.Condition + ".* " + notes
 	}
 	if rule.OffValue != "" && rule.Handling != compat.Supported {
 		notes += " The value `" + rule.OffValue + "` is accepted without a warning."

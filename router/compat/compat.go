@@ -143,7 +143,7 @@ var Headers = []Section{
 // header that has rows for other kinds of destination only.
 var OtherHeader = &Rule{
 	Name: "any other header", Scope: Subscribe | Send, Handling: Warned,
-	Condition: "the header has no meaning for this kind of destination; on SEND, your own headers are forwarded without a warning",
+	Condition: "no other row matches the header; on SEND, this concerns only the headers on this page, and not your own",
 	Text:      "the header has no effect here, so you can remove it",
 }
 

@@ -4,7 +4,7 @@ package compat
 var (
 	NackWithoutRedelivery = &Rule{
 		Name: "NACK", Brokers: RabbitMQ, Scope: Nack, Handling: Warned, Example: "/topic/a",
-		Condition: "the subscription is neither durable nor to a queue, and the NACK asks for a redelivery",
+		Condition: "the NACK asks for a redelivery, but the message is not from a queue or a durable subscription",
 		Text:      "the message is not redelivered, so use a queue or a durable subscription",
 	}
 	NoSharedDeadLetterQueue = &Rule{

@@ -22,7 +22,7 @@ var Destinations = slices.Concat(formRules, prefixRules, nameRules, []*Rule{shar
 // UnknownPrefix applies to a destination such as /topik/orders, which is often a typo.
 var UnknownPrefix = &Rule{
 	Name: "unknown prefix", Brokers: ActiveMQ | Artemis, Scope: Send, Handling: Warned, Example: "/shop/orders",
-	Condition: "a connection first sends to a name that has a slash but no known prefix",
+	Condition: "the name has a slash but no known prefix, and this is the connection's first such SEND",
 	Text:      "`destinations.default_pattern` decides the type of this destination; start it with `/queue` or `/topic` instead",
 }
 

@@ -53,7 +53,7 @@ var dispatchRules = []*Rule{
 
 	{
 		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: SubscribeQueue, Handling: Supported, Example: "true",
-		Text: "one consumer at a time receives the messages",
+		Text: "one consumer at a time receives the messages of a queue that is configured as exclusive",
 	},
 	{Name: "x-single-active-consumer", Brokers: RabbitMQ, AliasOf: "activemq.exclusive"},
 	QueueNotExclusive,
@@ -79,7 +79,7 @@ var dispatchRules = []*Rule{
 
 	{
 		Name: "JMSXGroupID", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue, Handling: Refused, Example: "g",
-		Text: "use one queue for each group, or an exclusive queue (see `queues.settings`)",
+		Text: "there are no message groups; use one queue for each group, or an exclusive queue (see `queues.settings`)",
 	},
 	{Name: "_AMQ_GROUP_ID", Brokers: Artemis, AliasOf: "JMSXGroupID"},
 	{

@@ -29,11 +29,11 @@ var durableRules = slices.Concat(durableNameRules, topicQueueRules)
 var durableNameRules = []*Rule{
 	{
 		Name: "client-id", Brokers: ActiveMQ | Artemis, Scope: Connect, Handling: Supported, Example: "app-1",
-		Text: "each client-id of a user has its own values of `durable-subscription-name`; without authentication it is the identity",
+		Text: "together with `durable-subscription-name`, it names a durable subscription; without authentication, it also identifies the user",
 	},
 	{
 		Name: "durable-subscription-name", Brokers: Artemis, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "d",
-		Text: "names a durable subscription",
+		Text: "creates or resumes the durable subscription of this name; on UNSUBSCRIBE, deletes it",
 	},
 	{Name: "activemq.subscriptionName", Brokers: ActiveMQ | Artemis, AliasOf: "durable-subscription-name"},
 	{Name: "activemq.subcriptionName", Brokers: ActiveMQ, AliasOf: "durable-subscription-name"},
@@ -53,7 +53,7 @@ var durableNameRules = []*Rule{
 	},
 	{
 		Name: "durable", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "true",
-		Text: "a durable subscription that is named by its destination and `id`",
+		Text: "creates or resumes a durable subscription, named by its destination and `id`; on UNSUBSCRIBE, deletes it",
 	},
 	{
 		Name: "durable", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Warned, Example: "true",
@@ -78,7 +78,7 @@ var durableNameRules = []*Rule{
 	},
 	{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic, Handling: Supported, Example: "q",
-		Text: "the user's subscribers with this name share the messages",
+		Text: "the subscriptions of one user that give the same name share the messages",
 	},
 	{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "q",
@@ -95,7 +95,7 @@ var durableNameRules = []*Rule{
 var topicQueueRules = slices.Concat(
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Supported, OffValue: "false", Example: "true",
-		Text: "the subscription ends with its subscribers, even if `durable` is true",
+		Text: "makes the subscription non-durable, even if `durable` is true",
 	}, "auto-delete", "exclusive"),
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: SubscribeDurable | SubscribeBoundConsumer, Handling: Warned, OffValue: "false", Example: "true",
@@ -122,7 +122,7 @@ var topicQueueRules = slices.Concat(
 	},
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "60000",
-		Text: "use `expiration` on each SEND, or the setting `store.max_age`",
+		Text: "a subscription to a topic has no TTL of its own; use `expiration` on each SEND, or the setting `store.max_age`",
 	}, "x-message-ttl"),
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "1000",
@@ -134,6 +134,6 @@ var topicQueueRules = slices.Concat(
 	}, "x-overflow"),
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Refused, Example: "dead",
-		Text: "among the subscriptions to a topic only durable ones have dead letters, which go to `/queue/dlq/<topic>`",
+		Text: "a subscription to a topic cannot choose a dead-letter queue; durable ones use `queues.dead_letter_queue` or `/queue/dlq/<topic>`",
 	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 )

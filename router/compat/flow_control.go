@@ -16,11 +16,11 @@ var flowControlRules = []*Rule{
 	},
 	{
 		Name: "consumer-window-size", Brokers: Artemis, Scope: Subscribe, Handling: Warned, Example: "10240",
-		Text: "use `prefetch-count`, which counts messages instead of bytes",
+		Text: "there is no window in bytes; use `prefetch-count`, which counts messages",
 	},
 	{
 		Name: "activemq.maximumPendingMessageLimit", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, OffValue: "-1", Example: "10",
-		Text: "use the settings `limits.pending_bytes` and `limits.slow_consumer`",
+		Text: "a subscription has no limit of its own; use the settings `limits.pending_bytes` and `limits.slow_consumer`",
 	},
 	{
 		Name: "activemq.dispatchAsync", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, OffValue: "true", Example: "false",
@@ -30,10 +30,10 @@ var flowControlRules = []*Rule{
 		Name: "activemq.maximumRedeliveries", Brokers: ActiveMQ, Scope: Subscribe, Handling: Warned, Example: "3",
 		Text: "the setting `queues.max_deliveries` limits redeliveries",
 	},
-	{Name: "x-ack-wait", Scope: subscribeAcked, Handling: Supported, Example: "60000", Text: "the ack timeout"},
+	{Name: "x-ack-wait", Scope: subscribeAcked, Handling: Supported, Example: "60000", Text: "the ack timeout, in milliseconds"},
 	{
 		Name: "requeue", Brokers: RabbitMQ, Scope: Nack, Handling: Supported, Example: "false",
-		Text: "chooses between redelivery and the dead-letter queue",
+		Text: "`true` redelivers the message, and `false` moves it to the dead-letter queue",
 	},
 	NackWithoutRedelivery,
 }

@@ -36,7 +36,7 @@ var propertyRules = slices.Concat(
 		},
 		{
 			Name: "_AMQ_LVQ_NAME", Brokers: Artemis, Scope: Send, Handling: Warned, Example: "price",
-			Text: "a message does not replace an older one, so to read only the last value use `x-start` with `/topic-store`",
+			Text: "a message does not replace an older one; to read only the last value, use `x-start` with `/topic-store`",
 		},
 	},
 	forEach(Rule{
@@ -62,11 +62,11 @@ var schedulingRules = slices.Concat(
 	[]*Rule{
 		{
 			Name: "expires", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue | SendTopic, Handling: Supported, Example: "4000000000000",
-			Text: "the time at which a stored message expires",
+			Text: "the time at which a stored message expires, in milliseconds since the Unix epoch",
 		},
 		{
 			Name: "expiration", Brokers: RabbitMQ, Scope: sendAnyQueue | SendTopic, Handling: Supported, Example: "60000",
-			Text: "the time to live of a stored message",
+			Text: "the time to live of a stored message, in milliseconds",
 		},
 	},
 	forEach(Rule{
@@ -74,11 +74,14 @@ var schedulingRules = slices.Concat(
 		Text: "all messages of a stored topic expire after `store.max_age`",
 	}, "expires", "expiration"),
 	[]*Rule{
-		{Name: "x-delay", Brokers: RabbitMQ, Scope: SendQueue | Nack, Handling: Supported, Example: "1000", Text: "delays the delivery"},
+		{
+			Name: "x-delay", Brokers: RabbitMQ, Scope: SendQueue | Nack, Handling: Supported, Example: "1000",
+			Text: "delays the delivery, or the redelivery after a NACK, by this many milliseconds",
+		},
 		{Name: "AMQ_SCHEDULED_DELAY", Brokers: ActiveMQ | Artemis, AliasOf: "x-delay"},
 		{
 			Name: "AMQ_SCHEDULED_TIME", Brokers: Artemis, Scope: SendQueue, Handling: Supported, Example: "1900000000000",
-			Text: "delays the delivery until this time",
+			Text: "delays the delivery until this time, in milliseconds since the Unix epoch",
 		},
 		{Name: "_AMQ_SCHED_DELIVERY", Brokers: Artemis, AliasOf: "AMQ_SCHEDULED_TIME"},
 	},
@@ -92,7 +95,7 @@ var schedulingRules = slices.Concat(
 	}, "x-delay", "AMQ_SCHEDULED_TIME"),
 	forEach(Rule{
 		Brokers: ActiveMQ, Scope: Send, Handling: Refused, OffValue: "0", Example: "5",
-		Text: "for repeated delivery, send the message again",
+		Text: "schedules cannot repeat; for repeated delivery, send the message again",
 	}, "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"),
 	[]*Rule{
 		{

@@ -9,7 +9,7 @@ var replayRules = slices.Concat(
 	[]*Rule{
 		{
 			Name: "x-start", Scope: subscribeWithRange | SubscribeDurable, Handling: Supported, Example: "first",
-			Text: "the first message to deliver",
+			Text: "the first message to deliver; on `/topic`, this works only for the topics in `destinations.stored_topics`",
 		},
 		{
 			Name: "x-stream-offset", Brokers: RabbitMQ, Scope: subscribeWithRange | SubscribeDurable, Handling: Supported, Example: "first",

@@ -102,7 +102,7 @@ var formRules = []*Rule{
 	},
 	{
 		Name: "/exchange/amq.fanout", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.fanout",
-		Text: "every subscriber receives every message, whatever the routing keys are",
+		Text: "every subscriber receives every message, regardless of the routing keys",
 	},
 	{
 		Name: "/exchange/amq.headers", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/amq.headers",

@@ -16,7 +16,7 @@ var propertyRules = slices.Concat(
 		},
 		{
 			Name: "persistent", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "true",
-			Text: "queues and durable subscriptions store every message, whatever the value",
+			Text: "queues and durable subscriptions store every message, regardless of the value",
 		},
 		{
 			Name: "priority", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "4",

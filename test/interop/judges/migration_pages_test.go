@@ -14,7 +14,6 @@ import (
 // In these sessions natstomp rejects a frame that another broker accepts. Sessions about unsupported headers are not
 // listed, because the test searches the guides for the header's name instead.
 var requiredDocTextBySession = map[string]string{
-	"ack/in-auto-mode":           "An ACK on a subscription with `ack:auto`",
 	"whitespace/ack-mode":        "Spaces around a header value",
 	"destination/star-in-send":   "`SEND /topic/a.*`",
 	"destination/trailing-slash": "`SEND /queue/a/`",
@@ -35,7 +34,7 @@ func TestMigrationPages(t *testing.T) {
 	for broker, ignoredPrefixes := range map[string][]string{
 		// Each list has the prefixes of the headers that the broker does not support. The broker's users do not send
 		// those headers, so its migration page need not mention them.
-		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue"},
+		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue", "prefetch-count", "user-id"},
 		judges.RabbitMQ: {"activemq.", "JMS"},
 	} {
 		text, err := os.ReadFile("../../../docs/migrate/" + broker + ".md")

@@ -20,11 +20,15 @@ const (
 )
 
 // Arguments returns the arguments in effect for a queue that has these settings and was created with the given
-// arguments. The settings take precedence.
+// arguments. The settings take precedence. A declared queue belongs to the operator, and has no arguments of a client.
 func (s QueueSettings) Arguments(created queueargs.Arguments) queueargs.Arguments {
 	operator := queueargs.Arguments{
 		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
 		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue,
+	}
+	if s.IsDeclared {
+		operator.AutoDelete = false
+		return operator
 	}
 	if s.IdleExpiry > 0 && (s.HasOwnExpiry || created.Expires == 0 || created.Expires > s.IdleExpiry) {
 		created.Expires = s.IdleExpiry
@@ -35,11 +39,7 @@ func (s QueueSettings) Arguments(created queueargs.Arguments) queueargs.Argument
 	if s.MaxBytes > 0 {
 		created.MaxLengthBytes = min(created.MaxLengthBytes, s.MaxBytes)
 	}
-	inEffect := created.OverriddenBy(operator)
-	if s.IsDeclared {
-		inEffect.Expires, inEffect.AutoDelete = 0, false
-	}
-	return inEffect
+	return created.OverriddenBy(operator)
 }
 
 // QueueArguments returns the arguments in effect for a channel's queue that was created with the given arguments.
@@ -47,11 +47,8 @@ func (b *Bridge) QueueArguments(channel string, created queueargs.Arguments) que
 	return b.cfg.Queues.Settings(channel).Arguments(created)
 }
 
-// DiscardsMessages reports whether a stream is a queue whose arguments remove messages, even unacked ones.
-func (b *Bridge) DiscardsMessages(cfg *jetstream.StreamConfig) bool {
-	channel, created := cfg.Metadata[channelMetadataKey], queueargs.FromStream(cfg)
-	return channel != "" && (created.MessageTTL > 0 || b.QueueArguments(channel, created).DropsOverflow())
-}
+// QueueChannel returns the channel of the queue that a stream holds, or "" if natstomp did not create it for a queue.
+func QueueChannel(cfg *jetstream.StreamConfig) string { return cfg.Metadata[channelMetadataKey] }
 
 // loadedArguments are the arguments in effect for the stream that was created at streamCreatedAt.
 type loadedArguments struct {
@@ -61,6 +58,9 @@ type loadedArguments struct {
 
 // requestArguments sets the arguments that the queue gets if its stream is created next.
 func (q *queue) requestArguments(requested queueargs.Arguments, isForConsumer bool) {
+	if q.settings.IsDeclared {
+		requested = queueargs.Arguments{} // Stored arguments would take effect once the queue is no longer declared.
+	}
 	q.requestedArguments.Store(&requested)
 	expiry := requested.Expires
 	if q.settings.HasOwnExpiry {

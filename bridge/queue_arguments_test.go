@@ -95,6 +95,25 @@ func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
 	}
 }
 
+// TestSlowTransactionCannotAckConsumedMessage checks that arguments which cannot have discarded a message do not let
+// two transactions ack it.
+func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
+	t.Parallel()
+	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
+	node.sendWithArguments("/queue/in", "job", queueargs.Arguments{MaxLength: 100, MessageTTL: time.Hour})
+	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
+	consumer.expectBodies(t, "job")
+	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now().Add(-time.Hour)}
+	log := node.newRedoLog(&logBuffer{})
+	if err := log.Commit(tx); err != nil {
+		t.Fatal(err)
+	}
+	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("in"), uint64(0) })
+	if err := log.Commit(tx); !errors.Is(err, redo.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+	}
+}
+
 // TestByteLimitFollowsRemovedMessages checks that the limit in bytes stays exact in a long queue from whose middle
 // messages are removed, also on a node that did not create the queue.
 func TestByteLimitFollowsRemovedMessages(t *testing.T) {
@@ -177,6 +196,18 @@ func TestLaterSettingsReplaceLengthLimit(t *testing.T) {
 	}
 }
 
+// TestDeclaringRemovesArguments checks that an operator can take over a queue that a client has created with a limit.
+func TestDeclaringRemovesArguments(t *testing.T) {
+	t.Parallel()
+	node := newNodeOnServer(t, startNATS(t), func(cfg *bridge.Config) {
+		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{IsDeclared: true} }
+	})
+	node.newPeerNode().sendWithArguments("/queue/q", "1", queueargs.Arguments{MaxLength: 1})
+	if node.mustSend("/queue/q", "2", "3"); node.queueLength("q") != 3 {
+		t.Errorf("got %d messages, want 3", node.queueLength("q"))
+	}
+}
+
 func TestSettingsOverrideArguments(t *testing.T) {
 	t.Parallel()
 	type arguments = queueargs.Arguments
@@ -190,7 +221,7 @@ func TestSettingsOverrideArguments(t *testing.T) {
 		"shorter expiry":         {bridge.QueueSettings{IdleExpiry: time.Hour}, arguments{Expires: time.Second}, arguments{Expires: time.Second}},
 		"longer expiry":          {bridge.QueueSettings{IdleExpiry: time.Second}, arguments{Expires: time.Hour}, arguments{Expires: time.Second}},
 		"the queue's own expiry": {bridge.QueueSettings{IdleExpiry: time.Hour, HasOwnExpiry: true}, arguments{Expires: 1, AutoDelete: true}, arguments{Expires: time.Hour}},
-		"declared queue":         {bridge.QueueSettings{IsDeclared: true}, arguments{Expires: 1, AutoDelete: true}, arguments{}},
+		"declared queue":         {bridge.QueueSettings{IsDeclared: true}, arguments{Expires: 1, AutoDelete: true, MessageTTL: 1}, arguments{}},
 	} {
 		if got := tt.settings.Arguments(tt.client); got != tt.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)

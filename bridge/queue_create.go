@@ -92,8 +92,9 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	}
 	qm.loadArguments(q, info)
 	q.owner.Store(share.Owner(existingConfig.Metadata))
-	// The operator may have set a length limit after the queue was created.
-	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" {
+	// The operator may have set a length limit, or declared the queue, after it was created.
+	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" ||
+		q.settings.IsDeclared && q.requestedArguments.Load().MaxLength > 0 {
 		if q.arguments.Load().ApplyMaxLength(&existingConfig); maxLengthDiffers(info.Config, existingConfig) {
 			if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, existingConfig); err != nil {
 				return fmt.Errorf("applying max_length from queues.settings: %w", err)

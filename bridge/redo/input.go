@@ -9,7 +9,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -69,8 +71,7 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
 			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
-				// In a queue that discards messages, a missing message need not have been consumed.
-				if !l.cfg.Bridge.DiscardsMessages(&streams[info.Stream].CachedInfo().Config) {
+				if !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), info) {
 					return ErrAlreadyAcked
 				}
 			} else if err != nil {
@@ -79,6 +80,22 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 		}
 		return nil
 	})
+}
+
+// mayHaveDiscarded reports whether the arguments of a queue explain why a delivered message is missing from it. Such a
+// message need not have been consumed.
+func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.DeliveryInfo) bool {
+	channel, created := bridge.QueueChannel(&queue.Config), queueargs.FromStream(&queue.Config)
+	if channel == "" {
+		return false
+	}
+	inEffect := l.cfg.Bridge.QueueArguments(channel, created)
+	if created.MessageTTL > 0 && inEffect.MessageTTL > 0 && time.Since(missing.StoredAt) >= inEffect.MessageTTL {
+		return true
+	}
+	// The size of the messages that were stored since is unknown, but their number is not.
+	return inEffect.DropsOverflow() && (inEffect.MaxLengthBytes > 0 ||
+		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength)) //nolint:gosec // MaxLength is not negative.
 }
 
 // messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed

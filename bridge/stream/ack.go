@@ -63,7 +63,7 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 // if delay is 0.
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	if delay > 0 {
-		c.delayedNacks.add(d, time.Now().Add(delay))
+		c.delayedNacks.Add(d.Reply, time.Now().Add(delay))
 		return nil
 	}
 	return c.sendAck(d.Reply, immediateNakPayload)
@@ -235,45 +235,9 @@ func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 // Complete implements resend.Resendable.
 func (a *confirmedAck) Complete(err error) { a.done(err) }
 
-// nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval.
-//
-// The batcher also implements delayed delivery. A delayed message is stored in its queue right away. If JetStream
-// delivers the message too early, it is nacked with the remaining delay.
-type nackBatcher struct {
-	client *Client
-
-	mu          sync.Mutex
-	unsentNacks []delayedNack // guarded by mu
-}
-
-// delayedNack is a nack that has not been sent yet.
-type delayedNack struct {
-	ackSubject  string
-	redeliverAt time.Time
-}
-
-// add schedules a delivery for redelivery at redeliverAt. It does not wait for NATS.
-func (b *nackBatcher) add(delivery Delivery, redeliverAt time.Time) {
-	b.mu.Lock()
-	b.unsentNacks = append(b.unsentNacks, delayedNack{delivery.Reply, redeliverAt})
-	isFirstInBatch := len(b.unsentNacks) == 1
-	b.mu.Unlock()
-	if isFirstInBatch && !b.client.StartGoroutine(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
-		b.flush()
-	}
-}
-
-// flush sends the collected nacks.
-func (b *nackBatcher) flush() {
-	b.mu.Lock()
-	nacksToSend := b.unsentNacks
-	b.unsentNacks = nil
-	b.mu.Unlock()
-	// Compute all delays from the same clock reading, so that messages with the same due time are redelivered in order.
-	now := time.Now()
-	for _, nack := range nacksToSend {
-		if err := b.client.sendAck(nack.ackSubject, nakPayload(nack.redeliverAt.Sub(now))); err != nil {
-			b.client.log.Debug("failed to requeue message; it will be redelivered after the JetStream ack wait", "err", err)
-		}
+// sendDelayedNack sends a nack that c.delayedNacks has collected.
+func (c *Client) sendDelayedNack(ackSubject string, delay time.Duration) {
+	if err := c.sendAck(ackSubject, nakPayload(delay)); err != nil {
+		c.log.Debug("failed to requeue message; it will be redelivered after the JetStream ack wait", "err", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/nackbatch"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/bridge/internal/rotation"
 	"github.com/natstomp/natstomp/router"
@@ -59,7 +60,7 @@ type Client struct {
 	messageIDGenerator idGenerator
 
 	bufferedAckSender resend.Sender // acks and nacks that wait for NATS to reconnect
-	delayedNacks      nackBatcher
+	delayedNacks      nackbatch.Batcher
 	serverClosing     atomic.Bool // see SetServerClosing
 	backlogReadLimiter
 	largePullSemaphore chan struct{}  // semaphore for pulls without a byte limit
@@ -106,7 +107,8 @@ func New(cfg Config) *Client {
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
 	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.ControlConn}
-	c.delayedNacks.client = c
+	c.delayedNacks.Send = c.sendDelayedNack
+	c.delayedNacks.RunLater = func(flush func()) bool { return c.StartGoroutine(func() { c.Sleep(nackFlushInterval); flush() }) }
 	return c
 }
 
@@ -116,7 +118,7 @@ func (c *Client) Start() { c.StartGoroutine(func() { c.scheduler.Run(c.stop, c.h
 // Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have
 // been stopped first.
 func (c *Client) Stop() {
-	c.delayedNacks.flush()
+	c.delayedNacks.Flush()
 	c.cancelLifetime()
 	close(c.stop)
 	c.mu.Lock()

@@ -353,13 +353,12 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
 		s.consecutiveSkippedMessages++
-		s.client.delayedNacks.add(d, time.UnixMilli(dueAtMillis))
+		s.client.delayedNacks.Add(d.Reply, time.UnixMilli(dueAtMillis))
 		return
 	}
 	// A closed receiver refuses every message, which is then requeued below.
 	if s.DeliveryOptions.Denies(m.Header) && !s.receiver.IsClosed() {
-		s.consecutiveSkippedMessages++
-		s.withheld.Add(d, s.Wake)
+		s.withhold(d)
 		return
 	}
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0

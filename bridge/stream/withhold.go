@@ -1,5 +1,28 @@
 package stream
 
+import (
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/internal/withhold"
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// withhold handles a dead letter that the client may not read. See package withhold.
+func (s *Subscription) withhold(d Delivery) {
+	s.consecutiveSkippedMessages++
+	if s.DeliveryOptions.IsDeadLetterQueue {
+		s.withheld.Add(d, s.Wake)
+	} else {
+		s.postpone(d)
+	}
+}
+
+// postpone nacks a withheld message with a delay, during which no subscription fetches it.
+func (s *Subscription) postpone(d Delivery) {
+	info, _ := message.ParseAckSubject(d.Reply)
+	s.client.delayedNacks.Add(d.Reply, time.Now().Add(withhold.Delay(time.Since(info.StoredAt))))
+}
+
 // requeueWithheld requeues the dead letters that the client may not read, unless the subscription is still reading past
 // them. It then pauses the subscription and hands an exclusive queue over. See package withhold.
 func (s *Subscription) requeueWithheld() {
@@ -8,8 +31,17 @@ func (s *Subscription) requeueWithheld() {
 	}
 	credit, _ := s.receiver.Credit(0)
 	isFetching := s.outstandingMessages > 0 && !s.lastPullWaitsForMessages
-	if canReadOn := s.hasBacklog && credit > 0 && !s.keepPullOpen; (isFetching || canReadOn) && !s.withheld.IsOverdue() {
-		return
+	if canReadOn := s.hasBacklog && credit > 0 && !s.keepPullOpen; isFetching || canReadOn {
+		if !s.withheld.IsOverdue() {
+			return
+		}
+		if s.consecutiveSkippedMessages >= s.withheld.Len() { // The subscription has found nothing else so far.
+			deliveries, _ := s.withheld.Take(false)
+			for _, d := range deliveries {
+				s.postpone(d)
+			}
+			return
+		}
 	}
 	s.restartPulls()
 	deliveries, pause := s.withheld.Take(credit > 0)

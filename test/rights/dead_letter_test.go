@@ -196,3 +196,27 @@ func TestDeadLetterTargetOfClient(t *testing.T) {
 	second.redrive("q", 1)
 	app.ExpectMessage("x")
 }
+
+// TestDeadLetterDoesNotPauseOrdinaryQueue checks that a producer cannot slow down the consumers of a queue by naming it
+// as the target of a dead letter that they may not read. A consumer that paused for it would fetch it again before each
+// later message.
+func TestDeadLetterDoesNotPauseOrdinaryQueue(t *testing.T) {
+	t.Parallel()
+	const messageCount = 10
+	s := startServer(t, tenantPolicy+"p, eve, queues, bob.jobs, write, allow\n", nil)
+	eve, bob, producer := s.loginAs("eve"), s.loginAs("bob"), s.loginAs("bob")
+	eve.Subscribe("1", "/queue/eve/x", "ack", "client", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "bob.jobs")
+	eve.SendFrame(rig.Send("/queue/eve/x", "dead"))
+	eve.SendWithReceipt("NACK", "id", eve.ExpectMessage("dead").Get("ack"), "requeue", "false")
+	bob.Subscribe("1", "/queue/bob/jobs")
+	for range messageCount {
+		producer.Publish("/queue/bob/jobs", "job")
+		bob.ExpectMessage("job")
+	}
+	bob.SendWithReceipt("DISCONNECT")
+	admin := s.loginAs("admin")
+	admin.Subscribe("1", "/queue/bob/jobs")
+	if count, _ := strconv.Atoi(admin.ExpectMessage("dead").Get("x-delivery-count")); count >= messageCount {
+		t.Errorf("the dead letter was fetched %d times during %d other messages", count, messageCount)
+	}
+}

@@ -143,3 +143,16 @@ func TestDeadLetterTargetNeedsPermissions(t *testing.T) {
 		t.Errorf("got %v after the permission was revoked, want a queue without arguments", got)
 	}
 }
+
+// TestClientCannotLimitDeadLetterQueues checks that a producer cannot destroy the dead letters of others by creating
+// their queue with arguments before the first one arrives.
+func TestClientCannotLimitDeadLetterQueues(t *testing.T) {
+	t.Parallel()
+	for queue, configure := range map[string]func(*connector.Config){sharedDLQ: useSharedDLQ, "/queue/dlq/bob/jobs": nil} {
+		s := startServer(t, tenantPolicy+"p, eve, queues, dlq.>, write, allow\n", configure)
+		s.loginAs("eve").Publish(queue, "eve's", "x-max-length", "1")
+		s.deadLetter("/queue/bob/jobs", "first")
+		s.deadLetter("/queue/bob/jobs", "second")
+		s.expectBrowsed("admin", queue, "eve's", "first", "second")
+	}
+}

@@ -4,18 +4,30 @@
 // it requeued each of them at once, it would fetch the same message again and never reach the later ones. It therefore
 // keeps them while it reads on, and requeues them together as soon as it has no reason to continue. It then pauses, so
 // that other subscriptions get the messages.
+//
+// In two cases the subscription postpones the messages instead, by nacking them with a [Delay], and does not pause:
+//
+//   - There are too many to read past. One user's dead letters would otherwise hide everyone else's.
+//   - The queue is an ordinary one. Any of its producers can name it as a dead-letter target, and could otherwise slow
+//     down its consumers for good with a single message.
 package withhold
 
 import "time"
 
 const (
-	// maxHoldTime limits how long messages are kept, and thereby how far a subscription can read past them.
+	// maxHoldTime limits how long messages are kept.
 	maxHoldTime = time.Second
 	// pauseFactor is the length of the pause in relation to the time for which messages were kept.
 	pauseFactor = 4
 	// idlePause is added to the pause if the queue has no other messages for the subscription.
 	idlePause = 500 * time.Millisecond
+	// minDelay and maxDelay bound the result of Delay.
+	minDelay, maxDelay = 100 * time.Millisecond, 5 * time.Minute
 )
+
+// Delay returns how long to postpone a message that has been in its queue for the given time. A new message soon
+// reaches a client that may read it, and one that no client reads causes less and less work.
+func Delay(age time.Duration) time.Duration { return min(max(age/2, minDelay), maxDelay) }
 
 // List holds the withheld messages of one subscription. The zero value is empty. It is not safe for concurrent use.
 type List[T any] struct {
@@ -31,6 +43,9 @@ func (l *List[T]) Add(message T, wake func()) {
 	}
 	l.messages = append(l.messages, message)
 }
+
+// Len returns the number of withheld messages.
+func (l *List[T]) Len() int { return len(l.messages) }
 
 // IsEmpty reports whether no message is withheld.
 func (l *List[T]) IsEmpty() bool { return len(l.messages) == 0 }

@@ -6,6 +6,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -56,15 +57,18 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 		return nil, err
 	}
 	request := &queueargs.Request{}
-	// These arguments discard or reject the messages of other clients. A SEND has already passed the check.
-	if wanted != (queueargs.Arguments{}) && (f.Command == frame.Send || c.isPermitted(authz.Write, queue)) {
+	may := func(action authz.Action) bool { // The frame has already passed the check for its own action.
+		return (action == authz.Write) == (f.Command == frame.Send) || c.isPermitted(action, queue)
+	}
+	// These arguments discard or reject the messages of other clients. A dead-letter queue is usually created long
+	// after its source, so a producer could otherwise destroy the dead letters of a queue that is in use.
+	if wanted != (queueargs.Arguments{}) && may(authz.Write) && (!redo.IsDLQ(*route) || may(authz.Read)) {
 		request.Arguments = wanted
 	}
 	if len(path) > 0 {
 		wanted.DeadLetterQueue = path[len(path)-1].Route.Channel
 		// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
-		if (f.Command == frame.Subscribe || c.isPermitted(authz.Read, queue)) &&
-			!slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
+		if may(authz.Read) && !slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
 			request.DeadLetterQueue = wanted.DeadLetterQueue
 		}
 	}

@@ -159,6 +159,36 @@ func TestByteLimitFollowsRemovedMessages(t *testing.T) {
 	}
 }
 
+// TestRemovedMessageIsFoundWithFewReads checks that a long queue is not read again when one of its newest messages is
+// removed.
+func TestRemovedMessageIsFoundWithFewReads(t *testing.T) {
+	t.Parallel()
+	const pageCount, pageMessages = 64, 128
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.ExpiryCheckInterval = time.Hour })
+	node.sendWithArguments("/queue/q", "x", queueargs.Arguments{MaxLengthBytes: pageCount * pageMessages})
+	for range pageCount*pageMessages - 1 {
+		if err := node.nc.Publish(node.route("/queue/q", router.Send).Subject, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("q"), uint64(pageCount * pageMessages) })
+	node.TrimQueue("q")
+	st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	reads, err := node.nc.SubscribeSync("$JS.API.DIRECT.GET.>")
+	if err = errors.Join(err, st.DeleteMsg(t.Context(), pageCount*pageMessages-1)); err != nil {
+		t.Fatal(err)
+	}
+	node.mustSend("/queue/q", "x")
+	node.TrimQueue("q")
+	length := node.queueLength("q")
+	if count, _, _ := reads.Pending(); count == 0 || count >= pageCount || length != pageCount*pageMessages {
+		t.Errorf("got %d messages after %d reads, want %d after a few", length, count, pageCount*pageMessages)
+	}
+}
+
 // TestAutoDeleteStartsWithFirstConsumer checks that a queue that a SEND creates with AutoDelete gets its expiry only
 // from a SUBSCRIBE, on any node.
 func TestAutoDeleteStartsWithFirstConsumer(t *testing.T) {

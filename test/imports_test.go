@@ -143,7 +143,7 @@ var allowedImports = map[string][]string{
 	"bridge/nodes":              {"bridge/broker"},
 	"bridge/pacer":              {},
 	"bridge/queueargs":          {},
-	"bridge/queuelength":        {"bridge/broker", "bridge/browse", "bridge/internal/window", "bridge/queueargs", "bridge/stream"},
+	"bridge/queuelength":        {"bridge/broker", "bridge/browse", "bridge/internal/window", "bridge/message", "bridge/queueargs", "bridge/stream"},
 	"bridge/queuetable":         {"bridge/share"},
 	"bridge/queueusage":         {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {

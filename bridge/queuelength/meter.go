@@ -8,10 +8,12 @@
 package queuelength
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,6 +22,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/internal/window"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -73,7 +76,7 @@ func (m *Meter) Free(ctx context.Context, needed window.Length) (free window.Len
 		}
 		if free.BodyBytes = limits.MaxLengthBytes - int64(state.Bytes); free.BodyBytes < needed.BodyBytes {
 			err = m.updatePages(ctx, state)
-			free.BodyBytes = limits.MaxLengthBytes - m.total().BodyBytes
+			free.BodyBytes = limits.MaxLengthBytes - sum(m.pages).BodyBytes
 		}
 		return err
 	})
@@ -136,20 +139,58 @@ func (m *Meter) updatePages(ctx context.Context, state *jetstream.StreamState) e
 		p := &m.pages[len(m.pages)-1]
 		p.lastSeq, p.Messages, p.BodyBytes, m.lastSeq = seq, p.Messages+1, p.BodyBytes+bodyBytes, seq
 	})
-	// Find the messages that have left the queue since they were read. Usually those are the oldest ones.
-	removedCount := m.total().Messages - int64(state.Subjects[m.cfg.Subject])
-	for i := 0; i < len(m.pages) && removedCount > 0 && err == nil; i++ {
-		p, current := &m.pages[i], window.Length{}
-		err = m.read(ctx, p.firstSeq, p.lastSeq, func(_ uint64, bodyBytes int64) {
+	if err != nil {
+		return err
+	}
+	_, err = m.findRemoved(ctx, m.pages, sum(m.pages).Messages-int64(state.Subjects[m.cfg.Subject]), true)
+	return err
+}
+
+// findRemoved updates those of the pages from which messages have been removed since they were read. It stops when it
+// has found removedCount such messages, and returns the number that it has not found.
+//
+// Usually the oldest messages are removed, so it tries them first; isOldest says that pages starts with those. It finds
+// the others by bisection, so that a client cannot have a long queue read again by letting one new message expire.
+func (m *Meter) findRemoved(ctx context.Context, pages []page, removedCount int64, isOldest bool) (int64, error) {
+	if removedCount <= 0 || len(pages) == 0 {
+		return removedCount, nil
+	}
+	if len(pages) == 1 {
+		p, current := &pages[0], window.Length{}
+		if err := m.read(ctx, p.firstSeq, p.lastSeq, func(_ uint64, bodyBytes int64) {
 			current.Messages++
 			current.BodyBytes += bodyBytes
-		})
-		if err == nil {
-			removedCount -= p.Messages - current.Messages
-			p.Length = current
+		}); err != nil {
+			return removedCount, err
+		}
+		removedCount, p.Length = removedCount-(p.Messages-current.Messages), current
+		return removedCount, nil
+	}
+	if !isOldest {
+		// A message that is stored between the two requests makes the difference too small, which only causes more
+		// work.
+		fromFirst, firstErr := m.countFrom(ctx, pages[0].firstSeq)
+		afterLast, lastErr := m.countFrom(ctx, pages[len(pages)-1].lastSeq+1)
+		if err := cmp.Or(firstErr, lastErr); err != nil || fromFirst-afterLast == sum(pages).Messages {
+			return removedCount, err
 		}
 	}
-	return err
+	removedCount, err := m.findRemoved(ctx, pages[:len(pages)/2], removedCount, isOldest)
+	if err != nil {
+		return removedCount, err
+	}
+	return m.findRemoved(ctx, pages[len(pages)/2:], removedCount, false)
+}
+
+// countFrom returns the number of messages in the queue whose sequence is at least firstSeq.
+func (m *Meter) countFrom(ctx context.Context, firstSeq uint64) (count int64, err error) {
+	request := browse.BatchRequest{Sequence: firstSeq, Subject: m.cfg.Subject, MaxMessages: 1, MaxBytes: stream.MaxPageBytes}
+	_, err = browse.GetBatch(ctx, m.cfg.Broker, m.cfg.Stream, request, math.MaxUint64, func(msg *nats.Msg, _ uint64, _ time.Time) error {
+		laterCount, err := strconv.ParseInt(message.LastHeaderValue(msg.Header, "Nats-Num-Pending"), 10, 64)
+		count = laterCount + 1
+		return err
+	})
+	return count, err
 }
 
 // findLastToDrop returns the sequence of the newest message that does not fit into maxBodyBytes together with all later
@@ -178,12 +219,12 @@ func (m *Meter) findLastToDrop(ctx context.Context, maxBodyBytes int64) (uint64,
 	return 0, nil
 }
 
-func (m *Meter) total() (sum window.Length) {
-	for _, p := range m.pages {
-		sum.Messages += p.Messages
-		sum.BodyBytes += p.BodyBytes
+func sum(pages []page) (total window.Length) {
+	for _, p := range pages {
+		total.Messages += p.Messages
+		total.BodyBytes += p.BodyBytes
 	}
-	return sum
+	return total
 }
 
 // read calls f for each message of the queue from firstSeq to lastSeq. A replica that lags behind may omit the newest.

@@ -19,7 +19,7 @@ type turnState struct {
 }
 
 func (t *turnState) recordDelivery(info message.DeliveryInfo) {
-	t.backlog = rotation.Backlog{Count: int(info.NumPending), StoredAt: info.StoredAt} //nolint:gosec // A count of messages fits in an int.
+	t.backlog = rotation.Backlog{Count: int(info.NumPending), StoredAt: info.StoredAt}
 	t.isRedelivering = info.DeliveryCount > 1
 }
 

@@ -57,7 +57,7 @@ func (w *Window) Ack(n, newestMsgNum uint64, cumulative bool) bool {
 	if age := newestMsgNum - n; age >= MaxTrackedMessages {
 		stillUnacked := w.untrackedCount - 1
 		if cumulative {
-			stillUnacked = int(age - MaxTrackedMessages) //nolint:gosec // A count of messages fits in an int.
+			stillUnacked = int(age - MaxTrackedMessages)
 		}
 		w.limitUntracked(max(stillUnacked, 0))
 		return true

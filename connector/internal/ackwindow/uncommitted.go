@@ -35,5 +35,5 @@ func (u *UncommittedAcks) Subtract(unackedCount int, newestMsgNum uint64) int {
 	if u == nil {
 		return unackedCount
 	}
-	return min(unackedCount-len(u.msgNums), int(newestMsgNum-u.upTo)) //nolint:gosec // A count of messages fits in an int.
+	return min(unackedCount-len(u.msgNums), int(newestMsgNum-u.upTo))
 }

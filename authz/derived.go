@@ -24,8 +24,17 @@ func (r accessRequest) sourceRequests() (requests []accessRequest) {
 		}
 	}
 	if consumerAndTopic, ok := strings.CutPrefix(channel, virtualQueuePrefix); ok {
-		if _, topic, ok := strings.Cut(consumerAndTopic, "."+virtualTopicPrefix); ok {
-			requests = append(requests, accessRequest{r.subjects, "events", virtualTopicPrefix + topic, r.action})
+		if consumer, topic, ok := strings.Cut(consumerAndTopic, "."+virtualTopicPrefix); ok {
+			topic = virtualTopicPrefix + topic
+			requests = append(requests, accessRequest{r.subjects, "events", topic, r.action})
+			// No pattern matches consumer names of every length, so a rule for Consumer.*.<topic> must cover them all.
+			if firstToken, _, hasDots := strings.Cut(consumer, "."); hasDots {
+				queue := virtualQueuePrefix + firstToken + "." + topic
+				requests = append(requests, accessRequest{r.subjects, "queues", queue, r.action})
+				if isDeadLetterQueue {
+					requests = append(requests, accessRequest{r.subjects, "queues", deadLetterPrefix + queue, r.action})
+				}
+			}
 		}
 	}
 	return requests

@@ -77,3 +77,20 @@ func TestPlaceholderDoesNotMatchReservedTokens(t *testing.T) {
 	s.loginAs("stomp").Subscribe("1", "/queue/stomp/jobs")
 	s.loginAs("anna").Subscribe("1", "/queue/dlq/anna/jobs")
 }
+
+// TestDottedConsumerNameCannotBypassDeny checks that a rule with one wildcard for the consumer name of a virtual topic
+// also denies names that have several parts.
+func TestDottedConsumerNameCannotBypassDeny(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "p, *, *, >, *, allow\np, eve, queues, Consumer.*.VirtualTopic.secret, read, deny\n"+
+		"p, eve, queues, dlq.Consumer.*.VirtualTopic.open, read, deny\n", nil)
+	for _, destination := range []string{
+		"/queue/Consumer.a.b.VirtualTopic.secret", "/queue/Consumer.a..VirtualTopic.secret",
+		"/queue/dlq/Consumer.a.b.VirtualTopic.secret", "/queue/dlq/Consumer.a.b.VirtualTopic.open",
+	} {
+		c := s.loginAs("eve")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "asked")
+		c.ExpectDenied("read", destination)
+	}
+	s.loginAs("eve").Subscribe("1", "/queue/Consumer.a.b.VirtualTopic.open")
+}

@@ -41,7 +41,7 @@ type Hooks struct {
 	// string comparison does not, so allow the destinations that you know and reject all others. That also covers
 	// dead-letter queues, including shared ones, and the queues of virtual topics, for whose source destinations Allow
 	// is not called. If the header destination-type or subscription-type chooses the type of a name, hooks get the name
-	// with that prefix.
+	// with that prefix. Allow and Send get it without destination options, such as ?consumer.prefetchSize=1.
 	Allow func(ctx context.Context, s *Session, a authz.Action, destination string) error
 	// Send is called for each authorized SEND before it takes effect, including a SEND in a transaction. It may modify
 	// the headers and the body of m. If it returns [ErrHandled], the message is not published and the client receives

@@ -93,7 +93,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/framelimits": {"connector/config", "connector/frame", "connector/internal/clienterr"},
 	"connector/internal/hooks": {
 		"authz", "connector/auth", "connector/frame", "connector/internal/admin", "connector/internal/clienterr",
-		"connector/internal/closecause",
+		"connector/internal/closecause", "router",
 	},
 	"connector/internal/incoming": {"connector/internal/clienterr", "router"},
 	"connector/internal/login": {

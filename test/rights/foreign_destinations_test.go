@@ -2,6 +2,7 @@ package rights_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/authz"
@@ -66,5 +67,34 @@ func TestExchangeRulesCoverEmptyKey(t *testing.T) {
 		c.Subscribe("1", "/exchange/news")
 		c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/exchange/"+name+"/ann")
 		c.ExpectDenied("read", "/exchange/"+name+"/ann")
+	}
+}
+
+// TestHooksDoNotSeeDestinationOptions checks that a client cannot use the ignored text after a question mark to make a
+// destination look like one that a hook accepts.
+func TestHooksDoNotSeeDestinationOptions(t *testing.T) {
+	t.Parallel()
+	acceptPublic := func(destination string) error {
+		if !strings.HasSuffix(destination, "/public") {
+			return &connector.ClientError{Text: "the hook rejects this topic"}
+		}
+		return nil
+	}
+	withAllow := startServer(t, allowAllPolicy, func(cfg *connector.Config) {
+		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
+			return acceptPublic(destination)
+		}
+	})
+	withSend := startServer(t, allowAllPolicy, func(cfg *connector.Config) {
+		cfg.Hooks.Send = func(_ context.Context, _ *connector.Session, m *connector.Message) error { return acceptPublic(m.Destination) }
+	})
+	for _, tt := range []struct {
+		server  *server
+		command string
+	}{{withAllow, "SUBSCRIBE"}, {withAllow, "SEND"}, {withSend, "SEND"}} {
+		c := tt.server.loginAs("eve")
+		c.SendWithReceipt(tt.command, "id", "1", "destination", "/topic/a/public?consumer.prefetchSize=1")
+		c.SendCommand(tt.command, "id", "2", "destination", "/topic/secret?consumer./public", "receipt", "asked")
+		c.ExpectError("the hook rejects")
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/closecause"
+	"github.com/natstomp/natstomp/router"
 )
 
 // Caller calls the hooks for one connection. Fill in all exported fields before the first call. Its methods are safe
@@ -107,14 +108,15 @@ func checkUser(u *User) error {
 
 // CallAllow asks the Allow hook whether the client may perform the action.
 func (c *Caller[C]) CallAllow(action authz.Action, destination []byte) error {
-	return c.Call("Allow", func() error { return c.Allow(c.connContext(), c.Conn, action, string(destination)) })
+	name := router.TrimOptions(string(destination))
+	return c.Call("Allow", func() error { return c.Allow(c.connContext(), c.Conn, action, name) })
 }
 
 // CallSend passes a SEND to the Send hook and applies the hook's changes to f. The new body may have up to maxBodyBytes
 // bytes. CallSend returns ErrHandled if the hook has consumed the message.
 func (c *Caller[C]) CallSend(f *frame.Frame, maxBodyBytes int) error {
 	m, frameHeaders := MessageOf(f)
-	handled := false
+	destination, handled := m.Destination, false
 	err := c.Call("Send", func() error {
 		err := c.Send(c.connContext(), c.Conn, m)
 		if handled = errors.Is(err, ErrHandled); handled {
@@ -128,7 +130,7 @@ func (c *Caller[C]) CallSend(f *frame.Frame, maxBodyBytes int) error {
 	if err != nil {
 		return err
 	}
-	if m.Destination != f.Get("destination") {
+	if m.Destination != destination {
 		return errors.New("hook Send: must not change the destination")
 	}
 	if len(m.Body) > maxBodyBytes {

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router"
 )
 
 // Set holds the callbacks of the host application, for connections of type C. Each may be nil. Package connector fills
@@ -51,7 +52,9 @@ var ErrHandled = errors.New("handled by the host application")
 // MessageOf copies a SEND for a hook. The hook does not see the headers destination, content-length, receipt and
 // transaction, so those are returned separately in frameHeaders.
 func MessageOf(f *frame.Frame) (m *Message, frameHeaders []frame.Header) {
-	m = &Message{Destination: f.Get("destination"), Headers: make(map[string]string, len(f.Headers)), Body: slices.Clone(f.Body)}
+	m = &Message{
+		Destination: router.TrimOptions(f.Get("destination")), Headers: make(map[string]string, len(f.Headers)), Body: slices.Clone(f.Body),
+	}
 	for _, h := range f.Headers {
 		if isFrameHeader(string(h.Name)) {
 			frameHeaders = append(frameHeaders, h)

@@ -2,23 +2,23 @@ package router
 
 import "strings"
 
-// emptyToken stands for an empty token in a channel, because a NATS subject cannot have one. For example, /queue/a. has
+// EmptyToken stands for an empty token in a channel, because a NATS subject cannot have one. For example, /queue/a. has
 // the channel "a.%00". Policies, wildcards and streams then treat it like any other token. A destination may also
-// contain emptyToken itself, with the same meaning, so every channel is a valid name for its own destination.
+// contain EmptyToken itself, with the same meaning, so every channel is a valid name for its own destination.
 //
-// The empty routing key of an exchange is a single emptyToken. The pattern stomp.exchange.<name>.> therefore covers all
+// The empty routing key of an exchange is a single EmptyToken. The pattern stomp.exchange.<name>.> therefore covers all
 // messages of an exchange.
-const emptyToken = "%00"
+const EmptyToken = "%00"
 
-// restoreEmptyTokens returns name, whose tokens are separated by dots, with the empty string for each emptyToken. It
-// does not allocate unless name contains emptyToken.
-func restoreEmptyTokens(name string) string {
-	if !strings.Contains(name, emptyToken) {
+// RestoreEmptyTokens returns name, whose tokens are separated by dots, with the empty string for each EmptyToken. It
+// does not allocate unless name contains EmptyToken.
+func RestoreEmptyTokens(name string) string {
+	if !strings.Contains(name, EmptyToken) {
 		return name
 	}
 	tokens := strings.Split(name, ".")
 	for i, token := range tokens {
-		if token == emptyToken {
+		if token == EmptyToken {
 			tokens[i] = ""
 		}
 	}

@@ -14,7 +14,7 @@ const (
 func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 	name, key, _ := strings.Cut(path, "/")
 	if key == "" {
-		key = emptyToken
+		key = EmptyToken
 	}
 	switch name {
 	case "amq.topic":
@@ -29,7 +29,7 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 			key = "#"
 		}
 		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
-			*route, err = r.parseRoutingKey(name, emptyToken, use) // The key does not affect routing.
+			*route, err = r.parseRoutingKey(name, EmptyToken, use) // The key does not affect routing.
 		}
 	case "amq.rabbitmq.event", "amq.rabbitmq.log", "amq.rabbitmq.trace":
 		*route, err = r.parseRoutingKey(name, key, use) // Package compat lets clients subscribe to these, but not send.
@@ -86,7 +86,7 @@ func splitKeyPattern(key string) (subscriptionKey, keyFilter string) {
 	if !found || strings.Trim(afterHash, ".#") == "" {
 		return key, ""
 	}
-	return strings.TrimPrefix(beforeHash+".#", "."), restoreEmptyTokens(pattern)
+	return strings.TrimPrefix(beforeHash+".#", "."), RestoreEmptyTokens(pattern)
 }
 
 // MatchesKey reports whether an AMQP key pattern matches a routing key. "*" matches one token and "#" matches zero or
@@ -130,7 +130,7 @@ func ExchangeOf(route Route) (name, key string, ok bool) {
 	}
 	token, key, _ := strings.Cut(rest, ".")
 	name, ok = unescapeToken(token)
-	return name, restoreEmptyTokens(key), ok
+	return name, RestoreEmptyTokens(key), ok
 }
 
 // exchangeDestination returns the destination header for a message that a subscription to an exchange received on
@@ -141,7 +141,7 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 	if !ok || route.Filter != "" && !MatchesKey(route.Filter, key) {
 		return "", false
 	}
-	if strings.HasSuffix(subject, emptyToken) && key == "" {
+	if strings.HasSuffix(subject, EmptyToken) && key == "" {
 		_, pattern, _ := ExchangeOf(route)
 		return "/" + exchangePathPrefix + name, pattern == "" || pattern == ">" // "*" does not match the empty key.
 	}

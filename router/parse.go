@@ -165,7 +165,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 			if hasDotSegment(wholePath) {
 				return "", false, errDotSegment
 			}
-			token = emptyToken
+			token = EmptyToken
 		}
 		if token[0] == ' ' || token[len(token)-1] == ' ' {
 			return "", false, errSpaceAtTokenEdge

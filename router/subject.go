@@ -109,7 +109,7 @@ func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
 		return "", false
 	}
 	prefix := patternNames[p].prefix
-	if name := restoreEmptyTokens(channel); name != channel && !hasDotSegment(name) {
+	if name := RestoreEmptyTokens(channel); name != channel && !hasDotSegment(name) {
 		return prefix + name, true // Only dots can delimit an empty token.
 	}
 	if useDots {

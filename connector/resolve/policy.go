@@ -18,13 +18,20 @@ func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destin
 	if err != nil {
 		return "", "", err
 	}
+	exchanges, err := CompileExchanges(r, d, nil)
+	if err != nil {
+		return "", "", err
+	}
 	routeUse := router.Subscribe
 	if action == authz.Write {
 		routeUse = router.Send
 	}
-	route, err := r.Parse(destination, routeUse)
+	route, err := r.Parse(router.TrimOptions(destination), routeUse)
 	if err != nil || route.Pattern.IsPrivate() {
 		return "", route.Channel, err
+	}
+	if routeUse == router.Subscribe {
+		route = exchanges.SubscriptionRoute(r, route)
 	}
 	return route.Pattern.String(), route.Channel, nil
 }

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -94,9 +95,12 @@ func (s Set) SubscriptionRoute(r *router.Router, route router.Route) router.Rout
 	return route
 }
 
-// matchesBinding reports whether a routing key matches the key of a binding. An empty binding key, which only a fanout
-// exchange can have, matches every routing key.
+// matchesBinding reports whether a routing key matches the key of a binding. An omitted binding key, which only a
+// fanout exchange can have, matches every routing key.
 func (e *Exchange) matchesBinding(bindingKey, routingKey string) bool {
+	if bindingKey == router.EmptyToken {
+		return routingKey == ""
+	}
 	if e.Type == "topic" {
 		return router.MatchesKey(bindingKey, routingKey)
 	}
@@ -104,12 +108,14 @@ func (e *Exchange) matchesBinding(bindingKey, routingKey string) bool {
 }
 
 // normalizeKey returns the key of a binding with dots as separators, and with a final ">" or "**" replaced by "#".
+// Empty tokens are written as in a routing key, except in the empty key, which would then look like an omitted one.
 func normalizeKey(key string) string {
 	tokens := strings.Split(strings.ReplaceAll(key, "/", "."), ".")
 	if last := &tokens[len(tokens)-1]; *last == ">" || *last == "**" {
 		*last = "#"
 	}
-	return strings.Join(tokens, ".")
+	key = strings.Join(tokens, ".")
+	return cmp.Or(router.RestoreEmptyTokens(key), key)
 }
 
 // AcceptsSubscribers reports whether clients can receive messages by subscribing to the exchange itself. Dynamic

@@ -59,7 +59,7 @@ func (v *validator) checkExchangeBinding(path string, e config.Exchange, b confi
 	}
 	switch _, err := v.router.Parse("/exchange/x/"+b.Key, use); {
 	case b.Key == "" && e.Type != "fanout":
-		v.addError(path+".key", "", "is required", "only a fanout exchange can omit the key")
+		v.addError(path+".key", "", "is required", "only a fanout exchange can omit the key; write the empty key as '%00'")
 	case b.Key != "" && err != nil:
 		v.addQuotedError(path+".key", b.Key, "is not a valid routing key", "use dot-separated words; in a topic exchange, * matches one word and # matches any number")
 	}

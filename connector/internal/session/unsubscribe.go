@@ -150,8 +150,9 @@ func supportsDurables(p router.Pattern) bool { return p == router.Events || p ==
 // If f has a destination header, the subscription must match it.
 func (c *Conn) findDurableSubscriber(f *frame.Frame, id bridge.DurableID) *subscription {
 	destination, hasDestination := f.Lookup("destination")
+	route, _ := c.parseDestination(destination, router.Subscribe) // deleteDurable reports an invalid destination.
 	for _, s := range c.subs {
-		if s.durable == id && (!hasDestination || s.rawDestination == string(destination)) {
+		if s.durable == id && (!hasDestination || s.route == route) {
 			return s
 		}
 	}

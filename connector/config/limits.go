@@ -19,7 +19,7 @@ type Limits struct {
 	// milliseconds. natstomp uses heart-beats only if the client asks for them. 0 disables heart-beats for all clients.
 	// Default 1 s.
 	Heartbeat time.Duration `yaml:"heartbeat"`
-	// Subscriptions is the maximum number of subscriptions per connection. 0 means no limit. Default 256.
+	// Subscriptions is the maximum number of subscriptions per connection. 0 means no limit. Default 1,024.
 	Subscriptions int `yaml:"subscriptions"`
 	// Subscribers is the maximum number of client subscriptions per destination on one node. A wildcard pattern counts
 	// as a separate destination. For example, a subscription to /topic/news/* does not count toward the limit of

@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
@@ -56,6 +57,7 @@ var attacks = []attack{
 	{name: "selectors that fill the memory", run: subscribeWithLargeSelectors, extraArgs: memoryLimitArgs},
 	{name: "selectors that hold large messages", run: replayLargeMessages, extraArgs: memoryLimitArgs},
 	{name: "subscriptions that fill the memory", run: subscribeToManyTopics, extraArgs: memoryLimitArgs},
+	{name: "topic messages that wait for acks", run: fillPrefetchBacklogs, extraArgs: memoryLimitArgs},
 
 	{name: "dead letters of a denied queue", run: useDeadLettersOfAnn, extraPolicy: "p, eve, queues, >, *, allow\np, eve, queues, ann.>, *, deny\n"},
 	{name: "durable subscription to a work queue of the operator", run: drainWorkQueue},
@@ -133,14 +135,17 @@ func rejectInLongestQueue(e *attacker) {
 	})
 }
 
-// subscribeUntilRefused opens connCount connections. On each, it subscribes 256 times or until the server
-// refuses. If the first connection is refused, the others stop just before that point, so that
+// numbersPerConn is the distance between the first numbers that subscribeUntilRefused uses on two connections.
+const numbersPerConn = 10_000
+
+// subscribeUntilRefused opens connCount connections. On each, it subscribes until the server refuses or
+// limits.subscriptions is reached. If the first connection is refused, the others stop just before that point, so that
 // they stay open. frameOf gets a different number for each subscription.
 func subscribeUntilRefused(e *attacker, connCount int, frameOf func(n int) stompclient.Frame) {
-	maxPerConn := 256
+	maxPerConn := config.DefaultLimits().Subscriptions
 	for connIndex := range connCount {
 		c, count := e.login(), 0
-		for count < maxPerConn && e.try(c, frameOf(1000*connIndex+count)) {
+		for count < maxPerConn && e.try(c, frameOf(numbersPerConn*connIndex+count)) {
 			count++
 		}
 		if connIndex == 0 {
@@ -158,14 +163,14 @@ func slowSelector(n int) string {
 		strings.Repeat(" OR text LIKE '%"+strings.Repeat("_", 63)+"b'", 100),
 		strings.Repeat(" OR tiny<tiny", 499),
 	}
-	return fmt.Sprintf("n = %d%s", n, terms[n%1000%len(terms)])
+	return fmt.Sprintf("n = %d%s", n, terms[n%numbersPerConn%len(terms)])
 }
 
 // subscribeWithSlowSelectors returns an attack that fills 20 connections with slow selectors.
 func subscribeWithSlowSelectors(destinations ...string) func(*attacker) {
 	return func(e *attacker) {
 		subscribeUntilRefused(e, 21, func(n int) stompclient.Frame {
-			return rig.Subscribe(strconv.Itoa(n), destinations[n/1000%len(destinations)], "selector", slowSelector(n))
+			return rig.Subscribe(strconv.Itoa(n), destinations[n/numbersPerConn%len(destinations)], "selector", slowSelector(n))
 		})
 	}
 }
@@ -181,7 +186,7 @@ func floodSlowSelectors(destinations ...string) func(*attacker) {
 	}
 }
 
-// floodUserSubscriptions sends messages to /user that must be compared with 5,000 subscriptions and match none.
+// floodUserSubscriptions sends messages to /user that must be compared with 20,000 subscriptions and match none.
 func floodUserSubscriptions(e *attacker) {
 	subscribeUntilRefused(e, 20, func(n int) stompclient.Frame { return rig.Subscribe(strconv.Itoa(n), "/user/queue/"+strconv.Itoa(n)) })
 	e.flood(rig.Send("/user/queue/other", ""), 500, 10*time.Millisecond)
@@ -198,6 +203,17 @@ func subscribeToManyTopics(e *attacker) {
 	subscribeUntilRefused(e, 200, func(n int) stompclient.Frame {
 		return rig.Subscribe(fmt.Sprintf("%01000d", n), "/topic/eve/"+strconv.Itoa(n))
 	})
+}
+
+// fillPrefetchBacklogs sends twice memory_limit to subscribers that read their sockets but never ack. Each of them
+// stays below limits.pending_bytes.
+func fillPrefetchBacklogs(e *attacker) {
+	for i := range 128 {
+		c, topic := e.login(), "/topic/eve/"+strconv.Itoa(i)
+		e.try(c, rig.Subscribe("1", topic, "ack", "client", "prefetch-count", "1"))
+		e.discardInput(c)
+		e.try(e.login(), repeatFrame(rig.Send(topic, largeBody[:512<<10]), 8)...)
+	}
 }
 
 // replayLargeMessages makes subscriptions with slow selectors fetch large messages, which then wait in memory.

@@ -17,6 +17,11 @@ var (
 		Condition: "the frame also has `durable-subscription-name` or one of its aliases",
 		Text:      "the other header names the subscription, so you can remove this one",
 	}
+	SharedWithoutRedelivery = &Rule{
+		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic, Handling: Warned, Example: "q",
+		Condition: "the subscription uses a client ack mode",
+		Text:      "the messages that a subscriber has not acknowledged are lost when it leaves, so add `durable` to have them redelivered",
+	}
 	NoDurableDeleted = &Rule{
 		Name: "durable", Brokers: RabbitMQ, Scope: Unsubscribe, Handling: Warned, Example: "true",
 		Condition: "the subscription is not durable, or another header names it",
@@ -85,6 +90,7 @@ var durableNameRules = []*Rule{
 		Text: "names the durable subscription instead of the destination and `id`",
 	},
 	QueueNameOverridden,
+	SharedWithoutRedelivery,
 	{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeReplay, Handling: Refused, Example: "q",
 		Text: "subscribers can share stored messages only through a durable subscription",

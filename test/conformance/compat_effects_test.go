@@ -90,6 +90,7 @@ var effectScripts = map[string][]string{
 var conditionScripts = map[*compat.Rule]string{
 	compat.DurableReplaced:         "topic-durable/activemq-replace",
 	compat.QueueNameOverridden:     "topic-durable/two-names",
+	compat.SharedWithoutRedelivery: "topic/queue-name",
 	compat.NoDurableDeleted:        "topic-durable/queue-name",
 	compat.DiscardedDeadLetters:    "arguments/refused",
 	compat.InvalidDeadLetterTarget: "arguments/refused",

@@ -128,6 +128,14 @@ func DurableExpiry(f *frame.Frame, id *bridge.DurableID, warn WarnFunc) (time.Du
 	return max(d, minDurableExpiry), nil
 }
 
+// WarnIfSharedWithAcks warns if a non-durable subscription to a topic shares messages through x-queue-name and acks
+// them. RabbitMQ would pass the unacked messages of a subscriber that leaves to the others.
+func WarnIfSharedWithAcks(f *frame.Frame, warn WarnFunc) {
+	if hasQueueName(f) && !hasValue(f, "exclusive", "true") && !hasValue(f, "ack", "") && !hasValue(f, "ack", "auto") {
+		warn(compat.SharedWithoutRedelivery, []byte("x-queue-name"))
+	}
+}
+
 // GroupName returns the NATS queue group of a non-durable subscription to a topic, or "" if it is in no group. Each
 // message goes to only one member of a group. GroupName returns an error if the group could lose messages because this
 // member filters them out.

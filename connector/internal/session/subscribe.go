@@ -200,6 +200,7 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 			return err
 		}
 	}
+	headers.WarnIfSharedWithAcks(f, c.warnAboutHeader(f))
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)

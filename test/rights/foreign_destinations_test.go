@@ -86,7 +86,9 @@ func TestHooksDoNotSeeDestinationOptions(t *testing.T) {
 		}
 	})
 	withSend := startServer(t, allowAllPolicy, func(cfg *connector.Config) {
-		cfg.Hooks.Send = func(_ context.Context, _ *connector.Session, m *connector.Message) error { return acceptPublic(m.Destination) }
+		cfg.Hooks.Send = func(_ context.Context, _ *connector.Session, m *connector.Message) error {
+			return acceptPublic(m.Destination)
+		}
 	})
 	for _, tt := range []struct {
 		server  *server

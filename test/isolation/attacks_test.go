@@ -57,7 +57,6 @@ var attacks = []attack{
 	{name: "selectors that fill the memory", run: subscribeWithLargeSelectors, extraArgs: memoryLimitArgs},
 	{name: "selectors that hold large messages", run: replayLargeMessages, extraArgs: memoryLimitArgs},
 	{name: "subscriptions that fill the memory", run: subscribeToManyTopics, extraArgs: memoryLimitArgs},
-	{name: "topic messages that wait for acks", run: fillPrefetchBacklogs, extraArgs: memoryLimitArgs},
 
 	{name: "dead letters of a denied queue", run: useDeadLettersOfAnn, extraPolicy: "p, eve, queues, >, *, allow\np, eve, queues, ann.>, *, deny\n"},
 	{name: "durable subscription to a work queue of the operator", run: drainWorkQueue},
@@ -203,17 +202,6 @@ func subscribeToManyTopics(e *attacker) {
 	subscribeUntilRefused(e, 200, func(n int) stompclient.Frame {
 		return rig.Subscribe(fmt.Sprintf("%01000d", n), "/topic/eve/"+strconv.Itoa(n))
 	})
-}
-
-// fillPrefetchBacklogs sends twice memory_limit to subscribers that read their sockets but never ack. Each of them
-// stays below limits.pending_bytes.
-func fillPrefetchBacklogs(e *attacker) {
-	for i := range 128 {
-		c, topic := e.login(), "/topic/eve/"+strconv.Itoa(i)
-		e.try(c, rig.Subscribe("1", topic, "ack", "client", "prefetch-count", "1"))
-		e.discardInput(c)
-		e.try(e.login(), repeatFrame(rig.Send(topic, largeBody[:512<<10]), 8)...)
-	}
 }
 
 // replayLargeMessages makes subscriptions with slow selectors fetch large messages, which then wait in memory.

@@ -90,7 +90,8 @@ func formatCells(rule *compat.Rule) string {
 		notes += " The value `" + rule.OffValue + "` is accepted without a warning."
 	}
 	handling := map[compat.Handling]string{
-		compat.Supported: "supported", compat.Forwarded: "forwarded", compat.Warned: "warning", compat.Refused: "refused", compat.Absent: "absent",
+		compat.Supported: "supported", compat.Implied: "supported",
+		compat.Forwarded: "forwarded", compat.Warned: "warning", compat.Refused: "refused", compat.Absent: "absent",
 	}[rule.Handling]
 	return strings.Join([]string{from, formatScope(rule.Scope), handling, notes}, " | ")
 }

@@ -80,6 +80,7 @@ type Handling uint8
 // The kinds of handling.
 const (
 	Supported Handling = iota + 1 // natstomp does what the name means.
+	Implied                       // natstomp does what the header asks for even without it, so the header needs no warning.
 	Forwarded                     // Subscribers receive the header, which means nothing to the broker itself.
 	Warned                        // natstomp accepts the frame and records a compatibility warning.
 	Refused                       // The client gets an ERROR.

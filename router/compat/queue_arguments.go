@@ -103,8 +103,12 @@ var queueArgumentRules = slices.Concat(
 			Text: "every client with permission can use the queue, so use `/temp-queue` for a private one",
 		},
 		{
-			Name: "durable", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Warned, Example: "true",
-			Text: "every queue is durable, so you can remove the header",
+			Name: "durable", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Implied, Example: "true",
+			Text: "every queue is durable",
+		},
+		{
+			Name: "persistent", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Implied, Example: "true",
+			Text: "every queue is durable",
 		},
 		TransientQueue,
 	},

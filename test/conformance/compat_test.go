@@ -97,8 +97,8 @@ func (w *tableWalker) run(t *testing.T, steps ...string) {
 	}
 }
 
-// checkOutcome sends a frame, and checks that it gets the warning or the ERROR of rule. subject is the header that the
-// warning or the ERROR must name, or the name of a destination's row.
+// checkOutcome sends a frame, and checks that it is accepted, warned about or refused as rule says. subject is the
+// header that the warning or the ERROR must name, or the name of a destination's row.
 func (w *tableWalker) checkOutcome(t *testing.T, rule *compat.Rule, s situation, subject string) {
 	t.Helper()
 	if s.command == "SUBSCRIBE" {
@@ -112,15 +112,23 @@ func (w *tableWalker) checkOutcome(t *testing.T, rule *compat.Rule, s situation,
 		w.run(t, append(steps, fmt.Sprintf("a< ERROR receipt-id:r %q %q", "message:~"+subject, "message:~"+plainText(rule)))...)
 		return
 	}
-	w.run(t, append(steps, "a<skip MESSAGE", "a< RECEIPT receipt-id:r", "a drop", fmt.Sprintf("warning %q %q", subject, s.destination))...)
+	steps = append(steps, "a<skip MESSAGE", "a< RECEIPT receipt-id:r", "a drop")
+	if rule.Handling == compat.Implied {
+		w.run(t, steps...)
+		if strings.Contains(w.server.Log(), jsonText(rule.Text)) {
+			t.Error("the header caused a warning")
+		}
+		return
+	}
+	w.run(t, append(steps, fmt.Sprintf("warning %q %q", subject, s.destination))...)
 	w.server.WaitForLog(t, jsonText(rule.Text))
 }
 
 // jsonText returns text as it appears in a JSON string of the server's log.
 func jsonText(text string) string { return strings.ReplaceAll(text, `"`, `\"`) }
 
-// TestHeaderRows sends each spelling of each header in each situation where the table says that natstomp forwards it,
-// warns about it or refuses it.
+// TestHeaderRows sends each spelling of each header in each situation where the table says that natstomp does not need
+// it, forwards it, warns about it or refuses it.
 func TestHeaderRows(t *testing.T) {
 	w := newTableWalker(t)
 	for _, rule := range headerRules() {

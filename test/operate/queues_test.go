@@ -191,7 +191,7 @@ func TestQueueCommandErrors(t *testing.T) {
 	}{
 		{http.MethodGet, "/api/v1/queues/many.1", http.StatusOK},
 		{http.MethodGet, "/api/v1/queues/%2Fqueue%2Fmany%2F1", http.StatusOK},
-		{http.MethodGet, "/api/v1/queues/many..1", http.StatusBadRequest},
+		{http.MethodGet, "/api/v1/queues/many.*", http.StatusBadRequest},
 		{http.MethodGet, "/api/v1/queues/nowhere", http.StatusNotFound},
 		{http.MethodGet, "/api/v1/queues/many.1/messages?limit=x", http.StatusBadRequest},
 		{http.MethodPost, "/api/v1/queues/nowhere/purge", http.StatusNotFound},

@@ -129,7 +129,8 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	if ack.recordUncommittedAck() {
 		ack.sub.releaseBacklog()
 		if ack.sub.pull != nil {
-			ack.sub.pull.Wake()
+			// The COMMIT often arrives together with the ACK. Fetching the next message in between would delay it.
+			c.reader.RunBeforeNextRead(ack.sub.pull.Wake)
 		}
 	}
 	return nil

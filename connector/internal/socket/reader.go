@@ -35,6 +35,7 @@ type Reader struct {
 	waitingSince    time.Time     // when the current wait for input began; zero if there is none
 	FrameComplete   bool          // a frame was completed since the last read
 	deadlineGrace   listen.DeadlineGrace
+	postponed       func() // see RunBeforeNextRead; nil if there is none
 
 	mu               sync.Mutex
 	interrupted      bool // guarded by mu
@@ -63,8 +64,18 @@ func (r *Reader) Reserve(size, frameSize int) error {
 	return r.memory.reserveFrame(frameSize-baseBufferSize, r.Done)
 }
 
+// RunBeforeNextRead postpones f until the frames that have already been read are handled. If another function is still
+// postponed, that one runs now. f may be nil.
+func (r *Reader) RunBeforeNextRead(f func()) {
+	if r.postponed != nil {
+		r.postponed()
+	}
+	r.postponed = f
+}
+
 // Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
+	r.RunBeforeNextRead(nil)
 	n, err := r.readWithDeadline(p)
 	if errors.Is(err, frame.ErrIdle) {
 		return 0, err

@@ -46,10 +46,11 @@ type memoryCase struct {
 	warmUp              func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
 	// reachLimit makes the client reach the limit, and returns when the server has processed the client's frames.
 	reachLimit            func(mc *memoryClient)
-	inputUpToLimit        string // raw data that is sent after reachLimit
-	maxHeapBytesPerClient int    // maximum heap bytes per client
-	minHeapBytesPerClient int    // minimum heap bytes per client; a lower result means that the measurement is broken
-	inputOverLimit        string // raw data that exceeds the limit; empty if the limit causes no ERROR
+	topUp                 func(mc *memoryClient) // runs when all clients have reached the limit
+	inputUpToLimit        string                 // raw data that is sent after reachLimit
+	maxHeapBytesPerClient int                    // maximum heap bytes per client
+	minHeapBytesPerClient int                    // minimum heap bytes per client; a lower result means that the measurement is broken
+	inputOverLimit        string                 // raw data that exceeds the limit; empty if the limit causes no ERROR
 	wantError             string
 	// maxRetainedBytes is the heap per client that may remain in use after the client has disconnected. The test allows
 	// allowedExcessBytes on top of it.
@@ -161,6 +162,7 @@ func (tc *memoryCase) run(t *testing.T) {
 		baselineHeapBytes = heapWithoutClients
 	}
 	forEachClient(tc.reachLimit)
+	forEachClient(tc.topUp)
 	tc.sendFromAll(t, srv, clients, tc.inputUpToLimit)
 	bytesPerClient := (liveHeapBytes() - baselineHeapBytes) / clientCount
 	t.Logf("%d bytes, of at most %d", bytesPerClient, tc.maxHeapBytesPerClient)
@@ -291,6 +293,8 @@ func sizeLimitCases() []memoryCase {
 			},
 			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(makePadding(60<<10 - 100)) },
 			reachLimit: func(mc *memoryClient) { mc.fillOutboundQueue(makePadding(60<<10-100), 180<<10) },
+			// The kernel accepts more data a moment after a socket has first filled up, depending on the frame size.
+			topUp: func(mc *memoryClient) { mc.fillOutboundQueue(makePadding(60<<10-100), 180<<10) },
 		},
 	}
 }

@@ -48,13 +48,14 @@ func TestModel(t *testing.T) {
 	})
 	m := &queueModel{t: t, srv: srv, rand: rand.New(rand.NewPCG(*modelSeed, 0)), messages: map[string]*modelMessage{}}
 	m.neverAckingWorker = &modelWorker{model: m, name: "idle worker", ackMode: "client-individual"}
+	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
+	m.dlqReader.Subscribe("dead", modelDLQ)
+	m.causeTimeoutDeadLetter()
 	for i := range 3 {
 		w := &modelWorker{model: m, name: fmt.Sprint("worker ", i)}
 		m.workers = append(m.workers, w)
 		w.subscribeAtRandom()
 	}
-	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
-	m.dlqReader.Subscribe("dead", modelDLQ)
 	// Run at least modelFrameCount steps. A long run (50,000 steps or more) then continues until messages have been
 	// dead-lettered for all four possible reasons. It stops at the latest after five times modelFrameCount.
 	for m.sentFrameCount < *modelFrameCount || m.sentFrameCount >= 50_000 && len(m.deadLettersByReason) < 4 && m.sentFrameCount < 5**modelFrameCount {
@@ -99,6 +100,21 @@ type modelMessage struct {
 	// setting queues.max_returns limits this count.
 	requeuesAfterConnLoss int
 	isRejected            bool // The message was nacked with requeue:false.
+}
+
+// causeTimeoutDeadLetter leaves a message to the worker that never acks, until it becomes a dead letter. Among the
+// other workers, that happens too rarely to rely on.
+func (m *queueModel) causeTimeoutDeadLetter() {
+	w := m.neverAckingWorker
+	w.subscribe("x-ack-wait", "1000", "prefetch-count", "30")
+	msg := m.newMessage()
+	w.bufferAndCountFrame(rig.Send(modelQueue, msg.body))
+	m.recordSent(msg)
+	poll.True(m.t, "the message has timed out too often", func() bool {
+		w.flushAndWaitForServer()
+		m.readDeadLetters()
+		return m.deadLettersByReason["timeout"] > 0
+	})
 }
 
 // runRound lets each worker send some frames, and then processes the responses.

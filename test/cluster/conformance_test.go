@@ -18,7 +18,7 @@ import (
 )
 
 // natsDependentScriptDirs names the directories of conformance scripts whose behavior depends on NATS.
-var natsDependentScriptDirs = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
+var natsDependentScriptDirs = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape", "arguments", "profile"}
 
 // excludedScripts lists the conformance scripts that cannot run in this package, for one of three reasons:
 //   - The script uses a topic whose name does not start with the script's unique ${id}. The NATS permissions in this
@@ -34,9 +34,9 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	scripts := loadNATSDependentScripts(t)
 	// natstomp needs NATS permissions for every topic that the scripts use. Most topics start with a script's unique
-	// name and are added by the following loop. The three names here are fixed; the scripts about stored and virtual
-	// topics use them.
-	topics := []string{`"kept.>", "also.>", "VirtualTopic.>"`}
+	// name and are added by the following loop. The names here are fixed; the scripts about stored topics, exchanges
+	// and ActiveMQ's special names use them.
+	topics := []string{`"kept.>", "also.>", "retroactive.>", "archive", "VirtualTopic.>", "ActiveMQ.>"`}
 	for name := range scripts {
 		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))
 	}

@@ -95,7 +95,7 @@ func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.Deli
 	}
 	// The size of the messages that were stored since is unknown, but their number is not.
 	return inEffect.DropsOverflow() && (inEffect.MaxLengthBytes > 0 ||
-		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength)) //nolint:gosec // MaxLength is not negative.
+		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength))
 }
 
 // messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed

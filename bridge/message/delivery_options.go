@@ -21,8 +21,16 @@ type DeliveryOptions struct {
 	// Destination is the value of the destination header. If it is empty, the value is derived from each message's
 	// subject.
 	Destination string
-	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
+	// Selector filters the messages. If it is nil, all messages match.
 	Selector *selector.Selector
+	// ConsumerPriority orders the consumers of a queue. A consumer receives messages only while those with a higher
+	// value have no room.
+	ConsumerPriority int
+	// IsExclusive asks for all messages of a queue. One of the consumers that ask gets them, and the others get none.
+	IsExclusive bool
+	// MaxPriority, if positive, makes a queue deliver messages in the order of their priority header. Higher values of
+	// that header count as MaxPriority.
+	MaxPriority int
 	// Account is charged with the time that Selector and a routing key pattern take, and with the turns to read a
 	// backlog. If it is nil, there is no limit.
 	Account *fairqueue.Account

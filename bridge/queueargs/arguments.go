@@ -49,6 +49,8 @@ type Arguments struct {
 	AutoDelete bool `json:"auto_delete,omitempty"`
 	// DeadLetterQueue is the channel of the queue that receives the dead letters.
 	DeadLetterQueue string `json:"dead_letter_queue,omitempty"`
+	// MaxPriority is the highest message priority, up to 255. If it is set, higher priorities are delivered first.
+	MaxPriority int `json:"max_priority,omitempty"`
 }
 
 // Request holds the arguments of one frame. They apply only if that frame creates the queue.
@@ -90,6 +92,7 @@ func (a Arguments) OverriddenBy(operator Arguments) Arguments {
 	}
 	a.MessageTTL = cmp.Or(operator.MessageTTL, a.MessageTTL)
 	a.Overflow = cmp.Or(operator.Overflow, a.Overflow)
+	a.MaxPriority = cmp.Or(operator.MaxPriority, a.MaxPriority)
 	a.AutoDelete = a.AutoDelete || operator.AutoDelete
 	a.DeadLetterQueue = cmp.Or(operator.DeadLetterQueue, a.DeadLetterQueue)
 	return a
@@ -124,6 +127,7 @@ func (a Arguments) BySettingName() map[string]string {
 	add("expires", a.Expires > 0, a.Expires)
 	add("auto_delete", a.AutoDelete, true)
 	add("dead_letter_queue", a.DeadLetterQueue != "", a.DeadLetterQueue)
+	add("max_priority", a.MaxPriority > 0, a.MaxPriority)
 	return values
 }
 

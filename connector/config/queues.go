@@ -50,6 +50,12 @@ type Queues struct {
 	// minimum is 1 s. 0 keeps queues forever. Queues listed in queues.declare never expire, and a dead-letter
 	// queue expires only when it is empty. Default 0.
 	Expires time.Duration `yaml:"expires"`
+	// DispatchWindow is how many waiting messages of one queue natstomp considers when it applies selectors, message
+	// groups and priorities. Default 10000.
+	DispatchWindow int `yaml:"dispatch_window"`
+	// DispatchMemory limits the memory that the dispatch windows of all queues use on this node. One queue uses at most
+	// half of it. Default 128 MiB.
+	DispatchMemory Size `yaml:"dispatch_memory"`
 	// Settings are the overrides for individual queues. Only the first entry that matches a queue applies. If a field
 	// of that entry is omitted or 0, the queue uses the general setting, such as queues.max_bytes.
 	Settings []QueueSetting `yaml:"settings"`
@@ -67,6 +73,8 @@ func DefaultQueues() Queues {
 		Prefetch:           64,
 		MaxBytes:           Auto,
 		DedupWindow:        2 * time.Minute,
+		DispatchWindow:     10_000,
+		DispatchMemory:     128 << 20,
 	}
 }
 
@@ -83,6 +91,9 @@ type QueueSetting struct {
 	// consumer sets its priority with the x-priority header. A queue cannot be both prioritized and exclusive. Default
 	// false.
 	Prioritized bool `yaml:"prioritized"`
+	// MaxPriority, from 1 to 255, delivers messages with a higher priority header first. Higher values of that header
+	// count as this one. It takes precedence over a client's x-max-priority. 0 leaves the choice to clients.
+	MaxPriority int `yaml:"max_priority"`
 	// AckTimeout overrides queues.ack_timeout.
 	AckTimeout time.Duration `yaml:"ack_timeout"`
 	// MaxDeliveries overrides queues.max_deliveries.

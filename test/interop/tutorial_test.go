@@ -15,8 +15,9 @@ import (
 
 const repositoryRoot = "../.."
 
-// TestTutorials follows the README and every page in docs/getting-started from top to bottom, as a reader would. Each
-// page gets an empty directory and free ports in place of the default ports. Everything else runs as written.
+// TestTutorials follows the README, every page in docs/getting-started and docs/guides/selectors-groups-priorities.md
+// from top to bottom, as a reader would. Each page gets an empty directory and free ports in place of the default
+// ports. Everything else runs as written.
 //
 // The language of a fenced code block determines what the test does with the block:
 //
@@ -47,7 +48,10 @@ func TestTutorials(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("found no tutorials: %v", err)
 	}
-	for _, page := range append(pages, filepath.Join(repositoryRoot, "README.md")) {
+	for _, name := range []string{"README.md", "docs/guides/selectors-groups-priorities.md"} {
+		pages = append(pages, filepath.Join(repositoryRoot, name))
+	}
+	for _, page := range pages {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			text, err := os.ReadFile(page)
 			if err != nil {

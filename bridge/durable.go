@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -68,7 +69,7 @@ func (e *IdleDurableError) Unwrap() error { return e.err }
 //
 // If startPosition is nil, an existing subscription may have any start position, and a new subscription gets the
 // default position. See SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
 	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, deliveryOpts.Selector.String())
 	if err != nil {
 		return nil, err
@@ -78,7 +79,7 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
 // checks that the existing consumer matches the request.
-func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, selector string) (*stream.Consumer, error) {
+func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, selector string) (*stream.Consumer, error) {
 	st, err := b.streamForDurable(route, id, startPosition)
 	if err == nil && st.IsOperatorManaged {
 		err = b.Streams.Retry(st.CheckRetention)
@@ -135,7 +136,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 }
 
 // checkDurableResumable returns an error unless an existing consumer matches the arguments of SubscribeDurable.
-func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.ConsumerInfo, route router.Route, id DurableID, startPosition *stream.StartPosition, selector string) error {
+func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.ConsumerInfo, route router.Route, id DurableID, startPosition *replay.StartPosition, selector string) error {
 	cfg := info.Config
 	err := id.checkConsumerMatches(cfg, route, startPosition)
 	switch {
@@ -156,7 +157,7 @@ func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.Consum
 
 // streamForDurable returns the stream that holds a durable subscription. For a new subscription, it returns the stream
 // in which to create the subscription.
-func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPosition *stream.StartPosition) (*stream.Stream, error) {
+func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPosition *replay.StartPosition) (*stream.Stream, error) {
 	if route.Pattern == router.Events {
 		return b.storedTopics.streamForDurable(route, id, startPosition)
 	}
@@ -173,9 +174,9 @@ func consumerFilters(cfg jetstream.ConsumerConfig) []string {
 
 // createDurable creates the consumer of a durable subscription. If another node created the consumer first,
 // createDurable returns that consumer.
-func (b *Bridge) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *stream.StartPosition, selector string) (jetstream.Consumer, error) {
+func (b *Bridge) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *replay.StartPosition, selector string) (jetstream.Consumer, error) {
 	if startPosition == nil {
-		startPosition = &stream.StartPosition{}
+		startPosition = &replay.StartPosition{}
 	}
 	cfg := baseConsumerConfig(id.consumerName(route))
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
@@ -260,7 +261,7 @@ func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
 // destination or start position differs.
-func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.StartPosition) error {
+func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *replay.StartPosition) error {
 	switch {
 	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
 		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)

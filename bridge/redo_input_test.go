@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
@@ -165,7 +166,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
-	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &replay.StartPosition{Kind: replay.StartFirst}, c)
 	var bodies []string
 	for i := range 90 {
 		bodies = append(bodies, strings.Repeat("x", i+1))
@@ -195,7 +196,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
-	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &replay.StartPosition{Kind: replay.StartFirst}, c)
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	acksOfSecondMessage := c.takeUnacked()[1:]

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -29,10 +30,10 @@ func TestReplayEnds(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	endAtSnapshot := stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
-	startAtFirstMessage := stream.StartPosition{Kind: stream.StartFirst}
+	startAtFirstMessage := replay.StartPosition{Kind: replay.StartFirst}
 	for i, tt := range []struct {
 		channel string
-		start   stream.StartPosition
+		start   replay.StartPosition
 		end     stream.StopCondition
 		want    []string
 	}{
@@ -40,9 +41,9 @@ func TestReplayEnds(t *testing.T) {
 		{"a", startAtFirstMessage, stream.StopCondition{MaxMessages: 7, Destination: "shown"}, numberedBodies(0, 7)},
 		{"b", startAtFirstMessage, stream.StopCondition{AfterExistingMessages: true, MaxMessages: 7, Destination: "shown"}, []string{"b"}},
 		{"c", startAtFirstMessage, endAtSnapshot, nil},
-		{"a", stream.StartPosition{}, endAtSnapshot, nil},
-		{"*", stream.StartPosition{Kind: stream.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
-		{"*", stream.StartPosition{}, stream.StopCondition{MaxMessages: 1, Destination: "shown"}, []string{"later"}},
+		{"a", replay.StartPosition{}, endAtSnapshot, nil},
+		{"*", replay.StartPosition{Kind: replay.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
+		{"*", replay.StartPosition{}, stream.StopCondition{MaxMessages: 1, Destination: "shown"}, []string{"later"}},
 	} {
 		topic := fmt.Sprintf("/topic-store/end%d/", i)
 		node.mustSend(topic+"a", numberedBodies(0, 100)...)
@@ -65,7 +66,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/gone", numberedBodies(0, 5)...)
 	reader := newFakeReader(2)
-	sub := node.replayUntil("/topic-store/gone", stream.StartPosition{Kind: stream.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
+	sub := node.replayUntil("/topic-store/gone", replay.StartPosition{Kind: replay.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
 	reader.expectBodies(t, "0", "1")
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {

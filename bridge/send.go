@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
@@ -117,10 +118,10 @@ func (s *Send) natsMessage(subject string, now time.Time) *nats.Msg {
 	}
 	if expiresAt := s.Options.expiresAt(now); expiresAt > 0 {
 		message.SetHeader(m, message.ExpiresHeader, strconv.FormatInt(expiresAt, 10))
-		stream.SetTTL(m, expiresAt, now)
+		message.SetTTL(m, expiresAt, now)
 	}
 	if id := s.msgID(); id != "" {
-		stream.SetID(m, id)
+		message.SetID(m, id)
 	}
 	if s.Origin != "" {
 		message.SetHeader(m, originHeader, s.Origin)
@@ -147,7 +148,7 @@ func (s *Send) msgID() string {
 // CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
 // size.
 func (b *Bridge) CheckSize(s Send) error {
-	_, err := b.Streams.CheckMessageSize(s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
+	_, err := msgsize.Check(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
 	return err
 }
 
@@ -272,7 +273,7 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 		}
 		m := s.natsMessage(subject, sentAt)
 		st.ExpectStream(m)
-		storedBytes, err := b.Streams.CheckMessageSize(m, s.spareHeaderBytes(), true)
+		storedBytes, err := msgsize.Check(b.cfg.Broker.DataConn, m, s.spareHeaderBytes(), true)
 		if err != nil {
 			return Batch{}, err
 		}
@@ -289,7 +290,7 @@ func (b *Bridge) UpdateExpiry(batch *Batch, now time.Time) {
 	batch.Messages = slices.DeleteFunc(batch.Messages, func(m *nats.Msg) bool {
 		switch expiresAt := (&message.Metadata{}).ExpiresAtMillis(m.Header); {
 		case expiresAt > now.UnixMilli():
-			stream.SetTTL(m, expiresAt, now)
+			message.SetTTL(m, expiresAt, now)
 		case expiresAt > 0:
 			b.expiredOnSendCount.Add(1)
 			return true

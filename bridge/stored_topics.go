@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/native"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -407,7 +408,7 @@ func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 
 // streamForDurable returns the stream that holds a durable subscription on a topic. For a new subscription, it returns
 // the stream in which to create the subscription.
-func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *stream.StartPosition) (*stream.Stream, error) {
+func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *replay.StartPosition) (*stream.Stream, error) {
 	name, _, err := t.b.findDurable(route, id)
 	switch {
 	case err == nil:
@@ -434,7 +435,7 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startP
 		return nil, bindingError(route.Binding, jetstream.ErrStreamNotFound)
 	case allowDurable != nil && !allowDurable(route.Subject):
 		return nil, ErrDurableNotAllowed
-	case startPosition != nil && startPosition.Kind != stream.StartNew:
+	case startPosition != nil && startPosition.Kind != replay.StartNew:
 		return nil, ErrTopicNotStored
 	}
 	return t.durableTopicsStream.open()

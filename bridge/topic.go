@@ -8,10 +8,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/fanout"
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
@@ -183,9 +183,9 @@ func (t *topic) dispatch(m *nats.Msg) {
 }
 
 // Sender publishes one STOMP connection's messages over core NATS, without storing them in a stream. It copies headers
-// and bodies. stream.CorePublisher documents the message order, the behavior during an outage and the done callbacks.
+// and bodies. resend.CorePublisher documents the message order, the behavior during an outage and the done callbacks.
 type Sender struct {
-	*stream.CorePublisher
+	*resend.CorePublisher
 	b *Bridge
 }
 

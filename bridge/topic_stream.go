@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -70,7 +71,7 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 // SubscribeOrdered replays the route's channels in order, from startPosition to endPosition. If filters is not empty,
 // those subjects of the route's stream are replayed instead. The call blocks until JetStream has created the consumer,
 // so r receives every message stored after the call returns. The caller must call Stop on the result.
-func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition stream.StartPosition, endPosition stream.StopCondition, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
+func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition replay.StartPosition, endPosition stream.StopCondition, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err

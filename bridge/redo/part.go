@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -194,7 +195,7 @@ func (l *Log) admitBatches(rec *redoRecord) (rs reservations, err error) {
 		}
 		rs = append(rs, reservation{part: p, endClaim: endClaim})
 		cfg := &w.LastInfo().Config
-		if err := stream.CheckMaxMessageSize(cfg, p.batch.Messages); err != nil {
+		if err := msgsize.CheckStreamLimit(cfg, p.batch.Messages); err != nil {
 			return rs, err
 		}
 		if cfg.AllowBatchPublish && !l.cfg.Broker.IsExternal() {

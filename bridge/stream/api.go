@@ -214,6 +214,4 @@ func ErrorCode(err error) int {
 func HasErrorCode(err error, codes ...int) bool { return slices.Contains(codes, ErrorCode(err)) }
 
 // isDisconnected reports whether err means that the connection to NATS was down.
-func isDisconnected(err error) bool {
-	return err != nil && (errors.Is(err, broker.ErrUnavailable) || errors.Is(err, nats.ErrDisconnected))
-}
+func isDisconnected(err error) bool { return resend.IsDisconnected(err) }

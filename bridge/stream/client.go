@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/nackbatch"
+	"github.com/natstomp/natstomp/bridge/internal/readlimit"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/bridge/internal/rotation"
 	"github.com/natstomp/natstomp/router"
@@ -59,10 +60,10 @@ type Client struct {
 	batchIDGenerator   idGenerator
 	messageIDGenerator idGenerator
 
-	bufferedAckSender resend.Sender // acks and nacks that wait for NATS to reconnect
-	delayedNacks      nackbatch.Batcher
-	serverClosing     atomic.Bool // see SetServerClosing
-	backlogReadLimiter
+	bufferedAckSender  resend.Sender // acks and nacks that wait for NATS to reconnect
+	delayedNacks       nackbatch.Batcher
+	serverClosing      atomic.Bool // see SetServerClosing
+	backlogReadLimiter readlimit.Limiter
 	largePullSemaphore chan struct{}  // semaphore for pulls without a byte limit
 	rotations          rotation.Table // the order in which the subscriptions of each consumer pull
 
@@ -97,7 +98,7 @@ func New(cfg Config) *Client {
 		cfg:                cfg,
 		log:                cfg.Logger,
 		stop:               make(chan struct{}),
-		backlogReadLimiter: newBacklogReadLimiter(cfg.Broker.IsExternal()),
+		backlogReadLimiter: readlimit.New(cfg.Broker.IsExternal()),
 		largePullSemaphore: make(chan struct{}, maxConcurrentLargePulls),
 	}
 	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())

@@ -9,7 +9,8 @@
 // A publisher reserves space in the stream's PublishWindow and calls [Stream.Publish] with one message or
 // an atomic batch (publish.go). The stream's resend.Sender transmits it and retries until the PubAck arrives
 // (puback.go) or the publish timeout expires. Wherever a retry could store a message twice, the message carries an ID,
-// so that JetStream drops the duplicate. [CorePublisher] gives the same ordering to messages that are not stored.
+// so that JetStream drops the duplicate. [Client.NewCorePublisher] gives the same ordering to messages that are not
+// stored.
 //
 // # Consuming
 //

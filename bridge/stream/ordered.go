@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/replay"
 )
 
 const (
@@ -47,7 +48,7 @@ type OrderedReader struct {
 	pullLoop
 	deliveryOpts      message.DeliveryOptions
 	receiver          OrderedReceiver
-	startPosition     StartPosition
+	startPosition     replay.StartPosition
 	stopCondition     StopCondition
 	filterSubjects    []string
 	ctx               context.Context // canceled by Halt, which aborts a pending API call
@@ -61,7 +62,7 @@ type OrderedReader struct {
 	nextSeq              uint64 // all earlier stream sequences were delivered or skipped
 	streamCreatedAtNanos int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
 	lastSeqAtStart       uint64 // the stream's last sequence when the reader started
-	// A reader with StartLastPerChannel first delivers a snapshot: the last stored message of each channel.
+	// A reader with replay.StartLastPerChannel first delivers a snapshot: the last stored message of each channel.
 	// isResumingLastPerChannel is true if the consumer had to be recreated before that snapshot was complete.
 	isResumingLastPerChannel bool
 	subscribedAt             time.Time // when the reader started, by the server's clock
@@ -76,7 +77,7 @@ type OrderedReader struct {
 // Read starts an OrderedReader for the subjects in filterSubjects, from startPosition until stopCondition is met. It
 // blocks until JetStream has created the consumer, so the reader sees every message that is stored after Read returns.
 // The caller must call Stop.
-func (st *Stream) Read(filterSubjects []string, startPosition StartPosition, stopCondition StopCondition, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
+func (st *Stream) Read(filterSubjects []string, startPosition replay.StartPosition, stopCondition StopCondition, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
 	o := &OrderedReader{
 		deliveryOpts: deliveryOpts, receiver: r, startPosition: startPosition, stopCondition: stopCondition, filterSubjects: filterSubjects,
 	}
@@ -136,7 +137,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	case o.stopCondition.AfterExistingMessages && info.Sequence > o.lastSeqAtStart:
 		o.deliverEndAndHalt()
 		return
-	case info.Sequence < o.nextSeq || o.startPosition.Kind == StartTime && info.StoredAt.Before(o.startPosition.Time):
+	case info.Sequence < o.nextSeq || o.startPosition.Kind == replay.StartTime && info.StoredAt.Before(o.startPosition.Time):
 		return
 	case o.isResumingLastPerChannel && info.Sequence > o.lastSeqAtStart:
 		// The reader has delivered the last stored message of each channel, and has now reached the messages that were
@@ -286,9 +287,9 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		// A recreated stream restarts at sequence 1.
 		o.streamCreatedAtNanos, o.nextSeq, o.lastSeqAtStart = createdAtNanos, 1, 0
 	}
-	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
+	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == replay.StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
 	if o.hasStartPosition && !o.isResumingLastPerChannel {
-		StartPosition{Kind: StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
+		replay.StartPosition{Kind: replay.StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
 	} else {
 		o.startPosition.Apply(&cfg)
 	}
@@ -311,7 +312,7 @@ func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Con
 	o.nextSeq = max(info.Delivered.Stream+1, o.startPosition.Sequence)
 	o.subscribedAt, o.isReadingBacklog = info.Created, info.NumPending > MaxPageMessages
 	o.noMessagesLeft = o.stopCondition.AfterExistingMessages && info.NumPending == 0
-	if o.startPosition.Kind == StartLastPerChannel || o.stopCondition.AfterExistingMessages {
+	if o.startPosition.Kind == replay.StartLastPerChannel || o.stopCondition.AfterExistingMessages {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err

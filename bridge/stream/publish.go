@@ -3,7 +3,6 @@ package stream
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -24,7 +24,7 @@ var (
 	// ErrTooLarge means that a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = broker.ErrTooLarge
 	// ErrHeadersTooLarge means that the headers of a message exceed the size that JetStream can store.
-	ErrHeadersTooLarge = errors.New("headers too large")
+	ErrHeadersTooLarge = msgsize.ErrHeadersTooLarge
 	// ErrDuplicate means that the message was not stored because the stream has already seen its ID.
 	ErrDuplicate = errors.New("duplicate message")
 	// ErrBatchUnsupported means that a bound stream does not allow atomic batches, which transactions need.
@@ -47,19 +47,6 @@ const (
 	DedupMarkerWildcard = dedupMarkerSubjectPrefix + ">"
 	// maxBatchesInFlight limits the atomic batches in flight to one stream. JetStream's own limit is 50.
 	maxBatchesInFlight = 16
-	// clientMessageIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
-	clientMessageIDPrefix = "stomp-"
-	// maxTTL is the longest TTL that natstomp passes to JetStream. A longer TTL could overflow JetStream's nanosecond
-	// timestamps, so a message that expires later is stored without a TTL.
-	maxTTL = 100 * 365 * 24 * time.Hour
-	// maxStoredHeaderBytes is JetStream's limit on the size of a stored message's headers.
-	maxStoredHeaderBytes = 64<<10 - 1
-	// reservedHeaderBytes is kept free in both maxStoredHeaderBytes and max_payload for the headers that this package
-	// and the server add when a message is published.
-	reservedHeaderBytes = 512
-	// storageOverheadBytes is at least what a message needs in a stream besides its subject, headers and body. It
-	// includes the headers that this package adds.
-	storageOverheadBytes = 256
 )
 
 // ExpectStream adds a Nats-Expected-Stream header to m if the destination is bound to an existing stream, so that no
@@ -79,61 +66,10 @@ func DedupMarkerSubject(streamName, id string) string {
 	return dedupMarkerSubjectPrefix + streamName + "." + id
 }
 
-// SetTTL makes JetStream remove m at expiresAtMillis, in milliseconds since the Unix epoch. The TTL is rounded up to
-// whole seconds.
-func SetTTL(m *nats.Msg, expiresAtMillis int64, now time.Time) {
-	const maxTTLMillis = int64(maxTTL / time.Millisecond)
-	remainingMillis := expiresAtMillis - now.UnixMilli()
-	if expiresAtMillis > math.MaxInt64/2 || remainingMillis > maxTTLMillis {
-		return
-	}
-	message.SetHeader(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remainingMillis+999)/1000, 1), 10))
-}
-
-// SetID sets a deduplication ID chosen by a client. JetStream stores only the first message with that ID.
-func SetID(m *nats.Msg, id string) {
-	message.SetHeader(m, jetstream.MsgIDHeader, clientMessageIDPrefix+id)
-}
-
-// CheckMessageSize returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject m because of its size, or would do so
-// with extraHeaderBytes more bytes of headers. isForStream is true if the message goes to a JetStream stream.
-// storedBytes is an upper bound on the number of bytes that m needs in a stream.
-func (c *Client) CheckMessageSize(m *nats.Msg, extraHeaderBytes int, isForStream bool) (storedBytes int, err error) {
-	headerBytes := headerSize(m.Header)
-	maxHeaderBytes := headerBytes + extraHeaderBytes + reservedHeaderBytes
-	if isForStream && maxHeaderBytes > maxStoredHeaderBytes {
-		return 0, fmt.Errorf("%w: %d bytes", ErrHeadersTooLarge, headerBytes)
-	}
-	// MaxPayload is 0 until the first connection succeeds.
-	if maxPayload := c.cfg.Broker.DataConn.MaxPayload(); maxPayload > 0 && int64(len(m.Data)+maxHeaderBytes) > maxPayload {
-		return 0, ErrTooLarge
-	}
-	return len(m.Subject) + headerBytes + len(m.Data) + storageOverheadBytes, nil
-}
-
-// CheckMaxMessageSize returns ErrTooLarge if one of msgs exceeds the max_msg_size that an operator has set on a stream.
-func CheckMaxMessageSize(cfg *jetstream.StreamConfig, msgs []*nats.Msg) error {
-	isTooLarge := func(m *nats.Msg) bool {
-		return headerSize(m.Header)+len(m.Data)+reservedHeaderBytes > int(cfg.MaxMsgSize)
-	}
-	if cfg.MaxMsgSize > 0 && slices.ContainsFunc(msgs, isTooLarge) {
-		return ErrTooLarge
-	}
-	return nil
-}
-
-// headerSize returns the size in bytes of h in the NATS wire format.
-func headerSize(h nats.Header) int {
-	if len(h) == 0 {
-		return 0
-	}
-	size := len("NATS/1.0\r\n\r\n")
-	for name, values := range h {
-		for _, v := range values {
-			size += len(name) + len(v) + len(": \r\n")
-		}
-	}
-	return size
+// NewCorePublisher returns a publisher for messages that no stream stores. It waits for up to the publish timeout, and
+// counts the messages that it drops in Stats.DroppedMessages.
+func (c *Client) NewCorePublisher() *resend.CorePublisher {
+	return resend.NewCorePublisher(c.scheduler, c.cfg.Broker.DataConn, c.cfg.PublishTimeout, &c.droppedMessageCount)
 }
 
 // publishBatch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch.
@@ -162,7 +98,7 @@ type publishBatch struct {
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and reservedBytes bytes from
-// st.PublishWindow; Publish releases them. The messages must have passed CheckMessageSize.
+// st.PublishWindow; Publish releases them. The messages must have passed msgsize.Check.
 //
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.

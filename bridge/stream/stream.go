@@ -343,9 +343,7 @@ func (st *Stream) SetSubjects(subjects []string) {
 	})
 	for _, item := range publishesToRemovedSubjects {
 		b := item.(*publishBatch)
-		sendOverCoreNATS := func() {
-			corePublisher.sender.Send(&pendingCorePublish{RetryState: resend.RetryState{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
-		}
+		sendOverCoreNATS := func() { corePublisher.SendConfirmed(b.msgs[0], b.Deadline, b.Complete) }
 		if connGeneration := conn.ReconnectGeneration(); b.WasInFlight() && b.connGenerationAtSend.Load() == connGeneration+1 {
 			conn.ConfirmPublishAsync(connGeneration, func(err error) {
 				if isDisconnected(err) {

@@ -1,4 +1,5 @@
-// Package msgsize estimates how large the messages of a consumer are.
+// Package msgsize checks the size of a message against the limits of NATS, and estimates how large the messages of a
+// consumer are.
 package msgsize
 
 import "sync/atomic"

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -45,10 +46,10 @@ type Backend interface {
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
 	// SubscribeDurable starts consuming from a durable subscription. If parentSubject is not empty, the subscription
 	// reads that subject too. This lets a subscription to the wildcard "a.>" include the parent topic "a".
-	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.StartPosition, deliveryOpts message.DeliveryOptions,
+	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *replay.StartPosition, deliveryOpts message.DeliveryOptions,
 		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
-	SubscribeOrdered(route router.Route, filterSubjects []string, start stream.StartPosition, end stream.StopCondition, deliveryOpts message.DeliveryOptions,
+	SubscribeOrdered(route router.Route, filterSubjects []string, start replay.StartPosition, end stream.StopCondition, deliveryOpts message.DeliveryOptions,
 		r stream.OrderedReceiver) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
 	BrowseQueue(route router.Route, startSequence uint64, maxMessages int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
@@ -171,13 +172,13 @@ func (b natsBackend) SubscribeQueue(route router.Route, deliveryOpts message.Del
 	return asPull(b.Bridge.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r))
 }
 
-func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.StartPosition,
+func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *replay.StartPosition,
 	deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
 ) (Pull, error) {
 	return asPull(b.Bridge.SubscribeDurable(route, parentSubject, id, start, deliveryOpts, prefetch, policy, r))
 }
 
-func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.StartPosition, end stream.StopCondition,
+func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start replay.StartPosition, end stream.StopCondition,
 	deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver,
 ) (Pull, error) {
 	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, deliveryOpts, r))

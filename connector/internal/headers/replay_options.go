@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -23,7 +24,7 @@ const startValuesHelp = "new, first, last or last-per-channel, or a keyword foll
 
 // ReplayStart returns the position at which a subscription to a stored topic starts, as given by x-start or RabbitMQ's
 // x-stream-offset. It returns nil if f has neither header, and an error if f has both.
-func ReplayStart(f *frame.Frame) (*stream.StartPosition, error) {
+func ReplayStart(f *frame.Frame) (*replay.StartPosition, error) {
 	v, hasStart := f.Lookup("x-start")
 	offset, hasOffset := f.Lookup("x-stream-offset")
 	switch {
@@ -60,9 +61,9 @@ func ApplyRetroactive(f *frame.Frame, route *router.Route, storedSubjects []stri
 func BrowseStart(f *frame.Frame) (uint64, error) {
 	start, err := ReplayStart(f)
 	switch {
-	case err != nil || start == nil || start.Kind == stream.StartFirst:
+	case err != nil || start == nil || start.Kind == replay.StartFirst:
 		return 0, err
-	case start.Kind == stream.StartSequence:
+	case start.Kind == replay.StartSequence:
 		return start.Sequence, nil
 	}
 	return 0, clienterr.Newf("header x-start for a queue browser must be first, or seq followed by a colon and the x-seq of a message")
@@ -94,21 +95,21 @@ func ReplayEnd(f *frame.Frame) (end stream.StopCondition, err error) {
 
 // parseStreamOffset parses the value of x-stream-offset. An offset is the x-seq of a message, and a timestamp is a Unix
 // time in seconds.
-func parseStreamOffset(v string) (*stream.StartPosition, error) {
+func parseStreamOffset(v string) (*replay.StartPosition, error) {
 	kind, numberText, _ := strings.Cut(v, "=")
 	n, err := strconv.ParseUint(numberText, 10, 63)
 	switch {
 	case v == "next":
-		return &stream.StartPosition{Kind: stream.StartNew}, nil
+		return &replay.StartPosition{Kind: replay.StartNew}, nil
 	case v == "first":
-		return &stream.StartPosition{Kind: stream.StartFirst}, nil
+		return &replay.StartPosition{Kind: replay.StartFirst}, nil
 	case v == "last":
-		return &stream.StartPosition{Kind: stream.StartLast}, nil
+		return &replay.StartPosition{Kind: replay.StartLast}, nil
 	case kind == "offset" && err == nil:
 		// RabbitMQ's offsets start at 0, but sequence numbers start at 1.
-		return &stream.StartPosition{Kind: stream.StartSequence, Sequence: max(n, 1)}, nil
+		return &replay.StartPosition{Kind: replay.StartSequence, Sequence: max(n, 1)}, nil
 	case kind == "timestamp" && err == nil && n <= math.MaxInt64/uint64(time.Second):
-		return &stream.StartPosition{Kind: stream.StartTime, Time: time.Unix(int64(n), 0)}, nil
+		return &replay.StartPosition{Kind: replay.StartTime, Time: time.Unix(int64(n), 0)}, nil
 	}
 	return nil, clienterr.Newf(
 		"header x-stream-offset has the value %q; it must be first, last, next, offset=<number> or timestamp=<Unix time in seconds>",
@@ -116,29 +117,29 @@ func parseStreamOffset(v string) (*stream.StartPosition, error) {
 }
 
 // parseStart parses the value of x-start. ok is false if the value is invalid.
-func parseStart(v string) (start stream.StartPosition, ok bool) {
+func parseStart(v string) (start replay.StartPosition, ok bool) {
 	switch v {
 	case "new":
 		return start, true
 	case "first":
-		return stream.StartPosition{Kind: stream.StartFirst}, true
+		return replay.StartPosition{Kind: replay.StartFirst}, true
 	case "last":
-		return stream.StartPosition{Kind: stream.StartLast}, true
+		return replay.StartPosition{Kind: replay.StartLast}, true
 	case "last-per-channel":
-		return stream.StartPosition{Kind: stream.StartLastPerChannel}, true
+		return replay.StartPosition{Kind: replay.StartLastPerChannel}, true
 	}
 	kind, value, _ := strings.Cut(v, ":")
 	switch kind {
 	case "seq":
 		n, err := strconv.ParseUint(value, 10, 63)
-		return stream.StartPosition{Kind: stream.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
+		return replay.StartPosition{Kind: replay.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
 	case "time":
 		t, err := time.Parse(time.RFC3339Nano, value)
 		// Accept only the years in which a time can be represented as an int64 of Unix nanoseconds.
-		return stream.StartPosition{Kind: stream.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
+		return replay.StartPosition{Kind: replay.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
 	case "age":
 		age, ok := parseAge(value)
-		return stream.StartPosition{Kind: stream.StartAge, Age: age}, ok
+		return replay.StartPosition{Kind: replay.StartAge, Age: age}, ok
 	}
 	return start, false
 }

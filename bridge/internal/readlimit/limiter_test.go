@@ -1,4 +1,4 @@
-package stream
+package readlimit
 
 import (
 	"slices"
@@ -13,13 +13,13 @@ import (
 // end must expire after backlogTurnTimeout.
 func TestBulkReadersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, stop := make(backlogReadLimiter, 1), make(chan struct{})
+		b, stop := make(Limiter, 1), make(chan struct{})
 		var mu sync.Mutex
 		var admittedReaders []int // guarded by mu
-		var endTurn func()        // guarded by mu; the function that AwaitBacklogTurn returned most recently
+		var endTurn func()        // guarded by mu; the function that AwaitTurn returned most recently
 		for i := range 4 {
 			go func() {
-				if endGrantedTurn := b.AwaitBacklogTurn(nil, stop); endGrantedTurn != nil {
+				if endGrantedTurn := b.AwaitTurn(nil, stop); endGrantedTurn != nil {
 					mu.Lock()
 					admittedReaders, endTurn = append(admittedReaders, i), endGrantedTurn
 					mu.Unlock()

@@ -1,4 +1,7 @@
-package stream
+// Package replay describes where a subscription to stored topics begins.
+//
+// This package is not a supported API and may change in any release.
+package replay
 
 import (
 	"strconv"

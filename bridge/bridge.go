@@ -11,6 +11,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/clusterlock"
+	"github.com/natstomp/natstomp/bridge/livetopic"
+	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -75,13 +77,14 @@ type Bridge struct {
 	log *slog.Logger
 
 	// The following fields hold the state of each kind of destination, such as topics and queues.
-	topicFanout *topicFanout
+	liveTopics  *livetopic.Hub
 	queues      *queueManager
 	storeStream *topicStream // the stream behind /topic-store
 	bindings    *bindingResolver
 
 	storedTopics       *storedTopics
 	locker             *clusterlock.Locker
+	pacer              *pacer.Pacer // slows down the publishers of topic messages
 	shareGate          share.Gate
 	hasRecoveredQueues bool // set by Start and read by Stop
 
@@ -93,11 +96,10 @@ type Bridge struct {
 	Warnings *warning.Set
 
 	// Counters reported by Stats.
-	expiredOnSendCount       atomic.Uint64 // messages that had already expired when they were sent
-	missingStreamCount       atomic.Uint64 // streams that were missing from the store at startup
-	deletedQueueCount        atomic.Uint64
-	droppedGroupMessageCount atomic.Uint64
-	trimmedMessageCount      atomic.Uint64
+	expiredOnSendCount  atomic.Uint64 // messages that had already expired when they were sent
+	missingStreamCount  atomic.Uint64 // streams that were missing from the store at startup
+	deletedQueueCount   atomic.Uint64
+	trimmedMessageCount atomic.Uint64
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -115,9 +117,10 @@ func New(cfg Config) *Bridge {
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 	})
-	b.topicFanout = newTopicFanout(b)
+	b.pacer = pacer.New(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
 	b.queues = newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
+	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
 	b.storedTopics, b.locker = newStoredTopics(b), clusterlock.New(cfg.Broker, b.Streams, cfg.Logger)
 	if cfg.Broker.IsExternal() {
@@ -190,7 +193,7 @@ type Stats struct {
 func (b *Bridge) Stats() Stats {
 	s := Stats{
 		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
-		DroppedGroupMessages: b.droppedGroupMessageCount.Load(), DroppedDurableMessages: b.storedTopics.trimmer.DroppedCount(),
+		DroppedGroupMessages: b.liveTopics.DroppedGroupMessageCount(), DroppedDurableMessages: b.storedTopics.trimmer.DroppedCount(),
 		TrimmedMessages: b.trimmedMessageCount.Load(),
 	}
 	s.ExpiredMessages += b.expiredOnSendCount.Load()

@@ -7,7 +7,7 @@
 //
 // The files are organized by destination:
 //
-//	/topic           topic.go (subscriptions, SENDs that are not stored), topic_group.go (x-group),
+//	/topic           topic.go (SENDs that are not stored), package livetopic (subscriptions, x-group),
 //	                 stored_topics*.go (topics that are also stored in a stream)
 //	/topic-store     topic_stream*.go, durable.go (durable subscriptions, also on /topic)
 //	/queue           queue.go (lookup, SUBSCRIBE), queue_config.go (stream and consumer settings), queue_create.go,

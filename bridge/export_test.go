@@ -42,14 +42,6 @@ func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body [
 	return b.NewSender().SendTopic(route, headers, body, senderConnID, nil)
 }
 
-// Dispatch delivers a message to the receivers of its subject, bypassing NATS.
-func (b *Bridge) Dispatch(m *nats.Msg) {
-	b.topicFanout.mu.Lock()
-	t := b.topicFanout.topicsBySubject[m.Subject]
-	b.topicFanout.mu.Unlock()
-	t.dispatch(m)
-}
-
 // ExpireQueue deletes a known queue as if it had expired, unless it is in use.
 func (b *Bridge) ExpireQueue(channel string) error {
 	q := b.queues.table.Get(channel)

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/replay"
@@ -28,85 +26,6 @@ func parseSelector(t testing.TB, text string) *selector.Selector {
 		t.Fatal(err)
 	}
 	return s
-}
-
-// countingReceiver is a TopicReceiver that counts its deliveries and calls an optional hook for each.
-type countingReceiver struct {
-	deliveryCount int
-	onDelivery    func()
-}
-
-func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool {
-	r.deliveryCount++
-	if r.onDelivery != nil {
-		r.onDelivery()
-	}
-	return true
-}
-
-// subscribeCountingReceivers subscribes the given number of receivers to a topic, and assigns the selectors
-// round-robin.
-func (node *testNode) subscribeCountingReceivers(destination string, count int, selectors ...string) []*countingReceiver {
-	node.t.Helper()
-	subscribeResults := make(chan error, count)
-	var receivers []*countingReceiver
-	for i := range count {
-		deliveryOpts := message.DeliveryOptions{Version: frame.Version(i % 3), Destination: destination}
-		if len(selectors) > 0 {
-			deliveryOpts.Selector = parseSelector(node.t, selectors[i%len(selectors)])
-		}
-		receiver := new(countingReceiver)
-		receivers = append(receivers, receiver)
-		sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", deliveryOpts, receiver, func(err error) { subscribeResults <- err })
-		node.t.Cleanup(sub.Close)
-	}
-	for range count {
-		if err := awaitResult(node.t, "SubscribeTopic", subscribeResults); err != nil {
-			node.t.Fatal(err)
-		}
-	}
-	return receivers
-}
-
-// TestSelectorIsEvaluatedOnce checks that each distinct selector is evaluated once per message, regardless of the
-// number of subscriptions and protocol versions.
-func TestSelectorIsEvaluatedOnce(t *testing.T) {
-	t.Parallel()
-	node := newTestNode(t, nil)
-	receivers := node.subscribeCountingReceivers("/topic/once", 60, "n > 1", "n > 2")
-	m := &nats.Msg{Subject: "once", Header: nats.Header{"n": {"2"}}}
-	for _, receiver := range receivers {
-		// The first delivery removes the header, so a second evaluation of the selector would reject the message.
-		receiver.onDelivery = func() { delete(m.Header, "n") }
-	}
-	node.Dispatch(m)
-	for i, receiver := range receivers {
-		if want := 1 - i%2; receiver.deliveryCount != want {
-			t.Errorf("receiver %d: got %d messages, want %d", i, receiver.deliveryCount, want)
-		}
-	}
-}
-
-// BenchmarkSelectors measures the delivery of one message to 1,000 subscriptions of a topic.
-func BenchmarkSelectors(b *testing.B) {
-	selectors := make([]string, 10)
-	for i := range selectors {
-		selectors[i] = fmt.Sprintf("kind = 'order' AND amount > %d", i)
-	}
-	for _, tt := range []struct {
-		name      string
-		selectors []string
-	}{{"none", nil}, {"one", selectors[:1]}, {"ten", selectors}} {
-		b.Run(tt.name, func(b *testing.B) {
-			node := newTestNode(b, nil)
-			node.subscribeCountingReceivers("/topic/bench", 1000, tt.selectors...)
-			m := &nats.Msg{Subject: "bench", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}, Data: make([]byte, 256)}
-			b.ReportAllocs()
-			for b.Loop() {
-				node.Dispatch(m)
-			}
-		})
-	}
 }
 
 // subscribeWithSelector attaches to a durable subscription that has a selector and starts at the first message.

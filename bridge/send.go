@@ -124,7 +124,7 @@ func (s *Send) natsMessage(subject string, now time.Time) *nats.Msg {
 		message.SetID(m, id)
 	}
 	if s.Origin != "" {
-		message.SetHeader(m, originHeader, s.Origin)
+		message.SetHeader(m, message.OriginHeader, s.Origin)
 	}
 	return m
 }
@@ -202,7 +202,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 		}
 		switch {
 		case err == nil && sends[0].Route.Pattern == router.Events:
-			b.topicFanout.pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
+			b.pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
 			return
 		case err == nil:
 			batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...)

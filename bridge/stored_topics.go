@@ -28,10 +28,6 @@ const (
 	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of the TOPICS or
 	// DURABLE_TOPICS stream.
 	topicsChangedSubject = "_natstomp.stored_topics"
-	// republishedHeader marks a topic message that is published a second time because the stream may not have stored
-	// the first copy. Non-durable subscribers have already received the first copy, so they skip a message with this
-	// header.
-	republishedHeader = "Nats-Stomp-Repeat"
 )
 
 var (
@@ -477,10 +473,10 @@ func (t *storedTopics) pruneSubjects() {
 	}
 }
 
-// markAsRepublished returns a copy of m with republishedHeader set.
+// markAsRepublished returns a copy of m with message.RepublishedHeader set.
 func markAsRepublished(m *nats.Msg) *nats.Msg {
 	msgCopy := *m
 	msgCopy.Header = maps.Clone(m.Header)
-	message.SetHeader(&msgCopy, republishedHeader, "1")
+	message.SetHeader(&msgCopy, message.RepublishedHeader, "1")
 	return &msgCopy
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -87,7 +88,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	})
 	<-gate.blockedWrites
 	type subscriber struct {
-		*bridge.TopicSubscription
+		*livetopic.Subscription
 		receiver        *recordingReceiver
 		subscribeResult chan error
 	}
@@ -96,7 +97,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 		wg.Go(func() {
 			s := subscriber{receiver: newRecordingReceiver(), subscribeResult: make(chan error, 1)}
 			deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/making"}
-			s.TopicSubscription = node.SubscribeTopic(route, "", deliveryOpts, s.receiver, func(err error) { s.subscribeResult <- err })
+			s.Subscription = node.SubscribeTopic(route, "", deliveryOpts, s.receiver, func(err error) { s.subscribeResult <- err })
 			joinedSubscribers <- s
 		})
 	}

@@ -27,6 +27,11 @@ const ExpiresHeader = "expires"
 // that connection has a no-local subscription. Clients cannot set it.
 const OriginHeader = "Nats-Stomp-Origin"
 
+// RepublishedHeader marks a topic message that is published a second time because the stream may not have stored
+// the first copy. Non-durable subscribers have already received the first copy, so they skip a message with this
+// header.
+const RepublishedHeader = "Nats-Stomp-Repeat"
+
 const (
 	// DueTimeHeader is the NATS header that holds the earliest delivery time of a delayed message, in milliseconds
 	// since the Unix epoch.

@@ -1,4 +1,4 @@
-package bridge
+package livetopic
 
 import (
 	"sync"
@@ -12,26 +12,26 @@ import (
 
 // queueGroupMember is a topic subscription with an x-group header, which maps to a NATS queue group. NATS delivers each
 // message to one member only, so the messages in flight to a member that leaves are lost. They are counted in
-// Stats.DroppedGroupMessages.
+// Hub.DroppedGroupMessageCount.
 type queueGroupMember struct {
-	b        *Bridge
-	receiver TopicReceiver
+	hub      *Hub
+	receiver fanout.Receiver
 
 	mu      sync.Mutex
 	hasLeft bool               // guarded by mu
 	sub     *nats.Subscription // guarded by mu; nil before subscribing and after leaving
 }
 
-// joinQueueGroup adds r to the queue group on the route's subject. See SubscribeTopic for the callback.
-func (b *Bridge) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *queueGroupMember {
-	m := &queueGroupMember{b: b, receiver: r}
-	t := &topic{fanout: b.topicFanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: fanout.New(b.cfg.Router)}
+// joinQueueGroup adds r to the queue group on the route's subject. See Subscribe for the callback.
+func (h *Hub) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r fanout.Receiver, onSubscribed func(error)) *queueGroupMember {
+	m := &queueGroupMember{hub: h, receiver: r}
+	t := &topic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: fanout.New(h.cfg.Router)}
 	t.receivers.Add(deliveryOpts, m)
 	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
 	// member on /topic/> also matches requests, exchanges and internal subjects, and drops their messages. The prefixes
 	// keep it out of the groups that are meant to receive those messages.
 	prefix := "natstomp.topic."
-	if b.cfg.Router.IsReserved(route.Subject) {
+	if h.cfg.Router.IsReserved(route.Subject) {
 		prefix = "natstomp.exchange."
 	}
 	sub := t.listen(prefix+queueGroup, onSubscribed)
@@ -46,13 +46,13 @@ func (b *Bridge) joinQueueGroup(route router.Route, queueGroup string, deliveryO
 	return m
 }
 
-// DeliverTopic implements TopicReceiver. If the receiver is closed, the member leaves the group at once, so that NATS
+// DeliverTopic implements fanout.Receiver. If the receiver is closed, the member leaves the group at once, so that NATS
 // sends later messages to the other members.
 func (m *queueGroupMember) DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) bool {
 	if m.receiver.DeliverTopic(frameTail, isBufferShared, senderConnID) {
 		return true
 	}
-	m.b.droppedGroupMessageCount.Add(1)
+	m.hub.droppedGroupMessageCount.Add(1)
 	m.leave()
 	return false
 }

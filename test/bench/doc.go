@@ -7,6 +7,8 @@
 // if it is installed. All servers store their messages on the same disk. When the benchmark runs as root, it creates a
 // dedicated ext4 file system for them.
 //
+// BenchmarkDispatch compares queues that use selectors, message groups or priorities with plain queues.
+//
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //
 // If taskset and two cores are available, the server runs on core 0 and the clients on core 1. The first line of the

@@ -24,25 +24,33 @@ type queueLoad struct {
 	maxInFlight   int // maximum number of outstanding receipts or PubAcks
 	consumerCount int
 	prefetch      int // maximum number of unacked messages per consumer
+
+	// The following fields are optional, and only the STOMP clients use them. Consumers are numbered from 0.
+	sendHeaders      []string // extra header lines of equal length, which the messages use in turn
+	subscribeHeaders func(consumer int) []string
+	isForConsumer    func(consumer int, commandAndHeaders []byte) bool
 }
 
 // BenchmarkQueue measures the throughput of a queue. One producer keeps a fixed number of messages unconfirmed, and the
 // consumers ack every message. The nats.go clients use a stream and a durable consumer that natstomp created.
 func BenchmarkQueue(b *testing.B) {
 	srv := getServer(b)
-	for _, load := range []queueLoad{{"window=100", 100, 1, 500}, {"window=100,consumers=4", 100, 4, 64}, {"window=1", 1, 1, 500}} {
+	for _, load := range []queueLoad{
+		{name: "window=100", maxInFlight: 100, consumerCount: 1, prefetch: 500},
+		{name: "window=100,consumers=4", maxInFlight: 100, consumerCount: 4, prefetch: 64},
+		{name: "window=1", maxInFlight: 1, consumerCount: 1, prefetch: 500},
+	} {
 		b.Run(load.name, func(b *testing.B) { benchQueue(b, srv, load) })
 	}
 }
 
-func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
-	defer limitGOMAXPROCS()()
-	pipelines := newQueuePipelines(b, srv, "bench", load)
+// measureQueues runs the pipelines in turns, after a warm-up. It returns the results and the server's CPU cost of each.
+func measureQueues(b *testing.B, srv *testserver.Server, maxInFlight int, pipelines []*queuePipeline) ([]queueResults, []cpuCost) {
 	results := make([]queueResults, len(pipelines))
 	cpuCosts := make([]cpuCost, len(pipelines))
 	measurePipeline := func(i int, d time.Duration) {
 		cpuBefore := srv.CPUTime()
-		sentCount, err := pipelines[i].produceAndConsume(load.maxInFlight, d, &results[i])
+		sentCount, err := pipelines[i].produceAndConsume(maxInFlight, d, &results[i])
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -62,6 +70,12 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 			b.Fatal(err)
 		}
 	}
+	return results, cpuCosts
+}
+
+func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
+	defer limitGOMAXPROCS()()
+	results, cpuCosts := measureQueues(b, srv, load.maxInFlight, newQueuePipelines(b, srv, "bench", load))
 	stompResults, natsGoResults := &results[0], &results[1]
 	b.ReportMetric(median(stompResults.storeRates), "receipts/s")
 	b.ReportMetric(median(stompResults.consumeRates), "consumed/s")
@@ -197,21 +211,25 @@ func (q *queuePipeline) waitForEmptyStream() error {
 // with prefix.
 func newQueuePipelines(b *testing.B, srv *testserver.Server, prefix string, load queueLoad) []*queuePipeline {
 	b.Helper()
-	var pipelines []*queuePipeline
-	for _, client := range []struct {
-		name    string
-		connect func(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error
-	}{{"natstomp", connectSTOMPQueue}, {"nats.go", connectNATSGoQueue}} {
-		q := &queuePipeline{pipeline: newPipeline(client.name)}
-		q.storedCounter, q.consumedCounter = q.addCounter(), q.addCounter()
-		b.Cleanup(q.close)
-		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.maxInFlight, load.consumerCount, client.name)
-		if err := client.connect(q, srv, channel, load); err != nil {
-			b.Fatalf("%s: %v", q.name, err)
-		}
-		pipelines = append(pipelines, q)
+	return []*queuePipeline{
+		newQueuePipeline(b, srv, "natstomp", prefix, load, connectSTOMPQueue),
+		newQueuePipeline(b, srv, "nats.go", prefix, load, connectNATSGoQueue),
 	}
-	return pipelines
+}
+
+// queueConnector connects the producer and consumers of q to a queue.
+type queueConnector func(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error
+
+// newQueuePipeline connects one pipeline. The name of its queue consists of prefix, the size of the load, and name.
+func newQueuePipeline(b *testing.B, srv *testserver.Server, name, prefix string, load queueLoad, connect queueConnector) *queuePipeline {
+	b.Helper()
+	q := &queuePipeline{pipeline: newPipeline(name)}
+	q.storedCounter, q.consumedCounter = q.addCounter(), q.addCounter()
+	b.Cleanup(q.close)
+	if err := connect(q, srv, fmt.Sprintf("%s.%d.%d.%s", prefix, load.maxInFlight, load.consumerCount, name), load); err != nil {
+		b.Fatalf("%s: %v", name, err)
+	}
+	return q
 }
 
 // openStream opens a new NATS connection and sets q.stream to the stream of an existing queue.
@@ -233,14 +251,20 @@ func (q *queuePipeline) openStream(srv *testserver.Server, channel string, opts 
 // connectSTOMPQueue connects the producer and consumers of q to a queue over STOMP.
 func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error {
 	destination := "/queue/" + channel
-	for range load.consumerCount {
-		consumer, err := dialSTOMP(srv.TCPAddr, "id", "0", "destination", destination, "ack", "client-individual",
-			"prefetch-count", strconv.Itoa(load.prefetch))
+	for i := range load.consumerCount {
+		headers := []string{"id", "0", "destination", destination, "ack", "client-individual", "prefetch-count", strconv.Itoa(load.prefetch)}
+		if load.subscribeHeaders != nil {
+			headers = append(headers, load.subscribeHeaders(i)...)
+		}
+		consumer, err := dialSTOMP(srv.TCPAddr, headers...)
 		if err != nil {
 			return err
 		}
 		q.onClose(func() { _ = consumer.Close() })
-		q.startReader(func() error { return consumeSTOMP(consumer, q.consumedCounter) })
+		isExpected := func(commandAndHeaders []byte) bool {
+			return load.isForConsumer == nil || load.isForConsumer(i, commandAndHeaders)
+		}
+		q.startReader(func() error { return consumeSTOMP(consumer, q.consumedCounter, isExpected) })
 	}
 	producer, err := dialSTOMP(srv.TCPAddr)
 	if err != nil {
@@ -248,10 +272,30 @@ func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string,
 	}
 	q.onClose(func() { _ = producer.Close() })
 	q.startReader(func() error { return countReceipts(producer, q.storedCounter) })
-	// All SEND frames use the same receipt ID, because the benchmark only counts the receipts.
-	q.send = roundRobinSender([]net.Conn{producer}, encodeSendFrames(load.maxInFlight, destination, "receipt:1\n"), load.maxInFlight)
+	q.send = newQueueSender(producer, destination, load)
 	_, err = q.openStream(srv, channel)
 	return err
+}
+
+// newQueueSender returns a function that sends n messages in one write, where n is at most load.maxInFlight.
+func newQueueSender(nc net.Conn, destination string, load queueLoad) func(n int) error {
+	headers := load.sendHeaders
+	if len(headers) == 0 {
+		headers = []string{""}
+	}
+	// The frames repeat beyond one cycle of the headers, so that a batch can start anywhere in the cycle.
+	frameCount := len(headers) + load.maxInFlight
+	var frames []byte
+	for i := range frameCount {
+		// All SEND frames use the same receipt ID, because the benchmark only counts the receipts.
+		frames = append(frames, encodeSendFrames(1, destination, headers[i%len(headers)]+"receipt:1\n")...)
+	}
+	next, frameSize := 0, len(frames)/frameCount
+	return func(n int) error {
+		_, err := nc.Write(frames[next*frameSize:][:n*frameSize])
+		next = (next + n) % len(headers)
+		return err
+	}
 }
 
 func countReceipts(nc net.Conn, counter *messageCounter) error {
@@ -268,14 +312,15 @@ func countReceipts(nc net.Conn, counter *messageCounter) error {
 	}
 }
 
-// consumeSTOMP counts and acks every message received on nc. It sends the acks for each read in a single write.
-func consumeSTOMP(nc net.Conn, counter *messageCounter) error {
+// consumeSTOMP counts and acks every message received on nc. It sends the acks for each read in a single write. It
+// fails if isExpected returns false for a message.
+func consumeSTOMP(nc net.Conn, counter *messageCounter, isExpected func(commandAndHeaders []byte) bool) error {
 	var acks []byte
 	invalidMessageCount := 0
 	scanner := newSTOMPScanner()
 	scanner.onMessage = func(commandAndHeaders []byte) {
 		id := headerValue(commandAndHeaders, "\nack:")
-		if id == nil || headerValue(commandAndHeaders, "\nredelivered:") != nil {
+		if id == nil || headerValue(commandAndHeaders, "\nredelivered:") != nil || !isExpected(commandAndHeaders) {
 			invalidMessageCount++
 		}
 		acks = append(append(append(acks, "ACK\nid:"...), id...), "\n\n\x00"...)
@@ -287,7 +332,7 @@ func consumeSTOMP(nc net.Conn, counter *messageCounter) error {
 			return err
 		}
 		if invalidMessageCount > 0 {
-			return errors.New("received a MESSAGE that was redelivered or has no ack header")
+			return errors.New("received a MESSAGE that was redelivered, has no ack header or is for another consumer")
 		}
 		if _, err := nc.Write(acks); err != nil {
 			return err

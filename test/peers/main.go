@@ -13,6 +13,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"syscall"
 	"time"
@@ -24,6 +25,7 @@ import (
 var (
 	runDuration = flag.Duration("duration", 4*time.Second, "length of each run")
 	runCount    = flag.Int("runs", 3, "number of measured runs of each workload, after one warm-up run")
+	nameFilter  = flag.String("only", "", "run only the workloads whose names match this regular expression, and print the results without changing any file")
 )
 
 // broker describes how to start one of the compared brokers.
@@ -37,23 +39,29 @@ type runningBroker struct {
 	tcpAddress   string
 	webSocketURL string // empty if the broker has no WebSocket listener
 	stop         func() error
+
+	hasSelectorsAndGroups bool // whether queues support selectors and message groups over STOMP
 }
 
 var brokers = []broker{
 	{"natstomp", func(dir string) (runningBroker, error) {
 		// Package testserver turns off fsync, so restore natstomp's default.
 		s, err := testserver.Launch(dir, "--nats-embedded-durability", "fsync")
-		return runningBroker{s.TCPAddr, s.WebSocketURL, s.Stop}, err
+		return runningBroker{s.TCPAddr, s.WebSocketURL, s.Stop, true}, err
 	}},
 	{"RabbitMQ", func(dir string) (runningBroker, error) { return adaptBroker(judges.StartRabbitMQ(dir)) }},
-	{"ActiveMQ", func(dir string) (runningBroker, error) { return adaptBroker(judges.StartActiveMQ(dir)) }},
+	{"ActiveMQ", func(dir string) (runningBroker, error) {
+		b, err := adaptBroker(judges.StartActiveMQ(dir))
+		b.hasSelectorsAndGroups = true
+		return b, err
+	}},
 }
 
 func adaptBroker(b *judges.Broker, err error) (runningBroker, error) {
 	if err != nil {
 		return runningBroker{}, err
 	}
-	return runningBroker{b.Address(), b.WebSocketURL(), b.Stop}, nil
+	return runningBroker{tcpAddress: b.Address(), webSocketURL: b.WebSocketURL(), stop: b.Stop}, nil
 }
 
 // brokerResults holds the measurements of one broker.
@@ -81,23 +89,34 @@ func run() error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	defer testserver.Clean()
-	r := report{workloads: workloads, runCount: *runCount, runDuration: *runDuration, date: time.Now()}
-	var err error
+	filter, err := regexp.Compile(*nameFilter)
+	if err != nil {
+		return fmt.Errorf("-only: %w", err)
+	}
+	r := report{runCount: *runCount, runDuration: *runDuration, date: time.Now()}
+	r.workloads = slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !filter.MatchString(w.name) })
+	if len(r.workloads) == 0 {
+		return errors.New("-only matches no workload")
+	}
 	if r.machine, err = describeMachine(); err != nil {
 		return err
 	}
 	for _, b := range brokers {
-		results, err := measureBroker(ctx, b)
+		results, err := measureBroker(ctx, b, r.workloads)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.name, err)
 		}
 		r.brokers = append(r.brokers, results)
 	}
+	if *nameFilter != "" {
+		_, err := os.Stdout.WriteString(r.page())
+		return err
+	}
 	return r.write(".")
 }
 
-// measureBroker starts b with an empty data directory, runs all workloads, and stops b.
-func measureBroker(ctx context.Context, b broker) (results brokerResults, err error) {
+// measureBroker starts b with an empty data directory, runs the workloads, and stops b.
+func measureBroker(ctx context.Context, b broker, workloads []workload) (results brokerResults, err error) {
 	dir, err := os.MkdirTemp("", "bench-peers-")
 	if err != nil {
 		return results, err

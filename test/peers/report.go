@@ -29,12 +29,16 @@ type report struct {
 
 // write updates the README, the benchmarks page and the chart in the repository at root.
 func (r report) write(root string) error {
-	page := r.table(func(workload) bool { return true }) + "\n" + r.conditions()
 	return errors.Join(
 		replaceResults(filepath.Join(root, "README.md"), r.table(func(w workload) bool { return w.isInReadme })),
-		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), page),
+		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), r.page()),
 		os.WriteFile(filepath.Join(root, "docs", "images", "benchmarks.svg"), []byte(r.chart()), 0o644),
 	)
+}
+
+// page returns the results for the benchmarks page: the table of all workloads, and the conditions.
+func (r report) page() string {
+	return r.table(func(workload) bool { return true }) + "\n" + r.conditions()
 }
 
 func replaceResults(file, results string) error {

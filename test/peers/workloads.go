@@ -41,6 +41,8 @@ var workloads = []workload{
 	{"Topic, 10 subscribers, WebSocket", "deliveries", false, overWebSocket("--pattern topic --subs 10")},
 	{"Persistent queue, 100 sends in flight", "messages", true, overTCP(persistentQueue + " --receipts 100")},
 	{"Persistent queue, 1 send in flight", "messages", true, overTCP(persistentQueue + " --receipts 1")},
+	{"Persistent queue, 100 selectors", "messages", false, selectorLoad.run},
+	{"Persistent queue, 1,000 message groups", "messages", false, groupLoad.run},
 	{"Non-persistent queue", "messages", false, overTCP("--pattern queue")},
 	{"Request/reply through a queue", "requests", false, overTCP("--pattern rpc")},
 	{"Transaction on 1 queue", "commits", false, transactions(commitload.OneSend)},

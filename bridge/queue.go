@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -157,8 +156,6 @@ func (qm *queueManager) lookupOrRegister(route router.Route, owner string) (*que
 	}
 	return qm.table.GetOrAdd(qm.ctx, route.Channel, kind, owner, func() *queue { return qm.newQueue(route.Channel, route.Subject, owner) })
 }
-
-func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
 
 // ensureExists creates the queue's stream and consumer if they are missing. Concurrent callers share one attempt, and a
 // new stream gets the owner and the arguments that the first of them passed.

@@ -35,7 +35,7 @@ func (b *Bridge) QueueDeadLetterTarget(source string, created queueargs.Argument
 	shared := b.cfg.Queues.DeadLetterQueue
 	settings := b.cfg.Queues.Settings(source)
 	channel = cmp.Or(settings.DeadLetterQueue, settings.Arguments(created).DeadLetterQueue, shared)
-	if isDeadLetterChannel(source) || source == shared || source == channel ||
+	if router.IsDeadLetterChannel(source) || source == shared || source == channel ||
 		settings.IsDeadLetterQueue && settings.DeadLetterQueue == "" {
 		return "", false
 	}
@@ -45,7 +45,7 @@ func (b *Bridge) QueueDeadLetterTarget(source string, created queueargs.Argument
 // holdsDeadLetters reports whether the queue must not expire with its messages. A queue that a client has named as a
 // target is recognized by its oldest message. If that cannot be read, the result is true.
 func (qm *queueManager) holdsDeadLetters(ctx context.Context, q *queue) bool {
-	if isDeadLetterChannel(q.channel) {
+	if router.IsDeadLetterChannel(q.channel) {
 		return true
 	}
 	s, err := qm.b.cfg.Broker.JS.Stream(ctx, q.stream.Name)

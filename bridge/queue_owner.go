@@ -33,7 +33,7 @@ func queueKind(channel string, settings QueueSettings) queuetable.Kind {
 	switch {
 	case settings.IsDeclared:
 		return queuetable.Declared
-	case isDeadLetterChannel(channel):
+	case router.IsDeadLetterChannel(channel):
 		return queuetable.DeadLetter
 	}
 	return queuetable.Ordinary

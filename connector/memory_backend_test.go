@@ -12,7 +12,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
@@ -67,7 +66,7 @@ func (*MemoryBackend) Durability() string { return "memory" }
 func (*MemoryBackend) CheckSize(bridge.Send) error { return nil }
 
 func (*MemoryBackend) DeadLetterTarget(source router.Route) (string, bool) {
-	return "", !redo.IsDLQ(source)
+	return "", !source.IsDeadLetterQueue()
 }
 
 // WasCommitted always fails as if NATS were unavailable.

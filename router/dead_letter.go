@@ -8,8 +8,15 @@ const DeadLetterPrefix = deadLetterToken + "."
 
 const deadLetterToken = "dlq"
 
-func isDeadLetterChannel(p Pattern, channel string) bool {
-	return p == Queues && strings.HasPrefix(channel, DeadLetterPrefix)
+// IsDeadLetterChannel reports whether the channel of a queue is that of the dead-letter queue of one destination, such
+// as dlq.orders. It is false for a queue with another name that is only configured to receive dead letters.
+func IsDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
+
+// IsDeadLetterQueue reports whether r is a queue whose channel satisfies IsDeadLetterChannel.
+func (r Route) IsDeadLetterQueue() bool { return isDeadLetterQueue(r.Pattern, r.Channel) }
+
+func isDeadLetterQueue(p Pattern, channel string) bool {
+	return p == Queues && IsDeadLetterChannel(channel)
 }
 
 // CountedLength returns the number of bytes of destination that count towards a length limit. For a dead-letter queue,

@@ -156,7 +156,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	wholePath := path
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
-		if n > maxChannelTokens && (n > maxChannelTokens+1 || !isDeadLetterChannel(pattern, string(b[len(prefix):]))) {
+		if n > maxChannelTokens && (n > maxChannelTokens+1 || !isDeadLetterQueue(pattern, string(b[len(prefix):]))) {
 			return "", false, errTooManyTokens
 		}
 		var token string
@@ -185,7 +185,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 	}
 	// Only the encoding of empty tokens can make a channel longer than its destination.
 	if channel := b[len(prefix):]; len(channel) > maxDestinationLength &&
-		(len(channel) > len(DeadLetterPrefix)+maxDestinationLength || !isDeadLetterChannel(pattern, string(channel))) {
+		(len(channel) > len(DeadLetterPrefix)+maxDestinationLength || !isDeadLetterQueue(pattern, string(channel))) {
 		return "", false, errChannelTooLong
 	}
 	return string(b), hasWildcard, nil
@@ -210,7 +210,7 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWil
 		route.LeadingWildcard = subject[0] == '*' || subject[0] == '>'
 	}
 	r.applyBinding(route)
-	if len(route.Subject) > maxSubjectLength && !isDeadLetterChannel(pattern, route.Channel) {
+	if len(route.Subject) > maxSubjectLength && !isDeadLetterQueue(pattern, route.Channel) {
 		return errSubjectTooLong
 	}
 	return nil

@@ -102,7 +102,7 @@ func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 // formatDestination returns the destination for a channel, or false if the channel cannot be written as one.
 func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
 	maxLength := maxDestinationLength
-	if isDeadLetterChannel(p, channel) {
+	if isDeadLetterQueue(p, channel) {
 		maxLength += len(DeadLetterPrefix)
 	}
 	if !allTokensNonEmpty(channel) || !isValidName(channel, maxLength) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -66,11 +65,6 @@ type DeadLetter struct {
 	hasTargetFailed bool
 	// isFlush marks an entry of FlushDeadLetters, which has no message.
 	isFlush bool
-}
-
-// IsDLQ reports whether route is the dead-letter queue of one destination, such as /queue/dlq/orders.
-func IsDLQ(route router.Route) bool {
-	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterPrefix)
 }
 
 // deadLetterBacklog holds the messages that wait to be dead-lettered. Each owner has its own list and goroutine, so

@@ -55,7 +55,7 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 	}
 	target, hasTarget := l.cfg.Bridge.QueueDeadLetterTarget(channel, arguments)
 	switch {
-	case IsDLQ(queue):
+	case queue.IsDeadLetterQueue():
 		err = l.redriveFrom(ctx, queue.Channel, strings.TrimPrefix(queue.Channel, bridge.DeadLetterPrefix), &result)
 		return result, err
 	case !hasTarget:

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/queueargs"
@@ -74,7 +73,7 @@ func DeadLetterPath(f *frame.Frame, queue *router.Route, r *router.Router, excha
 		return nil, nil
 	case !hasExchange:
 		return nil, clienterr.Newf("header x-dead-letter-routing-key requires x-dead-letter-exchange, which may be empty")
-	case strings.HasPrefix(queue.Channel, router.DeadLetterPrefix):
+	case router.IsDeadLetterChannel(queue.Channel):
 		return nil, clienterr.Newf("header x-dead-letter-exchange cannot be used with a dead-letter queue, whose messages are not moved again")
 	}
 	key = cmp.Or(key, queue.Channel) // By default a dead letter keeps its routing key, which is the name of its queue.

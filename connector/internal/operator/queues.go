@@ -285,7 +285,7 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", result.MovedCount)
 	}
 	_, hasTarget := o.bridge.DeadLetterTarget(route)
-	isShared := !hasTarget && !redo.IsDLQ(route)
+	isShared := !hasTarget && !route.IsDeadLetterQueue()
 	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, IsShared: isShared, HasMore: result.HasMoreMessages}, err
 }
 

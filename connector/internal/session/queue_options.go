@@ -6,7 +6,6 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -62,7 +61,7 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	}
 	// These arguments discard or reject the messages of other clients. A dead-letter queue is usually created long
 	// after its source, so a producer could otherwise destroy the dead letters of a queue that is in use.
-	if wanted != (queueargs.Arguments{}) && may(authz.Write) && (!redo.IsDLQ(*route) || may(authz.Read)) {
+	if wanted != (queueargs.Arguments{}) && may(authz.Write) && (!route.IsDeadLetterQueue() || may(authz.Read)) {
 		request.Arguments = wanted
 	}
 	if len(path) > 0 {

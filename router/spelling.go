@@ -8,7 +8,7 @@ import (
 )
 
 // refusal returns the reason for rejecting a destination that rule refuses.
-func refusal(rule *compat.Rule) error { return errors.New(strings.ReplaceAll(rule.Text, "`", "")) }
+func refusal(rule *compat.Rule) error { return errors.New(rule.PlainText()) }
 
 // standardPath removes the leading slash from a destination that has no spaces around it, and replaces the spellings of
 // other brokers with those of natstomp. isBare reports whether the result is a name without any slash. standardPath

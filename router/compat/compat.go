@@ -192,6 +192,9 @@ func Find(situation Scope, header, value []byte) *Rule {
 	return OtherHeader
 }
 
+// PlainText returns r.Text without the backquotes of Markdown, for use in an ERROR.
+func (r *Rule) PlainText() string { return strings.ReplaceAll(r.Text, "`", "") }
+
 func (r *Rule) appliesTo(value []byte) bool {
 	return len(r.Values) == 0 || slices.ContainsFunc(r.Values, func(v string) bool { return equalFold(v, value) })
 }

@@ -196,7 +196,7 @@ func TestConditionalRows(t *testing.T) {
 				t.Fatal(err)
 			}
 			if rule.Handling == compat.Refused {
-				server.WaitForLog(t, jsonText(plainText(rule)))
+				server.WaitForLog(t, jsonText(rule.PlainText()))
 			} else {
 				server.WaitForLog(t, jsonText(rule.Text))
 			}

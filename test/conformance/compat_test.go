@@ -60,9 +60,6 @@ func headerRules() (rules []*compat.Rule) {
 	return rules
 }
 
-// plainText returns the text of a row as it appears in an ERROR.
-func plainText(rule *compat.Rule) string { return strings.ReplaceAll(rule.Text, "`", "") }
-
 // tableWalker runs generated scripts on one server.
 type tableWalker struct {
 	server      *testserver.Server
@@ -109,7 +106,7 @@ func (w *tableWalker) checkOutcome(t *testing.T, rule *compat.Rule, s situation,
 		if slices.Contains(compat.Destinations, rule) {
 			subject = "destination"
 		}
-		w.run(t, append(steps, fmt.Sprintf("a< ERROR receipt-id:r %q %q", "message:~"+subject, "message:~"+plainText(rule)))...)
+		w.run(t, append(steps, fmt.Sprintf("a< ERROR receipt-id:r %q %q", "message:~"+subject, "message:~"+rule.PlainText()))...)
 		return
 	}
 	steps = append(steps, "a<skip MESSAGE", "a< RECEIPT receipt-id:r", "a drop")

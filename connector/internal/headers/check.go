@@ -1,8 +1,6 @@
 package headers
 
 import (
-	"strings"
-
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
@@ -37,7 +35,7 @@ func Check(f *frame.Frame, situation compat.Scope, warn WarnFunc) error {
 
 // Refuse returns the error for a header of f that rule refuses.
 func Refuse(f *frame.Frame, rule *compat.Rule, header string) error {
-	return clienterr.Newf("header %s on %s is not supported; %s", header, f.Command, strings.ReplaceAll(rule.Text, "`", ""))
+	return clienterr.Newf("header %s on %s is not supported; %s", header, f.Command, rule.PlainText())
 }
 
 // Lookup returns the value of a header or, if f does not have it, of the first of its aliases that f has. spelling is

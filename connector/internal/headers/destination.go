@@ -2,7 +2,6 @@ package headers
 
 import (
 	"bytes"
-	"strings"
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -103,5 +102,5 @@ func CheckDestination(destination []byte, route *router.Route, situation compat.
 
 // RefuseDestination returns the error for a destination that rule refuses.
 func RefuseDestination(rule *compat.Rule, destination []byte) error {
-	return clienterr.Newf("destination %q is not supported; %s", clienterr.Sanitize(destination), strings.ReplaceAll(rule.Text, "`", ""))
+	return clienterr.Newf("destination %q is not supported; %s", clienterr.Sanitize(destination), rule.PlainText())
 }

@@ -216,7 +216,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			MaxAge:        s.cfg.Store.MaxAge,
 			MaxBytes:      int64(s.cfg.Store.MaxBytes),
 			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">",
-			Topics:        resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
+			Topics:        s.env.StoredTopics,
 			AllowDurable:  s.newDurableTopicFilter(),
 			MaxDurables:   s.cfg.Limits.Durables,
 		},

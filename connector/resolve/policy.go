@@ -26,12 +26,9 @@ func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destin
 	if action == authz.Write {
 		routeUse = router.Send
 	}
-	route, err := r.Parse(router.TrimOptions(destination), routeUse)
+	route, err := exchanges.ParseDestination(r, destination, routeUse)
 	if err != nil || route.Pattern.IsPrivate() {
 		return "", route.Channel, err
-	}
-	if routeUse == router.Subscribe {
-		route = exchanges.SubscriptionRoute(r, route)
 	}
 	return route.Pattern.String(), route.Channel, nil
 }

@@ -84,15 +84,20 @@ func Compile(r *router.Router, specs []Spec) (Set, error) {
 	return set, set.checkCycles()
 }
 
-// SubscriptionRoute returns the route that a subscription to route listens on. A subscription without a key to a fanout
-// exchange receives all keys, like a binding without a key. Any other route is returned unchanged.
-func (s Set) SubscriptionRoute(r *router.Router, route router.Route) router.Route {
+// ParseDestination returns the route of a destination header, which may end in options (see router.TrimOptions). A
+// subscription without a key to a fanout exchange receives all keys, like a binding without a key. The errors are those
+// of r.Parse.
+func (s Set) ParseDestination(r *router.Router, destination string, use router.Use) (router.Route, error) {
+	route, err := r.Parse(router.TrimOptions(destination), use)
+	if err != nil || use != router.Subscribe {
+		return route, err
+	}
 	if name, key, ok := router.ExchangeOf(route); ok && key == "" && s[name] != nil && s[name].Type == "fanout" {
 		if allKeys, err := r.Parse("/exchange/"+name+"/#", router.Subscribe); err == nil {
-			return allKeys
+			return allKeys, nil
 		}
 	}
-	return route
+	return route, nil
 }
 
 // matchesBinding reports whether a routing key matches the key of a binding. An omitted binding key, which only a

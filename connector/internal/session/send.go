@@ -206,12 +206,9 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit && router.CountedLength(string(destination)) > limit {
 		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
-	route, err := c.env.Router.Parse(router.TrimOptions(string(destination)), use)
+	route, err := c.env.Exchanges.ParseDestination(c.env.Router, string(destination), use)
 	if err != nil {
 		return route, err
-	}
-	if use == router.Subscribe {
-		route = c.env.Exchanges.SubscriptionRoute(c.env.Router, route)
 	}
 	if use == router.Subscribe && !c.env.RPC.StompResponders &&
 		(route.Pattern == router.Commands || route.Pattern == router.Queries) {

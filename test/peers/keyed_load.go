@@ -112,8 +112,9 @@ func (l keyedLoad) send(conn *stompclient.Conn, queue string, duration time.Dura
 	for start := time.Now(); ; confirmedCount++ {
 		for ; sentCount-confirmedCount < maxSendsInFlight && time.Since(start) < duration; sentCount++ {
 			key := rand.IntN(l.keyCount)
-			frame = fmt.Appendf(frame[:0], "SEND\ndestination:%s\npersistent:true\n%s:key%d\nposition:%d\nreceipt:%d\ncontent-length:%d\n\n%s\x00",
-				queue, l.keyHeader, key, sentPerKey[key], sentCount, len(body), body)
+			// The receivers read the key from a second header, because ActiveMQ omits JMSXGroupID from a MESSAGE.
+			frame = fmt.Appendf(frame[:0], "SEND\ndestination:%s\n%s:key%d\nkey:%[3]d\nposition:%d\n", queue, l.keyHeader, key, sentPerKey[key])
+			frame = fmt.Appendf(frame, "persistent:true\nreceipt:%d\ncontent-length:%d\n\n%s\x00", sentCount, len(body), body)
 			sentPerKey[key]++
 			if err := conn.Write(frame); err != nil {
 				return 0, err
@@ -136,7 +137,7 @@ func receiveAndAck(conn *stompclient.Conn, receiver int, checker *deliveryChecke
 		if err != nil {
 			return err
 		}
-		key, keyErr := strconv.Atoi(strings.TrimPrefix(message.Get(checker.load.keyHeader), "key"))
+		key, keyErr := strconv.Atoi(message.Get("key"))
 		position, positionErr := strconv.Atoi(message.Get("position"))
 		if err := errors.Join(keyErr, positionErr); err != nil {
 			return fmt.Errorf("%s: %w", message, err)

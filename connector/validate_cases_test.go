@@ -299,7 +299,11 @@ func invalidQueueCases() []invalidCase {
 		}, wantErrorPaths("queues.auto_delete[3]", "queues.auto_delete[4]", "queues.auto_delete[5]", "queues.auto_delete[6]", "queues.auto_delete[7]", "queues.auto_delete[8]", "queues.auto_delete[9]")},
 		{"empty setting", withQueueSetting(connector.QueueSetting{}), wantErrorPaths(settingPath + ".queue")},
 		{"setting for a bad queue", withQueueSetting(connector.QueueSetting{Queue: "a\tb"}), wantErrorPaths(settingPath + ".queue")},
-		{"exclusive and prioritized", withQueueSetting(connector.QueueSetting{Queue: "a", Exclusive: true, Prioritized: true}), wantErrorPaths(settingPath + ".prioritized")},
+		{"negative max priority", withQueueSetting(connector.QueueSetting{Queue: "a", MaxPriority: -1}), wantErrorPaths(settingPath + ".max_priority")},
+		{"max priority", withQueueSetting(connector.QueueSetting{Queue: "a", MaxPriority: 256}), wantErrorPaths(settingPath + ".max_priority")},
+		{"no dispatch window", func(c *connector.Config) { c.Queues.DispatchWindow = 0 }, wantErrorPaths("queues.dispatch_window")},
+		{"dispatch window", func(c *connector.Config) { c.Queues.DispatchWindow = 100_001 }, wantErrorPaths("queues.dispatch_window")},
+		{"dispatch memory", func(c *connector.Config) { c.Queues.DispatchMemory = 1<<20 - 1 }, wantErrorPaths("queues.dispatch_memory")},
 		{"setting with all fields invalid", withQueueSetting(connector.QueueSetting{Queue: "a", AckTimeout: -1, MaxDeliveries: -1, MaxBytes: 5, MaxAge: time.Millisecond, MaxLength: -1, MaxLengthBytes: -2, Overflow: "drop", Expires: -1}), wantErrorPaths(
 			settingPath+".ack_timeout", settingPath+".max_deliveries", settingPath+".max_bytes", settingPath+".max_age",
 			settingPath+".max_length", settingPath+".max_length_bytes", settingPath+".overflow", settingPath+".expires",

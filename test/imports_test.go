@@ -50,7 +50,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/compatlog": {"connector/internal/admin", "connector/internal/clienterr", "router/compat"},
 	"connector/internal/headers": {
-		"bridge/queueargs", "router/exchange",
+		"bridge/message", "bridge/queueargs", "router/exchange",
 		"bridge", "bridge/stream", "connector/config", "connector/frame", "connector/internal/clienterr", "router",
 		"router/compat",
 		"bridge/replay",

@@ -51,6 +51,9 @@ type Reader struct {
 	lastSeq           uint64 // the stream's last sequence when browsing started
 	numDelivered      int    // number of messages delivered
 	supportsDirectGet bool   // the stream supports Direct Get, which can read in batches
+	// candidates are the messages of the current page that wait for the selector, and candidateBytes is their size.
+	candidates     []candidate
+	candidateBytes int
 }
 
 // Config configures a Reader. All fields are required except FirstSequence and Limit.
@@ -65,7 +68,7 @@ type Config struct {
 	FirstSequence uint64
 	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
-	// DeliveryOptions determines how the MESSAGE frames are encoded.
+	// DeliveryOptions determines which messages are delivered, and how their MESSAGE frames are encoded.
 	DeliveryOptions message.DeliveryOptions
 	Receiver        Receiver
 }
@@ -144,6 +147,9 @@ func (r *Reader) browse() error {
 		if hasMore, err = r.readPage(st); err != nil {
 			return err
 		}
+		if err := r.deliverMatches(); err != nil {
+			return err
+		}
 	}
 	return r.deliverEndFrame()
 }
@@ -179,6 +185,9 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 		return true, stream.ErrStopped
 	}
 	defer releaseReadPermit()
+	if r.DeliveryOptions.SelectorAccount().IsCongested() {
+		return true, nil // The messages would only wait in memory. deliverMatches pauses before the next attempt.
+	}
 	// If an outage makes Retry call this function again, reading resumes after the last delivered message.
 	err = r.Client.Retry(func(ctx context.Context) error {
 		if r.supportsDirectGet {
@@ -189,7 +198,7 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 		// Fetch messages one by one from the stream's leader. This is necessary even after Direct Get has found no more
 		// messages, because a replica that lacks the newest messages may have responded.
 		hasMore = true
-		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.FreeBytes() > 0 && !r.isAtMessageLimit(); numRequests++ {
+		for numRequests := 0; hasMore && err == nil && numRequests < stream.MaxPageMessages && r.Receiver.FreeBytes() > r.candidateBytes && !r.isAtMessageLimit(); numRequests++ {
 			hasMore, err = r.readNextMessage(ctx, st)
 		}
 		return err
@@ -222,8 +231,8 @@ func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) erro
 	return nil
 }
 
-// deliver passes m to the receiver unless it has expired or the client may not read it. It returns false if the
-// receiver accepts no more messages.
+// deliver passes m to the receiver unless it has expired or the client may not read it. If there is a selector, it
+// leaves m to deliverMatches. It returns false if the receiver accepts no more messages.
 func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
@@ -236,6 +245,15 @@ func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	if due := message.DueTimeMillis(m.Header); due > now {
 		meta.DueAtMillis = due
 	}
+	if r.DeliveryOptions.Selector != nil {
+		r.candidates, r.candidateBytes = append(r.candidates, candidate{m, meta}), r.candidateBytes+m.Size()
+		return true
+	}
+	return r.deliverFrame(m, &meta)
+}
+
+// deliverFrame encodes m and passes it to the receiver. It returns false if the receiver accepts no more messages.
+func (r *Reader) deliverFrame(m *nats.Msg, meta *message.Metadata) bool {
 	r.numDelivered++
-	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination, m, &meta))
+	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination, m, meta))
 }

@@ -27,7 +27,7 @@ type BatchRequest struct {
 // server has no further messages. That server may be a lagging replica.
 func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
 	params := BatchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.FreeBytes(), stream.MaxPageBytes)}
-	if r.Limit > 0 {
+	if r.Limit > 0 && r.DeliveryOptions.Selector == nil {
 		params.MaxMessages = min(params.MaxMessages, r.Limit-r.numDelivered)
 	}
 	return GetBatch(ctx, r.Broker, r.Stream, params, r.lastSeq, r.handleMessage)

@@ -145,5 +145,6 @@ func (a Arguments) DifferingHeaders(other Arguments) (names []string) {
 	add("x-expires", a.Expires > 0 && a.Expires != other.Expires)
 	add("auto-delete", a.AutoDelete && !other.AutoDelete)
 	add("x-dead-letter-exchange", a.DeadLetterQueue != "" && a.DeadLetterQueue != other.DeadLetterQueue)
+	add("x-max-priority", a.MaxPriority > 0 && a.MaxPriority != other.MaxPriority)
 	return names
 }

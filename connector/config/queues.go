@@ -51,10 +51,10 @@ type Queues struct {
 	// queue expires only when it is empty. Default 0.
 	Expires time.Duration `yaml:"expires"`
 	// DispatchWindow is how many waiting messages of one queue natstomp considers when it applies selectors, message
-	// groups and priorities. Default 10000.
+	// groups and priorities. The range is 1 to 100000. Default 10000.
 	DispatchWindow int `yaml:"dispatch_window"`
 	// DispatchMemory limits the memory that the dispatch windows of all queues use on this node. One queue uses at most
-	// half of it. Default 128 MiB.
+	// half of it. The minimum is 1 MiB. Default 128 MiB.
 	DispatchMemory Size `yaml:"dispatch_memory"`
 	// Settings are the overrides for individual queues. Only the first entry that matches a queue applies. If a field
 	// of that entry is omitted or 0, the queue uses the general setting, such as queues.max_bytes.
@@ -87,9 +87,8 @@ type QueueSetting struct {
 	// Exclusive delivers the queue's messages to only one consumer at a time, like a single active consumer in
 	// RabbitMQ. Default false.
 	Exclusive bool `yaml:"exclusive"`
-	// Prioritized delivers each message to the highest-priority consumer that has not reached its prefetch limit. A
-	// consumer sets its priority with the x-priority header. A queue cannot be both prioritized and exclusive. Default
-	// false.
+	// Prioritized applies consumer priorities from the first subscription on. Without it, they apply as soon as a
+	// consumer sends the x-priority header. Default false.
 	Prioritized bool `yaml:"prioritized"`
 	// MaxPriority, from 1 to 255, delivers messages with a higher priority header first. Higher values of that header
 	// count as this one. It takes precedence over a client's x-max-priority. 0 leaves the choice to clients.

@@ -1,31 +1,21 @@
 package compat
 
-// These rows depend on the queue's entry in queues.settings.
-var (
-	QueueNotExclusive = &Rule{
-		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: SubscribeQueue, Handling: Refused, Example: "true",
-		Condition: "the queue is not configured as exclusive",
-		Text:      "set `exclusive` for the queue in `queues.settings`",
-	}
-	QueueNotPrioritized = &Rule{
-		Name: "x-priority", Brokers: RabbitMQ, Scope: SubscribeQueue, Handling: Warned, Example: "5",
-		Condition: "the queue is not configured as prioritized",
-		Text:      "all consumers get equal shares unless you set `prioritized` for the queue in `queues.settings`",
-	}
-)
-
 var dispatchRules = []*Rule{
 	{
 		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: SubscribeTopic | SubscribeDurable | SubscribeReplay | SubscribeUser,
 		Handling: Supported, Example: "a = 1", Text: "delivers only the messages that match",
 	},
 	{
+		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: subscribeAnyQueue | SubscribeBrowser, Handling: Supported, Example: "a = 1",
+		Text: "delivers only the messages that match, and leaves the others in the queue",
+	},
+	{
 		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: SubscribeBoundConsumer, Handling: Refused, Example: "a = 1",
 		Text: "the destination is bound to a NATS consumer, which all its subscribers share",
 	},
 	{
-		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: subscribeAnyQueue | SubscribeBrowser | SubscribeResponder | subscribePrivate,
-		Handling: Refused, Example: "a = 1", Text: "selectors work only on topics, so use one destination for each kind of message",
+		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: SubscribeResponder | subscribePrivate,
+		Handling: Refused, Example: "a = 1", Text: "selectors work only on topics and queues, so use one destination for each kind of message",
 	},
 
 	{
@@ -52,40 +42,52 @@ var dispatchRules = []*Rule{
 	},
 
 	{
-		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: SubscribeQueue, Handling: Supported, Example: "true",
-		Text: "one consumer at a time receives the messages of a queue that is configured as exclusive",
+		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: subscribeAnyQueue, Handling: Supported, OffValue: "false", Example: "true",
+		Text: "one of the consumers with this header receives all messages, and another takes over when it leaves",
 	},
 	{Name: "x-single-active-consumer", Brokers: RabbitMQ, AliasOf: "activemq.exclusive"},
-	QueueNotExclusive,
+
 	{
-		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: SubscribeBoundQueue | SubscribeVirtualTopic, Handling: Refused,
-		OffValue: "false", Example: "true", Text: "bound queues and the queues of virtual topics cannot be exclusive, so use a regular queue",
+		Name: "x-priority", Brokers: RabbitMQ, Scope: subscribeAnyQueue, Handling: Supported, Example: "5",
+		Text: "consumers with a higher value receive messages first; the default is 0, and the value may be negative",
+	},
+	{Name: "activemq.priority", Brokers: ActiveMQ, AliasOf: "x-priority"},
+	{
+		Name: "x-priority", Brokers: RabbitMQ, Scope: Subscribe &^ subscribeAnyQueue, Handling: Warned, OffValue: "0", Example: "5",
+		Text: "only the consumers of a queue have priorities",
 	},
 
 	{
-		Name: "x-priority", Brokers: RabbitMQ, Scope: SubscribeQueue, Handling: Supported, Example: "5",
-		Text: "consumers with a higher priority, from 0 to 9, receive messages first",
+		Name: "x-max-priority", Brokers: RabbitMQ, Scope: SendQueue, Handling: Supported, Example: "10",
+		Text: "makes a new queue deliver messages with a higher `priority` first; the value is the highest priority, up to 255",
 	},
-	{Name: "activemq.priority", Brokers: ActiveMQ, AliasOf: "x-priority"},
-	QueueNotPrioritized,
 	{
-		Name: "x-priority", Brokers: RabbitMQ, Scope: Subscribe &^ SubscribeQueue, Handling: Warned, OffValue: "0", Example: "5",
-		Text: "only regular queues have consumer priorities",
+		Name: "x-max-priority", Brokers: RabbitMQ, Scope: subscribeAnyQueue, Handling: Supported, Example: "10",
+		Text: "works as on SEND, and also applies to an existing queue while it has consumers",
+	},
+	{
+		Name: "x-max-priority", Brokers: RabbitMQ, Scope: SendBoundQueue, Handling: Warned, Example: "10",
+		Text: "a bound queue has no queue arguments, so set the header on SUBSCRIBE",
 	},
 	{
 		Name: "x-max-priority", Brokers: RabbitMQ, Scope: Subscribe | Send, Handling: Warned, OffValue: "0", Example: "10",
-		Text: "messages are delivered in the order of their arrival, so use a separate queue for urgent messages",
+		Text: "only the consumers of a queue receive messages in the order of their priority",
 	},
 
 	{
-		Name: "JMSXGroupID", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue, Handling: Refused, Example: "g",
-		Text: "there are no message groups; use one queue for each group, or an exclusive queue (see `queues.settings`)",
+		Name: "JMSXGroupID", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue, Handling: Supported, Example: "g",
+		Text: "one consumer at a time receives the messages with this value, in order",
 	},
 	{Name: "_AMQ_GROUP_ID", Brokers: Artemis, AliasOf: "JMSXGroupID"},
 	{
 		Name: "JMSXGroupID", Brokers: ActiveMQ | Artemis, Scope: Send &^ sendAnyQueue, Handling: Forwarded, Example: "g",
-		Text: "message groups apply only to queues",
+		Text: "message groups apply only to queues, including the queues of a virtual topic",
 	},
+	{
+		Name: "JMSXGroupSeq", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue, Handling: Supported, Values: []string{"-1"}, Example: "-1",
+		Text: "closes the message's group, so that its next message can go to another consumer",
+	},
+	{Name: "_AMQ_GROUP_SEQUENCE", Brokers: Artemis, AliasOf: "JMSXGroupSeq"},
 	{
 		Name: "JMSXGroupSeq", Brokers: ActiveMQ | Artemis, Scope: Send, Handling: Forwarded, Example: "1",
 		Text: "subscribers receive the header unchanged",

@@ -20,7 +20,7 @@ var propertyRules = slices.Concat(
 		},
 		{
 			Name: "priority", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "4",
-			Text: "the priority does not affect the order of delivery",
+			Text: "the priority affects the order of delivery only in a queue with `x-max-priority` or the setting `max_priority`",
 		},
 		{
 			Name: "timestamp", Brokers: AllBrokers, Scope: Send, Handling: Forwarded, Example: "1234",

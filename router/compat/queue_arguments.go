@@ -21,7 +21,7 @@ var (
 	ArgumentNotPermitted = &Rule{
 		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,
 		Condition: "the client lacks a permission that the argument needs",
-		Text: "limits and expiry need permission to write to the queue, and also to read it if it is under `/queue/dlq/`; " +
+		Text: "limits, expiry and priorities need permission to write to the queue, and also to read it if it is under `/queue/dlq/`; " +
 			"a dead-letter target needs permission to read the queue and to write to the target; grant those, or use `queues.settings`",
 	}
 	DiscardedDeadLetters = &Rule{

@@ -103,8 +103,6 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.ForeignUserID:           "headers/user-id",
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.OtherHeader:             "foreign/activemq",
-	compat.QueueNotExclusive:       "settings/policy-refused",
-	compat.QueueNotPrioritized:     "settings/policy-refused",
 }
 
 var scopesByCommand = map[string]compat.Scope{

@@ -20,7 +20,7 @@ func HasQueueArguments(f *frame.Frame) bool {
 	for _, h := range f.Headers {
 		switch string(h.Name) {
 		case "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-expires", "auto-delete", "durable",
-			"x-dead-letter-exchange", "x-dead-letter-routing-key":
+			"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-priority":
 			return true
 		}
 	}
@@ -30,7 +30,7 @@ func HasQueueArguments(f *frame.Frame) bool {
 // QueueArguments parses the arguments of a SEND or SUBSCRIBE to an ordinary queue, except for the dead-letter queue. It
 // returns an error if a value is invalid, or if f asks to dead-letter expired or overflowing messages.
 func QueueArguments(f *frame.Frame, warn WarnFunc) (a queueargs.Arguments, err error) {
-	var errs [5]error
+	var errs [6]error
 	var ttlMillis, expiresMillis int64
 	const maxMillis = math.MaxInt64 / int64(time.Millisecond)
 	if ttlMillis, errs[0] = argumentNumber(f, "x-message-ttl", 0, maxMillis); ttlMillis >= 0 {
@@ -41,6 +41,7 @@ func QueueArguments(f *frame.Frame, warn WarnFunc) (a queueargs.Arguments, err e
 	a.MaxLength, errs[2] = argumentNumber(f, "x-max-length", 0, math.MaxInt64)
 	a.MaxLengthBytes, errs[3] = argumentNumber(f, "x-max-length-bytes", 0, math.MaxInt64)
 	a.AutoDelete, errs[4] = Bool(f, "auto-delete")
+	a.MaxPriority, errs[5] = maxPriority(f)
 	if err := cmp.Or(errs[:]...); err != nil {
 		return a, err
 	}
@@ -112,6 +113,12 @@ func argumentNumber(f *frame.Frame, name string, minValue, maxValue int64) (int6
 		return -1, clienterr.Newf("header %s must be a number from %d to %d, not %q", name, minValue, maxValue, clienterr.Sanitize(v))
 	}
 	return n, nil
+}
+
+// maxPriority returns the value of x-max-priority, or 0 if the header is absent or empty.
+func maxPriority(f *frame.Frame) (int, error) {
+	n, err := argumentNumber(f, "x-max-priority", 0, math.MaxUint8)
+	return int(max(n, 0)), err
 }
 
 // hasMessageExpiry reports whether f is a SEND whose message expires.

@@ -1,16 +1,14 @@
 package headers
 
 import (
+	"bytes"
+	"math"
 	"strconv"
 
-	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/router/compat"
 )
-
-// maxPriority is the highest consumer priority. NATS supports the levels 0 to 9.
-const maxPriority = 9
 
 // maxGroupNameLength limits the value of x-group, in bytes.
 const maxGroupNameLength = 64
@@ -62,26 +60,28 @@ func UncommittedAcksFreePrefetch(f *frame.Frame) bool {
 	return ok
 }
 
-// ConsumerPriority returns the consumer's priority, or 0 if f gives none. It also checks the request to be an exclusive
-// consumer. Only the queue's setting can make it prioritized or exclusive.
-func ConsumerPriority(f *frame.Frame, setting *config.QueueSetting, warn WarnFunc) (int, error) {
-	if isExclusive, err := Bool(f, "activemq.exclusive"); err != nil {
-		return 0, err
-	} else if isExclusive && !setting.Exclusive {
-		_, name, _ := Lookup(f, "activemq.exclusive")
-		return 0, Refuse(f, compat.QueueNotExclusive, name)
+// ParseDispatchOptions sets IsExclusive, MaxPriority and ConsumerPriority in opts from the SUBSCRIBE f of a queue's
+// consumer. It returns an error if a value is invalid.
+func ParseDispatchOptions(f *frame.Frame, opts *message.DeliveryOptions) (err error) {
+	if opts.IsExclusive, err = Bool(f, "activemq.exclusive"); err != nil {
+		return err
 	}
-	v, name, ok := Lookup(f, "x-priority")
-	if !ok || string(v) == "0" {
+	if opts.MaxPriority, err = maxPriority(f); err != nil {
+		return err
+	}
+	opts.ConsumerPriority, err = consumerPriority(f)
+	return err
+}
+
+// consumerPriority returns the value of x-priority or its alias, or 0 if the header is absent or empty.
+func consumerPriority(f *frame.Frame) (int, error) {
+	v, name, _ := Lookup(f, "x-priority")
+	if len(bytes.Trim(v, " ")) == 0 {
 		return 0, nil
 	}
-	if !setting.Prioritized {
-		warn(compat.QueueNotPrioritized, []byte(name))
-		return 0, nil
-	}
-	n, err := strconv.ParseUint(numberText(v), 10, 8)
-	if err != nil || n > maxPriority {
-		return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
+	n, err := strconv.ParseInt(numberText(v), 10, 32)
+	if err != nil {
+		return 0, clienterr.Newf("header %s must be a number from %d to %d, not %q", name, math.MinInt32, math.MaxInt32, clienterr.Sanitize(v))
 	}
 	return int(n), nil
 }

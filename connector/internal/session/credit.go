@@ -5,6 +5,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/subquota"
+	"github.com/natstomp/natstomp/router"
 )
 
 // minPullBytes is the smallest number of bytes that one pull request to JetStream asks for. The request is smaller only
@@ -50,7 +51,7 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 		c.pullBlocked = true
 		return 0, 0
 	}
-	if s.selector != nil {
+	if s.selector != nil && s.route.Pattern != router.Queues { // A queue's dispatcher sends only messages that match.
 		maxBytes = min(maxBytes, numSubs*subquota.MaxSelectorPullBytes)
 	}
 	return maxMessages, max(maxBytes/numSubs, minBytes)

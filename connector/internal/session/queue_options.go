@@ -6,27 +6,13 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/router/exchange"
 )
-
-// parseQueueOptions parses the queue options of a SUBSCRIBE.
-func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
-	setting config.QueueSetting,
-) (options bridge.QueueOptions, err error) {
-	if route.Binding != nil {
-		return options, nil
-	}
-	if options.Arguments, err = c.parseQueueArguments(f, &route, ""); err != nil {
-		return options, err
-	}
-	options.Priority, err = headers.ConsumerPriority(f, &setting, c.warnAboutHeader(f))
-	return options, err
-}
 
 // parseQueueSend fills in the options of a SEND to a queue. destination is that of the queue, or empty if the frame
 // names the queue itself.
@@ -59,8 +45,8 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	may := func(action authz.Action) bool { // The frame has already passed the check for its own action.
 		return (action == authz.Write) == (f.Command == frame.Send) || c.isPermitted(action, queue)
 	}
-	// These arguments discard or reject the messages of other clients. A dead-letter queue is usually created long
-	// after its source, so a producer could otherwise destroy the dead letters of a queue that is in use.
+	// These arguments discard, reject or reorder the messages of other clients. A dead-letter queue is usually created
+	// long after its source, so a producer could otherwise destroy the dead letters of a queue that is in use.
 	if wanted != (queueargs.Arguments{}) && may(authz.Write) && (!route.IsDeadLetterQueue() || may(authz.Read)) {
 		request.Arguments = wanted
 	}
@@ -71,7 +57,12 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 			request.DeadLetterQueue = wanted.DeadLetterQueue
 		}
 	}
+	// A consumer's x-max-priority also applies to an existing queue, unless a setting overrides it.
+	canRaiseMaxPriority := f.Command == frame.Subscribe && resolve.QueueSettingFor(&c.env.Queues, route.Channel).MaxPriority == 0
 	request.OnQueueFound = func(inEffect queueargs.Arguments) {
+		if canRaiseMaxPriority {
+			inEffect.MaxPriority = max(inEffect.MaxPriority, wanted.MaxPriority)
+		}
 		for _, header := range wanted.DifferingHeaders(inEffect) {
 			rule := compat.ArgumentDiffers
 			if slices.Contains(wanted.DifferingHeaders(request.Arguments), header) {

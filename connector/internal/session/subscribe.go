@@ -70,7 +70,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 		return nil, 0, err
 	}
 	group, _ := headers.GroupName(f, c.userName, &route) // subscribeTopics reports an invalid name.
-	if err := s.reserveMemory(scope&storedScopes != 0, group); err != nil {
+	if err := s.reserveMemory(scope&(storedScopes|compat.SubscribeBrowser) != 0, group); err != nil {
 		return nil, 0, err
 	}
 	return s, scope, s.acquireSubscriberSlot()
@@ -234,12 +234,12 @@ func (s *subscription) parseNoLocal(f *frame.Frame) (err error) {
 // subscribeQueue subscribes to a queue as a consumer.
 func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 	setting := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
-	options, err := c.parseQueueOptions(f, s.route, setting)
+	arguments, err := c.parseQueueArguments(f, &s.route, "")
 	if err != nil {
 		return err
 	}
 	s.ackWait, s.maxDeliveries = setting.AckTimeout, setting.MaxDeliveries
-	return c.subscribePull(f, s, c.queueOpener(options))
+	return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{Arguments: arguments}))
 }
 
 // pullOpener starts fetching messages from a queue, a durable subscription or an existing JetStream consumer. The int
@@ -271,13 +271,19 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	} else if ok {
 		s.ackWait = ackWait
 	}
+	deliveryOpts := s.storedDeliveryOptions(f)
+	if s.route.Pattern == router.Queues {
+		if err := headers.ParseDispatchOptions(f, &deliveryOpts); err != nil {
+			return err
+		}
+	}
 	s.acksToJetStream = true
 	s.pendingAcks = make(map[uint64]pendingAck)
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = true
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
-	pull, err := openPull(s.route, s.storedDeliveryOptions(f), s.prefetch, policy, s)
+	pull, err := openPull(s.route, deliveryOpts, s.prefetch, policy, s)
 	if err != nil {
 		c.completeReceipt(receiptSlot, err)
 		return errAlreadyFailed

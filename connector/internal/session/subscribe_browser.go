@@ -4,13 +4,15 @@ import (
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/subquota"
 )
 
 var _ browse.Receiver = (*subscription)(nil)
 
 // subscribeBrowser handles a SUBSCRIBE with browser:true. It delivers the queue's messages without consuming them,
 // including those sent earlier on this connection, and ends with a MESSAGE that has browser:end. x-start and x-limit
-// select a range. ACK and NACK are accepted in the client ack modes, but have no effect.
+// select a range, and x-limit counts only the messages that match the selector. ACK and NACK are accepted in the client
+// ack modes, but have no effect.
 func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	startSequence, err := headers.BrowseStart(f)
 	if err != nil {
@@ -44,7 +46,11 @@ func (s *subscription) FreeBytes() int {
 	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.Closed {
 		return 0
 	}
-	return max(int(c.env.Limits.PendingBytes)/2-c.outbox.PendingBytes(), 0)
+	freeBytes := max(int(c.env.Limits.PendingBytes)/2-c.outbox.PendingBytes(), 0)
+	if s.selector != nil {
+		return min(freeBytes, subquota.MaxSelectorPullBytes)
+	}
+	return freeBytes
 }
 
 // DeliverBrowsed implements browse.Receiver.

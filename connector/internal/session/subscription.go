@@ -50,7 +50,7 @@ type subscription struct {
 	destination string // the destination header of MESSAGE frames; empty if it varies by message
 	mode        ackMode
 	noLocal     bool
-	selector    *selector.Selector // filters messages; only for topics
+	selector    *selector.Selector // nil if all messages match
 	// acksToJetStream is true if acks are forwarded to JetStream. That is the case for queues, durable subscriptions
 	// and bindings to an existing JetStream consumer.
 	acksToJetStream bool

@@ -35,7 +35,7 @@ func (c *Conn) WorkAccount() *fairqueue.Account { return c.workAccount }
 
 // parseSelector parses the selector header if the kind of destination supports selectors.
 func (s *subscription) parseSelector(f *frame.Frame) (err error) {
-	if !supportsDurables(s.route.Pattern) && s.route.Pattern != router.User {
+	if !supportsDurables(s.route.Pattern) && s.route.Pattern != router.User && s.route.Pattern != router.Queues {
 		return nil
 	}
 	text, _ := f.Lookup("selector")

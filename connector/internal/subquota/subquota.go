@@ -53,7 +53,7 @@ type Subscription struct {
 	TextBytes int
 	// SelectorBytes is the memory of the parsed selector.
 	SelectorBytes int
-	// IsStored is true for a replay of a topic or a durable subscription to it.
+	// IsStored is true for a replay of a topic, a durable subscription to it, or a queue browser.
 	IsStored bool
 	// Group is the x-group header of a topic subscription, or empty.
 	Group string
@@ -71,13 +71,13 @@ func Estimate(s Subscription) Usage {
 		u.bytes += pullBytes
 	case p == router.Store, p == router.Events && s.IsStored:
 		u.bytes += pullBytes + consumerBytes
-		if s.SelectorBytes > 0 {
-			u.bytes += MaxSelectorPullBytes
-		}
 	case p == router.Commands, p == router.Queries, p == router.Events && s.Group != "":
 		u.bytes += natsBytes
 	case p == router.Events:
 		u.sharedSubject, u.sharedBytes = s.Route.Subject, natsBytes
+	}
+	if s.SelectorBytes > 0 && (s.IsStored || s.Route.Pattern == router.Store) {
+		u.bytes += MaxSelectorPullBytes
 	}
 	if s.Route.Pattern == router.Events && !s.IsStored {
 		u.natsSubscription = natsSubscription{s.Route.Subject, s.Group}

@@ -2,6 +2,7 @@ package validate
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
@@ -16,6 +17,11 @@ const (
 	// maxBodySize is the upper bound of limits.body. JetStream's file store treats a record larger than 32 MiB as
 	// corrupt, and a record holds the headers as well as the body.
 	maxBodySize config.Size = 30 << 20
+	// maxDispatchWindow is the upper bound of queues.dispatch_window. JetStream tracks each message of a window as
+	// unacked.
+	maxDispatchWindow = 100_000
+	// minDispatchMemory is the lower bound of queues.dispatch_memory.
+	minDispatchMemory config.Size = 1 << 20
 )
 
 // checkLimits checks the limits section. Some limits accept 0, which means no limit. The limits that bound the memory
@@ -84,11 +90,11 @@ func (v *validator) checkQueues(c Input) {
 	checkList(v, "queues.declare", q.Declare, stringAsKey, v.checkQueueName)
 	checkList(v, "queues.auto_delete", q.AutoDelete, stringAsKey, v.checkQueuePattern)
 	v.checkExpires("queues.expires", q.Expires, "0 means that queues never expire")
+	checkRange(v, "queues.dispatch_window", q.DispatchWindow, 1, maxDispatchWindow, "")
+	checkMin(v, "queues.dispatch_memory", q.DispatchMemory, minDispatchMemory, "this limit cannot be disabled")
 	checkList(v, "queues.settings", q.Settings, func(s config.QueueSetting) string { return s.Queue }, func(path string, s config.QueueSetting) {
 		v.checkQueuePattern(path+".queue", s.Queue)
-		if s.Exclusive && s.Prioritized {
-			v.addError(path+".prioritized", "", "cannot be combined with exclusive", "remove one of the settings")
-		}
+		checkRange(v, path+".max_priority", s.MaxPriority, 0, math.MaxUint8, "0 leaves the choice to clients")
 		const inheritDefaultHint = "0 inherits the value from the queues section"
 		if s.AckTimeout != 0 {
 			checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, inheritDefaultHint)

@@ -133,9 +133,11 @@
 //	js< channel name:value | body         Pull one message from a queue's durable consumer, match it and ack it.
 //	js count channel 3                    Wait until a queue holds 3 messages. A missing queue counts as 0.
 //	js waiting channel 3                  Wait until 3 pull requests are pending on a queue's durable consumer.
+//	                                      Not for a dispatched queue, which knows a consumer by its RECEIPT.
 //	js gone channel                       Wait until a queue's stream does not exist.
 //	js stream name subject...             Create a stream.
 //	js consumer stream name [subject...]  Create a durable pull consumer with explicit acks.
+//	js max-deliver stream consumer 3      Let the consumer deliver each message at most 3 times.
 //	js next stream consumer name:value | body
 //	                                      Pull one message from a consumer, match it and ack it.
 //	js remove stream consumer             Delete the consumer. If it does not exist, delete the stream.

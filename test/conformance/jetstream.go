@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -33,6 +34,8 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 			Durable: words[2], FilterSubjects: words[3:], AckPolicy: jetstream.AckExplicitPolicy,
 		})
 		return err
+	case "max-deliver":
+		return setMaxDeliver(ctx, js, words[1], words[2], words[3])
 	case "next":
 		st.argWords = st.argWords[2:]
 		return r.pullFromConsumer(ctx, js, words[1], words[2], st)
@@ -43,6 +46,20 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 		return js.DeleteStream(ctx, words[1])
 	}
 	return fmt.Errorf("script: unknown step js %s", words[0])
+}
+
+// setMaxDeliver limits how often a JetStream consumer delivers each message.
+func setMaxDeliver(ctx context.Context, js jetstream.JetStream, stream, consumerName, count string) error {
+	consumer, err := js.Consumer(ctx, stream, consumerName)
+	if err != nil {
+		return err
+	}
+	cfg := consumer.CachedInfo().Config
+	if cfg.MaxDeliver, err = strconv.Atoi(count); err != nil {
+		return err
+	}
+	_, err = js.UpdateConsumer(ctx, stream, cfg)
+	return err
 }
 
 // pullFromConsumer pulls one message from a JetStream consumer, matches it against the step and acks it.

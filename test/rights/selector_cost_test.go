@@ -72,6 +72,7 @@ func TestSlowSelectorKeepsOrder(t *testing.T) {
 		headerPairs []string
 	}{
 		{"/topic/a", nil}, {"/user/queue/a", nil}, {"/topic-store/a", nil}, {"/topic/a", []string{"durable", "true"}},
+		{"/queue/a", nil},
 	} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {
 			s := startServer(t, allowAllPolicy, nil)

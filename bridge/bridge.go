@@ -11,7 +11,10 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/clusterlock"
+	"github.com/natstomp/natstomp/bridge/dispatch"
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/livetopic"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -44,6 +47,10 @@ type Config struct {
 	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see
 	// package share). The default, 0, means no shares, as does 1.
 	UserShare float64
+	// Scheduler limits the time that each user's queue selectors take. By default there is no limit.
+	Scheduler *fairqueue.Scheduler
+	// MessageDefaults are the headers that queue selectors see if a message lacks them. By default there are none.
+	MessageDefaults *message.DefaultHeaders
 	// Queues configures /queue.
 	Queues QueueConfig
 	// Store configures /topic-store.
@@ -59,6 +66,9 @@ type QueueConfig struct {
 	// DeadLetterQueue is the channel of the queue that receives the dead letters of all destinations that have no
 	// target of their own. If it is empty, each destination uses DeadLetterPrefix and its channel.
 	DeadLetterQueue string
+	// DispatchWindow limits the waiting messages of one dispatched queue, and DispatchBytes the memory of all
+	// dispatchers. The defaults are 10,000 and 128 MiB.
+	DispatchWindow, DispatchBytes int
 	// DedupWindow is how long JetStream remembers a message id.
 	DedupWindow time.Duration
 	// Watermarks maps each stream's name to the highest sequence that may have been delivered before this start.
@@ -90,6 +100,8 @@ type Bridge struct {
 
 	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
 	Streams *stream.Client
+	// Dispatch runs the dispatchers of queues that use selectors, groups or priorities.
+	Dispatch *dispatch.Node
 	// RPC handles requests, replies and reply addresses.
 	RPC *rpc.Node
 	// Warnings holds the problems of this node that need an operator's attention.
@@ -118,7 +130,8 @@ func New(cfg Config) *Bridge {
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 	})
 	b.pacer = pacer.New(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
-	b.queues = newQueueManager(b)
+	b.Dispatch = b.newDispatchNode()
+	b.Streams.Dispatch, b.queues = b.Dispatch, newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
 	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
@@ -134,6 +147,9 @@ func New(cfg Config) *Bridge {
 // queues and topics before it returns. With an external server, call InitExternal afterwards.
 func (b *Bridge) Start(ctx context.Context) error {
 	if err := b.RPC.Start(); err != nil {
+		return err
+	}
+	if err := b.Dispatch.Start(); err != nil {
 		return err
 	}
 	b.Streams.Start()
@@ -159,6 +175,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 // start.
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
+	b.Dispatch.Stop()
 	var watermarks map[string]uint64
 	if !b.cfg.Broker.IsExternal() {
 		watermarks = b.collectWatermarks(ctx)

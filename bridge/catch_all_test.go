@@ -73,7 +73,7 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
 		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), func(t *testing.T) {
-			node := newTestNode(t, withQueuePolicy(stream.Exclusive))
+			node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
 			node.subscribeToAllSubjects()
 			firstConsumer, secondConsumer := newFakeConsumer(20), newFakeConsumer(20)
 			sub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, firstConsumer)
@@ -122,7 +122,7 @@ func (c *limitedConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const highPriorityMaxUnacked, messageCount = 10, 150
-	node := newTestNode(t, withQueuePolicy(stream.Prioritized))
+	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
 	node.subscribeToAllSubjects()
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
 	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriorityConsumer)

@@ -70,11 +70,18 @@ func (e *IdleDurableError) Unwrap() error { return e.err }
 // If startPosition is nil, an existing subscription may have any start position, and a new subscription gets the
 // default position. See SubscribeQueue for the other parameters.
 func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
-	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, deliveryOpts.Selector.String())
+	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}
+	selector := deliveryOpts.Selector.String()
+	if id.IsVirtualTopicQueue { // As on any queue, the selector belongs to this subscriber only.
+		selector = ""
+		b.applyDispatchSettings(id.Name, &options)
+	}
+	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, selector)
 	if err != nil {
 		return nil, err
 	}
-	return durableConsumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}, r)
+	durableConsumer.IsDispatchable = id.IsVirtualTopicQueue
+	return durableConsumer.Subscribe(options, r)
 }
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise

@@ -13,23 +13,21 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// withQueuePolicy configures all queues with the given sharing policy.
-func withQueuePolicy(p stream.DispatchPolicy) func(*bridge.Config) {
+// withQueueSettings gives all queues the same settings.
+func withQueueSettings(settings bridge.QueueSettings) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: p} }
+		cfg.Queues.Settings = func(string) bridge.QueueSettings { return settings }
 	}
 }
 
-// subscribeWithOptions subscribes to a queue and waits until the server has received the first pull.
-func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
+// subscribeWithPriority subscribes to a dispatched queue. The dispatcher then knows the subscription and its credit.
+func (node *testNode) subscribeWithPriority(destination string, priority int, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	pullCountBefore := node.Stats().PullRequests
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, opts, c)
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination, ConsumerPriority: priority}
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	node.waitForPullsSent(pullCountBefore + 1)
 	return sub
 }
 
@@ -48,16 +46,16 @@ func (c *fakeConsumer) expectNumberedBodies(t *testing.T, first, last int) {
 func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	t.Parallel()
 	const queue, unackedCount, messageCount = "/queue/exclusive", 20, 100
-	node := newTestNode(t, withQueuePolicy(stream.Exclusive))
+	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
 	firstConsumer, secondConsumer := newFakeConsumer(unackedCount), newFakeConsumer(messageCount)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, firstConsumer)
+	sub := node.subscribeWithPriority(queue, 0, firstConsumer)
 	for i := range unackedCount {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	firstConsumer.expectNumberedBodies(t, 0, unackedCount-1)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, secondConsumer)
+	secondSub := node.subscribeWithPriority(queue, 0, secondConsumer)
 	for i := unackedCount; i < messageCount; i++ {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
@@ -75,11 +73,10 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 func TestPrioritizedQueueBurst(t *testing.T) {
 	t.Parallel()
 	const queue, highPrefetch, messageCount = "/queue/prioritized", 600, 1_000
-	node := newTestNode(t, withQueuePolicy(stream.Prioritized))
+	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), newFakeConsumer(highPrefetch)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriorityConsumer)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
-	node.waitForOpenPulls("prioritized", 2) // JetStream registers a pull some time after the server receives it.
+	sub := node.subscribeWithPriority(queue, 0, lowPriorityConsumer)
+	secondSub := node.subscribeWithPriority(queue, 5, highPriorityConsumer)
 	results := make(chan error, messageCount)
 	for i := range messageCount {
 		node.SendQueue(node.newSend(queue, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
@@ -98,12 +95,11 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 }
 
 // TestStoppedPrioritizedSubscriptionWithCatchAll checks that messages are still delivered after a high-priority
-// subscription has stopped. A subscriber to ">" keeps that subscription's pull requests open, so JetStream sends the
-// messages to those requests first.
+// subscription has stopped. A subscriber to ">" makes that subscription's inbox look as if it were still open.
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const queue, messages = "/queue/wide", 50
-	node := newTestNode(t, withQueuePolicy(stream.Prioritized))
+	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
 	if _, err := node.nc.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}
@@ -111,10 +107,10 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 		t.Fatal(err)
 	}
 	highPriorityConsumer, lowPriorityConsumer := newFakeConsumer(64), newFakeConsumer(messages)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, highPriorityConsumer)
+	sub := node.subscribeWithPriority(queue, 9, highPriorityConsumer)
 	highPriorityConsumer.close()
 	sub.Stop(highPriorityConsumer.takeUnacked)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriorityConsumer)
+	secondSub := node.subscribeWithPriority(queue, 0, lowPriorityConsumer)
 	for i := range messages {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -97,7 +98,7 @@ func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 	}
 	st.EnsureExists = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
-	q.consumer.IsRecreatedWithStream, q.consumer.Policy = true, q.settings.Policy
+	q.consumer.IsRecreatedWithStream, q.consumer.IsDispatchable = true, true
 	q.meter = queuelength.New(queuelength.Config{Broker: qm.b.cfg.Broker, Stream: st.Name, Subject: subject, Arguments: q.settings.Arguments})
 	qm.loadArguments(q, &jetstream.StreamInfo{})
 	q.trimmedAtBytes.Store(-1)
@@ -263,8 +264,6 @@ func (qm *queueManager) removeSubscription(q *queue) {
 type QueueOptions struct {
 	// Arguments, if not nil, configure the queue if this subscription creates it.
 	Arguments *queueargs.Request
-	// Priority ranges from 0 to 9. On a prioritized queue, subscriptions with a higher value are served first.
-	Priority int
 	// Owner owns the queue if this subscription creates it (see package share). It may be empty.
 	Owner string
 }
@@ -272,11 +271,19 @@ type QueueOptions struct {
 // SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
 // necessary. At most maxUnacked messages are outstanding at any time. The caller must call Stop on the subscription.
 func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
-	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy, Priority: opts.Priority}
+	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}
 	if route.Binding != nil {
-		consumer, _, err := b.bindings.findConsumer(route.Binding)
+		consumer, info, err := b.bindings.findConsumer(route.Binding)
 		if err != nil {
 			return nil, err
+		}
+		if route.Pattern == router.Queues {
+			b.applyDispatchSettings(route.Channel, &options)
+			// A dispatcher requeues messages that no client has seen, which would use up a limit on deliveries.
+			consumer.IsDispatchable = info.Config.MaxDeliver <= 0
+		}
+		if options.RequiresDispatcher() && !consumer.IsDispatchable {
+			return nil, fmt.Errorf("binding for %s: %w", route.Binding.Destination, ErrNotDispatchable)
 		}
 		return consumer.Subscribe(options, r)
 	}
@@ -284,6 +291,8 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 	if err != nil {
 		return nil, err
 	}
+	options.DeliveryOptions.MaxPriority = max(deliveryOpts.MaxPriority, q.arguments.Load().MaxPriority)
+	b.applyDispatchSettings(route.Channel, &options)
 	options.OnStopped = func() { b.queues.removeSubscription(q) }
 	s, err := q.consumer.Subscribe(options, r)
 	if err != nil {

@@ -24,7 +24,7 @@ const (
 func (s QueueSettings) Arguments(created queueargs.Arguments) queueargs.Arguments {
 	operator := queueargs.Arguments{
 		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
-		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue,
+		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue, MaxPriority: s.MaxPriority,
 	}
 	if s.IsDeclared {
 		operator.AutoDelete = false
@@ -136,6 +136,9 @@ func (qm *queueManager) trim(q *queue) {
 	q.stream.PublishWindow.Drain(trimDrainTimeout)
 	publishedBytes := q.stream.PublishWindow.PublishedBytes()
 	droppedCount, err := q.meter.Trim(ctx)
+	if droppedCount > 0 && err == nil { // JetStream does not tell a dispatcher about purged messages.
+		err = qm.b.Dispatch.Flush(ctx, q.stream.Name, stream.DurableName)
+	}
 	if qm.b.trimmedMessageCount.Add(droppedCount); err != nil {
 		qm.b.log.Debug("failed to drop the oldest messages of a queue; will retry", "stream", q.stream.Name, "err", err)
 		publishedBytes = -1

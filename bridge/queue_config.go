@@ -57,8 +57,10 @@ type QueueSettings struct {
 	// they are zero.
 	MaxLength, MaxLengthBytes int64
 	Overflow                  string
-	// Policy determines how subscriptions share the queue.
-	Policy stream.DispatchPolicy
+	// IsExclusive makes all consumers exclusive. IsPrioritized keeps the queue dispatched, so that consumer priorities
+	// apply without a switch. MaxPriority, if not 0, takes precedence over that of clients.
+	IsExclusive, IsPrioritized bool
+	MaxPriority                int
 	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
 	IdleExpiry time.Duration
 	// HasOwnExpiry is true if IdleExpiry was set for this queue in particular. It then replaces a client's expiry.
@@ -170,6 +172,5 @@ func (qm *queueManager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstre
 	if maxDeliveredSeq > 0 {
 		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(maxDeliveredSeq, 10)}
 	}
-	q.settings.Policy.Apply(&c)
 	return c
 }

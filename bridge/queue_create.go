@@ -144,19 +144,20 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 	if err != nil {
 		return fmt.Errorf("opening the consumer of stream %s: %w", q.stream.Name, err)
 	}
-	currentConfig, desiredConfig := c.CachedInfo().Config, qm.consumerConfig(q, 0)
+	currentConfig := c.CachedInfo().Config
 	if maxDeliveredSeq, err := strconv.ParseUint(currentConfig.Metadata[watermarkMetadataKey], 10, 64); err == nil {
 		q.stream.Watermark.Raise(maxDeliveredSeq)
 	}
 	if currentConfig.AckPolicy != jetstream.AckExplicitPolicy || currentConfig.FilterSubject != "" && currentConfig.FilterSubject != q.subject {
 		return fmt.Errorf("existing consumer %s is incompatible: natstomp requires explicit acks and the filter %s", stream.DurableName, q.subject)
 	}
-	if currentConfig.PriorityPolicy == desiredConfig.PriorityPolicy {
+	if len(currentConfig.PriorityGroups) == 0 {
 		return nil
 	}
-	currentConfig.PriorityPolicy, currentConfig.PriorityGroups, currentConfig.PinnedTTL = desiredConfig.PriorityPolicy, desiredConfig.PriorityGroups, desiredConfig.PinnedTTL
+	// JetStream would reject all pulls that name no priority group.
+	currentConfig.PriorityPolicy, currentConfig.PriorityGroups, currentConfig.PinnedTTL = jetstream.PriorityPolicyNone, nil, 0
 	if _, err := qm.b.cfg.Broker.JS.UpdateConsumer(ctx, q.stream.Name, currentConfig); err != nil {
-		return fmt.Errorf("applying the priority policy from queues.settings to consumer %s: %w", stream.DurableName, err)
+		return fmt.Errorf("removing the priority groups of consumer %s: %w", stream.DurableName, err)
 	}
 	return nil
 }

@@ -382,7 +382,7 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	}
 	newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings {
-			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour, Policy: stream.Exclusive}
+			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour, IsExclusive: true}
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)

@@ -197,14 +197,18 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
 	s.bridge = bridge.New(bridge.Config{
-		Broker:         b,
-		Router:         s.env.Router,
-		Logger:         s.log,
-		AuditLogger:    s.auditLog,
-		PublishTimeout: s.cfg.NATS.PublishTimeout,
-		RequestTimeout: s.cfg.RPC.Timeout,
-		UserShare:      s.cfg.Limits.UserShare,
+		Broker:          b,
+		Router:          s.env.Router,
+		Logger:          s.log,
+		AuditLogger:     s.auditLog,
+		PublishTimeout:  s.cfg.NATS.PublishTimeout,
+		RequestTimeout:  s.cfg.RPC.Timeout,
+		UserShare:       s.cfg.Limits.UserShare,
+		Scheduler:       s.env.Scheduler,
+		MessageDefaults: s.env.MessageDefaults,
 		Queues: bridge.QueueConfig{
+			DispatchWindow:  s.cfg.Queues.DispatchWindow,
+			DispatchBytes:   int(s.cfg.Queues.DispatchMemory),
 			MaxQueues:       s.cfg.Limits.Queues,
 			Settings:        resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
 			DedupWindow:     s.cfg.Queues.DedupWindow,

@@ -121,6 +121,7 @@ var allowedImports = map[string][]string{
 	},
 	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {
+		"bridge/dispatch", "bridge/fairqueue",
 		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
 		"bridge/backlog",
@@ -132,6 +133,7 @@ var allowedImports = map[string][]string{
 	"bridge/broker":             {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":             {"bridge/broker", "bridge/message", "bridge/stream", "router"},
 	"bridge/clusterlock":        {"bridge/broker", "bridge/stream"},
+	"bridge/dispatch":           {"bridge/broker", "bridge/fairqueue", "bridge/message", "router/selector"},
 	"bridge/fanout":             {"bridge/fairqueue", "bridge/message", "router", "router/selector"},
 	"bridge/internal/msgsize":   {"bridge/broker"},
 	"bridge/internal/readlimit": {"bridge/fairqueue"},
@@ -158,6 +160,7 @@ var allowedImports = map[string][]string{
 	"bridge/rpc":        {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
+		"bridge/dispatch",
 		"bridge/fairqueue", "bridge/internal/msgsize", "bridge/internal/rotation", "bridge/internal/window", "bridge/internal/withhold",
 		"bridge/broker", "bridge/internal/nackbatch", "bridge/internal/resend", "bridge/message", "router",
 		"bridge/internal/readlimit", "bridge/replay",
@@ -174,7 +177,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
 		"bridge/backlog",
-		"bridge/clusterlock", "bridge/queueusage",
+		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage",
 		"bridge/storecheck",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",

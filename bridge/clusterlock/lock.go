@@ -60,19 +60,11 @@ func (l *Locker) Do(ctx context.Context, key string, f func() error) error {
 // Lock acquires the lock named key, and polls NATS until it is free or ctx ends. The lock is held until the caller
 // calls unlock, but for at most 5 s. After an error, unlock is nil.
 func (l *Locker) Lock(ctx context.Context, key string) (unlock func(), err error) {
-	kv, err := l.broker.JS.KeyValue(ctx, lockBucket)
-	if errors.Is(err, jetstream.ErrBucketNotFound) {
-		config := jetstream.KeyValueConfig{
-			Bucket: lockBucket, Description: "natstomp locks, shared by all nodes",
-			LimitMarkerTTL: time.Second, Replicas: l.broker.Replicas(), MaxBytes: 1 << 20,
-		}
-		if !l.broker.IsExternal() {
-			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of the embedded server.
-		}
-		kv, err = l.broker.JS.CreateKeyValue(ctx, config)
-	}
+	kv, err := l.openBucket(ctx, jetstream.KeyValueConfig{
+		Bucket: lockBucket, Description: "natstomp locks, shared by all nodes", LimitMarkerTTL: time.Second, MaxBytes: 1 << 20,
+	})
 	if err != nil {
-		return nil, fmt.Errorf("bucket %s: %w", lockBucket, err)
+		return nil, err
 	}
 	revision, err := kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
 	for (errors.Is(err, jetstream.ErrKeyExists) || stream.HasErrorCode(err, stream.CodeConflictingWriteInProgress)) && ctx.Err() == nil {
@@ -91,4 +83,19 @@ func (l *Locker) Lock(ctx context.Context, key string) (unlock func(), err error
 			l.log.Debug("failed to release lock; it will expire automatically", "key", key, "err", err)
 		}
 	}, nil
+}
+
+// openBucket returns the bucket that config names, and creates it if it does not exist.
+func (l *Locker) openBucket(ctx context.Context, config jetstream.KeyValueConfig) (jetstream.KeyValue, error) {
+	kv, err := l.broker.JS.KeyValue(ctx, config.Bucket)
+	if errors.Is(err, jetstream.ErrBucketNotFound) {
+		if config.Replicas = l.broker.Replicas(); !l.broker.IsExternal() {
+			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of the embedded server.
+		}
+		kv, err = l.broker.JS.CreateKeyValue(ctx, config)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("bucket %s: %w", config.Bucket, err)
+	}
+	return kv, nil
 }

@@ -67,7 +67,7 @@ func (s *Scheduler) Open(user string) *Account {
 	defer s.mu.Unlock()
 	a := s.accountsByUser[user]
 	if a == nil {
-		a = &Account{scheduler: s, turn: make(chan struct{}, 1), acquiring: make(chan struct{}, 1)}
+		a = &Account{scheduler: s, user: user, turn: make(chan struct{}, 1), acquiring: make(chan struct{}, 1)}
 		if user != "" {
 			s.removeUnusedAccounts()
 			s.accountsByUser[user] = a
@@ -105,6 +105,7 @@ func (s *Scheduler) Stop() {
 // limit: it runs all work at once on the caller's goroutine.
 type Account struct {
 	scheduler *Scheduler
+	user      string
 	openCount atomic.Int32
 	// debtEnd is the time, as returned by Scheduler.now, at which the account will have earned the time that it has
 	// used on shared goroutines.
@@ -123,6 +124,14 @@ type Account struct {
 type job struct {
 	size int64
 	run  func()
+}
+
+// User returns the name that was passed to [Scheduler.Open].
+func (a *Account) User() string {
+	if a == nil {
+		return ""
+	}
+	return a.user
 }
 
 // Close undoes [Scheduler.Open]. Jobs that are already in the queue still run.

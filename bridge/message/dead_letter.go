@@ -43,6 +43,9 @@ func RedriveHeaders(h nats.Header) nats.Header {
 // DeadLetterSource returns the destination that a dead letter was last moved from, or "" for any other message.
 func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
 
+// DeadLetterOrigins returns the destinations that a dead letter was first and last moved from.
+func DeadLetterOrigins(h nats.Header) []string { return []string{firstSource(h), DeadLetterSource(h)} }
+
 func firstSource(h nats.Header) string {
 	return cmp.Or(h.Get(deadLetterFirstHeader), DeadLetterSource(h))
 }

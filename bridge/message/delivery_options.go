@@ -102,6 +102,28 @@ func MatchesSelector(s *selector.Selector, defaults *DefaultHeaders, m *nats.Msg
 	return isMatch
 }
 
+// NewHeaders returns the headers of m as MatchesSelector sees them. The result is safe for concurrent use as long as m
+// does not change.
+func NewHeaders(defaults *DefaultHeaders, m *nats.Msg, meta Metadata) selector.Message {
+	sm := &selectorMessage{msg: m, meta: meta, defaults: defaults}
+	sm.senderHeader(formEncodedHeadersKey) // This fills formDecodedHeaders, so that later calls only read it.
+	return sm
+}
+
+// Group returns the name of the message group of m, or "" if it has none. isLast is true if m closes the group.
+func Group(m *nats.Msg) (name string, isLast bool) {
+	sm := selectorMessage{msg: m}
+	lookup := func(header, alias string) string {
+		value, _ := sm.senderHeader(header)
+		if value == "" {
+			value, _ = sm.senderHeader(alias)
+		}
+		return value
+	}
+	name = lookup("JMSXGroupID", "_AMQ_GROUP_ID")
+	return name, name != "" && lookup("JMSXGroupSeq", "_AMQ_GROUP_SEQUENCE") == "-1"
+}
+
 // MemorySize returns an estimate of the memory that m occupies, in bytes.
 func MemorySize(m *nats.Msg) int {
 	const messageOverheadBytes, headerOverheadBytes = 512, 64

@@ -66,12 +66,34 @@ func (c *Client) Nack(d Delivery, delay time.Duration) error {
 		c.delayedNacks.Add(d.Reply, time.Now().Add(delay))
 		return nil
 	}
+	c.Dispatch.NotifyRequeue([]string{d.Reply})
 	return c.sendAck(d.Reply, immediateNakPayload)
+}
+
+// NackForDispatcher implements dispatch.Config.Nack.
+func (c *Client) NackForDispatcher(ackSubject string, delay time.Duration) {
+	if delay > 0 {
+		c.delayedNacks.Add(ackSubject, time.Now().Add(delay))
+	} else {
+		c.sendDelayedNack(ackSubject, c.requeueDelay())
+	}
+}
+
+// notifyRequeue tells the dispatchers, if any, about those deliveries that are about to be nacked without a delay.
+func (c *Client) notifyRequeue(deliveries []Delivery, delay func(Delivery) time.Duration) {
+	var ackSubjects []string
+	for _, d := range deliveries {
+		if delay(d) <= 0 {
+			ackSubjects = append(ackSubjects, d.Reply)
+		}
+	}
+	c.Dispatch.NotifyRequeue(ackSubjects)
 }
 
 // NackWithConfirmation is like AckWithConfirmation, but rejects the deliveries. delay returns the redelivery delay for
 // each of them.
 func (c *Client) NackWithConfirmation(deliveries []Delivery, delay func(Delivery) time.Duration, done func(error)) {
+	c.notifyRequeue(deliveries, delay)
 	c.sendConfirmedAcks(deliveries, func(d Delivery) []byte { return nakPayload(delay(d)) }, done)
 }
 
@@ -98,6 +120,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	if !c.cfg.Broker.ControlConn.IsConnected() {
 		numSentWithoutConfirmation++
 	}
+	c.notifyRequeue(deliveries[:numSentWithoutConfirmation], func(Delivery) time.Duration { return delay })
 	var errs []error
 	for _, d := range deliveries[:numSentWithoutConfirmation] {
 		errs = append(errs, c.sendAck(d.Reply, nakPayload(delay)))

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/dispatch"
 	"github.com/natstomp/natstomp/bridge/internal/nackbatch"
 	"github.com/natstomp/natstomp/bridge/internal/readlimit"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
@@ -45,6 +46,8 @@ type Client struct {
 	cfg       Config
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
+	// Dispatch runs the dispatchers of queues. It must be set before the first subscription.
+	Dispatch *dispatch.Node
 
 	// connGenerationAtStartup is the value of the control connection's reconnect counter when
 	// TrustDeliveryCountsUntilReconnect was called at startup. JetStream's delivery counts are trusted until the next

@@ -15,10 +15,12 @@
 // # Consuming
 //
 // A [Subscription] reads a queue or a durable subscription through a [Consumer] that it shares with other subscribers
-// (subscription.go, priority.go). An [OrderedReader] replays a stream through a private consumer without acks
+// (subscription.go). An [OrderedReader] replays a stream through a private consumer without acks
 // (ordered.go). Both run the same pull loop (pull.go), which requests only as much as the receiver has credit for
 // (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do the subscriptions of one consumer
 // (round_robin.go).
+//
+// A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go).
 //
 // Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
 // unacked messages in stream order (requeue.go). It also requeues dead letters that its client may not read

@@ -63,13 +63,11 @@ type CreditSource interface {
 // messages and bytes as the receiver has credit for, and passes the responses to a pullHandler.
 //
 // The fields outstandingMessages and outstandingBytes count what the open pulls may still deliver. They decrease when a
-// message arrives, and when the server reports that a pull has ended. There are three ways to pull:
+// message arrives, and when the server reports that a pull has ended. There are two ways to pull:
 //   - An OrderedReader may have several pulls open, which wait on the server for messages.
 //   - A Subscription has only one pull open, so that it knows which messages to requeue when it stops. While there is a
 //     backlog, it sends no-wait pulls, which end as soon as no message is available. Otherwise it waits for one
 //     message. The subscriptions of a consumer take turns (round_robin.go).
-//   - A Subscription to a prioritized queue sends the next pull before the previous one ends. If it had no open pull
-//     even briefly, JetStream would deliver to a subscription with a lower priority.
 //
 // A message that is larger than the receiver's byte credit is fetched alone, by a "large pull" that has no byte limit.
 type pullLoop struct {
@@ -93,7 +91,6 @@ type pullLoop struct {
 	done                chan struct{} // closed when the loop has exited
 
 	// Only the goroutine that executes pullLoop.runUntilHalted uses the following fields.
-	priorityFieldsJSON         []byte // JSON fields that the consumer's Policy adds to each pull request
 	inbox                      string
 	sub                        *nats.Subscription
 	messages                   chan *nats.Msg
@@ -104,7 +101,7 @@ type pullLoop struct {
 	minNextMessageBytes        int  // lower bound on the next message's size in bytes; 0 if unknown
 	isLargePullOpen            bool // a pull for one oversized message is open; no other pull may be sent
 	lastPullWaitsForMessages   bool // the latest pull waits for new messages instead of ending when none is available
-	keepPullOpen               bool // send the next pull before the previous one ends, so that one is always open
+	isLeavingJetStream         bool // the queue has become dispatched, so the loop ends
 	hasBacklog                 bool // the server may have more messages ready for this Subscription
 	emptyLargePullCount        int  // number of consecutive pulls for an oversized message that returned nothing
 	wasLastLargePullEmpty      bool // the last pull had no byte limit and returned no message
@@ -170,8 +167,8 @@ func (p *pullLoop) resetOutstandingPulls() {
 	p.releaseLargePull()
 }
 
-// runUntilHalted sends pull requests and dispatches events to handler until p.stop is closed. The caller must call
-// resetOutstandingPulls afterwards.
+// runUntilHalted sends pull requests and dispatches events to handler until p.stop is closed or the queue becomes
+// dispatched. The caller must call resetOutstandingPulls afterwards.
 //
 // After the process was suspended, the loop skips the next check for timeouts. Responses that arrived in time may still
 // be unread in the socket.
@@ -184,7 +181,9 @@ func (p *pullLoop) runUntilHalted(tickInterval time.Duration, handler pullHandle
 	var tickPauseDetector, heartbeatPauseDetector broker.PauseDetector
 	defer p.releaseBacklogTurn()
 	for {
-		handler.sendNextPull()
+		if handler.sendNextPull(); p.isLeavingJetStream {
+			return
+		}
 		select {
 		case m := <-p.messages:
 			p.lastActivityAt = time.Now()

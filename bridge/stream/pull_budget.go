@@ -22,7 +22,7 @@ func (p *pullLoop) nextPullLimits() (messageLimit, byteLimit int) {
 	switch {
 	case p.retryTimer != nil, p.consumerMissing:
 		return 0, 0
-	case p.isLargePullOpen, p.messageSizeTracker != nil && p.outstandingMessages > 0 && !p.keepPullOpen:
+	case p.isLargePullOpen, p.messageSizeTracker != nil && p.outstandingMessages > 0:
 		return 0, 0
 	case p.outstandingMessages == 0 && p.outstandingBytes > 0:
 		// All messages of the previous pull have arrived, but the server's status message that ends that pull has not.
@@ -125,8 +125,6 @@ func (p *pullLoop) sendNextPull() {
 		p.isLargePullOpen, messageLimit, byteLimit = true, 1, 0
 	case byteLimit <= 0 || needsLargePull:
 		return
-	case p.keepPullOpen:
-		waitForMessages, messageLimit = true, min(messageLimit, max(byteLimit/max(largestMessageBytes, 1), 1))
 	case p.messageSizeTracker != nil && (!p.hasBacklog || largestMessageBytes == 0):
 		waitForMessages, messageLimit = true, 1
 	case largestMessageBytes > 0:
@@ -151,7 +149,6 @@ func (p *pullLoop) encodePullRequest(messageLimit, byteLimit int, waitForMessage
 	if byteLimit > 0 {
 		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(byteLimit), 10)
 	}
-	request = append(request, p.priorityFieldsJSON...)
 	switch {
 	case p.isLargePullOpen && p.minNextMessageBytes > 0:
 		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePullCount, maxLargePullExpiryDoublings))

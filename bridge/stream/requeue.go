@@ -39,7 +39,11 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.stream.subscribers.Delete(s)
 	withheld, _ := s.withheld.Take(false)
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), withheld, s.deliveriesToRequeue)
-	s.requeueRefusedMessages(true)
+	s.requeueRefusedMessages()
+	if s.link != nil {
+		s.link.Leave()
+	}
+	s.member.Close()
 	if s.OnStopped != nil {
 		s.OnStopped()
 	}
@@ -48,22 +52,13 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	}
 }
 
-// requeueRefusedMessages requeues the messages that the receiver did not accept. If handOver is true, it also hands
-// an exclusive queue over to the next subscription.
-func (s *Subscription) requeueRefusedMessages(handOver bool) {
+// requeueRefusedMessages requeues the messages that the receiver did not accept.
+func (s *Subscription) requeueRefusedMessages() {
 	refusedDeliveries := s.deliveriesToRequeue
 	s.deliveriesToRequeue, s.receiverFull = nil, false
-	resumeConsumer := func() {}
-	if len(refusedDeliveries) > 0 {
-		resumeConsumer = s.pauseConsumerIfPinned()
-	}
 	if err := s.client.Requeue(refusedDeliveries); err != nil {
 		s.client.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "stream", s.stream.Name, "err", err)
 	}
-	if handOver {
-		s.releaseExclusivePin()
-	}
-	resumeConsumer()
 }
 
 // requeueIfNoneInFlight requeues the messages that the receiver refused, but only when no more messages are in flight.
@@ -73,7 +68,7 @@ func (s *Subscription) requeueIfNoneInFlight() {
 	case <-s.stop: // The subscription is stopping, and Stop will requeue the refused messages.
 	default:
 		if len(s.messages) == 0 && (s.outstandingMessages == 0 || s.lastPullWaitsForMessages) && !s.receiver.IsClosed() {
-			s.requeueRefusedMessages(false)
+			s.requeueRefusedMessages()
 		}
 	}
 }
@@ -83,8 +78,7 @@ func (s *Subscription) requeueIfNoneInFlight() {
 // this subscription cancels its pulls and pauses until the messages are due for redelivery. The pause lasts at most
 // maxPauseAfterAckTimeout.
 func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
-	isNonExclusive := s.consumer.Policy != Exclusive
-	if isNonExclusive && s.outstandingMessages > 0 {
+	if s.link == nil && s.outstandingMessages > 0 {
 		s.restartPulls()
 		s.requeueIfNoneInFlight()
 	}
@@ -96,7 +90,7 @@ func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 		}
 		maxDelay = max(maxDelay, delay)
 	}
-	if isNonExclusive {
+	if !s.DeliveryOptions.IsExclusive {
 		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxPauseAfterAckTimeout))
 	}
 }
@@ -241,7 +235,7 @@ func (s *Subscription) requeueDeliveriesAfterStop() {
 			return
 		}
 		if len(s.deliveriesToRequeue) > 0 && len(s.messages) == 0 {
-			s.requeueRefusedMessages(true)
+			s.requeueRefusedMessages()
 		}
 	}
 }
@@ -281,7 +275,7 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(maxMessages), 10)
-	if err := s.client.cfg.Broker.ControlConn.PublishRequest(s.pullSubject(), inbox, append(append(request, s.priorityFieldsJSON...), '}')); err != nil {
+	if err := s.client.cfg.Broker.ControlConn.PublishRequest(s.pullSubject(), inbox, append(request, '}')); err != nil {
 		return err
 	}
 	timeout := time.NewTimer(fetchTimeout)

@@ -38,12 +38,15 @@ func (s *Subscription) Wake() {
 
 // sendNextPull implements pullHandler. It waits for the subscription's turn, and limits the pull to its share.
 //
-// Subscriptions do not take turns if the queue has its own dispatch policy, or if the size of a fair share is unknown
-// because messages are being redelivered or skipped.
+// Subscriptions do not take turns if the size of a fair share is unknown because messages are being redelivered or
+// skipped.
 func (s *Subscription) sendNextPull() {
+	if s.isLeavingJetStream = s.member.IsDispatched(); s.isLeavingJetStream {
+		return
+	}
 	s.requeueWithheld()
 	t := &s.turn
-	if s.consumer.Policy != Shared || t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
+	if t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
 		t.member.StepOut()
 		t.share = rotation.Unlimited
 		s.pullLoop.sendNextPull()

@@ -40,14 +40,15 @@ type Consumer struct {
 	maxPullMessages, maxPullBytes int
 	maxPullExpiry                 time.Duration
 
-	ackWait            time.Duration  // JetStream redelivers a message after this time without an ack or progress report
-	inactiveThreshold  time.Duration  // JetStream deletes the consumer after this time without activity; 0 means never
-	errConsumerGone    error          // reported to subscriptions if the consumer no longer exists
-	Policy             DispatchPolicy // how messages are distributed among the subscriptions
+	ackWait            time.Duration // JetStream redelivers a message after this time without an ack or progress report
+	inactiveThreshold  time.Duration // JetStream deletes the consumer after this time without activity; 0 means never
+	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
 	messageSizeTracker msgsize.Tracker
 	// IsRecreatedWithStream is true if Source.EnsureExists recreates the consumer along with the stream. Checking the
 	// stream is then enough to know that the consumer exists.
 	IsRecreatedWithStream bool
+	// IsDispatchable is true if clients see the consumer as a queue, so that it may get a dispatcher.
+	IsDispatchable bool
 
 	// The following fields are set only for durable subscriptions.
 	Created     time.Time // creation time; if not zero, it is used to detect that the consumer was replaced
@@ -162,8 +163,6 @@ type Subscription struct {
 	// The following fields need no lock, because one goroutine uses them at a time: first run, then Stop, and finally
 	// requeueDeliveriesAfterStop.
 	lastProgressReportAt time.Time
-	lastPinRefreshAt     time.Time
-	pinID                string // set while this is the active subscription of an exclusive queue
 	encodeBuf            []byte
 	withheld             withhold.List[Delivery] // dead letters that the client may not read
 	deliveriesToRequeue  []Delivery              // messages that the receiver did not accept
@@ -172,6 +171,7 @@ type Subscription struct {
 	// requeued.
 	receiverFull bool
 	turn         turnState
+	dispatchState
 }
 
 // SubscribeOptions configures a Subscription.
@@ -183,8 +183,8 @@ type SubscribeOptions struct {
 	MaxOutstanding int
 	// AckTimeout controls the handling of messages that the client does not ack in time.
 	AckTimeout AckTimeoutPolicy
-	// Priority ranges from 0 to 9, and higher values are served first. It applies only to the Prioritized policy.
-	Priority int
+	// IsDispatched makes the queue a dispatched one even if DeliveryOptions does not require that.
+	IsDispatched bool
 	// OnStopped, if not nil, is called by Stop after the unacked messages have been requeued.
 	OnStopped func()
 }
@@ -201,19 +201,25 @@ type AckTimeoutPolicy struct {
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
-	s.selectorAccount = opts.DeliveryOptions.SelectorAccount()
-	s.messageSizeTracker, s.keepPullOpen = &c.messageSizeTracker, c.Policy == Prioritized
+	s.messageSizeTracker = &c.messageSizeTracker
 	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3, cmp.Or(c.inactiveThreshold, c.ackWait)/3)
-	s.setPinID("")
 	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
 	s.turn.member = s.client.rotations.Join(s.pullSubject(), s.pullLoop.Wake)
+	if c.IsDispatchable {
+		s.addMember()
+	}
+	s.selectorAccount = s.DeliveryOptions.SelectorAccount()
 	c.Source.subscribers.Store(s, nil)
 	if !s.client.StartGoroutine(s.run) {
+		s.member.Close()
 		c.Source.subscribers.Delete(s)
 		s.turn.member.Close()
 		return nil, ErrStopped
+	}
+	if s.isNew {
+		s.waitUntilJoined()
 	}
 	return s, nil
 }
@@ -223,6 +229,9 @@ func (s *Subscription) run() {
 	s.runUntilHalted(s.AckTimeout.CheckInterval, s)
 	s.turn.member.Close()
 	s.closePulls()
+	if s.isLeavingJetStream {
+		s.runDispatched()
+	}
 }
 
 // pullCredit returns how many messages and bytes the subscription may request now. It returns zero while a check of the
@@ -322,13 +331,10 @@ func (s *Subscription) receive(m *nats.Msg) {
 func (s *Subscription) handleMessage(m *nats.Msg) {
 	info, ok := message.ParseAckSubject(m.Reply)
 	if !ok {
-		if m.Header.Get("Status") == "423" {
-			s.setPinID("") // Status 423 means that another subscription now holds the exclusive queue.
-		}
 		if !s.handleStatus(m) {
 			s.verifyConsumerAsync()
 		}
-		if code := m.Header.Get("Status"); code == "404" || code == "408" {
+		if code := m.Header.Get("Status"); s.link == nil && (code == "404" || code == "408") {
 			s.turn.recordEmptyPull()
 		}
 		return
@@ -336,33 +342,42 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	s.countDelivery(m)
 	s.hasBacklog = info.NumPending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
 	s.turn.recordDelivery(info)
-	if s.consumer.Policy == Exclusive {
-		if pinID := message.LastHeaderValue(m.Header, pinIDHeader); pinID != s.pinID {
-			s.setPinID(pinID)
-		}
+	if s.member != nil && s.leaveToDispatcher(m, &info) {
+		return
 	}
+	if !s.deliver(m, &info, s.takeUnseenCount(&info)) {
+		s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
+		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
+		// is requeued.
+		s.receiverFull = true
+	}
+}
+
+// deliver passes a message to the receiver, unless the message must be skipped or postponed. It returns false if the
+// message must be requeued at once. unseenCount is how many earlier deliveries did not reach any client.
+func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCount uint64) bool {
 	s.stream.awaitBatchConfirmation(m)
-	d := newDelivery(m, info)
+	d := newDelivery(m, *info)
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
-			return
+			return true
 		}
 		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 		s.verifyConsumerAsync()
-		return
+		return true
 	}
 	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
 		s.consecutiveSkippedMessages++
 		s.client.delayedNacks.Add(d.Reply, time.UnixMilli(dueAtMillis))
-		return
+		return true
 	}
 	// A closed receiver refuses every message, which is then requeued below.
 	if s.DeliveryOptions.Denies(m.Header) && !s.receiver.IsClosed() {
-		s.withhold(d)
-		return
+		return s.withhold(m, d)
 	}
-	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
-	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
+	deliveryCount := info.DeliveryCount - unseenCount
+	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
+	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: deliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
 	isEvaluated := true
 	if ok = ok && !s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) && !s.detectAndCountExpiry(m, &meta); ok {
@@ -373,18 +388,14 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("failed to send ack; the message will be redelivered", "err", err)
 		}
-		return
+		return true
 	}
 	s.encodeBuf = message.AppendFrameTail(s.encodeBuf[:0], &s.DeliveryOptions, destination, m, &meta)
-	if !isEvaluated || s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.encodeBuf, d) {
-		s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
-		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
-		// is requeued.
-		s.receiverFull = true
-	}
+	isAccepted := isEvaluated && !s.receiverFull && !s.isReceiverFull(s.receiver) && s.receiver.DeliverQueue(s.encodeBuf, d)
 	if cap(s.encodeBuf) > message.MinSharedBodySize {
 		s.encodeBuf = nil
 	}
+	return isAccepted
 }
 
 // detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in
@@ -405,8 +416,12 @@ func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata)
 
 // tick implements pullHandler. It sends progress reports for unacked messages, so that JetStream does not redeliver
 // them, and requeues those whose ack timeout has expired.
-func (s *Subscription) tick(now time.Time) {
-	stillHeld, timedOut := s.receiver.CheckAckTimeouts(now)
+func (s *Subscription) tick(now time.Time) { s.checkUnacked(now) }
+
+// checkUnacked is like tick, and returns the messages that the client still holds.
+func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
+	held, timedOut := s.receiver.CheckAckTimeouts(now)
+	stillHeld := held
 	if now.Sub(s.lastProgressReportAt) < s.consumer.ackWait/3 {
 		stillHeld = nil
 	} else {
@@ -421,15 +436,15 @@ func (s *Subscription) tick(now time.Time) {
 		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
 		stillHeld = append(stillHeld, Delivery{Reply: "$JS.ACK." + c.Source.Name + "." + c.Name + ".1.0.0.0.0"})
 	}
-	s.refreshExclusivePin()
 	for _, d := range stillHeld {
 		if err := s.client.cfg.Broker.ControlConn.Publish(d.Reply, progressPayload); err != nil {
-			return // NATS is unavailable. Without progress reports, JetStream may redeliver the messages.
+			return held // NATS is unavailable. Without progress reports, JetStream may redeliver the messages.
 		}
 	}
 	if len(timedOut) > 0 {
 		s.requeueAfterAckTimeout(timedOut)
 	}
+	return held
 }
 
 // newDelivery returns the Delivery with which m can be acked or nacked.

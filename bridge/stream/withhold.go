@@ -3,18 +3,25 @@ package stream
 import (
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/natstomp/natstomp/bridge/internal/withhold"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
-// withhold handles a dead letter that the client may not read. See package withhold.
-func (s *Subscription) withhold(d Delivery) {
+// withhold handles a dead letter that the client may not read. See package withhold. It returns false if the dispatcher
+// should take the message back, because it will now keep all dead letters of that origin from the subscription.
+func (s *Subscription) withhold(m *nats.Msg, d Delivery) bool {
 	s.consecutiveSkippedMessages++
-	if s.DeliveryOptions.IsDeadLetterQueue {
+	switch {
+	case s.link != nil && s.denyOrigins(m):
+		return false
+	case s.link == nil && s.DeliveryOptions.IsDeadLetterQueue:
 		s.withheld.Add(d, s.Wake)
-	} else {
+	default:
 		s.postpone(d)
 	}
+	return true
 }
 
 // postpone nacks a withheld message with a delay, during which no subscription fetches it.
@@ -24,14 +31,14 @@ func (s *Subscription) postpone(d Delivery) {
 }
 
 // requeueWithheld requeues the dead letters that the client may not read, unless the subscription is still reading past
-// them. It then pauses the subscription and hands an exclusive queue over. See package withhold.
+// them. It then pauses the subscription. See package withhold.
 func (s *Subscription) requeueWithheld() {
 	if s.withheld.IsEmpty() {
 		return
 	}
 	credit, _ := s.receiver.Credit(0)
 	isFetching := s.outstandingMessages > 0 && !s.lastPullWaitsForMessages
-	if canReadOn := s.hasBacklog && credit > 0 && !s.keepPullOpen; isFetching || canReadOn {
+	if canReadOn := s.hasBacklog && credit > 0; isFetching || canReadOn {
 		if !s.withheld.IsOverdue() {
 			return
 		}
@@ -46,7 +53,7 @@ func (s *Subscription) requeueWithheld() {
 	s.restartPulls()
 	deliveries, pause := s.withheld.Take(credit > 0)
 	s.deliveriesToRequeue = append(s.deliveriesToRequeue, deliveries...)
-	s.requeueRefusedMessages(true)
+	s.requeueRefusedMessages()
 	s.delayNextPull(pause)
 }
 

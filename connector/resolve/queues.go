@@ -7,7 +7,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
@@ -112,12 +111,7 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 				result.MaxBytes = 0
 			}
 		}
-		switch {
-		case setting.Exclusive:
-			result.Policy = stream.Exclusive
-		case setting.Prioritized:
-			result.Policy = stream.Prioritized
-		}
+		result.IsExclusive, result.IsPrioritized, result.MaxPriority = setting.Exclusive, setting.Prioritized, setting.MaxPriority
 		return result
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
@@ -32,8 +31,8 @@ func TestQueueSettings(t *testing.T) {
 	const gib = 1 << 30
 	for channel, want := range map[string]bridge.QueueSettings{
 		"a":        {MaxBytes: gib},
-		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, Policy: stream.Exclusive},
-		"a.c":      {MaxBytes: 5 << 20, Policy: stream.Prioritized},
+		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, IsExclusive: true},
+		"a.c":      {MaxBytes: 5 << 20, IsPrioritized: true},
 		"e-user7":  {MaxBytes: gib, IdleExpiry: time.Minute, HasOwnExpiry: true},
 		"kept":     {MaxBytes: gib, IsDeclared: true},
 		"kept.too": {MaxBytes: gib, IsDeclared: true},

@@ -1,0 +1,60 @@
+package browse
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// Scan calls handle, in order, for up to limit stored messages from firstSeq to lastSeq whose subjects match one of the
+// filters. Without filters, all subjects match. Scan misses no message, but may report one that has just been removed.
+func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []string, firstSeq, lastSeq uint64, limit int,
+	handle func(m *nats.Msg, seq uint64),
+) error {
+	if firstSeq > lastSeq {
+		return nil
+	}
+	st, err := b.JS.Stream(ctx, streamName)
+	if err != nil {
+		return err
+	}
+	request := BatchRequest{Sequence: firstSeq, Subject: ">", MaxBytes: stream.MaxPageBytes}
+	if len(filters) == 1 {
+		request.Subject = filters[0]
+	}
+	visit := func(m *nats.Msg, seq uint64, _ time.Time) error {
+		request.Sequence = seq + 1
+		if len(filters) <= 1 || slices.ContainsFunc(filters, func(filter string) bool { return router.Covers(filter, m.Subject) }) {
+			limit--
+			handle(m, seq)
+		}
+		return nil
+	}
+	// A replica may respond to Direct Get and lack the newest messages, so the stream's leader is asked for the rest.
+	usesDirectGet := st.CachedInfo().Config.AllowDirect
+	st.CachedInfo().Config.AllowDirect = false
+	for err == nil && limit > 0 && request.Sequence <= lastSeq {
+		if usesDirectGet {
+			request.MaxMessages = int(min(uint64(limit), stream.MaxPageMessages, lastSeq-request.Sequence+1))
+			usesDirectGet, err = GetBatch(ctx, b, streamName, request, lastSeq, visit)
+			continue
+		}
+		var m *jetstream.RawStreamMsg
+		m, err = st.GetMsg(ctx, request.Sequence, jetstream.WithGetMsgSubject(request.Subject))
+		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && m.Sequence > lastSeq {
+			return nil
+		}
+		if err == nil {
+			err = visit(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, m.Sequence, m.Time)
+		}
+	}
+	return err
+}

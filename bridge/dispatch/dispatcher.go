@@ -1,0 +1,363 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/router/selector"
+)
+
+const (
+	// requestTimeout limits a request to JetStream or to a dispatcher.
+	requestTimeout = 3 * time.Second
+	// lingerTime is how long a dispatcher keeps its window after the last consumer has left.
+	lingerTime = 5 * time.Second
+	// consumerTimeout is the silence after which a consumer's node counts as dead.
+	consumerTimeout = 15 * time.Second
+	// A new dispatcher waits for the existing subscriptions to join, so that the first of them does not get all groups.
+	// It waits up to maxStartDelay for those of its own node, and remoteStartDelay for those of other nodes.
+	maxStartDelay, remoteStartDelay = time.Second, 250 * time.Millisecond
+	// pollInterval is how often a dispatcher checks a condition that no event announces.
+	pollInterval = 100 * time.Millisecond
+)
+
+// The reasons why a dispatcher stops. After the last two, its messages may belong to other clients, and a nack would
+// take them away.
+var (
+	errUnused       = errors.New("the queue has no consumers")
+	errLeaseLost    = errors.New("the lease has expired")
+	errNotRenewed   = errors.New("the messages in the window were not renewed in time")
+	errConsumerGone = errors.New("the JetStream consumer was deleted")
+)
+
+// dispatcher serves one queue. One goroutine uses all its fields. Anything that takes long runs in another goroutine
+// (see runAsync), which sends the result back as a task.
+type dispatcher struct {
+	*chooser
+	window
+	node  *Node
+	queue *queue
+	conn  *broker.Conn
+	info  *jetstream.ConsumerInfo // as of the start
+	lease Lease
+
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	subs    []*nats.Subscription
+	tasks   chan func()
+	poll    <-chan time.Time // not nil if the loop should run again soon
+	err     error            // not nil if the dispatcher must stop
+	flushes []*nats.Msg      // flush requests that are answered after the dispatcher has stopped
+
+	maxPriority       int
+	startedAt, usedAt time.Time
+	hasStartedServing bool
+}
+
+func newDispatcher(q *queue) (*dispatcher, error) {
+	n := q.node
+	ctx, cancel := context.WithTimeout(n.ctx, requestTimeout)
+	defer cancel()
+	lease, err := n.cfg.AcquireLease(ctx, q.key)
+	if err != nil {
+		return nil, err
+	}
+	d := &dispatcher{chooser: newChooser(), node: n, queue: q, conn: n.cfg.Broker.ControlConn, lease: lease, tasks: make(chan func(), 256)}
+	if d.info, err = d.fetchInfo(ctx); err != nil {
+		lease.Release()
+		return nil, err
+	}
+	d.startedAt, d.usedAt = time.Now(), time.Now()
+	d.ctx, d.cancel = context.WithCancel(n.ctx)
+	d.initWindow()
+	for subject, handler := range map[string]nats.MsgHandler{
+		q.requestSubject: d.decodeRequest, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED." + q.key: d.decodeRemoval,
+	} {
+		sub, _ := d.conn.Subscribe(subject, handler) // This fails only if the connection is closed.
+		d.subs = append(d.subs, sub)
+	}
+	return d, nil
+}
+
+func (d *dispatcher) fetchInfo(ctx context.Context) (*jetstream.ConsumerInfo, error) {
+	stream, name, _ := strings.Cut(d.queue.key, ".")
+	c, err := d.node.cfg.Broker.JS.Consumer(ctx, stream, name)
+	if err != nil {
+		return nil, err
+	}
+	return c.CachedInfo(), nil
+}
+
+// post runs task on the dispatcher's goroutine, unless the dispatcher stops first.
+func (d *dispatcher) post(task func()) {
+	select {
+	case d.tasks <- task:
+	case <-d.ctx.Done():
+	}
+}
+
+// runAsync calls work in a new goroutine, and posts the task that it returns.
+func (d *dispatcher) runAsync(timeout time.Duration, work func(context.Context) (task func())) {
+	d.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(d.ctx, timeout)
+		defer cancel()
+		d.post(work(ctx))
+	})
+}
+
+func (d *dispatcher) pollSoon() {
+	if d.poll == nil {
+		d.poll = time.After(pollInterval)
+	}
+}
+
+func (d *dispatcher) run() {
+	defer d.stop()
+	ticker := time.NewTicker(min(time.Second, d.ackWait/8))
+	defer ticker.Stop()
+	for d.now = time.Now(); d.err == nil; {
+		d.checkSelectors()
+		if d.findMissing(); d.mayServe() {
+			d.serve()
+		}
+		d.fillWindow()
+		var task func()
+		select {
+		case m := <-d.deliveries:
+			task = func() { d.receive(m) }
+		case task = <-d.tasks:
+		case <-ticker.C:
+			task = d.tick
+		case <-d.poll:
+			d.poll, task = nil, func() {}
+		case <-d.ctx.Done():
+			task = func() { d.err = d.ctx.Err() }
+		}
+		d.now = time.Now()
+		task()
+		for range len(d.tasks) {
+			(<-d.tasks)()
+		}
+		d.receiveBuffered()
+		if len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait/2 {
+			d.err = errNotRenewed
+		} else if !d.lease.IsValid() {
+			d.err = cmp.Or(d.err, errLeaseLost)
+		}
+	}
+}
+
+func (d *dispatcher) tick() {
+	for id, k := range d.consumers {
+		if d.usedAt = d.now; d.now.Sub(k.lastRequestAt) > consumerTimeout {
+			d.leave(id, true)
+		}
+	}
+	if d.now.Sub(d.usedAt) > lingerTime {
+		d.err = errUnused
+	}
+	d.maintainWindow()
+}
+
+// stop requeues the window and releases the lease.
+func (d *dispatcher) stop() {
+	d.cancel()
+	for _, sub := range d.subs {
+		_ = sub.Unsubscribe() // This fails only if the connection is closed.
+	}
+	d.wg.Wait()
+	d.closeWindow(!errors.Is(d.err, errNotRenewed) && !errors.Is(d.err, errConsumerGone))
+	d.lease.Release()
+	for _, m := range d.flushes {
+		d.node.publish(m.Reply, "", Status{})
+	}
+}
+
+// mayServe reports whether the dispatcher knows enough about consumers and messages to choose correctly.
+func (d *dispatcher) mayServe() bool {
+	if !d.hasStartedServing {
+		d.node.mu.Lock()
+		memberCount, isShared := len(d.queue.members), d.node.cfg.Broker.IsExternal() || !d.queue.usedElsewhereAt.IsZero()
+		d.node.mu.Unlock()
+		age := d.now.Sub(d.startedAt)
+		if d.hasStartedServing = age > maxStartDelay || len(d.consumers) >= memberCount && (!isShared || age > remoteStartDelay); !d.hasStartedServing {
+			d.pollSoon()
+		}
+	}
+	return d.hasStartedServing && !d.needsScan() && (d.maxPriority == 0 || !d.isFilling)
+}
+
+func (d *dispatcher) serve() {
+	count := uint64(0)
+	for k, e := d.next(); k != nil; k, e = d.next() {
+		count++
+		err := d.conn.PublishMsg(&nats.Msg{Subject: k.inbox, Reply: encodeDelivery(k, e), Header: e.msg.Header, Data: e.msg.Data})
+		// After any other error, the link notices the gap in its deliveries.
+		if errors.Is(err, broker.ErrTooLarge) {
+			d.node.cfg.Logger.Warn("cannot dispatch a message that exceeds max_payload", "stream", d.info.Stream, "seq", e.sequence)
+			d.forget(d.records[e.sequence])
+			d.node.cfg.Nack(e.msg.Reply, d.ackWait)
+		}
+	}
+	d.node.dispatchedCount.Add(count)
+}
+
+// checkSelectors evaluates the filters for new messages. A user whose selectors have used up their share of the time
+// gets a separate goroutine, so that they delay only that user's consumers.
+func (d *dispatcher) checkSelectors() {
+	for f, entries := d.takeUnchecked(); f != nil; f, entries = d.takeUnchecked() {
+		account := d.openAccount(f)
+		var matches []*entry
+		rest := entries
+		checkNext := func() {
+			if f.match(rest[0]) {
+				matches = append(matches, rest[0])
+			}
+			rest = rest[1:]
+		}
+		for len(rest) > 0 && account.TryRun(checkNext) {
+		}
+		if len(rest) == 0 {
+			account.Close()
+			d.setMatches(f, matches)
+			continue
+		}
+		filter := f
+		d.wg.Go(func() {
+			defer account.Close()
+			for len(rest) > 0 && !filter.isClosed.Load() && account.Run(d.ctx.Done(), func() {}, checkNext) {
+			}
+			d.post(func() { d.setMatches(filter, matches) })
+		})
+	}
+}
+
+// openAccount returns the account that is charged for f. All clients without a login share one.
+func (d *dispatcher) openAccount(f *filter) *fairqueue.Account {
+	return d.node.cfg.Scheduler.Open(cmp.Or(f.user, "\x00"))
+}
+
+func (d *dispatcher) decodeRequest(m *nats.Msg) {
+	var r request
+	if json.Unmarshal(m.Data, &r) == nil {
+		d.post(func() { d.handleRequest(m, &r) })
+	}
+}
+
+func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
+	k := d.consumers[r.Consumer]
+	switch {
+	case r.Kind == kindStatus:
+		d.node.publish(m.Reply, "", d.status())
+	case r.Kind == kindFlush && len(d.consumers) == 0:
+		d.err, d.flushes = errUnused, append(d.flushes, m)
+	case r.Kind == kindFlush:
+		d.requeueWindow()
+		d.runAsync(requestTimeout, func(ctx context.Context) func() {
+			_ = d.confirmAcks(ctx) // The dispatcher has dropped the messages in any case.
+			return func() { d.node.publish(m.Reply, "", Status{}) }
+		})
+	case r.Kind == kindRequeued:
+		for _, ackSubject := range r.AckSubjects {
+			info, _ := message.ParseAckSubject(ackSubject)
+			d.markRequeued(info.Sequence, ackSubject)
+		}
+		d.nextEvictionAt = d.now
+	case r.Kind == kindJoin && r.Options != nil:
+		d.handleJoin(k, m.Reply, r)
+	case k == nil || k.inbox != m.Reply:
+		if r.Kind == kindCredit || r.Kind == kindReport {
+			d.node.publish(m.Reply, "", response{MustRejoin: true})
+		}
+	case r.Kind == kindStop:
+		d.requeueUnreceived(k, r.Received)
+	case r.Kind == kindLeave:
+		d.requeueUnreceived(k, r.Received)
+		d.leave(r.Consumer, false)
+		d.usedAt = d.now
+	default:
+		d.updateConsumer(k, r)
+	}
+}
+
+func (d *dispatcher) updateConsumer(k *consumer, r *request) {
+	k.countLimit, k.byteLimit, k.lastRequestAt = r.CountLimit, r.ByteLimit, d.now
+	if d.schedule(k); r.Kind != kindCredit {
+		d.setHeld(k, r.Received, r.Held)
+		d.node.publish(k.inbox, "", response{SentCount: k.sentCount})
+	}
+}
+
+func (d *dispatcher) requeueUnreceived(k *consumer, receivedCount uint64) {
+	for _, r := range d.takeBack(k, receivedCount) {
+		d.requeue(r.ackSubject, r.unseenCount, 0)
+	}
+}
+
+// handleJoin handles a join. k is nil for a new consumer.
+func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
+	f, err := newFilter(r.Options)
+	if err != nil {
+		d.node.cfg.Logger.Warn("ignoring a consumer whose selector this node cannot parse", "stream", d.info.Stream, "err", err)
+		return
+	}
+	if k != nil {
+		if d.requeueUnreceived(k, r.Received); k.filter.key != f.key {
+			d.leave(r.Consumer, true)
+			k = nil
+		}
+	}
+	if k == nil {
+		// A consumer that may not read all dead letters cannot be exclusive, because it would hide those from the others.
+		k = &consumer{priority: r.Options.Priority, isExclusive: r.Options.IsExclusive && len(r.Options.DeniedOrigins) == 0, sentCount: r.Received}
+		d.join(r.Consumer, k, f, r.Held)
+	}
+	k.inbox = inbox
+	d.updateConsumer(k, r)
+	if r.Options.MaxPriority > d.maxPriority {
+		d.maxPriority = r.Options.MaxPriority
+		d.requeueWindow() // The messages get their new ranks when they return.
+	}
+}
+
+func newFilter(o *Options) (*filter, error) {
+	s, err := selector.Parse(o.Selector)
+	if s == nil && len(o.DeniedOrigins) == 0 {
+		return &filter{}, err
+	}
+	f := &filter{key: fmt.Sprintf("%q %q %q", o.User, o.Selector, o.DeniedOrigins), user: o.User}
+	f.header, f.value = s.Equality()
+	f.match = func(e *entry) bool {
+		return (len(o.DeniedOrigins) == 0 || !slices.ContainsFunc(message.DeadLetterOrigins(e.msg.Header), func(origin string) bool {
+			return slices.Contains(o.DeniedOrigins, origin)
+		})) && s.Match(e.headers)
+	}
+	return f, err
+}
+
+func (d *dispatcher) status() Status {
+	s := Status{
+		IsDispatched: true, IsExclusive: d.active != nil, MaxPriority: d.maxPriority, Consumers: len(d.consumers),
+		Groups: len(d.groups), Waiting: len(d.waiting),
+	}
+	s.Node, _ = os.Hostname() // The name is only for display.
+	for _, batch := range d.setAsideBatches {
+		s.SetAside += batch.count
+	}
+	return s
+}

@@ -1,0 +1,20 @@
+// Package dispatch implements selectors, message groups, message priorities, and exclusive and prioritized consumers
+// for queues.
+//
+// The subscriptions of a plain queue pull from the queue's JetStream consumer. Once one of them needs a feature of this
+// package, they all get their messages from a dispatcher instead. The dispatcher pulls from the same JetStream
+// consumer, keeps a window of waiting messages, and passes each message on with its ack subject. Acks, nacks and
+// transactions still go straight to JetStream. A dispatcher therefore holds nothing that its loss would take away:
+// JetStream redelivers its window after the ack wait.
+//
+// The parts are:
+//
+//   - A [Node] knows which queues are dispatched, tells the other nodes, and competes with them for the lease that
+//     allows one node to dispatch a queue (node.go).
+//   - A [Link] connects one subscription to the dispatcher, which may run on another node (link.go).
+//   - The dispatcher serves the links (dispatcher.go) and fills its window from JetStream (window.go).
+//   - The chooser decides which consumer gets which message (chooser.go), and keeps groups in order (groups.go). It is
+//     a data structure without goroutines, clocks or NATS.
+//
+// This package is not a supported API and may change in any release.
+package dispatch

@@ -1,0 +1,443 @@
+package dispatch
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/maphash"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+const (
+	// readAhead is the size of the window while all consumers are busy and the queue has no priorities. It is small,
+	// because a busy JetStream consumer with more than 1,024 unacked messages postpones its redeliveries.
+	readAhead = 512
+	// maxPullMessages and maxPullBytes limit one pull.
+	maxPullMessages, maxPullBytes = 1_024, 1 << 20
+	// pullExpiry is how long a pull waits for a message.
+	pullExpiry = 2 * time.Second
+	// Unwanted messages are set aside for minSetAsideTime. They return one per setAsideSpacing, so that any number of
+	// them causes a limited load and leaves time for new messages.
+	minSetAsideTime, setAsideSpacing = 5 * time.Second, time.Millisecond
+	// swapCount is how many messages leave a full window at a time, so that missing messages can enter.
+	swapCount = 128
+	// maxBlockerChecks is how many missing messages are looked up in the stream at a time.
+	maxBlockerChecks = 32
+	// entryBytes is the memory of an entry without its message.
+	entryBytes = 256
+)
+
+// window is the part of a dispatcher that exchanges messages with JetStream. It has one pull open at a time.
+type window struct {
+	deliveries chan *nats.Msg
+	inbox      *nats.Subscription
+	ackWait    time.Duration
+	groupSeed  maphash.Seed
+
+	pullCount, pullBytes int // what the open pull may still deliver; pullBytes is 0 if there is no limit
+	pulledAt, nextPullAt time.Time
+	hasBacklog           bool      // JetStream may have more messages
+	isNextLarge          bool      // the next message did not fit into a pull
+	isFilling            bool      // the backlog has not been read yet, so the highest priority is unknown
+	drainedAt            time.Time // when JetStream last had nothing to redeliver
+	reportedBytes        int       // this dispatcher's part of Node.bytes
+
+	renewedAt  time.Time // JetStream has confirmed that the window belonged to this dispatcher at that time
+	isRenewing bool
+
+	nextEvictionAt  time.Time
+	lastSwapped     uint64 // the sequence of the last message that was requeued to let missing ones in
+	swappedAt       time.Time
+	setAsideBatches []setAsideBatch
+
+	// A gap in the consumer sequence means that another client got messages. The stream is then scanned from scannedSeq
+	// up to gapEndSeq, to find those that are missing. hasNoGap is true from the next first delivery on.
+	lastConsumerSeq, lastSeq, scannedSeq, gapEndSeq uint64
+	hasNoGap, isScanning                            bool
+	nextScanAt                                      time.Time
+}
+
+type setAsideBatch struct {
+	count    int
+	returnAt time.Time
+}
+
+func (d *dispatcher) initWindow() {
+	d.window = window{
+		deliveries: make(chan *nats.Msg, 2*maxPullMessages), ackWait: slices.Min(append(d.info.Config.BackOff, d.info.Config.AckWait)),
+		groupSeed: maphash.MakeSeed(), hasBacklog: true, isFilling: true, hasNoGap: true, scannedSeq: d.info.AckFloor.Stream,
+	}
+	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
+}
+
+// closeWindow cancels the pull, and requeues the window if mayRequeue is set.
+func (d *dispatcher) closeWindow(mayRequeue bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	// Drain receives the messages that are in flight. All errors mean that NATS is unavailable, and JetStream then
+	// redelivers the messages after the ack wait.
+	if _ = d.inbox.Drain(); mayRequeue && d.conn.IsConnected() && d.conn.FlushWithContext(ctx) == nil {
+		_, _ = d.fetchInfo(ctx) // This makes JetStream drop the pull, so that it gets none of the requeued messages.
+		if d.receiveBuffered(); len(d.waiting) > 0 {
+			d.requeueWindow()
+			_ = d.confirmAcks(ctx)
+		}
+	}
+	d.node.bytes.Add(int64(-d.reportedBytes))
+}
+
+// confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for sequence 0.
+func (d *dispatcher) confirmAcks(ctx context.Context) error {
+	_, err := d.conn.RequestWithContext(ctx, "$JS.ACK."+d.queue.key+".1.0.0.0.0", []byte("+WPI"))
+	return err
+}
+
+func (d *dispatcher) requeue(ackSubject string, unseenCount uint64, delay time.Duration) {
+	d.node.SetUnseenCount(ackSubject, unseenCount+1)
+	d.node.cfg.Nack(ackSubject, delay)
+}
+
+func (d *dispatcher) requeueEntries(entries []*entry, delay time.Duration, isUnwanted bool) {
+	for _, e := range entries {
+		d.evict(e, d.now.Add(delay), isUnwanted)
+		d.requeue(e.msg.Reply, e.unseenCount, delay)
+	}
+}
+
+// requeueWindow requeues all waiting messages. The next pull waits a moment, so that it finds them.
+func (d *dispatcher) requeueWindow() {
+	if d.receiveBuffered(); len(d.waiting) > 0 {
+		d.requeueEntries(d.entries(false), 0, false)
+		d.isFilling, d.hasBacklog, d.nextPullAt = true, true, d.now.Add(pollInterval)
+	}
+}
+
+// fillWindow sends the next pull, and makes room for it if necessary.
+//
+// A window may grow until it is as large as the node's free memory, and must shrink when it is twice as large. The
+// dispatchers of a node therefore end up with similar shares, whichever started first.
+func (d *dispatcher) fillWindow() {
+	size, cfg := d.size(), &d.info.Config
+	free := d.node.cfg.MaxBytes - int(d.node.bytes.Add(int64(size+d.pullBytes-d.reportedBytes)))
+	if d.reportedBytes = size + d.pullBytes; size > 2*free && len(d.waiting) > 1 {
+		entries := d.entries(false)
+		d.requeueEntries(entries[len(entries)*3/4:], 0, false)
+		d.pollSoon()
+		return
+	}
+	isNeeded := d.maxPriority > 0 || d.hasIdleConsumer()
+	count, bytes := d.node.cfg.Window-len(d.waiting), min((free-size)/4, maxPullBytes)
+	if count <= 0 || bytes <= 0 && len(d.waiting) > 0 {
+		d.makeRoom()
+		return
+	}
+	if !isNeeded {
+		count = min(count, readAhead-len(d.waiting))
+	}
+	if d.pullCount > 0 || count <= 0 || len(d.consumers) == 0 && !isNeeded {
+		return
+	}
+	if d.now.Before(d.nextPullAt) {
+		d.pollSoon()
+		return
+	}
+	d.pullCount, d.pullBytes, d.pulledAt = limit(min(count, maxPullMessages), cfg.MaxRequestBatch), limit(bytes, cfg.MaxRequestMaxBytes), d.now
+	if !d.hasBacklog || d.isNextLarge || bytes <= 0 {
+		d.pullCount, d.pullBytes = 1, 0
+	}
+	wait := `"no_wait":true`
+	if !d.hasBacklog {
+		wait = fmt.Sprintf(`"expires":%d`, limit(pullExpiry, cfg.MaxRequestExpires))
+	} else if cfg.MaxAckPending > 0 { // At this limit, JetStream would not respond to a no-wait pull.
+		wait = fmt.Sprintf(`"expires":%d`, limit(pollInterval, cfg.MaxRequestExpires))
+	}
+	body := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,%s}`, d.pullCount, d.pullBytes, wait)
+	// If the request is lost, maintainWindow notices.
+	_ = d.conn.PublishRequest(d.node.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+d.queue.key, d.inbox.Subject, body)
+}
+
+// limit returns n, but at most maximum if that is positive.
+func limit[T int | time.Duration](n, maximum T) T {
+	if maximum > 0 {
+		return min(n, maximum)
+	}
+	return n
+}
+
+// makeRoom is called when the window is full. If a consumer is idle, it sets aside the older half of the unwanted
+// messages. If the consumer waits for missing messages, it requeues the newest ones, so that the missing ones can enter.
+func (d *dispatcher) makeRoom() {
+	if d.isFilling {
+		d.isFilling, d.poll = false, time.After(0)
+		return
+	}
+	if !d.hasIdleConsumer() {
+		return
+	}
+	if d.pollSoon(); d.now.Before(d.nextEvictionAt) || d.now.Before(d.nextPullAt) {
+		return
+	}
+	d.nextEvictionAt = d.now.Add(2 * pollInterval)
+	if unwanted := d.entries(true); len(unwanted) > 0 {
+		unwanted = unwanted[:(len(unwanted)+1)/2]
+		if 10*len(unwanted) >= len(d.waiting) {
+			d.nextEvictionAt = d.now
+		}
+		returnAt := d.now.Add(minSetAsideTime)
+		if n := len(d.setAsideBatches); n > 0 {
+			last := d.setAsideBatches[n-1]
+			returnAt = returnAt.Add(max(last.returnAt.Add(time.Duration(last.count)*setAsideSpacing).Sub(returnAt), 0))
+		}
+		d.setAsideBatches = append(d.setAsideBatches, setAsideBatch{len(unwanted), returnAt})
+		d.node.setAsideCount.Add(uint64(len(unwanted)))
+		d.requeueEntries(unwanted, returnAt.Sub(d.now), true)
+		d.nextPullAt = d.now.Add(d.chargeSkipped(unwanted))
+	} else if len(d.blockers(1)) > 0 {
+		entries := d.entries(false)
+		d.lastSwapped, d.swappedAt = entries[len(entries)-1].sequence, d.now
+		d.requeueEntries(entries[max(len(entries)-swapCount, len(entries)/2):], 0, false)
+	} else {
+		return
+	}
+	d.hasBacklog, d.poll = true, time.After(0)
+}
+
+// chargeSkipped charges the user of an idle consumer with messages that its selector has passed over. It returns how
+// long that user must wait before more are fetched.
+func (d *dispatcher) chargeSkipped(entries []*entry) (delay time.Duration) {
+	for _, f := range d.filters {
+		if len(f.idle) > 0 {
+			account := d.openAccount(f)
+			defer account.Close()
+			for _, e := range entries {
+				delay = account.ChargeSkipped(e.msg.Size())
+			}
+			break
+		}
+	}
+	return min(delay, time.Second)
+}
+
+func (d *dispatcher) receiveBuffered() {
+	for range len(d.deliveries) {
+		d.receive(<-d.deliveries)
+	}
+}
+
+// receive handles a message or a status from JetStream.
+func (d *dispatcher) receive(m *nats.Msg) {
+	info, ok := message.ParseAckSubject(m.Reply)
+	if !ok {
+		d.handleStatus(m.Header.Get("Status"), m.Header.Get("Description"))
+		return
+	}
+	// JetStream sends no status if a pull's messages or bytes are used up exactly.
+	if d.pullCount--; d.pullCount <= 0 || d.pullBytes == m.Size() {
+		d.pullCount, d.pullBytes = 0, 0
+	}
+	d.pullBytes = max(d.pullBytes-m.Size(), 0)
+	d.hasBacklog, d.isNextLarge, d.pulledAt = info.NumPending > 0 || info.DeliveryCount > 1 || d.isFilling, false, d.now
+	if info.ConsumerSequence == 1 && d.lastConsumerSeq > 0 {
+		d.err = errConsumerGone
+		d.node.cfg.Nack(m.Reply, 0)
+		return
+	}
+	d.recordSequences(&info)
+	if previous := d.waiting[info.Sequence]; previous != nil {
+		d.remove(previous)
+	}
+	if delay := time.UnixMilli(message.DueTimeMillis(m.Header)).Sub(d.now); delay > 0 {
+		d.forget(d.records[info.Sequence])
+		d.node.cfg.Nack(m.Reply, delay)
+		return
+	}
+	if len(d.waiting) == 0 {
+		d.renewedAt = d.now
+	}
+	headers := message.NewHeaders(d.node.cfg.Defaults, m, message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()})
+	e := &entry{msg: m, headers: headers, sequence: info.Sequence, unseenCount: d.node.TakeUnseenCount(&info), size: message.MemorySize(m) + entryBytes}
+	if e.groupID, e.closesGroup = d.groupOf(m); d.maxPriority > 0 {
+		text, _ := headers.Header("priority")
+		priority, _ := strconv.Atoi(strings.TrimSpace(text)) // An invalid priority counts as 0.
+		e.priority = uint8(max(min(priority, d.maxPriority, 255), 0))
+	}
+	d.add(e)
+}
+
+// groupOf identifies a group by a hash, so that its name takes no memory. Two groups that collide share an owner.
+func (d *dispatcher) groupOf(m *nats.Msg) (id uint64, closesGroup bool) {
+	name, closesGroup := message.Group(m)
+	if name == "" {
+		return 0, false
+	}
+	return maphash.String(d.groupSeed, name) | 1, closesGroup
+}
+
+func (d *dispatcher) recordSequences(info *message.DeliveryInfo) {
+	if !d.hasNoGap || info.ConsumerSequence != d.lastConsumerSeq+1 {
+		d.gapEndSeq, d.hasNoGap = max(d.gapEndSeq, info.Sequence), info.DeliveryCount == 1
+	} else if d.gapEndSeq <= d.scannedSeq {
+		d.scannedSeq = max(d.scannedSeq, info.Sequence)
+	}
+	d.lastConsumerSeq, d.lastSeq = info.ConsumerSequence, max(d.lastSeq, info.Sequence)
+	// JetStream sends the redeliveries that are due first, in the order in which they became due.
+	if info.DeliveryCount == 1 {
+		d.drainedAt = d.now
+	} else if info.Sequence == d.lastSwapped {
+		d.drainedAt = d.swappedAt
+	} else if r := d.records[info.Sequence]; r != nil && r.missingSince.Before(d.swappedAt) {
+		d.nextEvictionAt = d.now // The swap has brought a missing message back, and more may follow.
+	}
+}
+
+func (d *dispatcher) handleStatus(code, description string) {
+	switch {
+	case code == "" || description == "Batch Completed":
+		return
+	case code == "404" || code == "408":
+		d.hasBacklog, d.isFilling, d.drainedAt = false, false, d.now
+	case description == "Message Size Exceeds MaxBytes":
+		d.isNextLarge = true
+	default:
+		if d.nextPullAt = d.now.Add(retryDelay); description == "Consumer Deleted" {
+			d.err = errConsumerGone
+		}
+		for _, k := range d.consumers {
+			d.node.publish(k.inbox, "", response{SentCount: k.sentCount, MustVerify: true})
+		}
+	}
+	d.pullCount, d.pullBytes = 0, 0
+}
+
+// decodeRemoval handles JetStream's advisory that an unacked message has expired or was deleted.
+func (d *dispatcher) decodeRemoval(m *nats.Msg) {
+	var advisory struct {
+		Sequence uint64 `json:"stream_seq"`
+	}
+	if json.Unmarshal(m.Data, &advisory) != nil {
+		return
+	}
+	d.post(func() {
+		if d.receiveBuffered(); d.waiting[advisory.Sequence] != nil {
+			d.remove(d.waiting[advisory.Sequence])
+		} else if r := d.records[advisory.Sequence]; r != nil && r.holder == nil {
+			d.forget(r)
+		}
+	})
+}
+
+// maintainWindow is called periodically. It reports progress for the window, so that JetStream does not redeliver it.
+func (d *dispatcher) maintainWindow() {
+	if d.pullCount > 0 && d.now.Sub(d.pulledAt) > 2*pullExpiry {
+		d.pullCount, d.pullBytes = 0, 0
+	}
+	d.setAsideBatches = slices.DeleteFunc(d.setAsideBatches, func(b setAsideBatch) bool { return b.returnAt.Before(d.now) })
+	d.prune(d.drainedAt, 2*d.ackWait)
+	if len(d.waiting) == 0 || d.isRenewing || d.now.Sub(d.renewedAt) < d.ackWait/5 || d.now.Sub(d.renewedAt) > d.ackWait/2 {
+		return
+	}
+	for _, e := range d.waiting {
+		_ = d.conn.Publish(e.msg.Reply, []byte("+WPI")) // After an error, confirmAcks fails too.
+	}
+	startedAt, generation := d.now, d.conn.ReconnectGeneration()
+	d.isRenewing = true
+	d.runAsync(requestTimeout, func(ctx context.Context) func() {
+		ackErr := d.confirmAcks(ctx)
+		info, err := d.fetchInfo(ctx)
+		return func() {
+			switch d.isRenewing = false; {
+			case err == nil && !info.Created.Equal(d.info.Created):
+				d.err = errConsumerGone
+			case err == nil && ackErr == nil && generation == d.conn.ReconnectGeneration():
+				d.renewedAt = startedAt
+				d.handleInfo(info.AckFloor.Stream, info.NumWaiting > min(d.pullCount, 1))
+			}
+		}
+	})
+}
+
+// handleInfo drops the messages up to ackFloor, which were purged. It lets native consumers have the unwanted ones.
+func (d *dispatcher) handleInfo(ackFloor uint64, hasNativeConsumer bool) {
+	for _, e := range d.waiting {
+		if e.sequence <= ackFloor {
+			d.remove(e)
+		}
+	}
+	if !hasNativeConsumer {
+		return
+	}
+	if unwanted := d.entries(true); len(unwanted) > 0 {
+		d.requeueEntries(unwanted, 0, true)
+		d.nextPullAt = d.now.Add(retryDelay)
+	}
+}
+
+// needsScan reports whether messages that must be delivered in order may be missing without the chooser knowing.
+func (d *dispatcher) needsScan() bool {
+	return d.gapEndSeq > d.scannedSeq && (d.isOrdered || len(d.groups) > 0)
+}
+
+// findMissing starts a search in the stream, if one is needed. After a gap, it looks for the messages that went
+// elsewhere. Otherwise it checks whether the missing messages for which consumers wait have been acked since.
+func (d *dispatcher) findMissing() {
+	if d.isScanning || d.missingCount == 0 && !d.needsScan() {
+		return
+	}
+	if d.now.Before(d.nextScanAt) && !d.needsScan() {
+		d.pollSoon()
+		return
+	}
+	firstSeq, gapEndSeq, lastSeq := d.scannedSeq+1, d.gapEndSeq, d.lastSeq
+	var blockers []uint64
+	if d.nextScanAt = d.now.Add(pollInterval); !d.needsScan() {
+		if blockers = d.blockers(maxBlockerChecks); len(blockers) == 0 {
+			return
+		}
+	}
+	filters := append(strings.Fields(d.info.Config.FilterSubject), d.info.Config.FilterSubjects...)
+	d.isScanning = true
+	d.runAsync(d.ackWait, func(ctx context.Context) func() {
+		var stored, gone [][2]uint64 // sequence and group; first and last sequence
+		info, err := d.fetchInfo(ctx)
+		if err == nil {
+			gone = append(gone, [2]uint64{0, info.AckFloor.Stream})
+		}
+		if err == nil && blockers == nil {
+			err = d.node.cfg.Scan(ctx, d.info.Stream, filters, max(firstSeq, info.AckFloor.Stream+1), gapEndSeq-1, maxMissing, func(m *nats.Msg, seq uint64) {
+				if id, _ := d.groupOf(m); message.DueTimeMillis(m.Header) < time.Now().UnixMilli() {
+					stored = append(stored, [2]uint64{seq, id})
+				}
+			})
+		}
+		for _, blocker := range blockers {
+			nextSeq := lastSeq + 1
+			if d.node.cfg.Scan(ctx, d.info.Stream, filters, blocker, lastSeq, 1, func(_ *nats.Msg, seq uint64) { nextSeq = seq }) == nil && nextSeq > blocker {
+				gone = append(gone, [2]uint64{blocker, nextSeq - 1})
+			}
+		}
+		if err != nil {
+			d.node.cfg.Logger.Debug("failed to look for missing messages; will retry", "stream", d.info.Stream, "err", err)
+			sleep(d.ctx, retryDelay, nil)
+		}
+		return func() {
+			for _, m := range stored {
+				d.markStored(m[0], m[1])
+			}
+			if d.isScanning = false; err == nil && blockers == nil {
+				d.scannedSeq = max(d.scannedSeq, gapEndSeq)
+			} else if len(gone) <= 1 {
+				d.nextScanAt = d.now.Add(retryDelay)
+			}
+			d.forgetMissing(func(r *record) bool {
+				return slices.ContainsFunc(gone, func(span [2]uint64) bool { return span[0] <= r.sequence && r.sequence <= span[1] })
+			})
+		}
+	})
+}

@@ -1,0 +1,193 @@
+package stream
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/dispatch"
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+const (
+	// joinTimeout limits how long Subscribe waits for the dispatcher. The subscription joins later if necessary.
+	joinTimeout = time.Second
+	// maxDeniedOrigins limits the origins of dead letters that a subscription asks the dispatcher to keep from it.
+	maxDeniedOrigins = 500
+	// deniedOriginsTTL is how long that list is kept, because the client's permissions can change.
+	deniedOriginsTTL = 30 * time.Second
+)
+
+// dispatchState is the state of a Subscription to a queue that is dispatched or may become so.
+type dispatchState struct {
+	member *dispatch.Member // nil if the consumer cannot be dispatched
+	joined chan struct{}    // closed when the dispatcher knows the subscription
+	// isNew is true if the queue was dispatched when the subscription began, so that the client holds no messages.
+	isNew bool
+
+	// The following fields are used like Subscription.deliveriesToRequeue, by one goroutine at a time.
+	link            *dispatch.Link // nil while the subscription pulls from JetStream
+	selector        string
+	deniedOriginsAt time.Time // when the first of the link's denied origins was added
+}
+
+// RequiresDispatcher reports whether only a dispatched queue can serve a subscription with these options.
+func (o *SubscribeOptions) RequiresDispatcher() bool {
+	d := &o.DeliveryOptions
+	return o.IsDispatched || d.Selector != nil || d.IsExclusive || d.ConsumerPriority != 0 || d.MaxPriority > 0
+}
+
+// addMember registers the subscription with package dispatch, and switches the queue over if that is needed.
+func (s *Subscription) addMember() {
+	s.member, s.joined = s.client.Dispatch.AddMember(s.stream.Name, s.consumer.Name, s.pullLoop.Wake), make(chan struct{})
+	if s.RequiresDispatcher() {
+		s.member.Enable()
+	}
+	s.isNew = s.member.IsDispatched()
+	// The dispatcher applies the selector. The subscription itself would ack the messages that do not match.
+	s.selector, s.DeliveryOptions.Selector = s.DeliveryOptions.Selector.String(), nil
+}
+
+// waitUntilJoined lets the dispatcher consider the subscription for the messages that are sent after its RECEIPT.
+func (s *Subscription) waitUntilJoined() {
+	select {
+	case <-s.joined:
+	case <-time.After(joinTimeout):
+	case <-s.client.lifetimeCtx.Done():
+	}
+}
+
+func (s *Subscription) takeUnseenCount(info *message.DeliveryInfo) uint64 {
+	if s.member == nil {
+		return 0
+	}
+	return s.client.Dispatch.TakeUnseenCount(info)
+}
+
+// leaveToDispatcher handles a message that came straight from JetStream. If the message belongs to a group, the queue
+// becomes dispatched. On a dispatched queue, the message will be requeued and the result is true.
+func (s *Subscription) leaveToDispatcher(m *nats.Msg, info *message.DeliveryInfo) bool {
+	if !s.member.IsDispatched() {
+		if group, _ := message.Group(m); group == "" {
+			return false
+		}
+		s.member.Enable()
+	}
+	s.client.Dispatch.SetUnseenCount(m.Reply, s.takeUnseenCount(info)+1)
+	s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, *info))
+	return true
+}
+
+// runDispatched replaces the pull loop. It gets the messages from the dispatcher until the subscription is halted.
+func (s *Subscription) runDispatched() {
+	withheld, _ := s.withheld.Take(false)
+	s.deliveriesToRequeue, s.retryTimer, s.pullsExceedCredit = append(s.deliveriesToRequeue, withheld...), nil, false
+	s.requeueRefusedMessages()
+	s.openLink()
+	defer s.link.Stop()
+	ticker, heartbeatTicker := time.NewTicker(s.AckTimeout.CheckInterval), time.NewTicker(dispatch.HeartbeatInterval)
+	defer ticker.Stop()
+	defer heartbeatTicker.Stop()
+	for joined := s.joined; ; {
+		s.requeueRefusedMessages()
+		messages := s.grantCredit()
+		if s.link.IsJoined() && joined != nil {
+			close(joined)
+			joined = nil
+		}
+		select {
+		case m := <-messages:
+			s.acceptDispatched(m)
+			for n := min(len(messages), maxMessagesPerBurst); n > 0 && s.link.InitialCredit == 0; n-- {
+				s.acceptDispatched(<-messages)
+			}
+		case <-s.wake:
+		case <-s.retryTimer:
+			s.retryTimer = nil
+		case now := <-ticker.C:
+			s.tick(now)
+		case now := <-heartbeatTicker.C:
+			if s.link.Options.DeniedOrigins != nil && now.Sub(s.deniedOriginsAt) > deniedOriginsTTL {
+				s.link.Options.DeniedOrigins = nil
+				s.link.Join()
+			}
+			s.link.Heartbeat()
+		case <-s.pullsLostSignal:
+			s.link.Join()
+		case <-s.stop:
+			return
+		}
+	}
+}
+
+func (s *Subscription) openLink() {
+	opts, link := &s.DeliveryOptions, s.member.NewLink()
+	link.Options = dispatch.Options{
+		Selector: s.selector, Priority: opts.ConsumerPriority, IsExclusive: opts.IsExclusive, MaxPriority: opts.MaxPriority, User: opts.Account.User(),
+	}
+	link.Inbox, link.Verify = s.messages, s.verifyConsumerAsync
+	link.Held = func() (sequences []uint64) {
+		for _, d := range s.checkUnacked(time.Now()) {
+			sequences = append(sequences, d.Sequence)
+		}
+		return sequences
+	}
+	if s.isNew {
+		link.InitialCredit = min(s.MaxOutstanding, s.maxOutstandingMessages)
+	}
+	s.link = link
+}
+
+// grantCredit tells the dispatcher how many messages the receiver can take. It returns the channel to read next.
+//
+// A new receiver has no credit until the RECEIPT of its SUBSCRIBE is on its way. The subscription nevertheless joins
+// with its full prefetch, and leaves the messages unread until then. The result is nil in the meantime.
+func (s *Subscription) grantCredit() <-chan *nats.Msg {
+	link := s.link
+	if link.JoinNewDispatcher(); link.InitialCredit > 0 {
+		if credit, _ := s.receiver.Credit(0); credit <= 0 && link.IsJoined() {
+			return nil
+		} else if credit <= 0 {
+			return s.messages
+		}
+		link.InitialCredit = 0
+	}
+	credit, bytes := s.receiver.Credit(link.Outstanding())
+	if !s.stream.isWatermarkValid() {
+		s.stream.refreshWatermarkAsync()
+		bytes = 0
+	}
+	if bytes <= 0 || s.retryTimer != nil {
+		link.Grant(0, 0)
+	} else {
+		link.Grant(max(min(link.Outstanding()+credit, s.maxOutstandingMessages), 0), min(bytes, maxPullBytes))
+	}
+	return s.messages
+}
+
+func (s *Subscription) acceptDispatched(m *nats.Msg) {
+	if _, isFromJetStream := message.ParseAckSubject(m.Reply); isFromJetStream || m.Sub == s.sub {
+		s.handleMessage(m) // A pull from before the switch could not be canceled.
+		return
+	}
+	s.link.Accept(m, func(m *nats.Msg, unseenCount uint64) bool {
+		info, _ := message.ParseAckSubject(m.Reply)
+		return s.deliver(m, &info, unseenCount)
+	})
+}
+
+// denyOrigins asks the dispatcher to keep the dead letters of m's origins from the subscription, from the next join
+// on. It returns false if the list of denied origins is full.
+func (s *Subscription) denyOrigins(m *nats.Msg) (isAdded bool) {
+	denied := &s.link.Options.DeniedOrigins
+	if *denied == nil {
+		s.deniedOriginsAt = time.Now()
+	}
+	for _, origin := range message.DeadLetterOrigins(m.Header) {
+		if len(*denied) < maxDeniedOrigins && !slices.Contains(*denied, origin) && !s.DeliveryOptions.Origins.CanReadOrigin(origin) {
+			*denied, isAdded = append(*denied, origin), true
+		}
+	}
+	return isAdded
+}

@@ -67,8 +67,7 @@ func TestReconnectWithCatchAll(t *testing.T) {
 }
 
 // TestExclusiveQueueFailoverWithCatchAll checks that the second subscription of an exclusive queue takes over when the
-// first one stops. A subscriber to ">" keeps the stopped subscription's pull request open, so JetStream may still send
-// messages to that request.
+// first one stops. A subscriber to ">" makes the stopped subscription's inbox look as if it were still open.
 func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
@@ -76,10 +75,10 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 			node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
 			node.subscribeToAllSubjects()
 			firstConsumer, secondConsumer := newFakeConsumer(20), newFakeConsumer(20)
-			sub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, firstConsumer)
+			sub := node.subscribeWithPriority("/queue/one", 0, firstConsumer)
 			node.mustSend("/queue/one", numberedBodies(0, sentBeforeFailover)...)
 			firstConsumer.expectNumberedBodies(t, 0, sentBeforeFailover-1)
-			secondSub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, secondConsumer)
+			secondSub := node.subscribeWithPriority("/queue/one", 0, secondConsumer)
 			defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
 			firstConsumer.close()
 			sub.Stop(firstConsumer.takeUnacked)
@@ -125,9 +124,8 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
 	node.subscribeToAllSubjects()
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
-	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriorityConsumer)
-	pullCountBefore := node.Stats().PullRequests
-	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, 64, defaultAckTimeoutPolicy, bridge.QueueOptions{Priority: 5}, highPriorityConsumer)
+	sub := node.subscribeWithPriority("/queue/full", 0, lowPriorityConsumer)
+	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12, ConsumerPriority: 5}, 64, defaultAckTimeoutPolicy, bridge.QueueOptions{}, highPriorityConsumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +134,6 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 			cleanup()
 		}
 	}()
-	node.waitForPullsSent(pullCountBefore + 1)
 	node.mustSend("/queue/full", numberedBodies(0, messageCount)...)
 	expectFinishesQuickly(t, "the remaining messages", func() {
 		for range messageCount - highPriorityMaxUnacked {

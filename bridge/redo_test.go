@@ -93,12 +93,10 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for name, policy := range map[string]stream.DispatchPolicy{"shared": stream.Shared, "exclusive": stream.Exclusive, "prioritized": stream.Prioritized} {
+	for name, settings := range map[string]bridge.QueueSettings{"shared": {}, "exclusive": {IsExclusive: true}, "prioritized": {IsPrioritized: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := newTestNode(t, func(cfg *bridge.Config) {
-				cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: policy} }
-			})
+			node := newTestNode(t, withQueueSettings(settings))
 			const deadLetterCount = 110
 			for range deadLetterCount {
 				node.storeDeadLetter("letter")

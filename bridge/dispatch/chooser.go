@@ -268,7 +268,8 @@ func (c *chooser) compact() {
 	})
 }
 
-// entries returns the waiting messages in stream order. If onlyUnwanted is set, it omits those that a consumer may want.
+// entries returns the waiting messages in stream order. If onlyUnwanted is set, it omits those that a consumer may
+// want.
 func (c *chooser) entries(onlyUnwanted bool) []*entry {
 	entries := maps.Clone(c.waiting)
 	omit := func(list *entryHeap) {
@@ -287,7 +288,8 @@ func (c *chooser) entries(onlyUnwanted bool) []*entry {
 	return slices.SortedFunc(maps.Values(entries), func(a, b *entry) int { return cmp.Compare(a.sequence, b.sequence) })
 }
 
-// join adds a consumer without credit that holds the given messages. It uses f unless a filter with the same key exists.
+// join adds a consumer without credit that holds the given messages. It uses f unless a filter with the same key
+// exists.
 func (c *chooser) join(id string, k *consumer, f *filter, held []uint64) {
 	c.counter++
 	if k.turn, k.filter = c.counter, c.filters[f.key]; k.filter == nil {

@@ -172,7 +172,8 @@ func limit[T int | time.Duration](n, maximum T) T {
 }
 
 // makeRoom is called when the window is full. If a consumer is idle, it sets aside the older half of the unwanted
-// messages. If the consumer waits for missing messages, it requeues the newest ones, so that the missing ones can enter.
+// messages. If the consumer waits for missing messages, it requeues the newest ones, so that the missing ones can
+// enter.
 func (d *dispatcher) makeRoom() {
 	if d.isFilling {
 		d.isFilling, d.poll = false, time.After(0)

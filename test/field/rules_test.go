@@ -195,7 +195,7 @@ var rulesByTopic = map[string][]behaviorRule{
 	"selectors": {
 		{"A selector uses the JMS syntax and is evaluated on the message's headers.", "router/selector.TestCases selector/topic selector/wildcard selector/store selector/hidden selector/native"},
 		{"JMS header names refer to the corresponding STOMP headers.", "selector/jms-names"},
-		{"Each distinct selector is evaluated once per message.", "selector/same-selector bridge.TestSelectorIsEvaluatedOnce"},
+		{"Each distinct selector is evaluated once per message.", "selector/same-selector bridge/fanout.TestSelectorIsEvaluatedOnce"},
 		{"The selector is part of the definition of a durable subscription.", "selector/durable selector/durable-change bridge.TestDurableSelectorOnTwoNodes"},
 		{"Selectors are rejected on temporary destinations and together with x-group.", "selector/refused"},
 		{"A message that no selector matches stays in its queue.", "dispatch/selector dispatch/selector-backlog browse/selector"},

@@ -169,6 +169,9 @@ var clientErrorsByCause = []struct {
 	{bridge.ErrUnsupportedConsumer, &Error{
 		Text: "the destination must be bound to a pull consumer with explicit acks (see destinations.bindings)",
 	}},
+	{bridge.ErrNotDispatchable, &Error{
+		Text: "selectors, priorities and exclusive consumers are not available; the queue is bound to a NATS consumer with max_deliver (see destinations.bindings)",
+	}},
 	{bridge.ErrNoSubject, &Error{
 		Text: "cannot send to the destination because its binding has no subject (see destinations.bindings)",
 	}},

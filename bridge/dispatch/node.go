@@ -152,7 +152,7 @@ func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 // publish sends v as JSON. It ignores errors, because heartbeats and timeouts make up for any lost message.
 func (n *Node) publish(subject, reply string, v any) {
 	data, _ := json.Marshal(v)
-	_ = n.cfg.Broker.ControlConn.PublishRequest(subject, reply, data)
+	_ = n.cfg.Broker.ControlConn.PublishMsg(&nats.Msg{Subject: subject, Reply: reply, Data: data})
 }
 
 func (n *Node) announceQueues() {

@@ -93,9 +93,10 @@ func (d *dispatcher) closeWindow(mayRequeue bool) {
 	d.node.bytes.Add(int64(-d.reportedBytes))
 }
 
-// confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for sequence 0.
+// confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for a
+// sequence that does not exist. JetStream would not respond for sequence 0.
 func (d *dispatcher) confirmAcks(ctx context.Context) error {
-	_, err := d.conn.RequestWithContext(ctx, "$JS.ACK."+d.queue.key+".1.0.0.0.0", []byte("+WPI"))
+	_, err := d.conn.RequestWithContext(ctx, "$JS.ACK."+d.queue.key+".1.999999999999999999.0.0.0", []byte("+WPI"))
 	return err
 }
 

@@ -34,6 +34,8 @@ type Config struct {
 	Logger *slog.Logger
 	// AuditLogger receives an event when stored messages are lost. By default the events are discarded.
 	AuditLogger *slog.Logger
+	// NodeName identifies this node in the status of the queues that it dispatches.
+	NodeName string
 	// PublishTimeout is how long a SEND may wait for NATS to confirm the message.
 	PublishTimeout time.Duration
 	// RequestTimeout is how long a STOMP responder may take to reply to a request.

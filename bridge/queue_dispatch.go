@@ -21,7 +21,7 @@ var ErrNotDispatchable = errors.New("selectors, priorities and exclusive consume
 
 func (b *Bridge) newDispatchNode() *dispatch.Node {
 	return dispatch.New(dispatch.Config{
-		Broker: b.cfg.Broker, Logger: b.log, Scheduler: b.cfg.Scheduler, Defaults: b.cfg.MessageDefaults, Nack: b.Streams.NackForDispatcher,
+		Name: b.cfg.NodeName, Broker: b.cfg.Broker, Logger: b.log, Scheduler: b.cfg.Scheduler, Defaults: b.cfg.MessageDefaults, Nack: b.Streams.NackForDispatcher,
 		Window: cmp.Or(b.cfg.Queues.DispatchWindow, defaultDispatchWindow), MaxBytes: cmp.Or(b.cfg.Queues.DispatchBytes, defaultDispatchBytes),
 		AcquireLease: func(ctx context.Context, name string) (dispatch.Lease, error) { return b.locker.TryLease(ctx, name) },
 		Scan: func(ctx context.Context, streamName string, filters []string, firstSeq, lastSeq uint64, limit int, handle func(*nats.Msg, uint64)) error {

@@ -196,7 +196,9 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	if err != nil {
 		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
+	s.nodeGroup = nodes.New(b.ControlConn, s.log, s.adminService.NodeHandlers())
 	s.bridge = bridge.New(bridge.Config{
+		NodeName:        s.nodeGroup.Name(),
 		Broker:          b,
 		Router:          s.env.Router,
 		Logger:          s.log,
@@ -230,7 +232,6 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
-	s.nodeGroup = nodes.New(b.ControlConn, s.log, s.adminService.NodeHandlers())
 	err = s.adminService.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
 	if err == nil {
 		err = s.bridge.Start(ctx)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -272,6 +271,9 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 			_ = d.confirmAcks(ctx) // The dispatcher has dropped the messages in any case.
 			return func() { d.node.publish(m.Reply, "", Status{}) }
 		})
+	case r.Kind == kindSuspend:
+		d.suspend(r.Duration)
+		d.node.publish(m.Reply, "", Status{})
 	case r.Kind == kindRequeued:
 		for _, ackSubject := range r.AckSubjects {
 			info, _ := message.ParseAckSubject(ackSubject)
@@ -354,9 +356,8 @@ func newFilter(o *Options) (*filter, error) {
 func (d *dispatcher) status() Status {
 	s := Status{
 		IsDispatched: true, IsExclusive: d.active != nil, MaxPriority: d.maxPriority, Consumers: len(d.consumers),
-		Groups: len(d.groups), Waiting: len(d.waiting),
+		Groups: len(d.groups), Waiting: len(d.waiting), Node: d.node.cfg.Name,
 	}
-	s.Node, _ = os.Hostname() // The name is only for display.
 	for _, batch := range d.setAsideBatches {
 		s.SetAside += batch.count
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -44,19 +45,21 @@ const (
 	kindRequeued = "requeued" // AckSubjects are being requeued
 	kindStatus   = "status"   // respond with a Status
 	kindFlush    = "flush"    // requeue the window
+	kindSuspend  = "suspend"  // requeue the window, and do not pull for Duration
 )
 
 // request is a message to a dispatcher. The limits are totals since the consumer subscribed or joined, so a lost
 // request is made up for by the next. The reply subject of a consumer's request is its current inbox.
 type request struct {
-	Kind        string   `json:"kind"`
-	Consumer    string   `json:"consumer,omitempty"`
-	Received    uint64   `json:"received,omitempty"`
-	CountLimit  uint64   `json:"count_limit,omitempty"`
-	ByteLimit   uint64   `json:"byte_limit,omitempty"`
-	Held        []uint64 `json:"held,omitempty"`
-	Options     *Options `json:"options,omitempty"`
-	AckSubjects []string `json:"ack_subjects,omitempty"`
+	Kind        string        `json:"kind"`
+	Consumer    string        `json:"consumer,omitempty"`
+	Received    uint64        `json:"received,omitempty"`
+	CountLimit  uint64        `json:"count_limit,omitempty"`
+	ByteLimit   uint64        `json:"byte_limit,omitempty"`
+	Held        []uint64      `json:"held,omitempty"`
+	Options     *Options      `json:"options,omitempty"`
+	AckSubjects []string      `json:"ack_subjects,omitempty"`
+	Duration    time.Duration `json:"duration,omitempty"`
 }
 
 // response is a dispatcher's response to a join or a report.

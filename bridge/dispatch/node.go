@@ -47,6 +47,8 @@ type Lease interface {
 type Config struct {
 	Broker *broker.Broker
 	Logger *slog.Logger
+	// Name identifies this node to operators.
+	Name string
 	// Window limits the waiting messages of one queue, and MaxBytes the memory of all dispatchers of the node.
 	Window, MaxBytes int
 	// Scheduler limits the time that each user's selectors take.
@@ -390,31 +392,39 @@ type Status struct {
 	// that return to the window later. JetStream counts both as unacknowledged.
 	Waiting  int `json:"waiting"`
 	SetAside int `json:"set_aside"`
-	// Node is the host name of the dispatching node.
+	// Node is the Config.Name of the dispatching node.
 	Node string `json:"node"`
 }
 
 // Status asks the dispatcher of a JetStream consumer, on any node. It returns the zero Status at once if the consumer
 // has no dispatcher, and an error if the dispatcher does not respond.
 func (n *Node) Status(ctx context.Context, stream, consumer string) (status Status, err error) {
-	err = n.call(ctx, stream, consumer, kindStatus, &status)
+	err = n.call(ctx, stream, consumer, request{Kind: kindStatus}, &status)
 	return status, err
 }
 
 // Flush makes the dispatcher of a JetStream consumer requeue its window, and waits until JetStream has processed that.
 // A dispatcher without consumers stops. Flush does nothing if the consumer has no dispatcher.
 func (n *Node) Flush(ctx context.Context, stream, consumer string) error {
-	return n.call(ctx, stream, consumer, kindFlush, &Status{})
+	return n.call(ctx, stream, consumer, request{Kind: kindFlush}, &Status{})
 }
 
-func (n *Node) call(ctx context.Context, stream, consumer, kind string, status *Status) error {
+// Suspend makes the dispatcher of a JetStream consumer cancel its pull, requeue its window and fetch nothing for the
+// given duration, so that the caller can read the messages in order. Messages that were set aside keep their delay. A
+// duration of 0 ends the suspension. Suspend does nothing if the consumer has no dispatcher.
+func (n *Node) Suspend(ctx context.Context, stream, consumer string, duration time.Duration) error {
+	return n.call(ctx, stream, consumer, request{Kind: kindSuspend, Duration: duration}, &Status{})
+}
+
+func (n *Node) call(ctx context.Context, stream, consumer string, r request, status *Status) error {
 	q := n.dispatchedQueue(stream, consumer)
 	if q == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	m, err := n.cfg.Broker.ControlConn.RequestWithContext(ctx, q.requestSubject, []byte(`{"kind":"`+kind+`"}`))
+	data, _ := json.Marshal(r) // A request can always be encoded.
+	m, err := n.cfg.Broker.ControlConn.RequestWithContext(ctx, q.requestSubject, data)
 	if errors.Is(err, nats.ErrNoResponders) {
 		return nil
 	}

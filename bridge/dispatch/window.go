@@ -93,6 +93,16 @@ func (d *dispatcher) closeWindow(mayRequeue bool) {
 	d.node.bytes.Add(int64(-d.reportedBytes))
 }
 
+// suspend leaves all messages to other clients of the JetStream consumer for the given time. 0 ends a suspension.
+func (d *dispatcher) suspend(duration time.Duration) {
+	if duration > 0 {
+		d.closeWindow(true)
+		d.pullCount, d.pullBytes, d.reportedBytes, d.hasBacklog = 0, 0, 0, true
+		d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
+	}
+	d.nextPullAt = d.now.Add(duration)
+}
+
 // confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for a
 // sequence that does not exist. JetStream would not respond for sequence 0.
 func (d *dispatcher) confirmAcks(ctx context.Context) error {

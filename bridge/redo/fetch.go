@@ -11,16 +11,14 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// pullRequestExpiry is how long a pull request waits for messages if the consumer has a priority group or a limit on
-// pending acks. Such a consumer may never respond to a no-wait pull when it has no messages, so the request needs an
-// expiry.
+// pullRequestExpiry is how long a pull request waits for messages if the consumer has a limit on pending acks. Such a
+// consumer may never respond to a no-wait pull when it has no messages, so the request needs an expiry.
 const pullRequestExpiry = time.Second
 
 // consumerFetcher fetches the messages that a consumer has available now.
 type consumerFetcher struct {
 	log      *Log
 	consumer *jetstream.ConsumerInfo
-	pinID    string // ID that JetStream gives to the active reader of an exclusive queue
 }
 
 // fetch returns up to maxMessages messages. It returns fewer once JetStream reports that no more are available. The
@@ -35,9 +33,7 @@ func (f *consumerFetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, maxMessages)
-	if groups := info.Config.PriorityGroups; len(groups) > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, maxMessages, pullRequestExpiry, groups[0], f.pinID)
-	} else if info.Config.MaxAckPending > 0 {
+	if info.Config.MaxAckPending > 0 {
 		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, maxMessages, pullRequestExpiry)
 	}
 	ctx, cancel := f.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
@@ -50,9 +46,6 @@ func (f *consumerFetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 			switch status := m.Header.Get("Status"); {
 			case ok:
 				msgs = append(msgs, m)
-				if info.Config.PriorityPolicy == jetstream.PriorityPolicyPinned {
-					f.pinID = message.LastHeaderValue(m.Header, "Nats-Pin-Id")
-				}
 			case status == "404" || status == "408": // No more messages are available to this pull.
 				return msgs, nil
 			case message.IsNoResponders(m):

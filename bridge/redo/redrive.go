@@ -26,6 +26,10 @@ var ErrNoDLQ = errors.New("dead-letter queue not found")
 // twice. It is much longer than stream.AckWait, after which JetStream could deliver the message again.
 const redriveDedupIDRetention = time.Hour
 
+// maxDispatcherSuspension is how long the consumers of a dispatched dead-letter queue pause if a node fails during a
+// redrive. It is well above the time that the admin API allows for one call of Redrive.
+const maxDispatcherSuspension = 10 * time.Second
+
 // RedriveResult is the outcome of a call to Redrive.
 type RedriveResult struct {
 	// MovedCount is the number of messages that were moved back to their queue.
@@ -44,7 +48,8 @@ type RedriveResult struct {
 // (see bridge.Bridge.DeadLetterTarget). It returns ErrNoDLQ if none of these queues exists.
 //
 // The messages keep their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes
-// the current batch and returns. It ignores messages that are unacked at a client or waiting for a delay.
+// the current batch and returns. It ignores messages that are unacked at a client, waiting for a delay, or set
+// aside by a dispatcher.
 func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
 	queue := router.Route{Pattern: router.Queues, Channel: channel}
 	var arguments queueargs.Arguments
@@ -93,9 +98,14 @@ func (l *Log) redriveFrom(ctx context.Context, channel, source string, result *R
 	if err != nil {
 		return fmt.Errorf("opening the dead-letter queue: %w", err)
 	}
+	resume, err := l.suspendDispatcher(rd.consumer)
+	defer resume()
+	if err != nil {
+		return fmt.Errorf("opening the dead-letter queue: %w", err)
+	}
 	defer func() {
 		result.SkippedCount += rd.skippedCount
-		err = errors.Join(err, rd.close())
+		err = errors.Join(err, l.cfg.Bridge.Streams.Requeue(rd.skippedDeliveries))
 	}()
 	dlqState := rd.dlq.CachedInfo().State
 	averageMessageBytes := int(dlqState.Bytes/max(dlqState.Msgs, 1)) + 1
@@ -116,6 +126,16 @@ func (l *Log) redriveFrom(ctx context.Context, channel, source string, result *R
 	return nil
 }
 
+// suspendDispatcher keeps the dispatcher of a dead-letter queue, if it has one, from holding or fetching messages until
+// resume is called. The caller must call resume even after an error.
+func (l *Log) suspendDispatcher(consumer *jetstream.ConsumerInfo) (resume func(), err error) {
+	suspend := func(duration time.Duration) error {
+		return l.cfg.Bridge.Dispatch.Suspend(l.cfg.Bridge.Streams.Lifetime(), consumer.Stream, consumer.Name, duration)
+	}
+	// If resuming fails, the suspension ends by itself.
+	return func() { _ = suspend(0) }, suspend(maxDispatcherSuspension)
+}
+
 // redriver holds the state of one call to Redrive.
 type redriver struct {
 	consumerFetcher
@@ -126,17 +146,6 @@ type redriver struct {
 	countsAllSkipped  bool
 	skippedCount      int
 	skippedDeliveries []stream.Delivery
-}
-
-// close requeues the skipped messages and releases the dead-letter queue if it is exclusive.
-func (rd *redriver) close() error {
-	err := rd.log.cfg.Bridge.Streams.Requeue(rd.skippedDeliveries)
-	if cfg := rd.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
-		ctx, cancel := rd.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
-		defer cancel()
-		err = errors.Join(err, rd.dlq.UnpinConsumer(ctx, cfg.Name, cfg.PriorityGroups[0]))
-	}
-	return err
 }
 
 // redriveBatch fetches up to maxMessages dead letters and moves those that came from the queue. It returns how many it

@@ -44,6 +44,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.TrimmedMessages = stats.TrimmedMessages
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
+		m.Dispatch = metrics.Dispatch(s.bridge.Dispatch.Stats())
 		m.QueueTotals = s.adminService.QueueTotals()
 		m.WarningsByKind = s.bridge.Warnings.CountByKind()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())

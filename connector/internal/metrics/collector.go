@@ -56,6 +56,10 @@ var (
 	groupDropsDesc           = newDesc("group_drops_total", "Total topic messages lost because their x-group subscriber had left and no other member could receive them.")
 	publishRetriesDesc       = newDesc("publish_retries_total", "Total retries of publishes to JetStream.")
 	lostStreamsDesc          = newDesc("lost_streams_total", "Total streams that were deleted outside natstomp or lost stored messages.")
+	dispatchersDesc          = newDesc("dispatchers", "Number of queues that this node dispatches.")
+	dispatchBytesDesc        = newDesc("dispatch_window_bytes", "Bytes used by the waiting messages that this node's dispatchers hold. Limited by queues.dispatch_memory.")
+	dispatchedDesc           = newDesc("dispatched_messages_total", "Total messages that this node's dispatchers passed to consumers on any node.")
+	setAsideDesc             = newDesc("set_aside_messages_total", "Total times that this node's dispatchers set a message aside because no selector matched it.")
 	natsConnectedDesc        = newDesc("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")
 	natsReconnectsDesc       = newDesc("nats_reconnects_total", "Total reconnects to NATS, by connection role.", "role")
 	buildInfoDesc            = newDesc("build_info", "Always 1. The labels contain the versions of natstomp, Go and the NATS server.", "version", "go", "nats_server")
@@ -66,6 +70,7 @@ var serverDescs = []*prometheus.Desc{
 	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
 	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, trimmedMessagesDesc, publishRetriesDesc, lostStreamsDesc,
 	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, compatWarningsDesc, waitingTransactionsDesc,
+	dispatchersDesc, dispatchBytesDesc, dispatchedDesc, setAsideDesc,
 }
 
 // Describe implements prometheus.Collector.
@@ -133,6 +138,10 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitCounter(trimmedMessagesDesc, s.TrimmedMessages)
 	emitCounter(publishRetriesDesc, s.PublishRetries)
 	emitCounter(lostStreamsDesc, s.LostStreams)
+	emitGauge(dispatchersDesc, float64(s.Dispatch.Dispatchers))
+	emitGauge(dispatchBytesDesc, float64(s.Dispatch.Bytes))
+	emitCounter(dispatchedDesc, s.Dispatch.Dispatched)
+	emitCounter(setAsideDesc, s.Dispatch.SetAside)
 	s.QueueTotals.collect(emitGauge)
 	for role, link := range s.NATSConnsByRole {
 		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)

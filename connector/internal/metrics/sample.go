@@ -75,12 +75,23 @@ type Sample struct {
 	PublishRetries uint64
 	// LostStreams counts the streams that were deleted from outside natstomp or lost their messages in a NATS restart.
 	LostStreams uint64
+	// Dispatch describes the queues that this node dispatches.
+	Dispatch Dispatch
 	// QueueTotals holds the totals over all queues, or nil if they are unknown.
 	QueueTotals *QueueTotals
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.
 	NATSConnsByRole map[string]NATSConnState
 	// NATSServerVersion is the version of the NATS server, or empty if it is unknown.
 	NATSServerVersion string
+}
+
+// Dispatch holds the totals over the dispatchers of one node.
+type Dispatch struct {
+	// Dispatchers is the number of queues that the node dispatches, and Bytes is the memory that their windows use.
+	Dispatchers, Bytes int
+	// Dispatched counts the messages passed to consumers. SetAside counts how often a message was set aside because no
+	// selector matched it.
+	Dispatched, SetAside uint64
 }
 
 // Policy is the state of the authorization policy. It is zero if there is none.

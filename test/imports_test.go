@@ -57,7 +57,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/listen": {"connector/internal/pending"},
 	"connector/internal/operator": {
-		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo",
+		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks",
 		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",

@@ -136,7 +136,7 @@ func createClientsAndQueues(t *testing.T, srv *testserver.Server) {
 	wg.Wait()
 }
 
-// sendHTMLInjections uses the injection attempts as logins, bodies, headers, and queue and topic names.
+// sendHTMLInjections uses the injection attempts as logins, bodies, headers, selectors, and queue and topic names.
 func sendHTMLInjections(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	for _, text := range htmlInjectionTexts {
@@ -144,6 +144,10 @@ func sendHTMLInjections(t *testing.T, srv *testserver.Server) {
 		c.SendFrameWithReceipt(rig.Send("/queue/bodies", text, "note", text, text, "name"))
 	}
 	c := rig.Connect(t, srv.TCPAddr)
+	c.Publish("/queue/selectors", "unwanted")
+	for i, text := range htmlInjectionTexts {
+		c.Subscribe(fmt.Sprint("selector", i), "/queue/selectors", "selector", "note = '"+strings.ReplaceAll(text, "'", "''")+"'", "x-priority", fmt.Sprint(i))
+	}
 	for i, token := range htmlInjectionDestinationNames {
 		c.SendFrameWithReceipt(rig.Send("/queue/hostile/"+token, "x"))
 		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i, token), "/topic/hostile/"+token))

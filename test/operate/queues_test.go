@@ -18,11 +18,16 @@ type queueInfo struct {
 	Name      string
 	Messages  int
 	Unacked   int
+	Waiting   int
 	Consumers int
+	Dispatch  dispatchInfo
 	OldestAt  *time.Time `json:"oldest_at"`
 	Readers   []struct {
 		Connection, Node, Username string
 		Unacked                    int
+		Selector                   string
+		Priority                   int
+		Exclusive                  bool
 	}
 }
 

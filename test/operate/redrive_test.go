@@ -134,8 +134,8 @@ func TestRedriveKilled(t *testing.T) {
 }
 
 // TestRedriveSkipsTopicMessages checks that "queues redrive" moves only the dead letters that came from a queue. Dead
-// letters that came from a topic must stay in the dead-letter queue. That queue allows only one consumer here, so the
-// test also checks that a client can subscribe to it after the redrive.
+// letters that came from a topic must stay in the dead-letter queue. That queue is exclusive here, so the test
+// also checks that its dispatcher delivers the skipped message after the redrive.
 func TestRedriveSkipsTopicMessages(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "natstomp.yaml")

@@ -44,6 +44,29 @@ type Subscription struct {
 	IsQueueBrowser  bool   `json:"browser"` // True if the subscription browses a queue without consuming messages.
 	Unacked         int    `json:"unacked"`
 	DroppedMessages uint64 `json:"dropped"` // Messages dropped because the client was too slow.
+	ConsumerOptions
+	// OldestUnackedAt is when the oldest unacked message was delivered. It is set only for a subscription with a
+	// selector, and is not sent to other nodes.
+	OldestUnackedAt time.Time `json:"-"`
+}
+
+// ConsumerOptions are the options of a SUBSCRIBE that decide which messages the subscription receives.
+type ConsumerOptions struct {
+	Selector    string `json:"selector"`  // The result of ShortenSelector. Empty if there is no selector.
+	Priority    int    `json:"priority"`  // The consumer priority on a queue.
+	IsExclusive bool   `json:"exclusive"` // True if the client asked to be the exclusive consumer of a queue.
+}
+
+// maxSelectorBytes is how much of a selector the admin API reports.
+const maxSelectorBytes = 256
+
+// ShortenSelector returns the text of a selector, which must be valid UTF-8, for display. It cuts a text of more than
+// 256 bytes between two characters and appends "...".
+func ShortenSelector(text string) string {
+	if len(text) <= maxSelectorBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxSelectorBytes], "") + "..."
 }
 
 // ConnectionPage is one page of the session list.

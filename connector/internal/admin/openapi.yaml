@@ -114,6 +114,7 @@ paths:
                 allOf: [{$ref: "#/components/schemas/Queue"}]
                 type: object
                 properties:
+                  dispatch: {$ref: "#/components/schemas/Dispatch"}
                   readers: {type: array, description: "The consumers, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
@@ -448,6 +449,9 @@ components:
         browser: {type: boolean, description: True if the subscription browses a queue without consuming messages}
         unacked: {type: integer}
         dropped: {type: integer, description: Messages dropped because the client was too slow}
+        selector: {type: string, description: "The selector, or empty. After 256 bytes it is cut off and ends with three dots."}
+        priority: {type: integer, description: The consumer priority on a queue}
+        exclusive: {type: boolean, description: True if the client asked to be the exclusive consumer of a queue}
     Queue:
       type: object
       properties:
@@ -458,6 +462,7 @@ components:
         bound: {type: boolean, description: True if destinations.bindings maps the queue to an existing JetStream stream and consumer}
         messages: {type: integer, description: "The number of messages, including unacknowledged messages"}
         unacked: {type: integer, description: Messages that STOMP clients have not yet acknowledged}
+        waiting: {type: integer, description: "All other messages, including those that a dispatcher holds or has set aside"}
         bytes: {type: integer, description: The total size of the messages. Always 0 if bound is true.}
         max_bytes: {type: integer, description: The queue's size limit in bytes. 0 means no limit.}
         consumers: {type: integer, description: STOMP subscriptions on all nodes}
@@ -469,8 +474,19 @@ components:
         arguments:
           type: object
           additionalProperties: {type: string}
-          description: "The arguments in effect, from the client that created the queue or from the settings. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete and dead_letter_queue. An argument that is not set is omitted."
+          description: "The arguments in effect, from the client that created the queue or from the settings. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete, dead_letter_queue and max_priority. An argument that is not set is omitted."
         remark: {type: string, description: "A warning if the queue needs attention, and otherwise empty. The warnings are 'nearly full', 'not acknowledged', 'no consumers' and 'dead letters'."}
+    Dispatch:
+      type: object
+      description: How the messages of a queue reach its consumers. Unless mode is dispatched, the other fields are empty, false or 0.
+      properties:
+        mode: {type: string, description: "plain, dispatched, or unknown if the state of the dispatcher could not be read"}
+        node: {type: string, description: The node that dispatches the queue}
+        exclusive: {type: boolean, description: True if only one consumer receives messages}
+        max_priority: {type: integer, description: The highest message priority. 0 if priorities are ignored.}
+        groups: {type: integer, description: The number of message groups that the dispatcher tracks}
+        in_window: {type: integer, description: Waiting messages that the dispatcher holds in memory}
+        set_aside: {type: integer, description: Waiting messages that the dispatcher has set aside because no selector matches them}
     Reader:
       type: object
       properties:
@@ -482,6 +498,9 @@ components:
         subscription: {type: string}
         ack: {type: string}
         unacked: {type: integer}
+        selector: {type: string, description: "The selector, or empty. After 256 bytes it is cut off and ends with three dots."}
+        priority: {type: integer, description: The consumer priority on a queue}
+        exclusive: {type: boolean, description: True if the client asked to be the exclusive consumer of a queue}
     Message:
       type: object
       properties:

@@ -18,6 +18,8 @@ type Queue struct {
 
 	MessageCount uint64 `json:"messages"` // The number of messages, including unacked messages.
 	Unacked      int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
+	// Waiting is MessageCount minus Unacked. It includes the messages that a dispatcher holds or has set aside.
+	Waiting uint64 `json:"waiting"`
 	// Bytes is the total size of the queue's messages. It is 0 if the configuration maps the queue to an existing
 	// JetStream stream (see IsBoundToExistingStream).
 	Bytes           uint64 `json:"bytes"`
@@ -54,8 +56,30 @@ type QueueList struct {
 // QueueDetail is a queue with its consumers. The consumers with the most unacked messages come first.
 type QueueDetail struct {
 	Queue
+	Dispatch          QueueDispatch     `json:"dispatch"`
 	Subscribers       []QueueSubscriber `json:"readers"`
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
+}
+
+// The values of QueueDispatch.Mode.
+const (
+	ModePlain      = "plain"      // Consumers fetch their messages directly from JetStream.
+	ModeDispatched = "dispatched" // One node chooses the consumer of each message.
+	ModeUnknown    = "unknown"    // The dispatcher's state could not be read.
+)
+
+// QueueDispatch describes how the messages of a queue reach its consumers. Unless Mode is ModeDispatched, the other
+// fields are zero.
+type QueueDispatch struct {
+	Mode        string `json:"mode"`
+	Node        string `json:"node"`         // The node that dispatches the queue.
+	IsExclusive bool   `json:"exclusive"`    // True if only one consumer receives messages.
+	MaxPriority int    `json:"max_priority"` // The highest message priority, or 0 if priorities are ignored.
+	GroupCount  int    `json:"groups"`       // The number of message groups that the dispatcher tracks.
+	// InWindow counts the waiting messages that the dispatcher holds in memory. SetAside counts those that it has
+	// returned to the stream for a while because no selector matches them.
+	InWindow int `json:"in_window"`
+	SetAside int `json:"set_aside"`
 }
 
 // QueueSubscriber is a subscription that consumes from a queue.
@@ -68,13 +92,14 @@ type QueueSubscriber struct {
 	SubscriptionID string `json:"subscription"` // The id header of SUBSCRIBE.
 	Ack            string `json:"ack"`
 	Unacked        int    `json:"unacked"`
+	ConsumerOptions
 }
 
 // QueueSubscribers returns the connection's subscriptions on the queue with the given channel.
 func (c *Connection) QueueSubscribers(queue string) (list []QueueSubscriber) {
 	for _, s := range c.Subscriptions {
 		if s.consumesQueue(queue) {
-			list = append(list, QueueSubscriber{c.ID, c.Node, c.ClientID, c.Username, c.RemoteAddr, s.ID, s.Ack, s.Unacked})
+			list = append(list, QueueSubscriber{c.ID, c.Node, c.ClientID, c.Username, c.RemoteAddr, s.ID, s.Ack, s.Unacked, s.ConsumerOptions})
 		}
 	}
 	return list

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -32,6 +33,8 @@ const (
 	// redriveTimeout limits how long one admin request spends moving messages from a dead-letter queue back to their
 	// queue.
 	redriveTimeout = 3 * time.Second
+	// dispatchStatusTimeout limits the wait for the node that dispatches a queue to report its state.
+	dispatchStatusTimeout = 2 * time.Second
 	// maxPreviewBytes limits the total size of the messages that Messages returns. The last message may exceed it.
 	maxPreviewBytes = 8 << 20
 )
@@ -61,6 +64,19 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 type queueUsage struct {
 	Consumers int `json:"consumers"`
 	Unacked   int `json:"unacked"`
+	// RecentlySelected counts the unacked messages of consumers that have a selector and received all of those messages
+	// within maxUnackedAge. The age of the queue's oldest message says nothing about such consumers, because their
+	// selectors may not match that message.
+	RecentlySelected int `json:"recently_selected"`
+}
+
+// addConsumer counts a subscription to the queue.
+func (u *queueUsage) addConsumer(s *admin.Subscription) {
+	u.Consumers++
+	u.Unacked += s.Unacked
+	if time.Since(s.OldestUnackedAt) <= maxUnackedAge {
+		u.RecentlySelected += s.Unacked
+	}
 }
 
 // localQueueUsage returns the usage of each queue by the clients of this node, keyed by channel. Browsers do not count
@@ -71,7 +87,8 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 		for _, s := range c.Subscriptions {
 			if s.Pattern == router.Queues.String() && !s.IsQueueBrowser {
 				u := usage[s.Channel]
-				usage[s.Channel] = queueUsage{u.Consumers + 1, u.Unacked + s.Unacked}
+				u.addConsumer(&s)
+				usage[s.Channel] = u
 			}
 		}
 	}
@@ -107,18 +124,23 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		if !q.OldestMessageAt.IsZero() {
 			adminQueue.OldestMessageAt = &q.OldestMessageAt
 		}
+		recentlySelected := 0
 		for _, usage := range usagePerNode {
+			recentlySelected += usage[q.Channel].RecentlySelected
 			adminQueue.SubscriberCount += usage[q.Channel].Consumers
 			adminQueue.Unacked += usage[q.Channel].Unacked
 		}
-		adminQueue.Warning = queueWarning(&adminQueue)
+		// Clients may still hold messages that were purged or have expired.
+		adminQueue.Waiting = q.MessageCount - min(uint64(adminQueue.Unacked), q.MessageCount)
+		adminQueue.Warning = queueWarning(&adminQueue, recentlySelected)
 		list.Queues = append(list.Queues, adminQueue)
 	}
 	return list, nil
 }
 
 // queueWarning returns a short warning if the queue needs an operator's attention, and "" otherwise.
-func queueWarning(q *admin.Queue) string {
+// recentlySelected is the sum of queueUsage.RecentlySelected over all nodes.
+func queueWarning(q *admin.Queue, recentlySelected int) string {
 	switch {
 	case q.MessageCount == 0:
 	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFullRatio*float64(q.MaxBytes):
@@ -128,7 +150,7 @@ func queueWarning(q *admin.Queue) string {
 	case q.OutPerSecond > 0:
 	case q.SubscriberCount == 0:
 		return "no consumers"
-	case q.Unacked > 0 && q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge:
+	case q.Unacked > recentlySelected && q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge:
 		return "not acknowledged"
 	}
 	return ""
@@ -181,6 +203,11 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
+	streamName, consumerName := bridge.QueueStream(route.Channel), stream.DurableName
+	if route.Binding != nil {
+		streamName, consumerName = route.Binding.Stream, route.Binding.Consumer
+	}
+	dispatch := o.describeDispatch(ctx, streamName, consumerName)
 	list, err := o.Queues(ctx)
 	if err != nil {
 		return admin.QueueDetail{}, err
@@ -188,10 +215,6 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	index, found := slices.BinarySearchFunc(list.Queues, route.Channel, func(q admin.Queue, channel string) int {
 		return cmp.Compare(q.Name, channel)
 	})
-	streamName := bridge.QueueStream(route.Channel)
-	if route.Binding != nil {
-		streamName = route.Binding.Stream
-	}
 	if slices.Contains(list.OfflineStreams, streamName) {
 		return admin.QueueDetail{}, &admin.StatusError{
 			Status: http.StatusServiceUnavailable, Text: fmt.Sprintf("queue %q is offline, because no NATS server responds for stream %s", name, streamName),
@@ -207,12 +230,33 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
-	detail := admin.QueueDetail{Queue: list.Queues[index], Subscribers: []admin.QueueSubscriber{}, UnresponsiveNodes: page.UnresponsiveNodes}
+	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch, Subscribers: []admin.QueueSubscriber{}, UnresponsiveNodes: page.UnresponsiveNodes}
+	// A dispatcher does not learn that messages were purged or have expired while they are set aside.
+	detail.Dispatch.SetAside = min(detail.Dispatch.SetAside, max(int(detail.Waiting)-detail.Dispatch.InWindow, 0))
 	for i := range page.Connections {
 		detail.Subscribers = append(detail.Subscribers, page.Connections[i].QueueSubscribers(route.Channel)...)
 	}
 	slices.SortStableFunc(detail.Subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
 	return detail, nil
+}
+
+// describeDispatch returns the state of a queue's dispatcher. If that state cannot be read, for example because the
+// dispatching node has just died, the mode is admin.ModeUnknown.
+func (o *Operator) describeDispatch(ctx context.Context, streamName, consumer string) admin.QueueDispatch {
+	ctx, cancel := context.WithTimeout(ctx, dispatchStatusTimeout)
+	defer cancel()
+	status, err := o.bridge.Dispatch.Status(ctx, streamName, consumer)
+	switch {
+	case err != nil:
+		o.cfg.Env.Logs.Log.Debug("failed to read the state of a dispatcher", "stream", streamName, "err", err)
+		return admin.QueueDispatch{Mode: admin.ModeUnknown}
+	case !status.IsDispatched:
+		return admin.QueueDispatch{Mode: admin.ModePlain}
+	}
+	return admin.QueueDispatch{
+		Mode: admin.ModeDispatched, Node: status.Node, IsExclusive: status.IsExclusive, MaxPriority: status.MaxPriority,
+		GroupCount: status.Groups, InWindow: status.Waiting, SetAside: status.SetAside,
+	}
 }
 
 // PurgeQueue implements admin.Server.
@@ -226,6 +270,9 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return 0, mapQueueError(name, err)
 	}
 	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
+	if err := o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName); err != nil {
+		return n, fmt.Errorf("the queue was purged, but its dispatcher may still deliver purged messages, so purge it again: %w", err)
+	}
 	return n, nil
 }
 
@@ -255,7 +302,10 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 			return purgedCount, mapQueueError(name, err)
 		}
 		purgedCount += n
-		err = o.bridge.DeleteQueue(route)
+		// A dispatcher outlives its last consumer. Its pull would make the queue look as if a NATS client used it.
+		if err = o.bridge.Dispatch.Flush(ctx, q.Stream, q.Consumer); err == nil {
+			err = o.bridge.DeleteQueue(route)
+		}
 		if err == nil {
 			o.cfg.Env.Logs.Audit.Info("queue.deleted", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", purgedCount)
 			return purgedCount, nil

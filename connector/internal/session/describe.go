@@ -37,6 +37,9 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 	subs := make([]admin.Subscription, len(sortedSubs))
 	for i, s := range sortedSubs {
 		subs[i] = s.describeLocked()
+		if s.selector != nil {
+			subs[i].OldestUnackedAt = s.oldestUnackedAt()
+		}
 	}
 	return admin.Connection{
 		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
@@ -54,7 +57,21 @@ func (s *subscription) describeLocked() admin.Subscription {
 		ID: s.clientAssignedID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
 		Ack: s.mode.String(), IsQueueBrowser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
 		DroppedMessages: s.droppedCount,
+		ConsumerOptions: admin.ConsumerOptions{
+			Selector: admin.ShortenSelector(s.selector.String()), Priority: s.consumerPriority, IsExclusive: s.isExclusive,
+		},
 	}
+}
+
+// oldestUnackedAt returns when the oldest message that awaits an ACK was delivered, or the zero time if there is none.
+// The caller holds conn.mu.
+func (s *subscription) oldestUnackedAt() (oldest time.Time) {
+	for _, p := range s.pendingAcks {
+		if oldest.IsZero() || p.deliveredAt.Before(oldest) {
+			oldest = p.deliveredAt
+		}
+	}
+	return oldest
 }
 
 // snapshot is like describeLocked, but locks conn.mu itself.

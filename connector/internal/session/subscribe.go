@@ -276,6 +276,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 		if err := headers.ParseDispatchOptions(f, &deliveryOpts); err != nil {
 			return err
 		}
+		s.consumerPriority, s.isExclusive = deliveryOpts.ConsumerPriority, deliveryOpts.IsExclusive
 	}
 	s.acksToJetStream = true
 	s.pendingAcks = make(map[uint64]pendingAck)

@@ -50,7 +50,7 @@ type subscription struct {
 	destination string // the destination header of MESSAGE frames; empty if it varies by message
 	mode        ackMode
 	noLocal     bool
-	selector    *selector.Selector // nil if all messages match
+	consumerOptions
 	// acksToJetStream is true if acks are forwarded to JetStream. That is the case for queues, durable subscriptions
 	// and bindings to an existing JetStream consumer.
 	acksToJetStream bool
@@ -101,6 +101,14 @@ type subscription struct {
 	// The subscription fetches again when there is room for that size. It is 0 if no message was refused.
 	refusedMsgSize int
 	prefetchState
+}
+
+// consumerOptions are the options of a SUBSCRIBE that decide which messages the subscription receives.
+type consumerOptions struct {
+	selector *selector.Selector // nil if all messages match
+	// consumerPriority and isExclusive apply only to queues, and are kept for the admin API.
+	consumerPriority int
+	isExclusive      bool
 }
 
 // pendingAck is a delivery that the client has not acked yet.

@@ -97,6 +97,7 @@ const subscriptionColumns = [
   { title: "Destination", class: "name", cell: (s) => s.filter },
   { title: "ID", wideScreenOnly: true, cell: (s) => s.id },
   { title: "Ack mode", wideScreenOnly: true, cell: (s) => s.browser ? "queue browser" : s.ack },
+  { title: "Selector", class: "selector", cell: (s) => s.selector && h("code", {}, s.selector), isUsed: (s) => s.selector },
   { title: "Unacked", number: true, cell: (s) => formatCount(s.unacked) },
   { title: "Dropped", number: true, cell: (s) => formatCount(s.dropped) },
 ];

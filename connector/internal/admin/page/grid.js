@@ -147,9 +147,11 @@ export class Grid {
   }
 }
 
-// staticTable renders a short table with all of its rows.
-export function staticTable(label, columns, rows, emptyText) {
+// staticTable renders a short table with all of its rows. A column with the function isUsed is shown only if that
+// function accepts at least one row.
+export function staticTable(label, allColumns, rows, emptyText) {
   if (rows.length === 0) return h("p", { class: "empty" }, emptyText);
+  const columns = allColumns.filter((column) => !column.isUsed || rows.some(column.isUsed));
   const classes = (column) => [column.number && "number", column.wideScreenOnly && "wide-screen-only", column.class].filter(Boolean).join(" ") || undefined;
   return h("div", { class: "scroll" }, h("table", { "aria-label": label },
     h("thead", {}, h("tr", {}, columns.map((column) => h("th", { scope: "col", class: classes(column) }, column.title)))),

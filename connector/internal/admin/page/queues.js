@@ -75,8 +75,19 @@ const consumerColumns = [
   { title: "Client address", wideScreenOnly: true, cell: (r) => r.remote_addr },
   { title: "Node", wideScreenOnly: true, cell: (r) => r.node },
   { title: "Ack mode", wideScreenOnly: true, cell: (r) => r.ack },
+  { title: "Selector", class: "selector", cell: (r) => r.selector && h("code", {}, r.selector), isUsed: (r) => r.selector },
+  { title: "Exclusive", cell: (r) => r.exclusive ? "requested" : "", isUsed: (r) => r.exclusive },
+  { title: "Priority", number: true, cell: (r) => String(r.priority), isUsed: (r) => r.priority },
   { title: "Unacked", number: true, cell: (r) => formatCount(r.unacked) },
 ];
+
+// renderDispatcher shows the state of a dispatched queue's dispatcher.
+function renderDispatcher(dispatch) {
+  return h("div", {}, h("h2", {}, "Dispatcher"), h("div", { class: "columns" },
+    definitionList([["In the window", formatCount(dispatch.in_window)], ["Set aside", formatCount(dispatch.set_aside)]]),
+    definitionList([["Message groups", formatCount(dispatch.groups)], ["Message priorities", dispatch.max_priority ? `0 to ${dispatch.max_priority}` : "ignored"]]),
+    definitionList([["Node", dispatch.node], ["Exclusive", dispatch.exclusive ? "yes" : "no"]])));
+}
 
 // renderMessage renders a queued message. The standard headers are summarized in its first line.
 function renderMessage({ headers: { "x-seq": sequence, timestamp, redelivered, "content-length": length, ...headers }, ...message }) {
@@ -165,11 +176,12 @@ export function queueView(name) {
       redriveButton.hidden = deadLetterCount() === 0;
       updateChildren(body, detail.remark && h("p", { class: "alarm" }, adviceByStatus[detail.remark]),
         h("div", { class: "columns" },
-          definitionList([["Messages", formatCount(detail.messages)], ["Unacked", formatCount(detail.unacked)], ["Oldest message", detail.oldest_at ? formatAge(detail.oldest_at) : "–"]]),
+          definitionList([["Messages", formatCount(detail.messages)], ["Waiting", formatCount(detail.waiting)], ["Unacked", formatCount(detail.unacked)], ["Oldest message", detail.oldest_at ? formatAge(detail.oldest_at) : "–"]]),
           definitionList([["Incoming", formatMessageRate(detail.in_per_second)], ["Outgoing", formatMessageRate(detail.out_per_second)],
-            ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")]]),
+            ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")], ["Mode", detail.dispatch.mode]]),
           definitionList([["Destination", detail.destination], ["JetStream stream", detail.stream], ["JetStream consumer", detail.consumer],
             ["Dead letters", describeDeadLetters(detail)]])),
+        detail.dispatch.mode === "dispatched" && renderDispatcher(detail.dispatch),
         Object.keys(detail.arguments).length > 0 && h("div", {}, h("h2", {}, "Arguments"), definitionList(Object.entries(detail.arguments))),
         h("h2", {}, "Consumers"), staticTable("Consumers", consumerColumns, detail.readers, "This queue has no consumers."));
     } catch (err) {

@@ -201,6 +201,17 @@ await step("injection attempts in bodies and headers", page, async () => {
   for (const text of task.texts) assert.ok((await page.locator("dd").allTextContents()).includes(text), text);
 });
 
+await step("a dispatched queue, with injection attempts in selectors", page, async () => {
+  await page.goto(`${task.address}/stomp#/queues/selectors`);
+  for (const row of [/^Modedispatched$/, /^Waiting1$/, /^Unacked0$/, /^In the window1$/, /^Message groups0$/]) await waitForText(page, "dl > div", row);
+  const selectors = task.texts.map((text) => `note = '${text.replaceAll("'", "''")}'`);
+  assert.deepEqual(await page.locator("td.selector").allTextContents(), selectors);
+  assert.deepEqual((await page.locator("thead th").allTextContents()).slice(-3), ["Selector", "Priority", "Unacked"]);
+  await press(page.locator("tbody a").first());
+  await waitForText(page, "h2", "Subscriptions");
+  assert.deepEqual(await page.locator("td.selector code").allTextContents(), selectors);
+});
+
 await step("live tail", page, async () => {
   await openView(page, "tail");
   await typeInto(page.getByLabel("Topic"), "/queue/shown");

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -47,6 +46,7 @@ type queueInfo struct {
 	IsBoundToStream      bool       `json:"bound"`
 	MessageCount         uint64     `json:"messages"`
 	UnackedCount         int        `json:"unacked"`
+	WaitingCount         uint64     `json:"waiting"`
 	Bytes                uint64     `json:"bytes"`
 	MaxBytes             uint64     `json:"max_bytes"`
 	ConsumerCount        int        `json:"consumers"`
@@ -169,75 +169,6 @@ var requireQueueNameArg = exactlyOneArg("queue name", "list them with 'natstomp 
 // queueAPIPath returns the admin API path of a queue.
 func queueAPIPath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
 
-func newQueuesShowCommand(p cli.Process) *cobra.Command {
-	c := &cobra.Command{
-		Use:     "show QUEUE",
-		Short:   "Show a queue and its consumers",
-		Example: "  natstomp queues show orders.eu\n  natstomp queues show /queue/orders/eu",
-		Args:    requireQueueNameArg,
-	}
-	return withTableOutput(c, p, func(api *Client, args []string) error {
-		var q struct {
-			queueInfo
-			Readers           []queueConsumer
-			UnresponsiveNodes []string `json:"silent_nodes"`
-		}
-		if printed, err := api.getAndMaybePrintJSON(queueAPIPath(args[0]), &q); err != nil || printed {
-			return err
-		}
-		api.warnUnresponsiveNodes(q.UnresponsiveNodes)
-		return printQueueDetails(api.Stdout, q.queueInfo, q.Readers, time.Now())
-	})
-}
-
-// queueConsumer is a subscription to a queue, as reported by the admin API.
-type queueConsumer struct {
-	Connection, Node, Username, Subscription, Ack string
-
-	RemoteAddr string `json:"remote_addr"`
-	Unacked    int
-}
-
-// printQueueDetails prints a queue's statistics and a table of its consumers.
-func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// printRow ignores write errors; the final table.Flush reports them.
-	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
-	printRow("queue", "%s", q.Name)
-	printRow("destination", "%s", q.Destination)
-	if q.Warning != "" {
-		printRow("warning", "%s", q.Warning)
-	}
-	printRow("messages", "%d (%d unacked)", q.MessageCount, q.UnackedCount)
-	if q.OldestMessageAt != nil {
-		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
-	}
-	if !q.IsBoundToStream {
-		limitText := "no limit"
-		if q.MaxBytes > 0 {
-			limitText = "limit " + formatSize(q.MaxBytes)
-		}
-		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
-	}
-	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
-		printRow(name, "%s", sanitizeForTerminal(q.Arguments[name]))
-	}
-	printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
-	printRow("dead letters", "%d", q.DeadLetterCount)
-	if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
-		printRow("dead-letter queue", "%s", q.DeadLetterQueue)
-	}
-	printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
-	printRow("consumers", "%d", q.ConsumerCount)
-	if len(consumers) > 0 {
-		_, _ = fmt.Fprintln(table, "\nUNACKED\tACK\tCONNECTION\tUSER\tADDRESS\tNODE\tSUBSCRIPTION")
-	}
-	for _, consumer := range consumers {
-		_, _ = fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", consumer.Unacked, consumer.Ack, consumer.Connection, sanitizeForTerminal(consumer.Username), consumer.RemoteAddr, consumer.Node, sanitizeForTerminal(consumer.Subscription))
-	}
-	return table.Flush()
-}
-
 func newQueuesPeekCommand(p cli.Process) *cobra.Command {
 	var maxMessages int
 	c := &cobra.Command{
@@ -309,7 +240,11 @@ The command skips a dead letter if a consumer has received it but has not yet
 acknowledged it, or if it is waiting for redelivery. The command also skips dead
 letters that came from a topic or from a queue listed in destinations.bindings.
 Moving those messages back would send duplicates to other subscribers. A message
-that a client sent directly to the dead-letter queue is never moved.`,
+that a client sent directly to the dead-letter queue is never moved.
+
+If the consumers of the dead-letter queue have selectors, and more dead letters
+than queues.dispatch_window match none of them, some are set aside for a while.
+Repeat the command later to move those.`,
 		Example: "  natstomp queues redrive orders.eu",
 		Args:    requireQueueNameArg,
 	}

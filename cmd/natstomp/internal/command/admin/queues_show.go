@@ -1,0 +1,149 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+func newQueuesShowCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "show QUEUE",
+		Short: "Show a queue and its consumers",
+		Long: `Show a queue and its consumers on all nodes.
+
+The mode is "dispatched" while the queue uses selectors, message groups,
+priorities or exclusive consumers, and otherwise "plain". It is "unknown" if the
+dispatching node does not respond. Waiting messages are those that no STOMP
+consumer holds, including those that the dispatcher holds or has set aside.
+
+For a dispatched queue, the table of consumers also shows what each consumer
+asked for. A selector is cut off after 256 bytes.`,
+		Example: "  natstomp queues show orders.eu\n  natstomp queues show /queue/orders/eu",
+		Args:    requireQueueNameArg,
+	}
+	return withTableOutput(c, p, func(api *Client, args []string) error {
+		var q struct {
+			queueInfo
+			Dispatch          queueDispatch
+			Readers           []queueConsumer
+			UnresponsiveNodes []string `json:"silent_nodes"`
+		}
+		if printed, err := api.getAndMaybePrintJSON(queueAPIPath(args[0]), &q); err != nil || printed {
+			return err
+		}
+		api.warnUnresponsiveNodes(q.UnresponsiveNodes)
+		return printQueueDetails(api.Stdout, q.queueInfo, q.Dispatch, q.Readers, time.Now())
+	})
+}
+
+// queueConsumer is a subscription to a queue, as reported by the admin API.
+type queueConsumer struct {
+	Connection, Node, Username, Subscription, Ack string
+
+	RemoteAddr string `json:"remote_addr"`
+	Unacked    int
+
+	Selector    string
+	Priority    int
+	IsExclusive bool `json:"exclusive"`
+}
+
+// queueDispatch is the state of a queue's dispatcher, as reported by the admin API.
+type queueDispatch struct {
+	Mode, Node string
+
+	IsExclusive bool `json:"exclusive"`
+	MaxPriority int  `json:"max_priority"`
+	GroupCount  int  `json:"groups"`
+	InWindow    int  `json:"in_window"`
+	SetAside    int  `json:"set_aside"`
+}
+
+// describeMode returns the mode with its details, as in "dispatched by node-a, exclusive, priorities 0 to 9".
+func (d queueDispatch) describeMode() string {
+	text := d.Mode
+	if d.Node != "" {
+		text += " by " + d.Node
+	}
+	if d.IsExclusive {
+		text += ", exclusive"
+	}
+	if d.MaxPriority > 0 {
+		text += fmt.Sprintf(", priorities 0 to %d", d.MaxPriority)
+	}
+	return text
+}
+
+// printQueueDetails prints a queue's statistics and a table of its consumers.
+func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consumers []queueConsumer, now time.Time) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// printRow ignores write errors; the final table.Flush reports them.
+	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
+	printRow("queue", "%s", q.Name)
+	printRow("destination", "%s", q.Destination)
+	if q.Warning != "" {
+		printRow("warning", "%s", q.Warning)
+	}
+	printRow("mode", "%s", dispatch.describeMode())
+	printRow("messages", "%d (%d unacked)", q.MessageCount, q.UnackedCount)
+	if dispatch.Mode == "dispatched" {
+		printRow("waiting", "%d (%d in the window, %d set aside)", q.WaitingCount, dispatch.InWindow, dispatch.SetAside)
+		printRow("groups", "%d", dispatch.GroupCount)
+	} else {
+		printRow("waiting", "%d", q.WaitingCount)
+	}
+	if q.OldestMessageAt != nil {
+		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
+	}
+	if !q.IsBoundToStream {
+		limitText := "no limit"
+		if q.MaxBytes > 0 {
+			limitText = "limit " + formatSize(q.MaxBytes)
+		}
+		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
+	}
+	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
+		printRow(name, "%s", sanitizeForTerminal(q.Arguments[name]))
+	}
+	printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
+	printRow("dead letters", "%d", q.DeadLetterCount)
+	if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
+		printRow("dead-letter queue", "%s", q.DeadLetterQueue)
+	}
+	printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
+	printRow("consumers", "%d", q.ConsumerCount)
+	if len(consumers) > 0 {
+		printConsumerTable(table, consumers, dispatch.Mode != "plain")
+	}
+	return table.Flush()
+}
+
+// printConsumerTable adds one row per consumer to table, whose Flush reports any write error. If showOptions is set, it
+// adds the columns that matter only on a dispatched queue.
+func printConsumerTable(table *tabwriter.Writer, consumers []queueConsumer, showOptions bool) {
+	header := "\nUNACKED\tACK\tCONNECTION\tUSER\tADDRESS\tNODE\tSUBSCRIPTION"
+	if showOptions {
+		header += "\tPRIORITY\tEXCLUSIVE\tSELECTOR"
+	}
+	_, _ = fmt.Fprintln(table, header)
+	for _, c := range consumers {
+		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.Connection, sanitizeForTerminal(c.Username), c.RemoteAddr, c.Node, sanitizeForTerminal(c.Subscription))
+		if showOptions {
+			exclusive := "-"
+			if c.IsExclusive {
+				exclusive = "requested"
+			}
+			row += fmt.Sprintf("\t%d\t%s\t%s", c.Priority, exclusive, cmp.Or(sanitizeForTerminal(c.Selector), "-"))
+		}
+		_, _ = fmt.Fprintln(table, row)
+	}
+}

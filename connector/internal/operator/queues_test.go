@@ -1,0 +1,35 @@
+package operator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/admin"
+)
+
+// TestNotAcknowledgedWarning checks that an old message raises no warning about consumers that skip it because of their
+// selectors, unless they hold their own messages for too long.
+func TestNotAcknowledgedWarning(t *testing.T) {
+	longAgo := time.Now().Add(-time.Hour)
+	noSelector := admin.Subscription{Unacked: 1}
+	busy, stuck := admin.Subscription{Unacked: 2, OldestUnackedAt: time.Now()}, admin.Subscription{Unacked: 1, OldestUnackedAt: longAgo}
+	for _, tt := range []struct {
+		name      string
+		consumers []admin.Subscription
+		want      string
+	}{
+		{"idle", []admin.Subscription{{}}, ""},
+		{"selector, recent message", []admin.Subscription{busy}, ""},
+		{"selector, old message", []admin.Subscription{busy, stuck}, "not acknowledged"},
+		{"no selector", []admin.Subscription{busy, noSelector}, "not acknowledged"},
+	} {
+		var usage queueUsage
+		for i := range tt.consumers {
+			usage.addConsumer(&tt.consumers[i])
+		}
+		q := admin.Queue{MessageCount: 10, OldestMessageAt: &longAgo, SubscriberCount: usage.Consumers, Unacked: usage.Unacked}
+		if got := queueWarning(&q, usage.RecentlySelected); got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}

@@ -47,6 +47,8 @@ type Delivery struct {
 	Size int
 	// Origin identifies the connection that sent the message. It is empty if that is unknown.
 	Origin string
+
+	unseenCount uint64 // how many of the earlier deliveries did not reach a client
 }
 
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
@@ -62,7 +64,7 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 // Nack rejects a delivery without waiting for the server. JetStream redelivers the message after delay, or immediately
 // if delay is 0.
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
-	if delay > 0 {
+	if c.keepUnseenCount(d); delay > 0 {
 		c.delayedNacks.Add(d.Reply, time.Now().Add(delay))
 		return nil
 	}
@@ -79,11 +81,18 @@ func (c *Client) NackForDispatcher(ackSubject string, delay time.Duration) {
 	}
 }
 
+// keepUnseenCount is called before d is nacked, so that the next x-delivery-count is higher by exactly one.
+func (c *Client) keepUnseenCount(d Delivery) {
+	if d.unseenCount > 0 {
+		c.Dispatch.SetUnseenCount(d.Reply, d.unseenCount)
+	}
+}
+
 // notifyRequeue tells the dispatchers, if any, about those deliveries that are about to be nacked without a delay.
 func (c *Client) notifyRequeue(deliveries []Delivery, delay func(Delivery) time.Duration) {
 	var ackSubjects []string
 	for _, d := range deliveries {
-		if delay(d) <= 0 {
+		if c.keepUnseenCount(d); delay(d) <= 0 {
 			ackSubjects = append(ackSubjects, d.Reply)
 		}
 	}

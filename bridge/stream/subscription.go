@@ -376,6 +376,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		return s.withhold(m, d)
 	}
 	deliveryCount := info.DeliveryCount - unseenCount
+	d.unseenCount = unseenCount
 	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: deliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)

@@ -109,6 +109,8 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.ForeignUserID:           "headers/user-id",
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.OtherHeader:             "foreign/activemq",
+
+	compat.ExclusiveDeadLetterReader: "dispatch/exclusive-dead-letters",
 }
 
 var scopesByCommand = map[string]compat.Scope{

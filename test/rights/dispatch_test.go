@@ -15,6 +15,7 @@ func TestDispatchHeadersOnSharedDeadLetterQueue(t *testing.T) {
 		{"selector", "kind = 'job'"},
 		{"selector", "kind LIKE 'j%'"},
 		{"activemq.exclusive", "true"},
+		{"activemq.exclusive", "true", "selector", "x = 1 OR owner = 'eve'"},
 		{"x-priority", "100"},
 		{"x-max-priority", "9"},
 	} {
@@ -24,7 +25,7 @@ func TestDispatchHeadersOnSharedDeadLetterQueue(t *testing.T) {
 			s.deadLetter("/queue/bob/jobs", "earlier", "kind", "job")
 			eve, bob := s.loginAs("eve"), s.loginAs("bob")
 			eve.Subscribe("1", sharedDLQ, header...)
-			s.deadLetter("/queue/eve/jobs", "her own", "kind", "job")
+			s.deadLetter("/queue/eve/jobs", "her own", "kind", "job", "owner", "eve")
 			eve.ExpectMessage("her own")
 			bob.Subscribe("1", sharedDLQ)
 			bob.ExpectMessage("earlier")

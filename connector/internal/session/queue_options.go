@@ -5,6 +5,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -13,6 +14,21 @@ import (
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/router/exchange"
 )
+
+// parseDispatchOptions adds the priorities and the request to be exclusive to opts, if s is a consumer of a queue.
+func (s *subscription) parseDispatchOptions(f *frame.Frame, opts *message.DeliveryOptions) error {
+	if s.route.Pattern != router.Queues {
+		return nil
+	}
+	err := headers.ParseDispatchOptions(f, opts)
+	if opts.IsExclusive && opts.Origins != nil && slices.Contains(resolve.DeadLetterQueues(&s.conn.env.Queues), s.route.Channel) {
+		_, name, _ := headers.Lookup(f, "activemq.exclusive")
+		s.conn.warnAboutHeader(f)(compat.ExclusiveDeadLetterReader, []byte(name))
+		opts.IsExclusive = false
+	}
+	s.consumerPriority, s.isExclusive = opts.ConsumerPriority, opts.IsExclusive
+	return err
+}
 
 // parseQueueSend fills in the options of a SEND to a queue. destination is that of the queue, or empty if the frame
 // names the queue itself.

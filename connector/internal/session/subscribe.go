@@ -272,11 +272,8 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 		s.ackWait = ackWait
 	}
 	deliveryOpts := s.storedDeliveryOptions(f)
-	if s.route.Pattern == router.Queues {
-		if err := headers.ParseDispatchOptions(f, &deliveryOpts); err != nil {
-			return err
-		}
-		s.consumerPriority, s.isExclusive = deliveryOpts.ConsumerPriority, deliveryOpts.IsExclusive
+	if err := s.parseDispatchOptions(f, &deliveryOpts); err != nil {
+		return err
 	}
 	s.acksToJetStream = true
 	s.pendingAcks = make(map[uint64]pendingAck)

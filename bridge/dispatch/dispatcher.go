@@ -147,15 +147,17 @@ func (d *dispatcher) run() {
 		case <-d.ctx.Done():
 			task = func() { d.err = d.ctx.Err() }
 		}
-		d.now = time.Now()
+		// If the process was suspended, even the messages that it has not read yet may be overdue.
+		previous := d.now
+		if d.now = time.Now(); d.now.Sub(previous) > d.ackWait/2 || len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait/2 {
+			d.err = errNotRenewed
+			return
+		}
 		task()
 		for range len(d.tasks) {
 			(<-d.tasks)()
 		}
-		d.receiveBuffered()
-		if len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait/2 {
-			d.err = errNotRenewed
-		} else if !d.lease.IsValid() {
+		if d.receiveBuffered(); !d.lease.IsValid() {
 			d.err = cmp.Or(d.err, errLeaseLost)
 		}
 	}

@@ -124,9 +124,10 @@ func (d *dispatcher) requeueEntries(entries []*entry, delay time.Duration, isUnw
 
 // requeueWindow requeues all waiting messages. The next pull waits a moment, so that it finds them.
 func (d *dispatcher) requeueWindow() {
-	if d.receiveBuffered(); len(d.waiting) > 0 {
+	d.receiveBuffered()
+	if d.isFilling, d.hasBacklog = true, true; len(d.waiting) > 0 {
 		d.requeueEntries(d.entries(false), 0, false)
-		d.isFilling, d.hasBacklog, d.nextPullAt = true, true, d.now.Add(pollInterval)
+		d.nextPullAt = d.now.Add(pollInterval)
 	}
 }
 
@@ -149,6 +150,7 @@ func (d *dispatcher) fillWindow() {
 		d.makeRoom()
 		return
 	}
+	count = min(count, maxPullMessages, max(bytes, 0)/(2*entryBytes)+1) // Small messages take far more memory than bytes.
 	if !isNeeded {
 		count = min(count, readAhead-len(d.waiting))
 	}
@@ -159,7 +161,7 @@ func (d *dispatcher) fillWindow() {
 		d.pollSoon()
 		return
 	}
-	d.pullCount, d.pullBytes, d.pulledAt = limit(min(count, maxPullMessages), cfg.MaxRequestBatch), limit(bytes, cfg.MaxRequestMaxBytes), d.now
+	d.pullCount, d.pullBytes, d.pulledAt = limit(count, cfg.MaxRequestBatch), limit(bytes, cfg.MaxRequestMaxBytes), d.now
 	if !d.hasBacklog || d.isNextLarge || bytes <= 0 {
 		d.pullCount, d.pullBytes = 1, 0
 	}
@@ -354,7 +356,7 @@ func (d *dispatcher) maintainWindow() {
 	}
 	d.setAsideBatches = slices.DeleteFunc(d.setAsideBatches, func(b setAsideBatch) bool { return b.returnAt.Before(d.now) })
 	d.prune(d.drainedAt, 2*d.ackWait)
-	if len(d.waiting) == 0 || d.isRenewing || d.now.Sub(d.renewedAt) < d.ackWait/5 || d.now.Sub(d.renewedAt) > d.ackWait/2 {
+	if len(d.waiting) == 0 || d.isRenewing || d.now.Sub(d.renewedAt) < d.ackWait/5 {
 		return
 	}
 	for _, e := range d.waiting {

@@ -75,6 +75,7 @@ type filter struct {
 
 // consumer is a subscription as the dispatcher sees it.
 type consumer struct {
+	user        string
 	priority    int
 	isExclusive bool
 	// The consumer has credit while sentCount and sentBytes are below the limits.
@@ -121,6 +122,8 @@ type chooser struct {
 	filters          map[string]*filter
 	index            map[string]map[string][]*filter // by filter.header and filter.value, which may both be empty
 	uncheckedFilters []*filter
+	// checkingFilters holds the filters that are being evaluated. It is nil until a consumer with a priority joins.
+	checkingFilters map[*filter]bool // true if a consumer of another filter waits for the result
 
 	bytes, staleBytes int // memory of the waiting entries, and of the entries removed since the last compaction
 	referenceCount    int
@@ -197,6 +200,9 @@ func (c *chooser) takeUnchecked() (*filter, []*entry) {
 		f := c.uncheckedFilters[0]
 		if c.uncheckedFilters = c.uncheckedFilters[1:]; len(f.unchecked) > 0 && f.consumerCount > 0 {
 			f.checking, f.minCheckingRank, f.unchecked, f.minUncheckedRank = f.unchecked, f.minUncheckedRank, nil, noRank
+			if c.checkingFilters != nil {
+				c.checkingFilters[f] = false
+			}
 			return f, f.checking
 		}
 	}
@@ -212,7 +218,27 @@ func (c *chooser) setMatches(f *filter, matches []*entry) {
 	if len(f.unchecked) > 0 {
 		c.uncheckedFilters = append(c.uncheckedFilters, f)
 	}
-	c.wakeAll(f)
+	if c.wakeAll(f); c.checkingFilters[f] {
+		c.scheduleAll()
+	}
+	delete(c.checkingFilters, f)
+}
+
+// waitsForCheck reports whether k must leave e alone for now, because the selector of an idle consumer with a higher
+// priority may match it. The selectors of other users never delay k.
+func (c *chooser) waitsForCheck(k *consumer, e *entry) bool {
+	for f := range c.checkingFilters {
+		if f.user == k.user && len(f.idle) > 0 && f.idle[0].priority > k.priority && f.mayFindBefore(e) {
+			c.checkingFilters[f] = true
+			return true
+		}
+	}
+	return false
+}
+
+// mayFindBefore reports whether f has yet to evaluate e or an entry that sorts before it.
+func (f *filter) mayFindBefore(e *entry) bool {
+	return e.rank >= min(f.minUncheckedRank, f.minCheckingRank)
 }
 
 // wakeAll is like wake, but also wakes the consumers that have passed-over messages of their groups.
@@ -307,6 +333,9 @@ func (c *chooser) join(id string, k *consumer, f *filter, held []uint64) {
 			}
 		}
 	}
+	if k.priority != 0 && c.checkingFilters == nil {
+		c.checkingFilters = map[*filter]bool{}
+	}
 	k.filter.consumerCount++
 	c.consumers[id] = k
 	c.setHeld(k, k.sentCount, held)
@@ -396,7 +425,7 @@ func (c *chooser) next() (*consumer, *entry) {
 		if e == nil || owned != nil && owned.rank < e.rank {
 			e = owned
 		}
-		if e == nil || e.rank >= min(k.filter.minUncheckedRank, k.filter.minCheckingRank) || c.root.blocks(e, k.filter) {
+		if e == nil || k.filter.mayFindBefore(e) || c.root.blocks(e, k.filter) || c.waitsForCheck(k, e) {
 			k.moveTo(&k.filter.idle)
 			continue
 		}

@@ -56,7 +56,7 @@ func (c *testChooser) subscribe(id string, credit int, o Options, held ...uint64
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.join(id, &consumer{inbox: id, priority: o.Priority, isExclusive: o.IsExclusive, byteLimit: math.MaxUint64}, f, held)
+	c.join(id, &consumer{inbox: id, user: o.User, priority: o.Priority, isExclusive: o.IsExclusive, byteLimit: math.MaxUint64}, f, held)
 	c.grant(id, credit)
 }
 
@@ -136,6 +136,19 @@ func TestSlowSelectorDelaysOnlyItsConsumers(t *testing.T) {
 		t.Fatalf("delivered %q", got)
 	}
 	c.expect("a2 a3")
+}
+
+func TestSlowSelectorKeepsItsConsumerPriority(t *testing.T) {
+	for user, want := range map[string][2]string{"same": {"", "high1 low2"}, "other": {"low1 low2", ""}} {
+		c := newTestChooser(t)
+		c.subscribe("high", 9, Options{Selector: "n > 0", Priority: 1, User: "same"})
+		c.subscribe("low", 9, Options{User: user})
+		c.send(1, "n=1", "n=0")
+		f, entries := c.takeUnchecked()
+		c.expect(want[0])
+		c.setMatches(f, entries[:1])
+		c.expect(want[1])
+	}
 }
 
 func TestGroupWaitsForMessagesOfLostConsumer(t *testing.T) {

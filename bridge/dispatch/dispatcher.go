@@ -329,7 +329,7 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 	if k == nil {
 		// A consumer that may not read all dead letters cannot be exclusive, because it would hide those from the
 		// others.
-		k = &consumer{priority: r.Options.Priority, isExclusive: r.Options.IsExclusive && len(r.Options.DeniedOrigins) == 0, sentCount: r.Received}
+		k = &consumer{user: r.Options.User, priority: r.Options.Priority, isExclusive: r.Options.IsExclusive && len(r.Options.DeniedOrigins) == 0, sentCount: r.Received}
 		d.join(r.Consumer, k, f, r.Held)
 	}
 	k.inbox = inbox

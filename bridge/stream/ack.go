@@ -100,8 +100,10 @@ func (c *Client) notifyRequeue(deliveries []Delivery, delay func(Delivery) time.
 }
 
 // NackWithConfirmation is like AckWithConfirmation, but rejects the deliveries. delay returns the redelivery delay for
-// each of them.
+// each of them. The nacks are sent in stream order, because JetStream redelivers in the order of the nacks.
 func (c *Client) NackWithConfirmation(deliveries []Delivery, delay func(Delivery) time.Duration, done func(error)) {
+	deliveries = slices.Clone(deliveries)
+	sortDeliveries(deliveries)
 	c.notifyRequeue(deliveries, delay)
 	c.sendConfirmedAcks(deliveries, func(d Delivery) []byte { return nakPayload(delay(d)) }, done)
 }

@@ -131,7 +131,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	if !c.cfg.Broker.ControlConn.IsConnected() {
 		numSentWithoutConfirmation++
 	}
-	c.notifyRequeue(deliveries[:numSentWithoutConfirmation], func(Delivery) time.Duration { return delay })
+	c.notifyRequeue(deliveries, func(Delivery) time.Duration { return delay })
 	var errs []error
 	for _, d := range deliveries[:numSentWithoutConfirmation] {
 		errs = append(errs, c.sendAck(d.Reply, nakPayload(delay)))

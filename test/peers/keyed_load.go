@@ -103,20 +103,23 @@ func closeAll(conns []*stompclient.Conn) error {
 	return errors.Join(errs...)
 }
 
-// send sends messages for the given time, waits for their receipts, and returns the number of messages.
+// send sends messages for the given time, waits for their receipts, and returns the number of messages. Like "natstomp
+// bench", it sends as many messages in one write as the receipts so far allow.
 func (l keyedLoad) send(conn *stompclient.Conn, queue string, duration time.Duration) (int, error) {
 	body := strings.Repeat("x", bodySize)
-	var frame []byte
+	var frames []byte
 	sentPerKey := make([]int, l.keyCount)
 	sentCount, confirmedCount := 0, 0
 	for start := time.Now(); ; confirmedCount++ {
-		for ; sentCount-confirmedCount < maxSendsInFlight && time.Since(start) < duration; sentCount++ {
-			key := rand.IntN(l.keyCount)
-			// The receivers read the key from a second header, because ActiveMQ omits JMSXGroupID from a MESSAGE.
-			frame = fmt.Appendf(frame[:0], "SEND\ndestination:%s\n%s:key%d\nkey:%[3]d\nposition:%d\n", queue, l.keyHeader, key, sentPerKey[key])
-			frame = fmt.Appendf(frame, "persistent:true\nreceipt:%d\ncontent-length:%d\n\n%s\x00", sentCount, len(body), body)
-			sentPerKey[key]++
-			if err := conn.Write(frame); err != nil {
+		if (conn.Buffered() == 0 || confirmedCount == sentCount) && time.Since(start) < duration {
+			for frames = frames[:0]; sentCount-confirmedCount < maxSendsInFlight; sentCount++ {
+				key := rand.IntN(l.keyCount)
+				// The receivers read the key from a second header, because ActiveMQ omits JMSXGroupID from a MESSAGE.
+				frames = fmt.Appendf(frames, "SEND\ndestination:%s\n%s:key%d\nkey:%[3]d\nposition:%d\n", queue, l.keyHeader, key, sentPerKey[key])
+				frames = fmt.Appendf(frames, "persistent:true\nreceipt:%d\ncontent-length:%d\n\n%s\x00", sentCount, len(body), body)
+				sentPerKey[key]++
+			}
+			if err := conn.Write(frames); err != nil {
 				return 0, err
 			}
 		}
@@ -131,6 +134,7 @@ func (l keyedLoad) send(conn *stompclient.Conn, queue string, duration time.Dura
 
 // receiveAndAck acks and checks messages until a check fails or the connection is closed.
 func receiveAndAck(conn *stompclient.Conn, receiver int, checker *deliveryChecker) error {
+	var acks []byte
 	for {
 		// A receiver may be idle for the whole run. The sender's side detects missing messages.
 		message, err := conn.Expect("MESSAGE", 24*time.Hour)
@@ -142,7 +146,10 @@ func receiveAndAck(conn *stompclient.Conn, receiver int, checker *deliveryChecke
 		if err := errors.Join(keyErr, positionErr); err != nil {
 			return fmt.Errorf("%s: %w", message, err)
 		}
-		if err := errors.Join(conn.Send(stompclient.New("ACK", "id", message.Get("ack"))), checker.record(receiver, key, position)); err != nil {
+		if acks = append(acks, stompclient.New("ACK", "id", message.Get("ack")).Encode(conn.Version())...); conn.Buffered() == 0 {
+			acks, err = acks[:0], conn.Write(acks)
+		}
+		if err := errors.Join(err, checker.record(receiver, key, position)); err != nil {
 			return err
 		}
 	}

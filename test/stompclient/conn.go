@@ -142,6 +142,9 @@ func (c *Conn) ReadHeartbeat(timeout time.Duration) error {
 	return nil
 }
 
+// Buffered returns the number of bytes that have been received but not read yet.
+func (c *Conn) Buffered() int { return c.br.Buffered() }
+
 // HeartbeatCount returns the number of heart-beats read so far. The line feed that follows each frame does not count.
 func (c *Conn) HeartbeatCount() int { return c.heartbeatCount }
 

@@ -3,10 +3,12 @@ package bench_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -75,12 +77,24 @@ func randomHeaders(format string, count int) []string {
 	return lines
 }
 
+// dispatchedCount returns the number of messages that the server's dispatchers have passed to consumers.
+func dispatchedCount(b *testing.B, srv *testserver.Server) int64 {
+	count, err := strconv.ParseFloat(rig.Metric(b, srv.AdminAddr, "natstomp_dispatched_messages_total"), 64)
+	if err != nil {
+		b.Fatal(err)
+	}
+	return int64(count)
+}
+
 func benchDispatch(b *testing.B, srv *testserver.Server, load, plainLoad queueLoad) {
 	defer limitGOMAXPROCS()()
-	results, cpuCosts := measureQueues(b, srv, load.maxInFlight, []*queuePipeline{
-		newQueuePipeline(b, srv, load.name, "dispatch", load, connectSTOMPQueue),
-		newQueuePipeline(b, srv, "plain", "dispatch", plainLoad, connectSTOMPQueue),
-	})
+	dispatched := newQueuePipeline(b, srv, load.name, "dispatch", load, connectSTOMPQueue)
+	plain := newQueuePipeline(b, srv, "plain", "dispatch", plainLoad, connectSTOMPQueue)
+	countBefore := dispatchedCount(b, srv)
+	results, cpuCosts := measureQueues(b, srv, load.maxInFlight, []*queuePipeline{dispatched, plain})
+	if count := dispatchedCount(b, srv) - countBefore; count < dispatched.sentCount {
+		b.Fatalf("only %d of %d messages went through a dispatcher", count, dispatched.sentCount)
+	}
 	rate, plainRate := median(results[0].consumeRates), median(results[1].consumeRates)
 	b.ReportMetric(rate, "consumed/s")
 	b.ReportMetric(plainRate, "plain_consumed/s")

@@ -32,6 +32,8 @@ const (
 	maxStartDelay, remoteStartDelay = time.Second, 250 * time.Millisecond
 	// pollInterval is how often a dispatcher checks a condition that no event announces.
 	pollInterval = 100 * time.Millisecond
+	// maxPendingRequeues is the capacity of dispatcher.requeues. Beyond it, later messages may pass requeued ones.
+	maxPendingRequeues = 2_048
 )
 
 // The reasons why a dispatcher stops. After the last two, its messages may belong to other clients, and a nack would
@@ -54,14 +56,17 @@ type dispatcher struct {
 	info  *jetstream.ConsumerInfo // as of the start
 	lease Lease
 
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	subs    []*nats.Subscription
-	tasks   chan func()
-	poll    <-chan time.Time // not nil if the loop should run again soon
-	err     error            // not nil if the dispatcher must stop
-	flushes []*nats.Msg      // flush requests that are answered after the dispatcher has stopped
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+	subs   []*nats.Subscription
+	tasks  chan func()
+	// requeues receives the requests of Node.NotifyRequeue. The connection fills it directly, so a request is there
+	// before the messages that it announces arrive.
+	requeues chan *nats.Msg
+	poll     <-chan time.Time // not nil if the loop should run again soon
+	err      error            // not nil if the dispatcher must stop
+	flushes  []*nats.Msg      // flush requests that are answered after the dispatcher has stopped
 
 	maxPriority       int
 	startedAt, usedAt time.Time
@@ -90,6 +95,9 @@ func newDispatcher(q *queue) (*dispatcher, error) {
 		sub, _ := d.conn.Subscribe(subject, handler) // This fails only if the connection is closed.
 		d.subs = append(d.subs, sub)
 	}
+	d.requeues = make(chan *nats.Msg, maxPendingRequeues)
+	sub, _ := d.conn.ChanSubscribe(requeueSubjectPrefix+q.key, d.requeues) // So does this.
+	d.subs = append(d.subs, sub)
 	return d, nil
 }
 
@@ -139,6 +147,8 @@ func (d *dispatcher) run() {
 		select {
 		case m := <-d.deliveries:
 			task = func() { d.receive(m) }
+		case m := <-d.requeues:
+			task = func() { d.handleRequeue(m) }
 		case task = <-d.tasks:
 		case <-ticker.C:
 			task = d.tick
@@ -260,7 +270,25 @@ func (d *dispatcher) decodeRequest(m *nats.Msg) {
 	}
 }
 
+// receiveRequeues must be called before a message or a request is handled.
+func (d *dispatcher) receiveRequeues() {
+	for range len(d.requeues) {
+		d.handleRequeue(<-d.requeues)
+	}
+}
+
+func (d *dispatcher) handleRequeue(m *nats.Msg) {
+	var ackSubjects []string
+	_ = json.Unmarshal(m.Data, &ackSubjects) // An invalid request announces nothing.
+	for _, ackSubject := range ackSubjects {
+		info, _ := message.ParseAckSubject(ackSubject)
+		d.markRequeued(info.Sequence, ackSubject)
+	}
+	d.nextEvictionAt = d.now
+}
+
 func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
+	d.receiveRequeues()
 	k := d.consumers[r.Consumer]
 	switch {
 	case r.Kind == kindStatus:
@@ -276,12 +304,6 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 	case r.Kind == kindSuspend:
 		d.suspend(r.Duration)
 		d.node.publish(m.Reply, "", Status{})
-	case r.Kind == kindRequeued:
-		for _, ackSubject := range r.AckSubjects {
-			info, _ := message.ParseAckSubject(ackSubject)
-			d.markRequeued(info.Sequence, ackSubject)
-		}
-		d.nextEvictionAt = d.now
 	case r.Kind == kindJoin && r.Options != nil:
 		d.handleJoin(k, m.Reply, r)
 	case k == nil || k.inbox != m.Reply:

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"strconv"
@@ -21,6 +22,8 @@ const (
 	maxUnreportedDeliveries = 1_024
 	// initialByteCredit is the byte credit of a consumer that has just subscribed.
 	initialByteCredit = 64 << 10
+	// confirmTimeout limits how long Stop and Leave wait for the dispatcher.
+	confirmTimeout = time.Second
 )
 
 // Options says which messages a consumer wants. The fields mean the same as in message.DeliveryOptions.
@@ -37,29 +40,27 @@ type Options struct {
 
 // The kinds of request.
 const (
-	kindJoin     = "join"     // connect or reconnect a consumer; deliveries after Received are requeued
-	kindCredit   = "credit"   // set the consumer's limits
-	kindReport   = "report"   // the same, and list the messages that the consumer holds
-	kindStop     = "stop"     // deliver nothing more; deliveries after Received are requeued
-	kindLeave    = "leave"    // the consumer has settled or requeued all its messages
-	kindRequeued = "requeued" // AckSubjects are being requeued
-	kindStatus   = "status"   // respond with a Status
-	kindFlush    = "flush"    // requeue the window
-	kindSuspend  = "suspend"  // requeue the window, and do not pull for Duration
+	kindJoin    = "join"    // connect or reconnect a consumer; deliveries after Received are requeued
+	kindCredit  = "credit"  // set the consumer's limits
+	kindReport  = "report"  // the same, and list the messages that the consumer holds
+	kindStop    = "stop"    // deliver nothing more; deliveries after Received are requeued
+	kindLeave   = "leave"   // the consumer has settled or requeued all its messages
+	kindStatus  = "status"  // respond with a Status
+	kindFlush   = "flush"   // requeue the window
+	kindSuspend = "suspend" // requeue the window, and do not pull for Duration
 )
 
 // request is a message to a dispatcher. The limits are totals since the consumer subscribed or joined, so a lost
 // request is made up for by the next. The reply subject of a consumer's request is its current inbox.
 type request struct {
-	Kind        string        `json:"kind"`
-	Consumer    string        `json:"consumer,omitempty"`
-	Received    uint64        `json:"received,omitempty"`
-	CountLimit  uint64        `json:"count_limit,omitempty"`
-	ByteLimit   uint64        `json:"byte_limit,omitempty"`
-	Held        []uint64      `json:"held,omitempty"`
-	Options     *Options      `json:"options,omitempty"`
-	AckSubjects []string      `json:"ack_subjects,omitempty"`
-	Duration    time.Duration `json:"duration,omitempty"`
+	Kind       string        `json:"kind"`
+	Consumer   string        `json:"consumer,omitempty"`
+	Received   uint64        `json:"received,omitempty"`
+	CountLimit uint64        `json:"count_limit,omitempty"`
+	ByteLimit  uint64        `json:"byte_limit,omitempty"`
+	Held       []uint64      `json:"held,omitempty"`
+	Options    *Options      `json:"options,omitempty"`
+	Duration   time.Duration `json:"duration,omitempty"`
 }
 
 // response is a dispatcher's response to a join or a report.
@@ -201,10 +202,26 @@ func (l *Link) handleResponse(m *nats.Msg) {
 func (l *Link) Stop() {
 	l.send(request{Kind: kindStop})
 	_ = l.sub.Unsubscribe() // This fails only if there is no subscription.
+	l.waitForDispatcher()
 }
 
 // Leave frees the consumer's groups. Call it after Stop, and after requeuing the client's unacked messages.
-func (l *Link) Leave() { l.send(request{Kind: kindLeave}) }
+func (l *Link) Leave() {
+	l.send(request{Kind: kindLeave})
+	l.waitForDispatcher()
+}
+
+// waitForDispatcher waits up to confirmTimeout until the dispatcher has handled the requests so far. Otherwise it could
+// still choose this consumer for messages that are requeued or sent afterwards, and other messages would pass those.
+func (l *Link) waitForDispatcher() {
+	if q := l.member.queue; l.isJoined && q.node.cfg.Broker.ControlConn.IsConnected() {
+		ctx, cancel := context.WithTimeout(q.node.ctx, confirmTimeout)
+		defer cancel()
+		stream, consumer, _ := strings.Cut(q.key, ".")
+		_, err := q.node.Status(ctx, stream, consumer)
+		l.isJoined = err == nil
+	}
+}
 
 // encodeDelivery returns the reply subject with which k receives e. See deliveryPrefix.
 func encodeDelivery(k *consumer, e *entry) string {

@@ -33,6 +33,8 @@ const (
 
 	subjectPrefix = "_natstomp.dispatch."
 	noticeSubject = subjectPrefix + "notice"
+	// requeueSubjectPrefix is followed by a queue's key. The payload is a JSON array of ack subjects.
+	requeueSubjectPrefix = subjectPrefix + "requeue."
 )
 
 // Lease is the right to dispatch one queue.
@@ -373,7 +375,7 @@ func (n *Node) NotifyRequeue(ackSubjects []string) {
 			count++
 		}
 		if q := n.dispatchedQueue(info.Stream, info.Consumer); q != nil {
-			n.publish(q.requestSubject, "", request{Kind: kindRequeued, AckSubjects: ackSubjects[:count]})
+			n.publish(requeueSubjectPrefix+q.key, "", ackSubjects[:count])
 		}
 		ackSubjects = ackSubjects[count:]
 	}

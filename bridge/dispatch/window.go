@@ -247,6 +247,7 @@ func (d *dispatcher) receiveBuffered() {
 
 // receive handles a message or a status from JetStream.
 func (d *dispatcher) receive(m *nats.Msg) {
+	d.receiveRequeues()
 	info, ok := message.ParseAckSubject(m.Reply)
 	if !ok {
 		d.handleStatus(m.Header.Get("Status"), m.Header.Get("Description"))

@@ -288,7 +288,9 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 				return nil // A status means that no more messages are available.
 			}
 			s.messageSizeTracker.Record(m.Size())
-			s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
+			if !s.member.IsDispatched() || !s.leaveToDispatcher(m, &info) {
+				s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
+			}
 		case <-timeout.C:
 			return ErrTimeout
 		}

@@ -4,6 +4,5 @@
 //
 // Each test process builds nats-server once, from the module version that natstomp embeds.
 //
-// The tests run in make test-long. Two of them also run in make test-full: TestSessionOverAnOutage and
-// TestTopicDurablesInACluster.
+// The tests run in make test-long. Those that call tier.Full also run in make test-full.
 package cluster

@@ -18,7 +18,7 @@ import (
 )
 
 // natsDependentScriptDirs names the directories of conformance scripts whose behavior depends on NATS.
-var natsDependentScriptDirs = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape", "arguments", "profile"}
+var natsDependentScriptDirs = []string{"dispatch", "rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape", "arguments", "profile"}
 
 // excludedScripts lists the conformance scripts that cannot run in this package, for one of three reasons:
 //   - The script uses a topic whose name does not start with the script's unique ${id}. The NATS permissions in this

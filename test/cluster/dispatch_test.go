@@ -116,7 +116,6 @@ func testSelectorMovesPlainConsumer(t *testing.T, queue string, nodeA, nodeB *te
 	send("before")
 	expectAndAck(t, plain, "before")
 	red := subscribeOn(t, nodeA, queue, "selector", "color = 'red'", "x-priority", "1")
-	waitForConsumers(t, nodeA, queue, 2)
 	for i := range 10 {
 		send(fmt.Sprint("red", i), "color", "red")
 		send(fmt.Sprint("blue", i), "color", "blue")
@@ -126,9 +125,6 @@ func testSelectorMovesPlainConsumer(t *testing.T, queue string, nodeA, nodeB *te
 	red.ExpectIdle()
 	plain.ExpectIdle()
 }
-
-// waitForConsumers is a placeholder.
-func waitForConsumers(*testing.T, *testserver.Server, string, int) {}
 
 func testGroupsAcrossNodes(t *testing.T, queue string, nodeA, nodeB *testserver.Server) {
 	send := newSender(t, nodeA, queue)

@@ -14,6 +14,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
+// scanRequestTimeout limits each request of a Scan. JetStream does not respond to requests during a leader election.
+const scanRequestTimeout = 3 * time.Second
+
 // Scan calls handle, in order, for up to limit stored messages from firstSeq to lastSeq whose subjects match one of the
 // filters. Without filters, all subjects match. Scan misses no message, but may report one that has just been removed.
 func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []string, firstSeq, lastSeq uint64, limit int,
@@ -22,6 +25,10 @@ func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []st
 	if firstSeq > lastSeq {
 		return nil
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.AfterFunc(scanRequestTimeout, cancel)
+	defer timer.Stop()
 	st, err := b.JS.Stream(ctx, streamName)
 	if err != nil {
 		return err
@@ -42,7 +49,7 @@ func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []st
 	usesDirectGet := st.CachedInfo().Config.AllowDirect
 	st.CachedInfo().Config.AllowDirect = false
 	for err == nil && limit > 0 && request.Sequence <= lastSeq {
-		if usesDirectGet {
+		if timer.Reset(scanRequestTimeout); usesDirectGet {
 			request.MaxMessages = int(min(uint64(limit), stream.MaxPageMessages, lastSeq-request.Sequence+1))
 			usesDirectGet, err = GetBatch(ctx, b, streamName, request, lastSeq, visit)
 			continue

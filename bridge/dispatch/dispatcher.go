@@ -102,6 +102,8 @@ func newDispatcher(q *queue) (*dispatcher, error) {
 }
 
 func (d *dispatcher) fetchInfo(ctx context.Context) (*jetstream.ConsumerInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	stream, name, _ := strings.Cut(d.queue.key, ".")
 	c, err := d.node.cfg.Broker.JS.Consumer(ctx, stream, name)
 	if err != nil {
@@ -314,7 +316,8 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 		d.requeueUnreceived(k, r.Received)
 	case r.Kind == kindLeave:
 		d.requeueUnreceived(k, r.Received)
-		d.leave(r.Consumer, false)
+		d.setHeld(k, r.Received, r.Held)
+		d.leave(r.Consumer, true)
 		d.usedAt = d.now
 	default:
 		d.updateConsumer(k, r)

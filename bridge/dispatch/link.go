@@ -44,7 +44,7 @@ const (
 	kindCredit  = "credit"  // set the consumer's limits
 	kindReport  = "report"  // the same, and list the messages that the consumer holds
 	kindStop    = "stop"    // deliver nothing more; deliveries after Received are requeued
-	kindLeave   = "leave"   // the consumer has settled or requeued all its messages
+	kindLeave   = "leave"   // the consumer has requeued Held, and settled all its other messages
 	kindStatus  = "status"  // respond with a Status
 	kindFlush   = "flush"   // requeue the window
 	kindSuspend = "suspend" // requeue the window, and do not pull for Duration
@@ -205,9 +205,10 @@ func (l *Link) Stop() {
 	l.waitForDispatcher()
 }
 
-// Leave frees the consumer's groups. Call it after Stop, and after requeuing the client's unacked messages.
-func (l *Link) Leave() {
-	l.send(request{Kind: kindLeave})
+// Leave frees the consumer's groups. Call it after Stop, and after requeuing the client's unacked messages. It takes
+// their stream sequences, because the dispatcher may have missed [Node.NotifyRequeue] during a reconnect.
+func (l *Link) Leave(requeued []uint64) {
+	l.send(request{Kind: kindLeave, Held: requeued})
 	l.waitForDispatcher()
 }
 

@@ -74,6 +74,9 @@ func (d *dispatcher) initWindow() {
 		deliveries: make(chan *nats.Msg, 2*maxPullMessages), ackWait: slices.Min(append(d.info.Config.BackOff, d.info.Config.AckWait)),
 		groupSeed: maphash.MakeSeed(), hasBacklog: true, isFilling: true, hasNoGap: true, scannedSeq: d.info.AckFloor.Stream,
 	}
+	if d.info.NumAckPending > 0 { // Consumers may hold messages of the previous dispatcher, whose groups are unknown.
+		d.gapEndSeq = d.info.Delivered.Stream
+	}
 	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
 }
 
@@ -427,7 +430,7 @@ func (d *dispatcher) findMissing() {
 			gone = append(gone, [2]uint64{0, info.AckFloor.Stream})
 		}
 		if err == nil && blockers == nil {
-			err = d.node.cfg.Scan(ctx, d.info.Stream, filters, max(firstSeq, info.AckFloor.Stream+1), gapEndSeq-1, maxMissing, func(m *nats.Msg, seq uint64) {
+			err = d.node.cfg.Scan(ctx, d.info.Stream, filters, max(firstSeq, info.AckFloor.Stream+1), gapEndSeq, maxMissing, func(m *nats.Msg, seq uint64) {
 				if id, _ := d.groupOf(m); message.DueTimeMillis(m.Header) < time.Now().UnixMilli() {
 					stored = append(stored, [2]uint64{seq, id})
 				}
@@ -435,7 +438,10 @@ func (d *dispatcher) findMissing() {
 		}
 		for _, blocker := range blockers {
 			nextSeq := lastSeq + 1
-			if d.node.cfg.Scan(ctx, d.info.Stream, filters, blocker, lastSeq, 1, func(_ *nats.Msg, seq uint64) { nextSeq = seq }) == nil && nextSeq > blocker {
+			if err == nil {
+				err = d.node.cfg.Scan(ctx, d.info.Stream, filters, blocker, lastSeq, 1, func(_ *nats.Msg, seq uint64) { nextSeq = seq })
+			}
+			if err == nil && nextSeq > blocker {
 				gone = append(gone, [2]uint64{blocker, nextSeq - 1})
 			}
 		}

@@ -127,16 +127,18 @@ func (s *Subscription) openLink() {
 		Selector: s.selector, Priority: opts.ConsumerPriority, IsExclusive: opts.IsExclusive, MaxPriority: opts.MaxPriority, User: opts.Account.User(),
 	}
 	link.Inbox, link.Verify = s.messages, s.verifyConsumerAsync
-	link.Held = func() (sequences []uint64) {
-		for _, d := range s.checkUnacked(time.Now()) {
-			sequences = append(sequences, d.Sequence)
-		}
-		return sequences
-	}
+	link.Held = func() []uint64 { return streamSequences(s.checkUnacked(time.Now())) }
 	if s.isNew {
 		link.InitialCredit = min(s.MaxOutstanding, s.maxOutstandingMessages)
 	}
 	s.link = link
+}
+
+func streamSequences(deliveries []Delivery) (sequences []uint64) {
+	for _, d := range deliveries {
+		sequences = append(sequences, d.Sequence)
+	}
+	return sequences
 }
 
 // grantCredit tells the dispatcher how many messages the receiver can take. It returns the channel to read next.

@@ -39,9 +39,10 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.stream.subscribers.Delete(s)
 	withheld, _ := s.withheld.Take(false)
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), withheld, s.deliveriesToRequeue)
+	requeued := s.deliveriesToRequeue
 	s.requeueRefusedMessages()
 	if s.link != nil {
-		s.link.Leave()
+		s.link.Leave(streamSequences(requeued))
 	}
 	s.member.Close()
 	if s.OnStopped != nil {

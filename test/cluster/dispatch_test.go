@@ -208,18 +208,23 @@ func TestDispatcherStopsGracefully(t *testing.T) {
 	dispatchingNode(t, queue, nodeA)
 	owner := subscribeOn(t, nodeB, queue, "selector", "color = 'red'")
 	send("blue", 1, 2, 3)
-	send("red", 1)
+	send("red", 1, 2)
 	leaving.ExpectMessage("blue1")
-	owner.ExpectMessage("red1")
+	first := owner.ExpectMessage("red1")
+	owner.ExpectMessage("red2")
 	// This consumer has the highest priority, so it gets every group that has no owner.
 	preferred := subscribeOn(t, nodeB, queue, "x-priority", "1")
 	if err := nodeA.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	send("red", 2, 3)
+	expectAndAck(t, preferred, "blue1", "blue2", "blue3")
+	// The new dispatcher has not received red2, but must know that its holder owns the group.
+	owner.SendCommand("NACK", "id", first.Get("ack"))
+	expectAndAck(t, owner, "red1")
+	send("red", 3)
 	send("blue", 4)
-	expectAndAck(t, preferred, "blue1", "blue2", "blue3", "blue4")
-	expectAndAck(t, owner, "red2", "red3")
+	expectAndAck(t, owner, "red3")
+	expectAndAck(t, preferred, "blue4")
 	preferred.ExpectIdle()
 }
 

@@ -342,12 +342,12 @@ func (c *chooser) join(id string, k *consumer, f *filter, held []uint64) {
 	c.electActive(k)
 }
 
-// leave removes a consumer. If isLost is set, the messages that it holds are expected back. Otherwise they are settled.
-func (c *chooser) leave(id string, isLost bool) {
+// leave removes a consumer. The messages that it holds are expected back.
+func (c *chooser) leave(id string) {
 	k, f := c.consumers[id], c.consumers[id].filter
 	delete(c.consumers, id)
 	k.moveTo(nil)
-	c.releaseConsumer(k, isLost)
+	c.releaseConsumer(k)
 	if c.active == k {
 		c.active = nil
 		c.electActive(slices.Collect(maps.Values(c.consumers))...)

@@ -60,6 +60,11 @@ func (c *testChooser) subscribe(id string, credit int, o Options, held ...uint64
 	c.grant(id, credit)
 }
 
+func (c *testChooser) settleAndLeave(id string) {
+	c.setHeld(c.consumers[id], c.consumers[id].sentCount, nil)
+	c.leave(id)
+}
+
 func (c *testChooser) grant(id string, credit int) {
 	k := c.consumers[id]
 	k.countLimit = k.sentCount + uint64(credit)
@@ -109,7 +114,7 @@ func TestUnwantedMessagesStay(t *testing.T) {
 	}
 	c.subscribe("b", 9, Options{})
 	c.expect("b3 b4") // Message 1 waits until the owner of its group leaves.
-	c.leave("a", false)
+	c.settleAndLeave("a")
 	c.expect("b1")
 }
 
@@ -157,7 +162,7 @@ func TestGroupWaitsForMessagesOfLostConsumer(t *testing.T) {
 	c.send(1, "group=1", "group=1", "group=1", "group=2")
 	c.expect("a1 a2")
 	c.subscribe("b", 9, Options{})
-	c.leave("a", true)
+	c.leave("a")
 	c.expect("b4")
 	c.send(2, "group=1")
 	if c.expect(""); !slices.Equal(c.blockers(9), []uint64{1}) {
@@ -217,7 +222,7 @@ func TestSetAsideMessageHoldsUpOnlyNewSelectors(t *testing.T) {
 	c.evict(c.waiting[1], c.now, true)
 	c.send(2, "n=1 group=1", "n=2 group=1")
 	c.expect("a2")
-	c.leave("a", false)
+	c.settleAndLeave("a")
 	c.subscribe("b", 9, Options{})
 	c.expect("")
 	c.send(1, "n=2 group=1")
@@ -229,7 +234,7 @@ func TestExclusiveQueueKeepsOrderAfterLostConsumer(t *testing.T) {
 	c.subscribe("a", 1, Options{IsExclusive: true})
 	c.send(1, "", "")
 	c.expect("a1")
-	c.leave("a", true)
+	c.leave("a")
 	c.prune(c.now.Add(time.Minute), time.Minute)
 	c.subscribe("b", 9, Options{IsExclusive: true})
 	c.expect("")
@@ -332,7 +337,7 @@ func (m *referenceModel) leave(c *testChooser, k *modelConsumer) {
 	for _, e := range k.held {
 		c.markRequeued(e.sequence, e.msg.Reply)
 	}
-	c.leave(k.id, false)
+	c.settleAndLeave(k.id)
 	for _, e := range k.held {
 		again := *e
 		again.isRemoved = false

@@ -178,7 +178,7 @@ func (d *dispatcher) run() {
 func (d *dispatcher) tick() {
 	for id, k := range d.consumers {
 		if d.usedAt = d.now; d.now.Sub(k.lastRequestAt) > consumerTimeout {
-			d.leave(id, true)
+			d.leave(id)
 		}
 	}
 	if d.now.Sub(d.usedAt) > lingerTime {
@@ -317,7 +317,7 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 	case r.Kind == kindLeave:
 		d.requeueUnreceived(k, r.Received)
 		d.setHeld(k, r.Received, r.Held)
-		d.leave(r.Consumer, true)
+		d.leave(r.Consumer)
 		d.usedAt = d.now
 	default:
 		d.updateConsumer(k, r)
@@ -347,7 +347,7 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 	}
 	if k != nil {
 		if d.requeueUnreceived(k, r.Received); k.filter.key != f.key {
-			d.leave(r.Consumer, true)
+			d.leave(r.Consumer)
 			k = nil
 		}
 	}

@@ -154,16 +154,14 @@ func (c *chooser) yieldToActive(g *group) {
 }
 
 // releaseConsumer frees the groups of a consumer that leaves. See chooser.leave.
-func (c *chooser) releaseConsumer(k *consumer, isLost bool) {
+func (c *chooser) releaseConsumer(k *consumer) {
 	for _, e := range k.owned {
 		c.pushMatch(k.filter, e)
 	}
 	k.owned = nil
 	for _, r := range k.held {
-		if r.holder == k && isLost {
+		if r.holder == k {
 			c.track(&record{sequence: r.sequence, group: r.group, missingSince: c.now})
-		} else if r.holder == k {
-			c.forget(r)
 		}
 	}
 	for _, g := range c.groups {

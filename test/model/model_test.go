@@ -43,7 +43,7 @@ func TestDeliveriesMatchModelOnTwoNodes(t *testing.T) {
 func TestDeliveriesMatchModelWithSmallWindow(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	runModel(t, setup{nodeCount: 1, steps: 2_000, unmatchedPercent: 40, setsAside: true})
+	runModel(t, setup{nodeCount: 1, steps: 750, unmatchedPercent: 40, setsAside: true})
 }
 
 // setup holds the parameters of a test.

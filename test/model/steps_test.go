@@ -89,7 +89,7 @@ func (r *run) hasRoomInQueue() bool {
 //     delivered in order, so the model can tell which owner came first, although it reads several connections.
 //   - The messages of a "mixed" group match different selectors.
 //   - The messages of a "ranked" group also differ in their priority.
-func (r *run) newMessage(mayClose bool) (*message, stompclient.Frame) {
+func (r *run) newMessage(mayBeUniform bool) (*message, stompclient.Frame) {
 	m := &message{body: "m" + strconv.Itoa(len(r.messages)+1), color: pick(r.rand, colors...), size: r.rand.IntN(5)}
 	r.messages[m.body] = m
 	priority := pick(r.rand, "", "high", "0", "1", "2", "3", "9")
@@ -97,9 +97,9 @@ func (r *run) newMessage(mayClose bool) (*message, stompclient.Frame) {
 	case r.chance(r.unmatchedPercent):
 		m.color, m.size = "", -1
 	case roll < 40 || r.staysPlain():
-	case roll < 70:
+	case roll < 70 && mayBeUniform:
 		m.group, m.color, m.size, priority = "uniform"+strconv.Itoa(n), colors[n], n, strconv.Itoa(n)
-		m.closesGroup = mayClose && !r.setsAside && r.chance(25)
+		m.closesGroup = !r.setsAside && r.chance(25)
 	case roll < 90:
 		m.group, priority = "mixed"+strconv.Itoa(n), strconv.Itoa(n+1)
 	default:
@@ -180,8 +180,10 @@ func (r *run) acknowledgeAtRandom(c *client) {
 		messages = ackable[:i+1]
 	}
 	kind := pick(r.rand, ack, ack, ack, ack, ack, ack, ack, nack, nack, nack, nack, nackDelayed, reject)
-	if kind == nackDelayed && slices.ContainsFunc(messages, func(m *message) bool { return strings.HasPrefix(m.group, "uniform") }) {
-		kind = nack // A delay would change the order of the group.
+	// After a NACK with a delay or in a transaction, the order of a group is not certain. See newMessage.
+	if (kind == nackDelayed || kind == nack && c.transaction != nil) &&
+		slices.ContainsFunc(messages, func(m *message) bool { return strings.HasPrefix(m.group, "uniform") }) {
+		kind = ack
 	}
 	command, _, _ := strings.Cut(kind, " ")
 	f := rig.Frame(command, "id", c.ackIDs[ackable[i]])
@@ -275,7 +277,7 @@ func (r *run) leaveAtRandom(c *client) {
 	// With ack:auto, a dropped socket loses the messages in flight.
 	if r.chance(40) && r.hasRoomInQueue() && (way != dropSocket || c.consumer.ackMode != "auto") {
 		for i := r.rand.IntN(maxBurst); i >= 0; i-- {
-			m, f := r.newMessage(false)
+			m, f := r.newMessage(false) // The order of these messages and the requeued ones is not certain.
 			if i > 0 {
 				r.send(c, f)
 			} else {

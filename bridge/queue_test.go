@@ -51,6 +51,8 @@ func (c *fakeConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
 	return true
 }
 
+func (c *fakeConsumer) IsStarting() bool { return false }
+
 func (c *fakeConsumer) IsClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -148,9 +148,9 @@ func streamSequences(deliveries []Delivery) (sequences []uint64) {
 func (s *Subscription) grantCredit() <-chan *nats.Msg {
 	link := s.link
 	if link.JoinNewDispatcher(); link.InitialCredit > 0 {
-		if credit, _ := s.receiver.Credit(0); credit <= 0 && link.IsJoined() {
+		if isStarting := s.receiver.IsStarting(); isStarting && link.IsJoined() {
 			return nil
-		} else if credit <= 0 {
+		} else if isStarting {
 			return s.messages
 		}
 		link.InitialCredit = 0

@@ -135,6 +135,9 @@ type Receiver interface {
 	DeliverQueue(frameTail []byte, d Delivery) bool
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	IsClosed() bool
+	// IsStarting reports whether the receiver has no credit only because its subscription is not confirmed yet. The
+	// receiver must call Wake when that changes.
+	IsStarting() bool
 	// CheckAckTimeouts is called periodically. It returns the unacked messages in two lists. The client may go on
 	// holding the messages in stillHeld. The messages in timedOut have exceeded their ack timeout, and the receiver
 	// stops tracking them.

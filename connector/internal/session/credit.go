@@ -57,6 +57,13 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	return maxMessages, max(maxBytes/numSubs, minBytes)
 }
 
+// IsStarting implements stream.Receiver.
+func (s *subscription) IsStarting() bool {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	return s.awaitsReceipt
+}
+
 // hasUnackedRoom reports whether a queue message of size bytes fits within limits.unacked and limits.unacked_bytes. A
 // message larger than the byte limit fits if no other message is unacked. The caller holds c.mu.
 func (c *Conn) hasUnackedRoom(size int) bool {

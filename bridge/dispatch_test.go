@@ -159,3 +159,26 @@ func TestDispatchedQueueIsRecreated(t *testing.T) {
 	node.mustSend("/queue/q", "last")
 	all.expectBodies(t, "last")
 }
+
+// TestWindowOfDeletedQueueIsDropped deletes the stream while the dispatcher has no consumer and no open pull, as when
+// the queue expires. The consumer of the next queue with that name must not get the old window.
+func TestWindowOfDeletedQueueIsDropped(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchWindow = 1 })
+	first := newFakeConsumer(1)
+	sub := node.subscribe("/queue/q", first)
+	for _, body := range []string{"held", "waiting"} {
+		if err := node.send("/queue/q", body, header("JMSXGroupID", body)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first.expectBodies(t, "held")
+	poll.True(t, "the window is full", func() bool { return node.dispatchStatus("q").Waiting == 1 })
+	first.close()
+	sub.Stop(func() []stream.Delivery { return nil })
+	if err := node.js.DeleteStream(t.Context(), bridge.QueueStream("q")); err != nil {
+		t.Fatal(err)
+	}
+	node.mustSend("/queue/q", "new")
+	node.mustSubscribeDispatched("/queue/q", "", 0, 9).expectBodies(t, "new")
+}

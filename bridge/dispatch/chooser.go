@@ -26,10 +26,16 @@ const (
 	noRank = math.MaxUint64
 )
 
-// entry is a message in the window. Only isRemoved changes after chooser.add.
+// content is the immutable part of an entry that selectors read.
+type content struct {
+	*nats.Msg
+	headers selector.Message
+}
+
+// entry is a message in the window.
 type entry struct {
-	msg         *nats.Msg
-	headers     selector.Message
+	// content is nil after the entry's removal, so that slow selectors do not keep the message in memory.
+	content     atomic.Pointer[content]
 	sequence    uint64
 	unseenCount uint64 // the deliveries by JetStream that did not reach a client
 	size        int    // memory in bytes
@@ -37,10 +43,11 @@ type entry struct {
 	closesGroup bool
 	priority    uint8
 
-	rank      uint64 // orders entries by priority, then by sequence
-	group     *group
-	isRemoved bool
+	rank  uint64 // orders entries by priority, then by sequence
+	group *group
 }
+
+func (e *entry) isRemoved() bool { return e.content.Load() == nil }
 
 // entryHeap is a min-heap by rank. A removed entry stays in it until it reaches the top, or until chooser.compact.
 type entryHeap []*entry
@@ -58,8 +65,8 @@ func (h *entryHeap) Pop() any {
 // filter holds the waiting messages for all consumers that want the same messages.
 type filter struct {
 	key   string
-	match func(*entry) bool // nil matches everything; the chooser's caller evaluates it (see takeUnchecked)
-	user  string            // is charged with the time that match takes
+	match func(*content) bool // nil matches everything; the chooser's caller evaluates it (see takeUnchecked)
+	user  string              // is charged with the time that match takes
 	// If header is not empty, only messages whose header has this selector.IndexValue can match.
 	header, value string
 
@@ -166,7 +173,7 @@ func indexValue(e *entry, header string) string {
 	if header == "" {
 		return ""
 	}
-	value, _ := e.headers.Header(header)
+	value, _ := e.content.Load().headers.Header(header)
 	return selector.IndexValue(value)
 }
 
@@ -175,7 +182,7 @@ func (c *chooser) offer(f *filter, e *entry) {
 		c.pushMatch(f, e)
 		return
 	}
-	if len(f.unchecked) == 0 && f.checking == nil {
+	if min(f.minUncheckedRank, f.minCheckingRank) == noRank {
 		c.uncheckedFilters = append(c.uncheckedFilters, f)
 	}
 	f.unchecked, f.minUncheckedRank = append(f.unchecked, e), min(f.minUncheckedRank, e.rank)
@@ -198,7 +205,7 @@ func (c *chooser) wake(f *filter) {
 func (c *chooser) takeUnchecked() (*filter, []*entry) {
 	for len(c.uncheckedFilters) > 0 {
 		f := c.uncheckedFilters[0]
-		if c.uncheckedFilters = c.uncheckedFilters[1:]; len(f.unchecked) > 0 && f.consumerCount > 0 {
+		if c.uncheckedFilters = c.uncheckedFilters[1:]; f.consumerCount > 0 {
 			f.checking, f.minCheckingRank, f.unchecked, f.minUncheckedRank = f.unchecked, f.minUncheckedRank, nil, noRank
 			if c.checkingFilters != nil {
 				c.checkingFilters[f] = false
@@ -210,12 +217,14 @@ func (c *chooser) takeUnchecked() (*filter, []*entry) {
 }
 
 func (c *chooser) setMatches(f *filter, matches []*entry) {
-	c.referenceCount -= len(f.checking) - len(matches)
+	if f.consumerCount > 0 {
+		c.referenceCount -= len(f.checking) - len(matches)
+	}
 	f.checking, f.minCheckingRank = nil, noRank
 	for _, e := range matches {
 		heap.Push(&f.matches, e)
 	}
-	if len(f.unchecked) > 0 {
+	if f.minUncheckedRank != noRank { // This holds even if compact has emptied f.unchecked.
 		c.uncheckedFilters = append(c.uncheckedFilters, f)
 	}
 	if c.wakeAll(f); c.checkingFilters[f] {
@@ -252,7 +261,7 @@ func (c *chooser) wakeAll(f *filter) {
 
 // remove takes a message out of the window.
 func (c *chooser) remove(e *entry) {
-	e.isRemoved = true
+	e.content.Store(nil)
 	delete(c.waiting, e.sequence)
 	if e.group != nil {
 		e.group.waitingCount--
@@ -286,12 +295,15 @@ func (c *chooser) forEachList(visit func(*entryHeap)) {
 func (c *chooser) compact() {
 	c.staleBytes, c.referenceCount = 0, 0
 	c.forEachList(func(list *entryHeap) {
-		if *list = slices.DeleteFunc(*list, func(e *entry) bool { return e.isRemoved }); len(*list) == 0 {
+		if *list = slices.DeleteFunc(*list, (*entry).isRemoved); len(*list) == 0 {
 			*list = nil
 		}
 		heap.Init(list)
 		c.referenceCount += len(*list)
 	})
+	for _, f := range c.filters {
+		c.referenceCount += len(f.checking)
+	}
 }
 
 // entries returns the waiting messages in stream order. If onlyUnwanted is set, it omits those that a consumer may
@@ -300,7 +312,7 @@ func (c *chooser) entries(onlyUnwanted bool) []*entry {
 	entries := maps.Clone(c.waiting)
 	omit := func(list *entryHeap) {
 		for _, e := range *list {
-			if !e.isRemoved {
+			if !e.isRemoved() {
 				delete(entries, e.sequence)
 			}
 		}
@@ -366,7 +378,7 @@ func (c *chooser) leave(id string) {
 	if len(byValue) == 0 {
 		delete(c.index, f.header)
 	}
-	c.referenceCount -= len(f.matches) + len(f.unchecked)
+	c.referenceCount -= len(f.matches) + len(f.unchecked) + len(f.checking)
 }
 
 // electActive makes the best exclusive candidate the active consumer, unless the active one is as good. At equal
@@ -417,7 +429,7 @@ func (c *chooser) hasIdleConsumer() bool {
 }
 
 // next assigns one message to a consumer and removes it from the window. It returns nil if that is not possible.
-func (c *chooser) next() (*consumer, *entry) {
+func (c *chooser) next() (*consumer, *entry, *nats.Msg) {
 	c.updateGroups()
 	for len(c.ready) > 0 {
 		k := c.ready[0]
@@ -429,15 +441,16 @@ func (c *chooser) next() (*consumer, *entry) {
 			k.moveTo(&k.filter.idle)
 			continue
 		}
+		m := e.content.Load().Msg
 		k.moveTo(nil)
 		c.counter++
-		k.turn, k.sentCount, k.sentBytes = c.counter, k.sentCount+1, k.sentBytes+uint64(e.msg.Size())
-		c.recordDelivery(k, e)
+		k.turn, k.sentCount, k.sentBytes = c.counter, k.sentCount+1, k.sentBytes+uint64(m.Size())
+		c.recordDelivery(k, e, m.Reply)
 		c.remove(e)
 		c.schedule(k)
-		return k, e
+		return k, e, m
 	}
-	return nil, nil
+	return nil, nil, nil
 }
 
 // top returns the first entry of h that k may get. The entries before it move to the owner of their group, or are
@@ -446,7 +459,7 @@ func (c *chooser) top(k *consumer, h *entryHeap) *entry {
 	for len(*h) > 0 {
 		e := (*h)[0]
 		switch g := e.group; {
-		case e.isRemoved:
+		case e.isRemoved():
 			c.referenceCount--
 		case g != nil && g.mustPark(e, k.filter):
 			c.park(e, k.filter)

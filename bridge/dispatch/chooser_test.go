@@ -38,10 +38,9 @@ func newTestEntry(sequence uint64, headers string) *entry {
 	}
 	groupID, _ := strconv.ParseUint(m.Header.Get("group"), 10, 64)
 	priority, _ := strconv.ParseUint(m.Header.Get("priority"), 10, 8)
-	return &entry{
-		msg: m, headers: message.NewHeaders(nil, m, message.Metadata{}), sequence: sequence, size: 100_000,
-		groupID: groupID, priority: uint8(priority), closesGroup: m.Header.Get("last") != "",
-	}
+	e := &entry{sequence: sequence, size: 100_000, groupID: groupID, priority: uint8(priority), closesGroup: m.Header.Get("last") != ""}
+	e.content.Store(&content{m, message.NewHeaders(nil, m, message.Metadata{})})
+	return e
 }
 
 // send adds one message for each list of headers, with consecutive sequences.
@@ -74,14 +73,14 @@ func (c *testChooser) grant(id string, credit int) {
 func (c *testChooser) evaluate() {
 	for f, entries := c.takeUnchecked(); f != nil; f, entries = c.takeUnchecked() {
 		c.evaluationCount += len(entries)
-		c.setMatches(f, slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return !f.match(e) }))
+		c.setMatches(f, slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return e.isRemoved() || !f.match(e.content.Load()) }))
 	}
 }
 
 // deliveries returns all deliveries that are possible now, in the form "a1 b2".
 func (c *testChooser) deliveries() string {
 	var deliveries []string
-	for k, e := c.next(); k != nil; k, e = c.next() {
+	for k, e, _ := c.next(); k != nil; k, e, _ = c.next() {
 		deliveries = append(deliveries, fmt.Sprint(k.inbox, e.sequence))
 	}
 	return strings.Join(deliveries, " ")
@@ -189,9 +188,9 @@ func TestMissingMessageExpires(t *testing.T) {
 	c.subscribe("a", 9, Options{})
 	c.send(2, "group=1")
 	c.markStored(1, 1)
-	c.prune(c.now.Add(time.Minute), time.Minute)
+	c.prune(c.now.Add(time.Minute), time.Minute, math.MaxInt)
 	c.expect("")
-	c.prune(c.now.Add(time.Minute+1), time.Minute)
+	c.prune(c.now.Add(time.Minute+1), time.Minute, math.MaxInt)
 	c.expect("a2")
 }
 
@@ -211,7 +210,7 @@ func TestRequeuedMessageComesFirst(t *testing.T) {
 	c.markRequeued(3, "ack.3")
 	c.grant("a", 1)
 	c.expect("")
-	c.prune(c.now.Add(requeueTimeout+1), time.Minute)
+	c.prune(c.now.Add(requeueTimeout+1), time.Minute, math.MaxInt)
 	c.expect("a4")
 }
 
@@ -235,7 +234,7 @@ func TestExclusiveQueueKeepsOrderAfterLostConsumer(t *testing.T) {
 	c.send(1, "", "")
 	c.expect("a1")
 	c.leave("a")
-	c.prune(c.now.Add(time.Minute), time.Minute)
+	c.prune(c.now.Add(time.Minute), time.Minute, math.MaxInt)
 	c.subscribe("b", 9, Options{IsExclusive: true})
 	c.expect("")
 	c.send(1, "")
@@ -251,7 +250,7 @@ func TestIdleGroupsAreBounded(t *testing.T) {
 	}
 	c.deliveries()
 	c.setHeld(c.consumers["a"], groupCount, []uint64{1})
-	c.prune(c.now, time.Minute)
+	c.prune(c.now, time.Minute, math.MaxInt)
 	if len(c.groups) != maxIdleGroups+1 || c.groups[1] == nil || c.groups[2] != nil || c.groups[groupCount] == nil {
 		t.Errorf("kept %d groups, want the busy one and the %d newest", len(c.groups), maxIdleGroups)
 	}
@@ -259,6 +258,7 @@ func TestIdleGroupsAreBounded(t *testing.T) {
 
 // referenceModel makes the same choices as a chooser, by searching all consumers and messages each time.
 type referenceModel struct {
+	contents  map[uint64]*content // by sequence
 	waiting   []*entry
 	ranks     map[*entry]int
 	consumers []*modelConsumer // in the order of their turns
@@ -274,7 +274,7 @@ type modelConsumer struct {
 }
 
 func (m *referenceModel) add(e *entry) {
-	m.ranks[e] = -int(e.priority)
+	m.ranks[e], m.contents[e.sequence] = -int(e.priority), e.content.Load()
 	if i := slices.IndexFunc(m.waiting, func(other *entry) bool { return e.groupID != 0 && other.groupID == e.groupID }); i >= 0 {
 		m.ranks[e] = m.ranks[m.waiting[i]]
 	}
@@ -307,7 +307,7 @@ func (m *referenceModel) next() string {
 	for _, k := range m.byPriority() {
 		f, _ := newFilter(&k.Options)
 		i := slices.IndexFunc(m.waiting, func(e *entry) bool {
-			return (f.match == nil || f.match(e)) && (e.groupID == 0 || cmp.Or(m.owners[e.groupID], k) == k)
+			return (f.match == nil || f.match(m.contents[e.sequence])) && (e.groupID == 0 || cmp.Or(m.owners[e.groupID], k) == k)
 		})
 		if i < 0 || k.credit == 0 || cmp.Or(m.active, k) != k {
 			continue
@@ -335,14 +335,14 @@ func (m *referenceModel) leave(c *testChooser, k *modelConsumer) {
 		m.active = nil
 	}
 	for _, e := range k.held {
-		c.markRequeued(e.sequence, e.msg.Reply)
+		c.markRequeued(e.sequence, m.contents[e.sequence].Reply)
 	}
 	c.settleAndLeave(k.id)
 	for _, e := range k.held {
-		again := *e
-		again.isRemoved = false
-		m.add(&again)
-		c.add(&again)
+		again := &entry{sequence: e.sequence, size: e.size, groupID: e.groupID, priority: e.priority, closesGroup: e.closesGroup}
+		again.content.Store(m.contents[e.sequence])
+		m.add(again)
+		c.add(again)
 	}
 }
 
@@ -350,7 +350,7 @@ func TestChooserAgreesWithReferenceModel(t *testing.T) {
 	selectors := []string{"", "", "n = 0", "n = 1", "n = '2'", "n > 0", "n < 2", "n = 1 AND priority = 1"}
 	for seed := range uint64(20) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), newTestChooser(t)
-		m := &referenceModel{ranks: map[*entry]int{}, owners: map[uint64]*modelConsumer{}}
+		m := &referenceModel{contents: map[uint64]*content{}, ranks: map[*entry]int{}, owners: map[uint64]*modelConsumer{}}
 		for step := range uint64(1_000) {
 			var k *modelConsumer
 			if len(m.consumers) > 0 {
@@ -368,7 +368,7 @@ func TestChooserAgreesWithReferenceModel(t *testing.T) {
 			case action < 5:
 				k.held = nil
 				c.setHeld(c.consumers[k.id], math.MaxUint64, nil)
-				c.prune(c.now, time.Minute)
+				c.prune(c.now, time.Minute, math.MaxInt)
 			case action < 12:
 				k.credit = random.IntN(5)
 				c.grant(k.id, k.credit)
@@ -394,7 +394,7 @@ func TestChooserAgreesWithReferenceModel(t *testing.T) {
 		for _, e := range c.entries(false) {
 			c.remove(e)
 		}
-		if c.prune(c.now, time.Minute); c.size() != 0 || len(c.index)+len(c.filters)+len(c.ready)+c.missingCount != 0 {
+		if c.prune(c.now, time.Minute, math.MaxInt); c.size() != 0 || len(c.index)+len(c.filters)+len(c.ready)+c.missingCount != 0 {
 			t.Fatalf("seed %d: an empty chooser has %d bytes and state %+v", seed, c.size(), c.chooser)
 		}
 	}

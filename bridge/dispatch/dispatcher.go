@@ -112,6 +112,14 @@ func (d *dispatcher) fetchInfo(ctx context.Context) (*jetstream.ConsumerInfo, er
 	return c.CachedInfo(), nil
 }
 
+// isConsumerGone reports whether JetStream says that the consumer was deleted or recreated.
+func (d *dispatcher) isConsumerGone() bool {
+	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
+	defer cancel()
+	info, err := d.fetchInfo(ctx)
+	return err == nil && !info.Created.Equal(d.info.Created) || errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound)
+}
+
 // post runs task on the dispatcher's goroutine, unless the dispatcher stops first.
 func (d *dispatcher) post(task func()) {
 	select {
@@ -217,14 +225,14 @@ func (d *dispatcher) mayServe() bool {
 
 func (d *dispatcher) serve() {
 	count := uint64(0)
-	for k, e := d.next(); k != nil; k, e = d.next() {
+	for k, e, m := d.next(); k != nil; k, e, m = d.next() {
 		count++
-		err := d.conn.PublishMsg(&nats.Msg{Subject: k.inbox, Reply: encodeDelivery(k, e), Header: e.msg.Header, Data: e.msg.Data})
+		err := d.conn.PublishMsg(&nats.Msg{Subject: k.inbox, Reply: encodeDelivery(k, e, m), Header: m.Header, Data: m.Data})
 		// After any other error, the link notices the gap in its deliveries.
 		if errors.Is(err, broker.ErrTooLarge) {
 			d.node.cfg.Logger.Warn("cannot dispatch a message that exceeds max_payload", "stream", d.info.Stream, "seq", e.sequence)
 			d.forget(d.records[e.sequence])
-			d.node.cfg.Nack(e.msg.Reply, d.ackWait)
+			d.node.cfg.Nack(m.Reply, d.ackWait)
 		}
 	}
 	d.node.dispatchedCount.Add(count)
@@ -238,7 +246,7 @@ func (d *dispatcher) checkSelectors() {
 		var matches []*entry
 		rest := entries
 		checkNext := func() {
-			if f.match(rest[0]) {
+			if m := rest[0].content.Load(); m != nil && f.match(m) {
 				matches = append(matches, rest[0])
 			}
 			rest = rest[1:]
@@ -293,6 +301,7 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 	d.receiveRequeues()
 	k := d.consumers[r.Consumer]
 	switch {
+	case d.err != nil && r.Kind == kindJoin: // The link joins the next dispatcher.
 	case r.Kind == kindStatus:
 		d.node.publish(m.Reply, "", d.status())
 	case r.Kind == kindFlush && len(d.consumers) == 0:
@@ -345,6 +354,11 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 		d.node.cfg.Logger.Warn("ignoring a consumer whose selector this node cannot parse", "stream", d.info.Stream, "err", err)
 		return
 	}
+	// A queue without consumers may have expired, and this consumer may belong to a new queue with the same name.
+	if len(d.consumers) == 0 && len(d.waiting) > 0 && d.isConsumerGone() {
+		d.err = errConsumerGone
+		return
+	}
 	if k != nil {
 		if d.requeueUnreceived(k, r.Received); k.filter.key != f.key {
 			d.leave(r.Consumer)
@@ -372,10 +386,10 @@ func newFilter(o *Options) (*filter, error) {
 	}
 	f := &filter{key: fmt.Sprintf("%q %q %q", o.User, o.Selector, o.DeniedOrigins), user: o.User}
 	f.header, f.value = s.Equality()
-	f.match = func(e *entry) bool {
-		return (len(o.DeniedOrigins) == 0 || !slices.ContainsFunc(message.DeadLetterOrigins(e.msg.Header), func(origin string) bool {
+	f.match = func(m *content) bool {
+		return (len(o.DeniedOrigins) == 0 || !slices.ContainsFunc(message.DeadLetterOrigins(m.Header), func(origin string) bool {
 			return slices.Contains(o.DeniedOrigins, origin)
-		})) && s.Match(e.headers)
+		})) && s.Match(m.headers)
 	}
 	return f, err
 }

@@ -11,6 +11,8 @@ import (
 const (
 	// maxIdleGroups is how many groups without messages keep their owner.
 	maxIdleGroups = 10_000
+	// minOptionalRecords is how many idle groups and set-aside messages are tracked even if memory is short.
+	minOptionalRecords = 64
 	// maxMissing limits the missing messages that are tracked. Further ones do not hold up their groups.
 	maxMissing = 100_000
 	// requeueTimeout is how long a message that a client has requeued holds up the whole queue.
@@ -120,7 +122,7 @@ func (c *chooser) updateGroups() {
 			c.scheduleAll()
 		}
 		for f, parked := range g.parked {
-			for len(*parked) > 0 && ((*parked)[0].isRemoved || !g.mustPark((*parked)[0], f)) {
+			for len(*parked) > 0 && ((*parked)[0].isRemoved() || !g.mustPark((*parked)[0], f)) {
 				c.pushMatch(f, heap.Pop(parked).(*entry))
 			}
 			if len(*parked) == 0 {
@@ -171,8 +173,8 @@ func (c *chooser) releaseConsumer(k *consumer) {
 	}
 }
 
-func (c *chooser) recordDelivery(k *consumer, e *entry) {
-	c.track(&record{sequence: e.sequence, group: e.group, holder: k, number: k.sentCount, ackSubject: e.msg.Reply, unseenCount: e.unseenCount})
+func (c *chooser) recordDelivery(k *consumer, e *entry, ackSubject string) {
+	c.track(&record{sequence: e.sequence, group: e.group, holder: k, number: k.sentCount, ackSubject: ackSubject, unseenCount: e.unseenCount})
 	if e.closesGroup && e.group != nil {
 		c.releaseGroup(e.group)
 	}
@@ -324,10 +326,14 @@ func (c *chooser) blockers(maxCount int) (sequences []uint64) {
 }
 
 // prune must be called periodically. JetStream had no message to redeliver at drainedAt, so prune stops waiting for
-// messages that had been missing for missingTimeout by then. It also drops unused groups.
-func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration) {
+// messages that had been missing for missingTimeout by then. It also drops unused groups. Idle groups, and
+// unwanted messages that were set aside, may each take a quarter of freeBytes.
+func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration, freeBytes int) {
+	maxRecords := max(freeBytes/4/recordBytes, minOptionalRecords)
 	if c.missingCount > 0 {
-		c.forgetMissing(func(r *record) bool { return drainedAt.Sub(r.missingSince) > missingTimeout })
+		c.forgetMissing(func(r *record) bool {
+			return drainedAt.Sub(r.missingSince) > missingTimeout || r.lastFilterID > 0 && c.missingCount > maxRecords
+		})
 	}
 	for _, r := range c.root.missing {
 		if !c.isOrdered && (!r.isRequeued || drainedAt.Sub(r.missingSince) > requeueTimeout) {
@@ -338,15 +344,16 @@ func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration) {
 		c.compact()
 	}
 	isIdle := func(g *group) bool { return g.waitingCount+g.heldCount+len(g.missing) == 0 }
+	maxIdle := min(maxIdleGroups, maxRecords)
 	var idleSequences []uint64
 	for _, g := range c.groups {
-		if len(c.groups) > maxIdleGroups && isIdle(g) {
+		if len(c.groups) > maxIdle && isIdle(g) {
 			idleSequences = append(idleSequences, g.lastSequence)
 		}
 	}
 	minSequence := uint64(0)
-	if slices.Sort(idleSequences); len(idleSequences) > maxIdleGroups {
-		minSequence = idleSequences[len(idleSequences)-maxIdleGroups]
+	if slices.Sort(idleSequences); len(idleSequences) > maxIdle {
+		minSequence = idleSequences[len(idleSequences)-maxIdle]
 	}
 	maps.DeleteFunc(c.groups, func(_ uint64, g *group) bool { return isIdle(g) && (g.owner == nil || g.lastSequence < minSequence) })
 }

@@ -224,12 +224,12 @@ func (l *Link) waitForDispatcher() {
 	}
 }
 
-// encodeDelivery returns the reply subject with which k receives e. See deliveryPrefix.
-func encodeDelivery(k *consumer, e *entry) string {
+// encodeDelivery returns the reply subject with which k receives m, the message of e. See deliveryPrefix.
+func encodeDelivery(k *consumer, e *entry, m *nats.Msg) string {
 	reply := append(make([]byte, 0, 256), deliveryPrefix...)
 	for _, n := range [...]uint64{k.sentCount, k.sentBytes, e.unseenCount} {
 		reply = append(strconv.AppendUint(reply, n, 10), '.')
 	}
-	reply = append(append(reply, e.msg.Reply...), '/')
-	return string(append(reply, e.msg.Subject[:min(len(e.msg.Subject), maxSubjectLength)]...))
+	reply = append(append(reply, m.Reply...), '/')
+	return string(append(reply, m.Subject[:min(len(m.Subject), maxSubjectLength)]...))
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -80,6 +81,7 @@ type Node struct {
 	mu           sync.Mutex
 	queues       map[string]*queue    // by key; those that have members or are dispatched
 	unseenCounts map[messageID]uint64 // see entry.unseenCount; for messages that this node has requeued
+	nextReturnAt map[string]time.Time // by user; see dispatcher.reserveReturn
 }
 
 type messageID struct {
@@ -115,7 +117,7 @@ type notice struct {
 
 // New returns a Node. Call Start before using it.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, id: rand.Text(), queues: map[string]*queue{}, unseenCounts: map[messageID]uint64{}}
+	n := &Node{cfg: cfg, id: rand.Text(), queues: map[string]*queue{}, unseenCounts: map[messageID]uint64{}, nextReturnAt: map[string]time.Time{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -129,6 +131,9 @@ func (n *Node) Start() (err error) {
 	n.wg.Go(func() {
 		for sleep(n.ctx, HeartbeatInterval, nil) {
 			n.announceQueues()
+			n.mu.Lock()
+			maps.DeleteFunc(n.nextReturnAt, func(_ string, at time.Time) bool { return time.Since(at) > 0 })
+			n.mu.Unlock()
 		}
 	})
 	return nil

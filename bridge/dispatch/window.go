@@ -26,6 +26,9 @@ const (
 	// Unwanted messages are set aside for minSetAsideTime. They return one per setAsideSpacing, so that any number of
 	// them causes a limited load and leaves time for new messages.
 	minSetAsideTime, setAsideSpacing = 5 * time.Second, time.Millisecond
+	// The messages that a node sets aside for one user return at setAsideBytesPerSecond, over all queues. Each counts
+	// as at least minSetAsideBytes.
+	setAsideBytesPerSecond, minSetAsideBytes = 32 << 20, 8 << 10
 	// swapCount is how many messages leave a full window at a time, so that missing messages can enter.
 	swapCount = 128
 	// maxBlockerChecks is how many missing messages are looked up in the stream at a time.
@@ -120,8 +123,8 @@ func (d *dispatcher) requeue(ackSubject string, unseenCount uint64, delay time.D
 
 func (d *dispatcher) requeueEntries(entries []*entry, delay time.Duration, isUnwanted bool) {
 	for _, e := range entries {
+		d.requeue(e.content.Load().Reply, e.unseenCount, delay)
 		d.evict(e, d.now.Add(delay), isUnwanted)
-		d.requeue(e.msg.Reply, e.unseenCount, delay)
 	}
 }
 
@@ -212,10 +215,10 @@ func (d *dispatcher) makeRoom() {
 			last := d.setAsideBatches[n-1]
 			returnAt = returnAt.Add(max(last.returnAt.Add(time.Duration(last.count)*setAsideSpacing).Sub(returnAt), 0))
 		}
+		returnAt = d.reserveReturn(unwanted, returnAt)
 		d.setAsideBatches = append(d.setAsideBatches, setAsideBatch{len(unwanted), returnAt})
 		d.node.setAsideCount.Add(uint64(len(unwanted)))
 		d.requeueEntries(unwanted, returnAt.Sub(d.now), true)
-		d.nextPullAt = d.now.Add(d.chargeSkipped(unwanted))
 	} else if len(d.blockers(1)) > 0 {
 		entries := d.entries(false)
 		d.lastSwapped, d.swappedAt = entries[len(entries)-1].sequence, d.now
@@ -226,20 +229,24 @@ func (d *dispatcher) makeRoom() {
 	d.hasBacklog, d.poll = true, time.After(0)
 }
 
-// chargeSkipped charges the user of an idle consumer with messages that its selector has passed over. It returns how
-// long that user must wait before more are fetched.
-func (d *dispatcher) chargeSkipped(entries []*entry) (delay time.Duration) {
-	for _, f := range d.filters {
-		if len(f.idle) > 0 {
-			account := d.openAccount(f)
-			defer account.Close()
-			for _, e := range entries {
-				delay = account.ChargeSkipped(e.msg.Size())
-			}
+// reserveReturn returns the earliest time, from notBefore on, at which entries may return. It charges them to the user
+// of an idle consumer, so that one user's unwanted messages cause a limited load however many queues hold them.
+func (d *dispatcher) reserveReturn(entries []*entry, notBefore time.Time) time.Time {
+	user, cost := "", time.Duration(0)
+	for _, k := range d.consumers {
+		if k.list == &k.filter.idle {
+			user = k.user
 			break
 		}
 	}
-	return min(delay, time.Second)
+	for _, e := range entries {
+		cost += time.Duration(max(e.size, minSetAsideBytes)) * time.Second / setAsideBytesPerSecond
+	}
+	d.node.mu.Lock()
+	defer d.node.mu.Unlock()
+	returnAt := slices.MaxFunc([]time.Time{notBefore, d.node.nextReturnAt[user]}, time.Time.Compare)
+	d.node.nextReturnAt[user] = returnAt.Add(cost)
+	return returnAt
 }
 
 func (d *dispatcher) receiveBuffered() {
@@ -280,7 +287,8 @@ func (d *dispatcher) receive(m *nats.Msg) {
 		d.renewedAt = d.now
 	}
 	headers := message.NewHeaders(d.node.cfg.Defaults, m, message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()})
-	e := &entry{msg: m, headers: headers, sequence: info.Sequence, unseenCount: d.node.TakeUnseenCount(&info), size: message.MemorySize(m) + entryBytes}
+	e := &entry{sequence: info.Sequence, unseenCount: d.node.TakeUnseenCount(&info), size: message.MemorySize(m) + entryBytes}
+	e.content.Store(&content{m, headers})
 	if e.groupID, e.closesGroup = d.groupOf(m); d.maxPriority > 0 {
 		text, _ := headers.Header("priority")
 		priority, _ := strconv.Atoi(strings.TrimSpace(text)) // An invalid priority counts as 0.
@@ -359,12 +367,12 @@ func (d *dispatcher) maintainWindow() {
 		d.pullCount, d.pullBytes = 0, 0
 	}
 	d.setAsideBatches = slices.DeleteFunc(d.setAsideBatches, func(b setAsideBatch) bool { return b.returnAt.Before(d.now) })
-	d.prune(d.drainedAt, 2*d.ackWait)
+	d.prune(d.drainedAt, 2*d.ackWait, d.node.cfg.MaxBytes-int(d.node.bytes.Load()))
 	if len(d.waiting) == 0 || d.isRenewing || d.now.Sub(d.renewedAt) < d.ackWait/5 {
 		return
 	}
 	for _, e := range d.waiting {
-		_ = d.conn.Publish(e.msg.Reply, []byte("+WPI")) // After an error, confirmAcks fails too.
+		_ = d.conn.Publish(e.content.Load().Reply, []byte("+WPI")) // After an error, confirmAcks fails too.
 	}
 	startedAt, generation := d.now, d.conn.ReconnectGeneration()
 	d.isRenewing = true

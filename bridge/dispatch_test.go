@@ -182,3 +182,20 @@ func TestWindowOfDeletedQueueIsDropped(t *testing.T) {
 	node.mustSend("/queue/q", "new")
 	node.mustSubscribeDispatched("/queue/q", "", 0, 9).expectBodies(t, "new")
 }
+
+// TestPriorityGroupsAreRemoved checks a queue whose consumer has a priority group. JetStream would reject all pulls.
+func TestPriorityGroupsAreRemoved(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
+	node.mustSend("/queue/q", "first")
+	c, err := node.js.Consumer(t.Context(), bridge.QueueStream("q"), stream.DurableName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := c.CachedInfo().Config
+	cfg.PriorityPolicy, cfg.PriorityGroups, cfg.PinnedTTL = jetstream.PriorityPolicyPinned, []string{"stomp"}, time.Minute
+	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("q"), cfg); err != nil {
+		t.Fatal(err)
+	}
+	node.mustSubscribeDispatched("/queue/q", "", 0, 9).expectBodies(t, "first")
+}

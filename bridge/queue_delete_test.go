@@ -382,7 +382,7 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	}
 	newNodeOnServer(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings {
-			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour, IsExclusive: true}
+			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour}
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
@@ -396,13 +396,6 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	}
 	if n := st.CachedInfo().State.Msgs; n != 1 {
 		t.Errorf("%d messages, want 1", n)
-	}
-	consumer, err := st.Consumer(ctx, "stomp")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if p := consumer.CachedInfo().Config.PriorityPolicy; p != jetstream.PriorityPolicyPinned {
-		t.Errorf("policy of the durable: %v", p)
 	}
 }
 

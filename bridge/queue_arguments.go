@@ -137,7 +137,7 @@ func (qm *queueManager) trim(q *queue) {
 	publishedBytes := q.stream.PublishWindow.PublishedBytes()
 	droppedCount, err := q.meter.Trim(ctx)
 	if droppedCount > 0 && err == nil { // JetStream does not tell a dispatcher about purged messages.
-		err = qm.b.Dispatch.Flush(ctx, q.stream.Name, stream.DurableName)
+		err = qm.b.Dispatch.Flush(ctx, q.stream.Name, stream.DurableName, 0)
 	}
 	if qm.b.trimmedMessageCount.Add(droppedCount); err != nil {
 		qm.b.log.Debug("failed to drop the oldest messages of a queue; will retry", "stream", q.stream.Name, "err", err)

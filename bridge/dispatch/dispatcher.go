@@ -66,7 +66,6 @@ type dispatcher struct {
 	requeues chan *nats.Msg
 	poll     <-chan time.Time // not nil if the loop should run again soon
 	err      error            // not nil if the dispatcher must stop
-	flushes  []*nats.Msg      // flush requests that are answered after the dispatcher has stopped
 
 	maxPriority       int
 	startedAt, usedAt time.Time
@@ -204,9 +203,6 @@ func (d *dispatcher) stop() {
 	d.wg.Wait()
 	d.closeWindow(!errors.Is(d.err, errNotRenewed) && !errors.Is(d.err, errConsumerGone))
 	d.lease.Release()
-	for _, m := range d.flushes {
-		d.node.publish(m.Reply, "", Status{})
-	}
 }
 
 // mayServe reports whether the dispatcher knows enough about consumers and messages to choose correctly.
@@ -304,16 +300,8 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 	case d.err != nil && r.Kind == kindJoin: // The link joins the next dispatcher.
 	case r.Kind == kindStatus:
 		d.node.publish(m.Reply, "", d.status())
-	case r.Kind == kindFlush && len(d.consumers) == 0:
-		d.err, d.flushes = errUnused, append(d.flushes, m)
 	case r.Kind == kindFlush:
-		d.requeueWindow()
-		d.runAsync(requestTimeout, func(ctx context.Context) func() {
-			_ = d.confirmAcks(ctx) // The dispatcher has dropped the messages in any case.
-			return func() { d.node.publish(m.Reply, "", Status{}) }
-		})
-	case r.Kind == kindSuspend:
-		d.suspend(r.Duration)
+		d.flush(r.Duration)
 		d.node.publish(m.Reply, "", Status{})
 	case r.Kind == kindJoin && r.Options != nil:
 		d.handleJoin(k, m.Reply, r)

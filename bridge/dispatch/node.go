@@ -410,17 +410,11 @@ func (n *Node) Status(ctx context.Context, stream, consumer string) (status Stat
 	return status, err
 }
 
-// Flush makes the dispatcher of a JetStream consumer requeue its window, and waits until JetStream has processed that.
-// A dispatcher without consumers stops. Flush does nothing if the consumer has no dispatcher.
-func (n *Node) Flush(ctx context.Context, stream, consumer string) error {
-	return n.call(ctx, stream, consumer, request{Kind: kindFlush}, &Status{})
-}
-
-// Suspend makes the dispatcher of a JetStream consumer cancel its pull, requeue its window and fetch nothing for the
-// given duration, so that the caller can read the messages in order. Messages that were set aside keep their delay. A
-// duration of 0 ends the suspension. Suspend does nothing if the consumer has no dispatcher.
-func (n *Node) Suspend(ctx context.Context, stream, consumer string, duration time.Duration) error {
-	return n.call(ctx, stream, consumer, request{Kind: kindSuspend, Duration: duration}, &Status{})
+// Flush makes the dispatcher of a JetStream consumer cancel its pull and requeue its window, and waits until JetStream
+// has processed that. Messages that were set aside keep their delay. The dispatcher then fetches nothing during pause,
+// or until the next Flush. A dispatcher without consumers stops. Flush does nothing if the consumer has no dispatcher.
+func (n *Node) Flush(ctx context.Context, stream, consumer string, pause time.Duration) error {
+	return n.call(ctx, stream, consumer, request{Kind: kindFlush, Duration: pause}, &Status{})
 }
 
 func (n *Node) call(ctx context.Context, stream, consumer string, r request, status *Status) error {

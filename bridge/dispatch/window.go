@@ -99,14 +99,14 @@ func (d *dispatcher) closeWindow(mayRequeue bool) {
 	d.node.bytes.Add(int64(-d.reportedBytes))
 }
 
-// suspend leaves all messages to other clients of the JetStream consumer for the given time. 0 ends a suspension.
-func (d *dispatcher) suspend(duration time.Duration) {
-	if duration > 0 {
-		d.closeWindow(true)
-		d.pullCount, d.pullBytes, d.reportedBytes, d.hasBacklog = 0, 0, 0, true
-		d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
+// flush requeues the window, and leaves all messages to other clients of the JetStream consumer during the pause.
+func (d *dispatcher) flush(pause time.Duration) {
+	d.closeWindow(true)
+	d.pullCount, d.pullBytes, d.reportedBytes, d.hasBacklog, d.nextPullAt = 0, 0, 0, true, d.now.Add(pause)
+	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
+	if len(d.consumers) == 0 {
+		d.err = errUnused
 	}
-	d.nextPullAt = d.now.Add(duration)
 }
 
 // confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for a

@@ -130,7 +130,7 @@ func (l *Log) redriveFrom(ctx context.Context, channel, source string, result *R
 // resume is called. The caller must call resume even after an error.
 func (l *Log) suspendDispatcher(consumer *jetstream.ConsumerInfo) (resume func(), err error) {
 	suspend := func(duration time.Duration) error {
-		return l.cfg.Bridge.Dispatch.Suspend(l.cfg.Bridge.Streams.Lifetime(), consumer.Stream, consumer.Name, duration)
+		return l.cfg.Bridge.Dispatch.Flush(l.cfg.Bridge.Streams.Lifetime(), consumer.Stream, consumer.Name, duration)
 	}
 	// If resuming fails, the suspension ends by itself.
 	return func() { _ = suspend(0) }, suspend(maxDispatcherSuspension)

@@ -39,7 +39,7 @@ func (l keyedLoad) run(ctx context.Context, b runningBroker, duration time.Durat
 	if !b.hasSelectorsAndGroups {
 		return 0, errors.ErrUnsupported
 	}
-	queue := fmt.Sprintf("/queue/bench-%x", rand.Uint64())
+	queue := fmt.Sprintf("/queue/bench-%x", time.Now().UnixNano())
 	conns, err := l.connectClients(b, queue)
 	if err != nil {
 		return 0, errors.Join(err, closeAll(conns))
@@ -113,7 +113,7 @@ func (l keyedLoad) send(conn *stompclient.Conn, queue string, duration time.Dura
 	for start := time.Now(); ; confirmedCount++ {
 		if (conn.Buffered() == 0 || confirmedCount == sentCount) && time.Since(start) < duration {
 			for frames = frames[:0]; sentCount-confirmedCount < maxSendsInFlight; sentCount++ {
-				key := rand.IntN(l.keyCount)
+				key := rand.IntN(l.keyCount) //nolint:gosec // A load needs no secure randomness.
 				// The receivers read the key from a second header, because ActiveMQ omits JMSXGroupID from a MESSAGE.
 				frames = fmt.Appendf(frames, "SEND\ndestination:%s\n%s:key%d\nkey:%[3]d\nposition:%d\n", queue, l.keyHeader, key, sentPerKey[key])
 				frames = fmt.Appendf(frames, "persistent:true\nreceipt:%d\ncontent-length:%d\n\n%s\x00", sentCount, len(body), body)

@@ -71,7 +71,10 @@ func TestSlowSelectorKeepsOrder(t *testing.T) {
 		destination string
 		headerPairs []string
 	}{
-		{"/topic/a", nil}, {"/user/queue/a", nil}, {"/topic-store/a", nil}, {"/topic/a", []string{"durable", "true"}},
+		{"/topic/a", nil},
+		{"/user/queue/a", nil},
+		{"/topic-store/a", nil},
+		{"/topic/a", []string{"durable", "true"}},
 		{"/queue/a", nil},
 	} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {

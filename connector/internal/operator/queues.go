@@ -270,7 +270,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return 0, mapQueueError(name, err)
 	}
 	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
-	if err := o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName); err != nil {
+	if err := o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0); err != nil {
 		return n, fmt.Errorf("the queue was purged, but its dispatcher may still deliver purged messages, so purge it again: %w", err)
 	}
 	return n, nil
@@ -303,7 +303,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 		}
 		purgedCount += n
 		// A dispatcher outlives its last consumer. Its pull would make the queue look as if a NATS client used it.
-		if err = o.bridge.Dispatch.Flush(ctx, q.Stream, q.Consumer); err == nil {
+		if err = o.bridge.Dispatch.Flush(ctx, q.Stream, q.Consumer, 0); err == nil {
 			err = o.bridge.DeleteQueue(route)
 		}
 		if err == nil {

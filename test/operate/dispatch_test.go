@@ -79,9 +79,10 @@ func TestShowDispatchedQueue(t *testing.T) {
 		n.expectOutput("queues show "+name, "mode dispatched by "+q.Dispatch.Node+" messages 7 (3 unacked) waiting 4 (4 in the window, 0 set aside) groups 2",
 			"red -3 - color = 'red'", "blue 0 - color IN ('blue', '?[2Jéé")
 		n.expectOutput("queues ls", name+" 7 3 2 ")
-		if want := `natstomp_queue_unacked_messages{queue="` + name + "\"} 3\n"; !strings.Contains(rig.HTTPGet(t, "http://"+n.AdminAddr+"/metrics/per-object"), want) {
-			t.Errorf("the metrics lack %s", want)
-		}
+		// The metrics of queues are cached, so the first response can be from before this test.
+		poll.True(t, "the metrics count 3 unacked messages", func() bool {
+			return strings.Contains(rig.HTTPGet(t, "http://"+n.AdminAddr+"/metrics/per-object"), `natstomp_queue_unacked_messages{queue="`+name+"\"} 3\n")
+		})
 	}
 }
 

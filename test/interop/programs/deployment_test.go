@@ -44,9 +44,11 @@ func TestSystemdUnitFile(t *testing.T) {
 		t.Fatalf("this test needs the package systemd: apt-get install -y systemd (%v)", err)
 	}
 	_, file, _ := writeUnitFile(t)
+	// systemd-analyze also loads the units that are enabled on this machine, and warns about lines in their files.
+	otherUnitWarning := regexp.MustCompile(`(?m)^(/usr)?/lib/systemd/\S+:\d+: .*\n`)
 	for _, args := range [][]string{{"verify", "--man=no", file}, {"security", "--offline=yes", "--no-pager", "--threshold=15", file}} {
 		out, err := exec.CommandContext(t.Context(), "systemd-analyze", args...).CombinedOutput()
-		if err != nil || args[0] == "verify" && len(out) > 0 {
+		if err != nil || args[0] == "verify" && len(otherUnitWarning.ReplaceAll(out, nil)) > 0 {
 			t.Errorf("systemd-analyze %s: %v\n%s", args[0], err, out)
 		}
 	}

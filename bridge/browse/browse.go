@@ -84,17 +84,17 @@ func Start(cfg Config) (*Reader, error) {
 	return r, nil
 }
 
-// subjectFilterForRequest returns the subject filter to send to JetStream. A request can have only one filter. If the
-// Reader has several filters, it requests all subjects and selects the messages itself with matchesFilters.
-func (r *Reader) subjectFilterForRequest() string {
-	if len(r.Filters) == 1 {
-		return r.Filters[0]
+// subjectFilterForRequest returns the subject filter to send to JetStream. A request can have only one filter. With
+// several filters, the caller requests all subjects and selects the messages itself with matchesFilters.
+func subjectFilterForRequest(filters []string) string {
+	if len(filters) == 1 {
+		return filters[0]
 	}
 	return ">"
 }
 
-func (r *Reader) matchesFilters(subject string) bool {
-	return len(r.Filters) == 1 || slices.ContainsFunc(r.Filters, func(filter string) bool { return router.Covers(filter, subject) })
+func matchesFilters(filters []string, subject string) bool {
+	return len(filters) <= 1 || slices.ContainsFunc(filters, func(filter string) bool { return router.Covers(filter, subject) })
 }
 
 // Wake signals that the receiver may have room again. It does not block.
@@ -209,7 +209,7 @@ func (r *Reader) readPage(st jetstream.Stream) (hasMore bool, err error) {
 // readNextMessage fetches the next message from the stream's leader and delivers it. It reports whether more messages
 // may follow.
 func (r *Reader) readNextMessage(ctx context.Context, st jetstream.Stream) (hasMore bool, err error) {
-	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.subjectFilterForRequest()))
+	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(subjectFilterForRequest(r.Filters)))
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
 		// A missing stream is not an error, because natstomp may delete the stream of an empty queue at any time.
@@ -224,7 +224,7 @@ func (r *Reader) readNextMessage(ctx context.Context, st jetstream.Stream) (hasM
 
 // handleMessage delivers m if it matches the filters, and advances the read position past it.
 func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) error {
-	if r.matchesFilters(m.Subject) && !r.deliver(m, seq, storedAt) {
+	if matchesFilters(r.Filters, m.Subject) && !r.deliver(m, seq, storedAt) {
 		return stream.ErrStopped
 	}
 	r.nextSeq = seq + 1

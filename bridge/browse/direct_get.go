@@ -26,7 +26,7 @@ type BatchRequest struct {
 // readBatch fetches the next messages with one Direct Get request and delivers them. hasMore is false if the responding
 // server has no further messages. That server may be a lagging replica.
 func (r *Reader) readBatch(ctx context.Context) (hasMore bool, err error) {
-	params := BatchRequest{Sequence: r.nextSeq, Subject: r.subjectFilterForRequest(), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.FreeBytes(), stream.MaxPageBytes)}
+	params := BatchRequest{Sequence: r.nextSeq, Subject: subjectFilterForRequest(r.Filters), MaxMessages: stream.MaxPageMessages, MaxBytes: min(r.Receiver.FreeBytes(), stream.MaxPageBytes)}
 	if r.Limit > 0 && r.DeliveryOptions.Selector == nil {
 		params.MaxMessages = min(params.MaxMessages, r.Limit-r.numDelivered)
 	}

@@ -3,7 +3,6 @@ package browse
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/router"
 )
 
 // scanRequestTimeout limits each request of a Scan. JetStream does not respond to requests during a leader election.
@@ -33,13 +31,10 @@ func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []st
 	if err != nil {
 		return err
 	}
-	request := BatchRequest{Sequence: firstSeq, Subject: ">", MaxBytes: stream.MaxPageBytes}
-	if len(filters) == 1 {
-		request.Subject = filters[0]
-	}
+	request := BatchRequest{Sequence: firstSeq, Subject: subjectFilterForRequest(filters), MaxBytes: stream.MaxPageBytes}
 	visit := func(m *nats.Msg, seq uint64, _ time.Time) error {
 		request.Sequence = seq + 1
-		if len(filters) <= 1 || slices.ContainsFunc(filters, func(filter string) bool { return router.Covers(filter, m.Subject) }) {
+		if matchesFilters(filters, m.Subject) {
 			limit--
 			handle(m, seq)
 		}

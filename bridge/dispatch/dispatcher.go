@@ -113,9 +113,7 @@ func (d *dispatcher) fetchInfo(ctx context.Context) (*jetstream.ConsumerInfo, er
 
 // isConsumerGone reports whether JetStream says that the consumer was deleted or recreated.
 func (d *dispatcher) isConsumerGone() bool {
-	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
-	defer cancel()
-	info, err := d.fetchInfo(ctx)
+	info, err := d.fetchInfo(d.ctx)
 	return err == nil && !info.Created.Equal(d.info.Created) || errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound)
 }
 

@@ -138,7 +138,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	}
 	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
 	done := make(chan error, 1)
-	c.NackWithConfirmation(deliveries[numSentWithoutConfirmation:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
+	c.sendConfirmedAcks(deliveries[numSentWithoutConfirmation:], func(Delivery) []byte { return nakPayload(delay) }, func(err error) { done <- err })
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {

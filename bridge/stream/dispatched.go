@@ -83,7 +83,6 @@ func (s *Subscription) leaveToDispatcher(m *nats.Msg, info *message.DeliveryInfo
 func (s *Subscription) runDispatched() {
 	withheld, _ := s.withheld.Take(false)
 	s.deliveriesToRequeue, s.retryTimer, s.pullsExceedCredit = append(s.deliveriesToRequeue, withheld...), nil, false
-	s.requeueRefusedMessages()
 	s.openLink()
 	defer s.link.Stop()
 	ticker, heartbeatTicker := time.NewTicker(s.AckTimeout.CheckInterval), time.NewTicker(dispatch.HeartbeatInterval)

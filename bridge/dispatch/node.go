@@ -90,6 +90,10 @@ type messageID struct {
 	storedAtNanos    int64
 }
 
+func newMessageID(info *message.DeliveryInfo) messageID {
+	return messageID{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
+}
+
 // queue is a node's view of one JetStream consumer.
 type queue struct {
 	node                *Node
@@ -355,7 +359,7 @@ func (n *Node) SetUnseenCount(ackSubject string, count uint64) {
 	if len(n.unseenCounts) >= maxUnseenMessages {
 		clear(n.unseenCounts) // The forgotten messages will be flagged as redelivered, which is always allowed.
 	}
-	n.unseenCounts[messageID{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}] = count
+	n.unseenCounts[newMessageID(&info)] = count
 }
 
 // TakeUnseenCount returns and forgets how many earlier deliveries of a message are known not to have reached a client.
@@ -363,7 +367,7 @@ func (n *Node) TakeUnseenCount(info *message.DeliveryInfo) uint64 {
 	if info.DeliveryCount <= 1 {
 		return 0
 	}
-	id := messageID{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
+	id := newMessageID(info)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	defer delete(n.unseenCounts, id)

@@ -31,8 +31,6 @@ const (
 	setAsideBytesPerSecond, minSetAsideBytes = 32 << 20, 8 << 10
 	// swapCount is how many messages leave a full window at a time, so that missing messages can enter.
 	swapCount = 128
-	// maxBlockerChecks is how many missing messages are looked up in the stream at a time.
-	maxBlockerChecks = 32
 	// entryBytes is the memory of an entry without its message.
 	entryBytes = 256
 )
@@ -80,6 +78,10 @@ func (d *dispatcher) initWindow() {
 	if d.info.NumAckPending > 0 { // Consumers may hold messages of the previous dispatcher, whose groups are unknown.
 		d.gapEndSeq = d.info.Delivered.Stream
 	}
+	d.openInbox()
+}
+
+func (d *dispatcher) openInbox() {
 	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
 }
 
@@ -103,7 +105,7 @@ func (d *dispatcher) closeWindow(mayRequeue bool) {
 func (d *dispatcher) flush(pause time.Duration) {
 	d.closeWindow(true)
 	d.pullCount, d.pullBytes, d.reportedBytes, d.hasBacklog, d.nextPullAt = 0, 0, 0, true, d.now.Add(pause)
-	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
+	d.openInbox()
 	if len(d.consumers) == 0 {
 		d.err = errUnused
 	}
@@ -405,70 +407,4 @@ func (d *dispatcher) handleInfo(ackFloor uint64, hasNativeConsumer bool) {
 		d.requeueEntries(unwanted, 0, true)
 		d.nextPullAt = d.now.Add(retryDelay)
 	}
-}
-
-// needsScan reports whether messages that must be delivered in order may be missing without the chooser knowing.
-func (d *dispatcher) needsScan() bool {
-	return d.gapEndSeq > d.scannedSeq && (d.isOrdered || len(d.groups) > 0)
-}
-
-// findMissing starts a search in the stream, if one is needed. After a gap, it looks for the messages that went
-// elsewhere. Otherwise it checks whether the missing messages for which consumers wait have been acked since.
-func (d *dispatcher) findMissing() {
-	if d.isScanning || d.missingCount == 0 && !d.needsScan() {
-		return
-	}
-	if d.now.Before(d.nextScanAt) && !d.needsScan() {
-		d.pollSoon()
-		return
-	}
-	firstSeq, gapEndSeq, lastSeq := d.scannedSeq+1, d.gapEndSeq, d.lastSeq
-	var blockers []uint64
-	if d.nextScanAt = d.now.Add(pollInterval); !d.needsScan() {
-		if blockers = d.blockers(maxBlockerChecks); len(blockers) == 0 {
-			return
-		}
-	}
-	filters := append(strings.Fields(d.info.Config.FilterSubject), d.info.Config.FilterSubjects...)
-	d.isScanning = true
-	d.runAsync(d.ackWait, func(ctx context.Context) func() {
-		var stored, gone [][2]uint64 // sequence and group; first and last sequence
-		info, err := d.fetchInfo(ctx)
-		if err == nil {
-			gone = append(gone, [2]uint64{0, info.AckFloor.Stream})
-		}
-		if err == nil && blockers == nil {
-			err = d.node.cfg.Scan(ctx, d.info.Stream, filters, max(firstSeq, info.AckFloor.Stream+1), gapEndSeq, maxMissing, func(m *nats.Msg, seq uint64) {
-				if id, _ := d.groupOf(m); message.DueTimeMillis(m.Header) < time.Now().UnixMilli() {
-					stored = append(stored, [2]uint64{seq, id})
-				}
-			})
-		}
-		for _, blocker := range blockers {
-			nextSeq := lastSeq + 1
-			if err == nil {
-				err = d.node.cfg.Scan(ctx, d.info.Stream, filters, blocker, lastSeq, 1, func(_ *nats.Msg, seq uint64) { nextSeq = seq })
-			}
-			if err == nil && nextSeq > blocker {
-				gone = append(gone, [2]uint64{blocker, nextSeq - 1})
-			}
-		}
-		if err != nil {
-			d.node.cfg.Logger.Debug("failed to look for missing messages; will retry", "stream", d.info.Stream, "err", err)
-			sleep(d.ctx, retryDelay, nil)
-		}
-		return func() {
-			for _, m := range stored {
-				d.markStored(m[0], m[1])
-			}
-			if d.isScanning = false; err == nil && blockers == nil {
-				d.scannedSeq = max(d.scannedSeq, gapEndSeq)
-			} else if len(gone) <= 1 {
-				d.nextScanAt = d.now.Add(retryDelay)
-			}
-			d.forgetMissing(func(r *record) bool {
-				return slices.ContainsFunc(gone, func(span [2]uint64) bool { return span[0] <= r.sequence && r.sequence <= span[1] })
-			})
-		}
-	})
 }

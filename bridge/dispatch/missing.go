@@ -1,0 +1,124 @@
+package dispatch
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// maxBlockerChecks is how many missing messages are looked up in the stream at a time.
+const maxBlockerChecks = 32
+
+// storedMessage is a message that a scan has found in the stream.
+type storedMessage struct{ sequence, groupID uint64 }
+
+// sequenceRange includes both first and last.
+type sequenceRange struct{ first, last uint64 }
+
+// needsScan reports whether messages that must be delivered in order may be missing without the chooser knowing.
+func (d *dispatcher) needsScan() bool {
+	return d.gapEndSeq > d.scannedSeq && (d.isOrdered || len(d.groups) > 0)
+}
+
+// findMissing starts a search in the stream, if one is needed and none is running.
+func (d *dispatcher) findMissing() {
+	switch {
+	case d.isScanning:
+	case d.needsScan():
+		d.nextScanAt = d.now.Add(pollInterval)
+		d.scanGap()
+	case d.missingCount == 0:
+	case d.now.Before(d.nextScanAt):
+		d.pollSoon()
+	default:
+		d.nextScanAt = d.now.Add(pollInterval)
+		d.checkBlockers()
+	}
+}
+
+// scanGap looks for the messages that JetStream has delivered to other clients.
+func (d *dispatcher) scanGap() {
+	firstSeq, lastSeq := d.scannedSeq+1, d.gapEndSeq
+	var stored []storedMessage
+	search := func(ctx context.Context, ackFloor uint64) error {
+		return d.scan(ctx, max(firstSeq, ackFloor+1), lastSeq, maxMissing, func(m *nats.Msg, seq uint64) {
+			if message.DueTimeMillis(m.Header) < time.Now().UnixMilli() {
+				groupID, _ := d.groupOf(m)
+				stored = append(stored, storedMessage{seq, groupID})
+			}
+		})
+	}
+	d.runSearch(search, func(err error) {
+		for _, m := range stored {
+			d.markStored(m.sequence, m.groupID)
+		}
+		if err == nil {
+			d.scannedSeq = max(d.scannedSeq, lastSeq)
+		} else {
+			d.nextScanAt = d.now.Add(retryDelay)
+		}
+	})
+}
+
+// checkBlockers finds out whether the missing messages for which consumers wait have been acked in the meantime.
+func (d *dispatcher) checkBlockers() {
+	blockers, lastSeq := d.blockers(maxBlockerChecks), d.lastSeq
+	if len(blockers) == 0 {
+		return
+	}
+	var removed []sequenceRange
+	search := func(ctx context.Context, _ uint64) error {
+		for _, blocker := range blockers {
+			nextStoredSeq := lastSeq + 1
+			if err := d.scan(ctx, blocker, lastSeq, 1, func(_ *nats.Msg, seq uint64) { nextStoredSeq = seq }); err != nil {
+				return err
+			}
+			if nextStoredSeq > blocker {
+				removed = append(removed, sequenceRange{blocker, nextStoredSeq - 1})
+			}
+		}
+		return nil
+	}
+	d.runSearch(search, func(error) {
+		if len(removed) == 0 {
+			d.nextScanAt = d.now.Add(retryDelay)
+		}
+		d.forgetMissing(func(r *record) bool {
+			return slices.ContainsFunc(removed, func(s sequenceRange) bool { return s.first <= r.sequence && r.sequence <= s.last })
+		})
+	})
+}
+
+// runSearch calls search in another goroutine with the consumer's ack floor, and then apply on the dispatcher's
+// goroutine. Afterwards it forgets the missing messages up to the ack floor.
+func (d *dispatcher) runSearch(search func(ctx context.Context, ackFloor uint64) error, apply func(error)) {
+	d.isScanning = true
+	d.runAsync(d.ackWait, func(ctx context.Context) func() {
+		var ackFloor uint64
+		info, err := d.fetchInfo(ctx)
+		if err == nil {
+			ackFloor = info.AckFloor.Stream
+			err = search(ctx, ackFloor)
+		}
+		if err != nil {
+			d.node.cfg.Logger.Debug("failed to look for missing messages; will retry", "stream", d.info.Stream, "err", err)
+			sleep(d.ctx, retryDelay, nil)
+		}
+		return func() {
+			d.isScanning = false
+			apply(err)
+			d.forgetMissing(func(r *record) bool { return r.sequence <= ackFloor })
+		}
+	})
+}
+
+// scan calls Config.Scan for the consumer's subjects.
+func (d *dispatcher) scan(ctx context.Context, firstSeq, lastSeq uint64, limit int, handle func(m *nats.Msg, seq uint64)) error {
+	filters := append(strings.Fields(d.info.Config.FilterSubject), d.info.Config.FilterSubjects...)
+	return d.node.cfg.Scan(ctx, d.info.Stream, filters, firstSeq, lastSeq, limit, handle)
+}

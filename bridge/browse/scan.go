@@ -44,7 +44,8 @@ func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []st
 	usesDirectGet := st.CachedInfo().Config.AllowDirect
 	st.CachedInfo().Config.AllowDirect = false
 	for err == nil && limit > 0 && request.Sequence <= lastSeq {
-		if timer.Reset(scanRequestTimeout); usesDirectGet {
+		timer.Reset(scanRequestTimeout)
+		if usesDirectGet {
 			request.MaxMessages = int(min(uint64(limit), stream.MaxPageMessages, lastSeq-request.Sequence+1))
 			usesDirectGet, err = GetBatch(ctx, b, streamName, request, lastSeq, visit)
 			continue

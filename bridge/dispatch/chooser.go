@@ -108,7 +108,8 @@ func (k *consumer) moveTo(list *[]*consumer) {
 		i, _ := slices.BinarySearchFunc(*k.list, k, compareConsumers)
 		*k.list = slices.Delete(*k.list, i, i+1)
 	}
-	if k.list = list; list != nil {
+	k.list = list
+	if list != nil {
 		i, _ := slices.BinarySearchFunc(*list, k, compareConsumers)
 		*list = slices.Insert(*list, i, k)
 	}
@@ -152,8 +153,10 @@ func (c *chooser) size() int {
 // add puts a message into the window. The window must not contain its sequence.
 func (c *chooser) add(e *entry) {
 	priority := e.priority
-	if e.group = c.findGroup(e.groupID); e.group != nil {
-		if e.group.waitingCount++; e.group.waitingCount == 1 {
+	e.group = c.findGroup(e.groupID)
+	if e.group != nil {
+		e.group.waitingCount++
+		if e.group.waitingCount == 1 {
 			e.group.priority = priority
 		}
 		priority, e.group.lastSequence = e.group.priority, e.sequence // In a group, order comes before priority.
@@ -178,7 +181,8 @@ func indexValue(e *entry, header string) string {
 }
 
 func (c *chooser) offer(f *filter, e *entry) {
-	if c.referenceCount++; f.match == nil {
+	c.referenceCount++
+	if f.match == nil {
 		c.pushMatch(f, e)
 		return
 	}
@@ -205,7 +209,8 @@ func (c *chooser) wake(f *filter) {
 func (c *chooser) takeUnchecked() (*filter, []*entry) {
 	for len(c.uncheckedFilters) > 0 {
 		f := c.uncheckedFilters[0]
-		if c.uncheckedFilters = c.uncheckedFilters[1:]; f.consumerCount > 0 {
+		c.uncheckedFilters = c.uncheckedFilters[1:]
+		if f.consumerCount > 0 {
 			f.checking, f.minCheckingRank, f.unchecked, f.minUncheckedRank = f.unchecked, f.minUncheckedRank, nil, noRank
 			if c.checkingFilters != nil {
 				c.checkingFilters[f] = false
@@ -227,7 +232,8 @@ func (c *chooser) setMatches(f *filter, matches []*entry) {
 	if f.minUncheckedRank != noRank { // This holds even if compact has emptied f.unchecked.
 		c.uncheckedFilters = append(c.uncheckedFilters, f)
 	}
-	if c.wakeAll(f); c.checkingFilters[f] {
+	c.wakeAll(f)
+	if c.checkingFilters[f] {
 		c.scheduleAll()
 	}
 	delete(c.checkingFilters, f)
@@ -266,7 +272,8 @@ func (c *chooser) remove(e *entry) {
 	if e.group != nil {
 		e.group.waitingCount--
 	}
-	if c.bytes, c.staleBytes = c.bytes-e.size, c.staleBytes+e.size; c.staleBytes > c.size()/2+minStaleBytes {
+	c.bytes, c.staleBytes = c.bytes-e.size, c.staleBytes+e.size
+	if c.staleBytes > c.size()/2+minStaleBytes {
 		c.compact()
 	}
 }
@@ -295,7 +302,8 @@ func (c *chooser) forEachList(visit func(*entryHeap)) {
 func (c *chooser) compact() {
 	c.staleBytes, c.referenceCount = 0, 0
 	c.forEachList(func(list *entryHeap) {
-		if *list = slices.DeleteFunc(*list, (*entry).isRemoved); len(*list) == 0 {
+		*list = slices.DeleteFunc(*list, (*entry).isRemoved)
+		if len(*list) == 0 {
 			*list = nil
 		}
 		heap.Init(list)
@@ -330,7 +338,8 @@ func (c *chooser) entries(onlyUnwanted bool) []*entry {
 // exists.
 func (c *chooser) join(id string, k *consumer, f *filter, held []uint64) {
 	c.counter++
-	if k.turn, k.filter = c.counter, c.filters[f.key]; k.filter == nil {
+	k.turn, k.filter = c.counter, c.filters[f.key]
+	if k.filter == nil {
 		if c.index[f.header] == nil && len(c.index) >= maxIndexedHeaders {
 			f.header, f.value = "", ""
 		}
@@ -365,14 +374,16 @@ func (c *chooser) leave(id string) {
 		c.electActive(slices.Collect(maps.Values(c.consumers))...)
 		c.scheduleAll()
 	}
-	if f.consumerCount--; f.consumerCount > 0 {
+	f.consumerCount--
+	if f.consumerCount > 0 {
 		c.wake(f)
 		return
 	}
 	delete(c.filters, f.key)
 	f.isClosed.Store(true)
 	byValue := c.index[f.header]
-	if byValue[f.value] = slices.DeleteFunc(byValue[f.value], func(other *filter) bool { return other == f }); len(byValue[f.value]) == 0 {
+	byValue[f.value] = slices.DeleteFunc(byValue[f.value], func(other *filter) bool { return other == f })
+	if len(byValue[f.value]) == 0 {
 		delete(byValue, f.value)
 	}
 	if len(byValue) == 0 {
@@ -464,7 +475,8 @@ func (c *chooser) top(k *consumer, h *entryHeap) *entry {
 		case g != nil && g.mustPark(e, k.filter):
 			c.park(e, k.filter)
 		case g != nil && g.owner != nil && g.owner != k:
-			if heap.Push(&g.owner.owned, e); g.owner.list != nil {
+			heap.Push(&g.owner.owned, e)
+			if g.owner.list != nil {
 				g.owner.moveTo(&c.ready)
 			}
 		default:

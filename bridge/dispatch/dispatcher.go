@@ -81,7 +81,8 @@ func newDispatcher(q *queue) (*dispatcher, error) {
 		return nil, err
 	}
 	d := &dispatcher{chooser: newChooser(), node: n, queue: q, conn: n.cfg.Broker.ControlConn, lease: lease, tasks: make(chan func(), 256)}
-	if d.info, err = d.fetchInfo(ctx); err != nil {
+	d.info, err = d.fetchInfo(ctx)
+	if err != nil {
 		lease.Release()
 		return nil, err
 	}
@@ -146,7 +147,8 @@ func (d *dispatcher) run() {
 	defer ticker.Stop()
 	for d.now = time.Now(); d.err == nil; {
 		d.checkSelectors()
-		if d.findMissing(); d.mayServe() {
+		d.findMissing()
+		if d.mayServe() {
 			d.serve()
 		}
 		d.fillWindow()
@@ -166,7 +168,8 @@ func (d *dispatcher) run() {
 		}
 		// If the process was suspended, even the messages that it has not read yet may be overdue.
 		previous := d.now
-		if d.now = time.Now(); d.now.Sub(previous) > d.ackWait/2 || len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait/2 {
+		d.now = time.Now()
+		if d.now.Sub(previous) > d.ackWait/2 || len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait/2 {
 			d.err = errNotRenewed
 			return
 		}
@@ -174,7 +177,8 @@ func (d *dispatcher) run() {
 		for range len(d.tasks) {
 			(<-d.tasks)()
 		}
-		if d.receiveBuffered(); !d.lease.IsValid() {
+		d.receiveBuffered()
+		if !d.lease.IsValid() {
 			d.err = cmp.Or(d.err, errLeaseLost)
 		}
 	}
@@ -182,7 +186,8 @@ func (d *dispatcher) run() {
 
 func (d *dispatcher) tick() {
 	for id, k := range d.consumers {
-		if d.usedAt = d.now; d.now.Sub(k.lastRequestAt) > consumerTimeout {
+		d.usedAt = d.now
+		if d.now.Sub(k.lastRequestAt) > consumerTimeout {
 			d.leave(id)
 		}
 	}
@@ -210,7 +215,8 @@ func (d *dispatcher) mayServe() bool {
 		memberCount, isShared := len(d.queue.members), d.node.cfg.Broker.IsExternal() || !d.queue.usedElsewhereAt.IsZero()
 		d.node.mu.Unlock()
 		age := d.now.Sub(d.startedAt)
-		if d.hasStartedServing = age > maxStartDelay || len(d.consumers) >= memberCount && (!isShared || age > remoteStartDelay); !d.hasStartedServing {
+		d.hasStartedServing = age > maxStartDelay || len(d.consumers) >= memberCount && (!isShared || age > remoteStartDelay)
+		if !d.hasStartedServing {
 			d.pollSoon()
 		}
 	}
@@ -321,7 +327,8 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 
 func (d *dispatcher) updateConsumer(k *consumer, r *request) {
 	k.countLimit, k.byteLimit, k.lastRequestAt = r.CountLimit, r.ByteLimit, d.now
-	if d.schedule(k); r.Kind != kindCredit {
+	d.schedule(k)
+	if r.Kind != kindCredit {
 		d.setHeld(k, r.Received, r.Held)
 		d.node.publish(k.inbox, "", response{SentCount: k.sentCount})
 	}
@@ -346,7 +353,8 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 		return
 	}
 	if k != nil {
-		if d.requeueUnreceived(k, r.Received); k.filter.key != f.key {
+		d.requeueUnreceived(k, r.Received)
+		if k.filter.key != f.key {
 			d.leave(r.Consumer)
 			k = nil
 		}

@@ -118,7 +118,8 @@ func (c *chooser) markChanged(g *group) {
 // updateGroups offers the parked entries of changed groups again.
 func (c *chooser) updateGroups() {
 	for _, g := range c.changedGroups {
-		if g.isChanged, g.blocker = false, 0; g == &c.root {
+		g.isChanged, g.blocker = false, 0
+		if g == &c.root {
 			c.scheduleAll()
 		}
 		for f, parked := range g.parked {
@@ -136,7 +137,8 @@ func (c *chooser) updateGroups() {
 // releaseGroup takes g from its owner.
 func (c *chooser) releaseGroup(g *group) {
 	k := g.owner
-	if g.owner = nil; g.waitingCount > 0 {
+	g.owner = nil
+	if g.waitingCount > 0 {
 		k.owned = slices.DeleteFunc(k.owned, func(e *entry) bool {
 			if e.group == g {
 				c.pushMatch(k.filter, e)
@@ -195,8 +197,10 @@ func (c *chooser) track(r *record) {
 		c.forget(previous)
 	}
 	if k, g := r.holder, r.group; k != nil {
-		if c.records[r.sequence], k.held = r, append(k.held, r); g != nil {
-			if g.heldCount++; g.owner == nil {
+		c.records[r.sequence], k.held = r, append(k.held, r)
+		if g != nil {
+			g.heldCount++
+			if g.owner == nil {
 				g.owner = k
 			}
 		}
@@ -223,8 +227,10 @@ func (c *chooser) forget(r *record) {
 	if r == nil {
 		return
 	}
-	if delete(c.records, r.sequence); r.holder != nil {
-		if r.holder = nil; r.group != nil {
+	delete(c.records, r.sequence)
+	if r.holder != nil {
+		r.holder = nil
+		if r.group != nil {
 			r.group.heldCount--
 			c.yieldToActive(r.group)
 		}
@@ -233,7 +239,8 @@ func (c *chooser) forget(r *record) {
 	c.missingCount--
 	for _, g := range c.groupsOf(r) {
 		if g != nil {
-			if delete(g.missing, r.sequence); len(g.missing) == 0 {
+			delete(g.missing, r.sequence)
+			if len(g.missing) == 0 {
 				g.missing, g.firstMissing = nil, nil
 			}
 			c.markChanged(g)
@@ -352,7 +359,8 @@ func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration, freeB
 		}
 	}
 	minSequence := uint64(0)
-	if slices.Sort(idleSequences); len(idleSequences) > maxIdle {
+	slices.Sort(idleSequences)
+	if len(idleSequences) > maxIdle {
 		minSequence = idleSequences[len(idleSequences)-maxIdle]
 	}
 	maps.DeleteFunc(c.groups, func(_ uint64, g *group) bool { return isIdle(g) && (g.owner == nil || g.lastSequence < minSequence) })

@@ -151,7 +151,8 @@ func (l *Link) report() {
 
 // Heartbeat must be called every HeartbeatInterval. It joins again if the dispatcher has stopped responding.
 func (l *Link) Heartbeat() {
-	if l.unansweredCount++; l.unansweredCount > maxMissedHeartbeats {
+	l.unansweredCount++
+	if l.unansweredCount > maxMissedHeartbeats {
 		l.Verify()
 		l.Join()
 	} else {
@@ -177,7 +178,8 @@ func (l *Link) Accept(m *nats.Msg, deliver func(m *nats.Msg, unseenCount uint64)
 		text, rest, _ = strings.Cut(rest, ".")
 		numbers[i], _ = strconv.ParseUint(text, 10, 64)
 	}
-	if m.Reply, m.Subject, _ = strings.Cut(rest, "/"); numbers[0] != l.received+1 || !deliver(m, numbers[2]) {
+	m.Reply, m.Subject, _ = strings.Cut(rest, "/")
+	if numbers[0] != l.received+1 || !deliver(m, numbers[2]) {
 		l.Join()
 		return
 	}
@@ -189,7 +191,8 @@ func (l *Link) handleResponse(m *nats.Msg) {
 	if json.Unmarshal(m.Data, &r) != nil {
 		return // NATS reports that there is no dispatcher. The next one announces itself.
 	}
-	if l.isJoined, l.unansweredCount = true, 0; r.MustVerify {
+	l.isJoined, l.unansweredCount = true, 0
+	if r.MustVerify {
 		l.Verify()
 	}
 	if r.MustRejoin || r.SentCount != l.received {

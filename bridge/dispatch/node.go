@@ -23,7 +23,7 @@ import (
 const (
 	// HeartbeatInterval is how often links report to their dispatcher, and nodes to each other.
 	HeartbeatInterval = 2 * time.Second
-	// maxMissedHeartbeats is the number of silent intervals after which a node or a dispatcher counts as gone.
+	// maxMissedHeartbeats is the number of silent intervals after which a Link joins again.
 	maxMissedHeartbeats = 4
 	// retryDelay is the delay after a failed attempt to take the lease, to start, or to pull.
 	retryDelay = 500 * time.Millisecond
@@ -103,9 +103,9 @@ type queue struct {
 	changed             chan struct{}
 
 	// Guarded by Node.mu.
-	members                     map[*Member]struct{}
-	ownDispatcherID             string
-	usedElsewhereAt, lastLeadAt time.Time // when another node last reported that it uses or dispatches the queue
+	members                                map[*Member]struct{}
+	ownDispatcherID                        string
+	usedElsewhereAt, dispatchedElsewhereAt time.Time // when another node last reported that it uses or dispatches the queue
 }
 
 // notice tells the other nodes which queues this node uses in dispatched mode.
@@ -128,7 +128,8 @@ func New(cfg Config) *Node {
 
 // Start begins to exchange notices with the other nodes.
 func (n *Node) Start() (err error) {
-	if n.noticeSub, err = n.cfg.Broker.ControlConn.Subscribe(noticeSubject, n.handleNotice); err != nil {
+	n.noticeSub, err = n.cfg.Broker.ControlConn.Subscribe(noticeSubject, n.handleNotice)
+	if err != nil {
 		return fmt.Errorf("subscribing to %s: %w", noticeSubject, err)
 	}
 	n.publish(noticeSubject, "", notice{Node: n.id, IsNew: true})
@@ -197,14 +198,15 @@ func (n *Node) handleNotice(m *nats.Msg) {
 	defer n.mu.Unlock()
 	for key, dispatcherID := range received.Queues {
 		q := n.findQueue(key)
-		if q.usedElsewhereAt = time.Now(); dispatcherID != "" {
-			q.lastLeadAt = time.Now()
+		q.usedElsewhereAt = time.Now()
+		if dispatcherID != "" {
+			q.dispatchedElsewhereAt = time.Now()
 			q.setDispatcherID(dispatcherID)
 		}
 		q.enable()
 	}
 	if q := n.queues[received.Stopped]; q != nil {
-		q.lastLeadAt = time.Time{}
+		q.dispatchedElsewhereAt = time.Time{}
 		q.wake()
 	}
 }
@@ -262,7 +264,7 @@ func (q *queue) run() {
 	for {
 		n.mu.Lock()
 		isUnused := len(q.members) == 0 && time.Since(q.usedElsewhereAt) > 2*HeartbeatInterval
-		mayLead := len(q.members) > 0 && time.Since(q.lastLeadAt) > HeartbeatInterval+retryDelay
+		mayDispatch := len(q.members) > 0 && time.Since(q.dispatchedElsewhereAt) > HeartbeatInterval+retryDelay
 		if isUnused {
 			delete(n.queues, q.key)
 		}
@@ -270,7 +272,7 @@ func (q *queue) run() {
 		if isUnused {
 			return
 		}
-		if mayLead && q.lead() && n.ctx.Err() == nil {
+		if mayDispatch && q.runDispatcher() && n.ctx.Err() == nil {
 			continue
 		}
 		if !sleep(n.ctx, retryDelay, q.changed) {
@@ -279,8 +281,8 @@ func (q *queue) run() {
 	}
 }
 
-// lead runs a dispatcher until it stops. It returns false if none could be started.
-func (q *queue) lead() bool {
+// runDispatcher runs a dispatcher until it stops. It returns false if none could be started.
+func (q *queue) runDispatcher() bool {
 	n := q.node
 	d, err := newDispatcher(q)
 	if err != nil {
@@ -317,7 +319,8 @@ func (n *Node) AddMember(stream, consumer string, wake func()) *Member {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	m := &Member{queue: n.findQueue(stream + "." + consumer), wake: wake}
-	if m.queue.members[m] = struct{}{}; len(m.queue.members) == 1 && m.IsDispatched() {
+	m.queue.members[m] = struct{}{}
+	if len(m.queue.members) == 1 && m.IsDispatched() {
 		m.queue.wake()
 	}
 	return m
@@ -346,7 +349,8 @@ func (m *Member) Close() {
 	q := m.queue
 	q.node.mu.Lock()
 	defer q.node.mu.Unlock()
-	if delete(q.members, m); len(q.members) == 0 && !q.isDispatched.Load() && q.node.queues[q.key] == q {
+	delete(q.members, m)
+	if len(q.members) == 0 && !q.isDispatched.Load() && q.node.queues[q.key] == q {
 		delete(q.node.queues, q.key)
 	}
 }

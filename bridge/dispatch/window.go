@@ -91,9 +91,11 @@ func (d *dispatcher) closeWindow(mayRequeue bool) {
 	defer cancel()
 	// Drain receives the messages that are in flight. All errors mean that NATS is unavailable, and JetStream then
 	// redelivers the messages after the ack wait.
-	if _ = d.inbox.Drain(); mayRequeue && d.conn.IsConnected() && d.conn.FlushWithContext(ctx) == nil {
+	_ = d.inbox.Drain()
+	if mayRequeue && d.conn.IsConnected() && d.conn.FlushWithContext(ctx) == nil {
 		_, _ = d.fetchInfo(ctx) // This makes JetStream drop the pull, so that it gets none of the requeued messages.
-		if d.receiveBuffered(); len(d.waiting) > 0 {
+		d.receiveBuffered()
+		if len(d.waiting) > 0 {
 			d.requeueWindow()
 			_ = d.confirmAcks(ctx)
 		}
@@ -133,7 +135,8 @@ func (d *dispatcher) requeueEntries(entries []*entry, delay time.Duration, isUnw
 // requeueWindow requeues all waiting messages. The next pull waits a moment, so that it finds them.
 func (d *dispatcher) requeueWindow() {
 	d.receiveBuffered()
-	if d.isFilling, d.hasBacklog = true, true; len(d.waiting) > 0 {
+	d.isFilling, d.hasBacklog = true, true
+	if len(d.waiting) > 0 {
 		d.requeueEntries(d.entries(false), 0, false)
 		d.nextPullAt = d.now.Add(pollInterval)
 	}
@@ -146,7 +149,8 @@ func (d *dispatcher) requeueWindow() {
 func (d *dispatcher) fillWindow() {
 	size, cfg := d.size(), &d.info.Config
 	free := d.node.cfg.MaxBytes - int(d.node.bytes.Add(int64(size+d.pullBytes-d.reportedBytes)))
-	if d.reportedBytes = size + d.pullBytes; size > 2*free && len(d.waiting) > 1 {
+	d.reportedBytes = size + d.pullBytes
+	if size > 2*free && len(d.waiting) > 1 {
 		entries := d.entries(false)
 		d.requeueEntries(entries[len(entries)*3/4:], 0, false)
 		d.pollSoon()
@@ -158,7 +162,8 @@ func (d *dispatcher) fillWindow() {
 		d.makeRoom()
 		return
 	}
-	count = min(count, maxPullMessages, max(bytes, 0)/(2*entryBytes)+1) // Small messages take far more memory than bytes.
+	// A small message takes far more memory than its size, so the free memory also limits the number of messages.
+	count = min(count, maxPullMessages, max(bytes, 0)/(2*entryBytes)+1)
 	if !isNeeded {
 		count = min(count, readAhead-len(d.waiting))
 	}
@@ -169,23 +174,23 @@ func (d *dispatcher) fillWindow() {
 		d.pollSoon()
 		return
 	}
-	d.pullCount, d.pullBytes, d.pulledAt = limit(count, cfg.MaxRequestBatch), limit(bytes, cfg.MaxRequestMaxBytes), d.now
+	d.pullCount, d.pullBytes, d.pulledAt = capAt(count, cfg.MaxRequestBatch), capAt(bytes, cfg.MaxRequestMaxBytes), d.now
 	if !d.hasBacklog || d.isNextLarge || bytes <= 0 {
 		d.pullCount, d.pullBytes = 1, 0
 	}
 	wait := `"no_wait":true`
 	if !d.hasBacklog {
-		wait = fmt.Sprintf(`"expires":%d`, limit(pullExpiry, cfg.MaxRequestExpires))
+		wait = fmt.Sprintf(`"expires":%d`, capAt(pullExpiry, cfg.MaxRequestExpires))
 	} else if cfg.MaxAckPending > 0 { // At this limit, JetStream would not respond to a no-wait pull.
-		wait = fmt.Sprintf(`"expires":%d`, limit(pollInterval, cfg.MaxRequestExpires))
+		wait = fmt.Sprintf(`"expires":%d`, capAt(pollInterval, cfg.MaxRequestExpires))
 	}
 	body := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,%s}`, d.pullCount, d.pullBytes, wait)
 	// If the request is lost, maintainWindow notices.
 	_ = d.conn.PublishRequest(d.node.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+d.queue.key, d.inbox.Subject, body)
 }
 
-// limit returns n, but at most maximum if that is positive.
-func limit[T int | time.Duration](n, maximum T) T {
+// capAt returns n, but at most maximum if that is positive.
+func capAt[T int | time.Duration](n, maximum T) T {
 	if maximum > 0 {
 		return min(n, maximum)
 	}
@@ -203,7 +208,8 @@ func (d *dispatcher) makeRoom() {
 	if !d.hasIdleConsumer() {
 		return
 	}
-	if d.pollSoon(); d.now.Before(d.nextEvictionAt) || d.now.Before(d.nextPullAt) {
+	d.pollSoon()
+	if d.now.Before(d.nextEvictionAt) || d.now.Before(d.nextPullAt) {
 		return
 	}
 	d.nextEvictionAt = d.now.Add(2 * pollInterval)
@@ -266,7 +272,8 @@ func (d *dispatcher) receive(m *nats.Msg) {
 		return
 	}
 	// JetStream sends no status if a pull's messages or bytes are used up exactly.
-	if d.pullCount--; d.pullCount <= 0 || d.pullBytes == m.Size() {
+	d.pullCount--
+	if d.pullCount <= 0 || d.pullBytes == m.Size() {
 		d.pullCount, d.pullBytes = 0, 0
 	}
 	d.pullBytes = max(d.pullBytes-m.Size(), 0)
@@ -291,7 +298,8 @@ func (d *dispatcher) receive(m *nats.Msg) {
 	headers := message.NewHeaders(d.node.cfg.Defaults, m, message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()})
 	e := &entry{sequence: info.Sequence, unseenCount: d.node.TakeUnseenCount(&info), size: message.MemorySize(m) + entryBytes}
 	e.content.Store(&content{m, headers})
-	if e.groupID, e.closesGroup = d.groupOf(m); d.maxPriority > 0 {
+	e.groupID, e.closesGroup = d.groupOf(m)
+	if d.maxPriority > 0 {
 		text, _ := headers.Header("priority")
 		priority, _ := strconv.Atoi(strings.TrimSpace(text)) // An invalid priority counts as 0.
 		e.priority = uint8(max(min(priority, d.maxPriority, 255), 0))
@@ -336,7 +344,8 @@ func (d *dispatcher) handleStatus(code, description string) {
 	case description == "Message Size Exceeds MaxBytes":
 		d.isNextLarge = true
 	default:
-		if d.nextPullAt = d.now.Add(retryDelay); description == "Consumer Deleted" {
+		d.nextPullAt = d.now.Add(retryDelay)
+		if description == "Consumer Deleted" {
 			d.err = errConsumerGone
 		}
 		for _, k := range d.consumers {
@@ -355,7 +364,8 @@ func (d *dispatcher) decodeRemoval(m *nats.Msg) {
 		return
 	}
 	d.post(func() {
-		if d.receiveBuffered(); d.waiting[advisory.Sequence] != nil {
+		d.receiveBuffered()
+		if d.waiting[advisory.Sequence] != nil {
 			d.remove(d.waiting[advisory.Sequence])
 		} else if r := d.records[advisory.Sequence]; r != nil && r.holder == nil {
 			d.forget(r)
@@ -382,7 +392,8 @@ func (d *dispatcher) maintainWindow() {
 		ackErr := d.confirmAcks(ctx)
 		info, err := d.fetchInfo(ctx)
 		return func() {
-			switch d.isRenewing = false; {
+			d.isRenewing = false
+			switch {
 			case err == nil && !info.Created.Equal(d.info.Created):
 				d.err = errConsumerGone
 			case err == nil && ackErr == nil && generation == d.conn.ReconnectGeneration():

@@ -64,7 +64,8 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 // Nack rejects a delivery without waiting for the server. JetStream redelivers the message after delay, or immediately
 // if delay is 0.
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
-	if c.keepUnseenCount(d); delay > 0 {
+	c.keepUnseenCount(d)
+	if delay > 0 {
 		c.delayedNacks.Add(d.Reply, time.Now().Add(delay))
 		return nil
 	}
@@ -92,7 +93,8 @@ func (c *Client) keepUnseenCount(d Delivery) {
 func (c *Client) notifyRequeue(deliveries []Delivery, delay func(Delivery) time.Duration) {
 	var ackSubjects []string
 	for _, d := range deliveries {
-		if c.keepUnseenCount(d); delay(d) <= 0 {
+		c.keepUnseenCount(d)
+		if delay(d) <= 0 {
 			ackSubjects = append(ackSubjects, d.Reply)
 		}
 	}

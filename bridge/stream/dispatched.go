@@ -23,8 +23,8 @@ const (
 type dispatchState struct {
 	member *dispatch.Member // nil if the consumer cannot be dispatched
 	joined chan struct{}    // closed when the dispatcher knows the subscription
-	// isNew is true if the queue was dispatched when the subscription began, so that the client holds no messages.
-	isNew bool
+	// startedDispatched is true if the queue was dispatched when the subscription began.
+	startedDispatched bool
 
 	// The following fields are used like Subscription.deliveriesToRequeue, by one goroutine at a time.
 	link            *dispatch.Link // nil while the subscription pulls from JetStream
@@ -44,7 +44,7 @@ func (s *Subscription) addMember() {
 	if s.RequiresDispatcher() {
 		s.member.Enable()
 	}
-	s.isNew = s.member.IsDispatched()
+	s.startedDispatched = s.member.IsDispatched()
 	// The dispatcher applies the selector. The subscription itself would ack the messages that do not match.
 	s.selector, s.DeliveryOptions.Selector = s.DeliveryOptions.Selector.String(), nil
 }
@@ -127,7 +127,7 @@ func (s *Subscription) openLink() {
 	}
 	link.Inbox, link.Verify = s.messages, s.verifyConsumerAsync
 	link.Held = func() []uint64 { return streamSequences(s.checkUnacked(time.Now())) }
-	if s.isNew {
+	if s.startedDispatched {
 		link.InitialCredit = min(s.MaxOutstanding, s.maxOutstandingMessages)
 	}
 	s.link = link
@@ -146,7 +146,8 @@ func streamSequences(deliveries []Delivery) (sequences []uint64) {
 // with its full prefetch, and leaves the messages unread until then. The result is nil in the meantime.
 func (s *Subscription) grantCredit() <-chan *nats.Msg {
 	link := s.link
-	if link.JoinNewDispatcher(); link.InitialCredit > 0 {
+	link.JoinNewDispatcher()
+	if link.InitialCredit > 0 {
 		if isStarting := s.receiver.IsStarting(); isStarting && link.IsJoined() {
 			return nil
 		} else if isStarting {

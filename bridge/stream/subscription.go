@@ -221,7 +221,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 		s.turn.member.Close()
 		return nil, ErrStopped
 	}
-	if s.isNew {
+	if s.startedDispatched {
 		s.waitUntilJoined()
 	}
 	return s, nil

@@ -74,6 +74,7 @@ type filter struct {
 	consumerCount int
 	isClosed      atomic.Bool // the filter has no consumers; safe for concurrent use
 	idle          []*consumer // consumers that have credit and found no message, best first
+	waiters       []*consumer // consumers of other filters that wait for setMatches (see findCheckToAwait)
 	matches       entryHeap
 	// unchecked entries wait for match, and checking entries are being evaluated. No match is delivered ahead of them.
 	unchecked, checking               []*entry
@@ -93,7 +94,7 @@ type consumer struct {
 
 	filter *filter
 	turn   uint64       // when the consumer joined or last got a message
-	list   *[]*consumer // chooser.ready or filter.idle; nil if the consumer cannot take a message
+	list   *[]*consumer // chooser.ready, filter.idle or filter.waiters; nil if the consumer cannot take a message
 	owned  entryHeap    // matches of the consumer's groups that other consumers have passed over
 	held   []*record    // includes records that have another holder by now
 }
@@ -130,8 +131,7 @@ type chooser struct {
 	filters          map[string]*filter
 	index            map[string]map[string][]*filter // by filter.header and filter.value, which may both be empty
 	uncheckedFilters []*filter
-	// checkingFilters holds the filters that are being evaluated. It is nil until a consumer with a priority joins.
-	checkingFilters map[*filter]bool // true if a consumer of another filter waits for the result
+	checkingFilters  map[*filter]struct{} // the filters that are being evaluated
 
 	bytes, staleBytes int // memory of the waiting entries, and of the entries removed since the last compaction
 	referenceCount    int
@@ -141,7 +141,8 @@ type chooser struct {
 func newChooser() *chooser {
 	return &chooser{
 		waiting: map[uint64]*entry{}, consumers: map[string]*consumer{}, filters: map[string]*filter{},
-		index: map[string]map[string][]*filter{}, groupState: groupState{groups: map[uint64]*group{}, records: map[uint64]*record{}},
+		index: map[string]map[string][]*filter{}, checkingFilters: map[*filter]struct{}{},
+		groupState: groupState{groups: map[uint64]*group{}, records: map[uint64]*record{}},
 	}
 }
 
@@ -212,9 +213,7 @@ func (c *chooser) takeUnchecked() (*filter, []*entry) {
 		c.uncheckedFilters = c.uncheckedFilters[1:]
 		if f.consumerCount > 0 {
 			f.checking, f.minCheckingRank, f.unchecked, f.minUncheckedRank = f.unchecked, f.minUncheckedRank, nil, noRank
-			if c.checkingFilters != nil {
-				c.checkingFilters[f] = false
-			}
+			c.checkingFilters[f] = struct{}{}
 			return f, f.checking
 		}
 	}
@@ -233,22 +232,21 @@ func (c *chooser) setMatches(f *filter, matches []*entry) {
 		c.uncheckedFilters = append(c.uncheckedFilters, f)
 	}
 	c.wakeAll(f)
-	if c.checkingFilters[f] {
-		c.scheduleAll()
+	for len(f.waiters) > 0 {
+		f.waiters[0].moveTo(&c.ready)
 	}
 	delete(c.checkingFilters, f)
 }
 
-// waitsForCheck reports whether k must leave e alone for now, because the selector of an idle consumer with a higher
-// priority may match it. The selectors of other users never delay k.
-func (c *chooser) waitsForCheck(k *consumer, e *entry) bool {
+// findCheckToAwait returns a filter that is being evaluated and may give e to a consumer that comes before k, or nil.
+// The selectors of other users never delay k.
+func (c *chooser) findCheckToAwait(k *consumer, e *entry) *filter {
 	for f := range c.checkingFilters {
-		if f.user == k.user && len(f.idle) > 0 && f.idle[0].priority > k.priority && f.mayFindBefore(e) {
-			c.checkingFilters[f] = true
-			return true
+		if f.user == k.user && len(f.idle) > 0 && compareConsumers(f.idle[0], k) < 0 && f.mayFindBefore(e) {
+			return f
 		}
 	}
-	return false
+	return nil
 }
 
 // mayFindBefore reports whether f has yet to evaluate e or an entry that sorts before it.
@@ -354,9 +352,6 @@ func (c *chooser) join(id string, k *consumer, f *filter, held []uint64) {
 			}
 		}
 	}
-	if k.priority != 0 && c.checkingFilters == nil {
-		c.checkingFilters = map[*filter]bool{}
-	}
 	k.filter.consumerCount++
 	c.consumers[id] = k
 	c.setHeld(k, k.sentCount, held)
@@ -448,8 +443,13 @@ func (c *chooser) next() (*consumer, *entry, *nats.Msg) {
 		if e == nil || owned != nil && owned.rank < e.rank {
 			e = owned
 		}
-		if e == nil || k.filter.mayFindBefore(e) || c.root.blocks(e, k.filter) || c.waitsForCheck(k, e) {
+		if e == nil || k.filter.mayFindBefore(e) || c.root.blocks(e, k.filter) {
 			k.moveTo(&k.filter.idle)
+			continue
+		}
+		if f := c.findCheckToAwait(k, e); f != nil {
+			k.moveTo(&f.waiters)
+			c.wake(k.filter) // The next consumer of this filter may belong to another user, and need not wait.
 			continue
 		}
 		m := e.content.Load().Msg

@@ -155,6 +155,49 @@ func TestSlowSelectorKeepsItsConsumerPriority(t *testing.T) {
 	}
 }
 
+// TestSlowSelectorKeepsItsTurn ends the evaluations of two selectors in either order.
+func TestSlowSelectorKeepsItsTurn(t *testing.T) {
+	for firstToEnd, want := range [][2]string{{"a1", "b2 c3"}, {"", "a1 b2 c3"}} {
+		c := newTestChooser(t)
+		c.subscribe("a", 9, Options{Selector: "n > 0"})
+		c.subscribe("b", 9, Options{Selector: "n < 2"})
+		c.subscribe("c", 9, Options{})
+		c.expect("")
+		c.send(1, "n=1", "n=1", "n=1")
+		a, entries := c.takeUnchecked()
+		b, _ := c.takeUnchecked()
+		c.expect("")
+		filters := [2]*filter{a, b}
+		c.setMatches(filters[firstToEnd], entries)
+		c.expect(want[0])
+		c.setMatches(filters[1-firstToEnd], entries)
+		c.expect(want[1])
+	}
+}
+
+func TestWaitingConsumerDoesNotDelayOtherUsers(t *testing.T) {
+	c := newTestChooser(t)
+	c.subscribe("slow", 9, Options{Selector: "n > 0", Priority: 1, User: "eve"})
+	c.subscribe("eve", 9, Options{User: "eve"})
+	c.subscribe("ann", 9, Options{User: "ann"})
+	c.expect("")
+	c.send(1, "n=0")
+	c.takeUnchecked()
+	c.expect("ann1")
+}
+
+func TestWaitingConsumerResumesAfterSlowConsumerLeaves(t *testing.T) {
+	c := newTestChooser(t)
+	c.subscribe("slow", 9, Options{Selector: "n > 0"})
+	c.subscribe("a", 9, Options{})
+	c.send(1, "n=1")
+	f, _ := c.takeUnchecked()
+	c.expect("")
+	c.leave("slow")
+	c.setMatches(f, nil)
+	c.expect("a1")
+}
+
 func TestGroupWaitsForMessagesOfLostConsumer(t *testing.T) {
 	c := newTestChooser(t)
 	c.subscribe("a", 2, Options{})

@@ -15,7 +15,7 @@ func TestSlowSelectorKeepsNoDeliveredMessage(t *testing.T) {
 	c.send(1, "n=1")
 	f, entries := c.takeUnchecked()
 	m := weak.Make(entries[0].content.Load().Msg)
-	c.subscribe("fast", 9, Options{})
+	c.subscribe("fast", 9, Options{User: "other"})
 	c.expect("fast1")
 	if runtime.GC(); m.Value() != nil {
 		t.Error("the message is still in memory")
@@ -31,7 +31,7 @@ func TestSlowSelectorResumesAfterCompaction(t *testing.T) {
 	c.send(1, "n=1")
 	f, entries := c.takeUnchecked()
 	c.send(2, "n=1 priority=1")
-	c.subscribe("fast", 1, Options{})
+	c.subscribe("fast", 1, Options{User: "other"})
 	c.expect("fast2")
 	c.compact()
 	c.setMatches(f, entries)

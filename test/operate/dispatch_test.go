@@ -79,10 +79,27 @@ func TestShowDispatchedQueue(t *testing.T) {
 		n.expectOutput("queues show "+name, "mode dispatched by "+q.Dispatch.Node+" messages 7 (3 unacked) waiting 4 (4 in the window, 0 set aside) groups 2",
 			"red -3 - color = 'red'", "blue 0 - color IN ('blue', '?[2Jéé")
 		n.expectOutput("queues ls", name+" 7 3 2 ")
-		// The metrics of queues are cached, so the first response can be from before this test.
-		poll.True(t, "the metrics count 3 unacked messages", func() bool {
-			return strings.Contains(rig.HTTPGet(t, "http://"+n.AdminAddr+"/metrics/per-object"), `natstomp_queue_unacked_messages{queue="`+name+"\"} 3\n")
-		})
+	}
+}
+
+// TestMetricsOfDispatchedQueue checks that the messages in a dispatcher's window do not count as unacked. It has its
+// own nodes, because only the 1,000 fullest queues have metrics, and the shared nodes may have that many.
+func TestMetricsOfDispatchedQueue(t *testing.T) {
+	firstNode := &node{testserver.Start(t), t}
+	secondNode := &node{testserver.Start(t, "--nats-url", firstNode.NATSURL), t}
+	for color, n := range map[string]*node{"red": firstNode, "blue": secondNode} {
+		c := rig.Connect(t, n.TCPAddr)
+		c.Subscribe("s", "/queue/paint", "ack", "client", "selector", "color = '"+color+"'")
+		c.Publish("/queue/paint", "unwanted")
+		c.SendFrame(rig.Send("/queue/paint", color, "color", color))
+		c.ExpectMessage(color)
+	}
+	for _, n := range []*node{firstNode, secondNode} {
+		n.waitForDispatcher("paint", 2)
+		const want = `natstomp_queue_unacked_messages{queue="paint"} 2` + "\n"
+		if !strings.Contains(rig.HTTPGet(t, "http://"+n.AdminAddr+"/metrics/per-object"), want) {
+			t.Errorf("the metrics lack %s", want)
+		}
 	}
 }
 

@@ -223,9 +223,9 @@ func liveHeapBytes() int {
 }
 
 // shrinkReadBuffer sends small frames until the server releases the large read buffer that it uses for bulk input.
-func (mc *memoryClient) shrinkReadBuffer() {
+func shrinkReadBuffer(c *rig.Client) {
 	for range 12 {
-		mc.ExpectIdle()
+		c.ExpectIdle()
 	}
 }
 
@@ -262,13 +262,16 @@ func sizeLimitCases() []memoryCase {
 			limitConfigKey: "destination", setLimits: setLargeLimits, maxHeapBytesPerClient: bytesPerSubscription + 512 + allowedExcessBytes, minHeapBytesPerClient: 512,
 			reachLimit: func(mc *memoryClient) {
 				mc.Subscribe("1", "/topic/"+mc.name+"/"+makePadding(512-len("/topic/"+mc.name+"/")))
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 			inputOverLimit: "SEND\ndestination:/topic/" + makePadding(512) + "\n\n\x00", wantError: "limits.destination is 512",
 		},
 		{
 			limitConfigKey: "id", setLimits: setLargeLimits, maxHeapBytesPerClient: bytesPerSubscription + 1<<10 + allowedExcessBytes, minHeapBytesPerClient: 1 << 10,
-			reachLimit:     func(mc *memoryClient) { mc.Subscribe(makePadding(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
+			reachLimit: func(mc *memoryClient) {
+				mc.Subscribe(makePadding(1<<10), "/topic/"+mc.name)
+				shrinkReadBuffer(mc.Client)
+			},
 			inputOverLimit: "UNSUBSCRIBE\nid:" + makePadding(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
 		},
 		{
@@ -279,7 +282,7 @@ func sizeLimitCases() []memoryCase {
 					mc.Publish("/topic/a", makePadding(60<<10), "transaction", "t", "receipt", "r")
 					mc.ExpectReceipt("r")
 				}
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + makePadding(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
 		},
@@ -312,8 +315,8 @@ func (mc *memoryClient) subscribeAndReceive(body string) {
 		mc.publisher.Publish("/topic/"+mc.name, body)
 		mc.ExpectFrame("MESSAGE")
 	}
-	mc.shrinkReadBuffer()
-	mc.publisher.ExpectIdle()
+	shrinkReadBuffer(mc.Client)
+	shrinkReadBuffer(mc.publisher)
 }
 
 // fillOutboundQueue publishes to the client, which does not read, until the server has at least minPendingBytes queued
@@ -332,9 +335,7 @@ func (mc *memoryClient) fillOutboundQueue(body string, minPendingBytes int) {
 			}
 		}
 	}
-	for range 12 { // Send small frames, so that the server releases its large read buffer for the publisher.
-		mc.publisher.ExpectIdle()
-	}
+	shrinkReadBuffer(mc.publisher)
 }
 
 // objectCountLimitCases returns the test cases for limits on a number of objects.
@@ -351,7 +352,7 @@ func objectCountLimitCases() []memoryCase {
 				for i := range limit {
 					mc.Subscribe(fmt.Sprint(i), fmt.Sprint("/topic/", mc.name, "/", i))
 				}
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 			inputOverLimit: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", wantError: "limits.subscriptions is 100", maxRetainedBytes: limit * bytesPerExitedGoroutine,
 		},
@@ -360,7 +361,7 @@ func objectCountLimitCases() []memoryCase {
 			maxHeapBytesPerClient: 64<<10 + bytesPerSubscription, minHeapBytesPerClient: 16 << 10,
 			reachLimit: func(mc *memoryClient) {
 				mc.Subscribe("1", "/topic/"+mc.name, "selector", comparisons(200))
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 			inputOverLimit: "SUBSCRIBE\nid:x\ndestination:/topic/x\nselector:" + comparisons(100) + "\n\n\x00", wantError: "limits.selector_bytes is 65536",
 		},
@@ -372,7 +373,7 @@ func objectCountLimitCases() []memoryCase {
 				}
 				// shrinkReadBuffer itself begins and aborts a transaction, so the loop above must stay one below the
 				// limit.
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 			inputOverLimit: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
 		},
@@ -384,7 +385,7 @@ func objectCountLimitCases() []memoryCase {
 					mc.Publish("/topic/a", fmt.Sprint(i), "transaction", "t", "receipt", "r")
 					mc.ExpectReceipt("r")
 				}
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\nx\x00", wantError: "limits.transaction_frames is 100",
 		},
@@ -402,7 +403,7 @@ func objectCountLimitCases() []memoryCase {
 				for range limit {
 					mc.ExpectFrame("MESSAGE")
 				}
-				mc.shrinkReadBuffer() // shrinkReadBuffer also fails the test if the server delivers a message beyond the limit.
+				shrinkReadBuffer(mc.Client) // This also fails the test if the server delivers a message beyond the limit.
 			},
 		},
 		{
@@ -418,7 +419,7 @@ func objectCountLimitCases() []memoryCase {
 				if f := mc.ExpectFrame("MESSAGE"); f.Get("x-error") != "overload" {
 					panic(f.String())
 				}
-				mc.shrinkReadBuffer()
+				shrinkReadBuffer(mc.Client)
 			},
 		},
 	}

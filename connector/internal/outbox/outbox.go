@@ -12,26 +12,27 @@ import (
 )
 
 const (
-	// An outbox stores frames in buffers called chunks. The first chunk has firstChunkSize bytes, which is enough for a
-	// connection with little traffic. All further chunks have nextChunkSize bytes.
-	firstChunkSize, nextChunkSize = 2 << 10, 16 << 10
+	// An outbox stores frames in buffers called chunks. The first chunk has smallChunkSize bytes, which is enough for a
+	// connection with little traffic. So does a chunk after shared bytes, because it may hold only the start of the
+	// next shared frame. All other chunks have largeChunkSize bytes.
+	smallChunkSize, largeChunkSize = 2 << 10, 16 << 10
 	// maxBurstBytes limits a burst, the batch of frames in one socket write. The last frame of a burst may exceed it.
 	maxBurstBytes = 256 << 10
 )
 
 // The pools hold unused chunks. A connection keeps no chunk while its outbox is empty.
 var (
-	firstChunkPool = sync.Pool{New: func() any { return new([firstChunkSize]byte) }}
-	nextChunkPool  = sync.Pool{New: func() any { return new([nextChunkSize]byte) }}
+	smallChunkPool = sync.Pool{New: func() any { return new([smallChunkSize]byte) }}
+	largeChunkPool = sync.Pool{New: func() any { return new([largeChunkSize]byte) }}
 )
 
 // newChunk returns an empty buffer with a capacity of at least minSize bytes.
-func newChunk(isFirst bool, minSize int) []byte {
+func newChunk(preferSmall bool, minSize int) []byte {
 	switch {
-	case isFirst && minSize <= firstChunkSize:
-		return firstChunkPool.Get().(*[firstChunkSize]byte)[:0]
-	case minSize <= nextChunkSize:
-		return nextChunkPool.Get().(*[nextChunkSize]byte)[:0]
+	case preferSmall && minSize <= smallChunkSize:
+		return smallChunkPool.Get().(*[smallChunkSize]byte)[:0]
+	case minSize <= largeChunkSize:
+		return largeChunkPool.Get().(*[largeChunkSize]byte)[:0]
 	}
 	return make([]byte, 0, minSize)
 }
@@ -40,10 +41,10 @@ func newChunk(isFirst bool, minSize int) []byte {
 // collector.
 func freeChunk(buf []byte) {
 	switch cap(buf) {
-	case firstChunkSize:
-		firstChunkPool.Put((*[firstChunkSize]byte)(buf[:firstChunkSize]))
-	case nextChunkSize:
-		nextChunkPool.Put((*[nextChunkSize]byte)(buf[:nextChunkSize]))
+	case smallChunkSize:
+		smallChunkPool.Put((*[smallChunkSize]byte)(buf[:smallChunkSize]))
+	case largeChunkSize:
+		largeChunkPool.Put((*[largeChunkSize]byte)(buf[:largeChunkSize]))
 	}
 }
 
@@ -93,7 +94,7 @@ func (o *Outbox[S]) Buffer(size int) []byte {
 			return lastChunk.Data
 		}
 	}
-	buf := newChunk(n == 0, size)
+	buf := newChunk(n == 0 || o.chunks[n-1].isShared, size)
 	o.chunks = append(o.chunks, Chunk{Data: buf})
 	return buf
 }

@@ -69,6 +69,20 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 	}
 }
 
+func TestOutboxKeepsHeadsOfSharedFramesInSmallChunks(t *testing.T) {
+	t.Parallel()
+	var o Outbox[int]
+	for range 3 {
+		o.add("head ")
+		o.AppendShared([]byte("body"))
+	}
+	for i, c := range o.TakeBurst(nil) {
+		if cap(c.Data) > smallChunkSize {
+			t.Errorf("chunk %d holds %q in %d bytes, want at most %d", i, c.Data, cap(c.Data), smallChunkSize)
+		}
+	}
+}
+
 func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 	t.Parallel()
 	var o Outbox[int]

@@ -155,3 +155,22 @@ func (node *externalNode) waitForStoredCount(stream string, count uint64) {
 		return st.CachedInfo().State.Msgs, count
 	})
 }
+
+// TestRetryAfterLateReconnectNotification covers a call that starts after a reconnect, but before its notification.
+func TestRetryAfterLateReconnectNotification(t *testing.T) {
+	t.Parallel()
+	node := newExternalNode(t, startExternalNATS(t), nil)
+	attemptCount := 0
+	err := node.Streams.Retry(func(ctx context.Context) error {
+		attemptCount++
+		if attemptCount > 1 {
+			return nil
+		}
+		node.Streams.NotifyReconnect(true)
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	if err != nil || attemptCount != 2 {
+		t.Errorf("got error %v after %d attempts, want success after 2", err, attemptCount)
+	}
+}

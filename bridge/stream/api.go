@@ -105,7 +105,8 @@ func (c *Client) callAPIOnce(ctx context.Context, timeout time.Duration, f func(
 	c.mu.Unlock()
 	defer context.AfterFunc(untilReconnectCtx, cancel)()
 	err := f(ctx)
-	if err != nil && c.cfg.Broker.ControlConn.ReconnectGeneration() != connGeneration {
+	// The notification of a reconnect comes after the generation has changed, so it can also cancel a later call.
+	if err != nil && (untilReconnectCtx.Err() != nil || c.cfg.Broker.ControlConn.ReconnectGeneration() != connGeneration) {
 		return nats.ErrDisconnected
 	}
 	return err

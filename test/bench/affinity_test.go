@@ -9,14 +9,14 @@ import (
 )
 
 // launchServer starts natstomp with an allow-all policy, so that the measurements include authorization checks.
-// coreLayout describes which cores the server and the clients run on.
-func launchServer(dir string) (srv *testserver.Server, coreLayout string, err error) {
+// args are further flags of the server. coreLayout describes which cores the server and the clients run on.
+func launchServer(dir string, args ...string) (srv *testserver.Server, coreLayout string, err error) {
 	policyFile := filepath.Join(dir, "policy.csv")
 	if err := os.WriteFile(policyFile, []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
 		return nil, "", err
 	}
 	coreLayout, err = testserver.StartOnServerCore(func() error {
-		srv, err = testserver.Launch(dir, "--authz-policy", policyFile)
+		srv, err = testserver.Launch(dir, append([]string{"--authz-policy", policyFile}, args...)...)
 		return err
 	})
 	return srv, coreLayout, err

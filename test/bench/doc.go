@@ -11,6 +11,8 @@
 //
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //
+// BenchmarkTransport compares the server's CPU time per topic delivery over TCP, WebSocket, TLS and WSS.
+//
 // If taskset and two cores are available, the server runs on core 0 and the clients on core 1. The first line of the
 // output reports which cores are used.
 //

@@ -31,7 +31,7 @@ func BenchmarkLatencyBeside(b *testing.B) {
 		b.Run(bulk.name, func(b *testing.B) {
 			defer limitGOMAXPROCS()()
 			storeBacklog(b, srv, bulk.destination)
-			p, err := newSTOMPTopic(srv.TCPAddr, "beside", topicLoad{publisherCount: 1, subscriberCount: 1})
+			p, err := newSTOMPTopic(overTCP(srv.TCPAddr), "beside", topicLoad{publisherCount: 1, subscriberCount: 1})
 			b.Cleanup(p.close)
 			if err != nil {
 				b.Fatal(err)
@@ -103,7 +103,7 @@ func startBulkReaders(b *testing.B, srv *testserver.Server, bytesRead *atomic.In
 	var conns []net.Conn
 	readerDone := make(chan struct{}, bulkReaderCount)
 	for range bulkReaderCount {
-		nc, err := dialSTOMP(srv.TCPAddr, subscribeHeaders...)
+		nc, err := dialSTOMP(overTCP(srv.TCPAddr), subscribeHeaders...)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -256,7 +256,7 @@ func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string,
 		if load.subscribeHeaders != nil {
 			headers = append(headers, load.subscribeHeaders(i)...)
 		}
-		consumer, err := dialSTOMP(srv.TCPAddr, headers...)
+		consumer, err := dialSTOMP(overTCP(srv.TCPAddr), headers...)
 		if err != nil {
 			return err
 		}
@@ -266,7 +266,7 @@ func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string,
 		}
 		q.startReader(func() error { return consumeSTOMP(consumer, q.consumedCounter, isExpected) })
 	}
-	producer, err := dialSTOMP(srv.TCPAddr)
+	producer, err := dialSTOMP(overTCP(srv.TCPAddr))
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func requestBatchSize(maxInFlight int) int { return max(1, maxInFlight/4) }
 // newSTOMPRequester returns a pipeline that sends requests on one STOMP connection and counts the replies.
 func newSTOMPRequester(addr string, maxInFlight int) (*pipeline, error) {
 	p := newPipeline("natstomp")
-	nc, err := dialSTOMP(addr, "id", "0", "destination", "/reply/bench")
+	nc, err := dialSTOMP(overTCP(addr), "id", "0", "destination", "/reply/bench")
 	if err != nil {
 		return p, err
 	}

@@ -149,16 +149,17 @@ var payload = bytes.Repeat([]byte("x"), bodySize)
 
 // dialSTOMP opens a STOMP 1.2 connection. If subscribeHeaders (alternating names and values) is not empty, it also
 // sends a SUBSCRIBE with those headers and waits for the receipt.
-func dialSTOMP(addr string, subscribeHeaders ...string) (net.Conn, error) {
-	c, err := stompclient.Dial(addr)
+func dialSTOMP(dial dialFunc, subscribeHeaders ...string) (net.Conn, error) {
+	nc, err := dial()
 	if err != nil {
 		return nil, err
 	}
+	c := stompclient.NewConn(nc)
 	if err := stompHandshake(c, subscribeHeaders); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
-	return c.NetConn(), c.NetConn().SetDeadline(time.Time{})
+	return nc, nc.SetDeadline(time.Time{})
 }
 
 func stompHandshake(c *stompclient.Conn, subscribeHeaders []string) error {
@@ -176,11 +177,11 @@ func stompHandshake(c *stompclient.Conn, subscribeHeaders []string) error {
 }
 
 // newSTOMPTopic returns a pipeline that uses a topic over STOMP.
-func newSTOMPTopic(addr, channel string, load topicLoad) (*pipeline, error) {
+func newSTOMPTopic(dial dialFunc, channel string, load topicLoad) (*pipeline, error) {
 	p := newPipeline("natstomp")
 	destination := "/topic/" + channel
 	for range load.subscriberCount {
-		nc, err := dialSTOMP(addr, "id", "0", "destination", destination)
+		nc, err := dialSTOMP(dial, "id", "0", "destination", destination)
 		if err != nil {
 			return p, err
 		}
@@ -190,7 +191,7 @@ func newSTOMPTopic(addr, channel string, load topicLoad) (*pipeline, error) {
 	}
 	var publishers []net.Conn
 	for range load.publisherCount {
-		nc, err := dialSTOMP(addr)
+		nc, err := dialSTOMP(dial)
 		if err != nil {
 			return p, err
 		}

@@ -27,7 +27,7 @@ func newTopicPipelines(b *testing.B, srv *testserver.Server, load topicLoad) []*
 	prefix := fmt.Sprintf("bench.%dx%d.", load.publisherCount, load.subscriberCount)
 	var pipelines []*pipeline
 	for _, connect := range []func() (*pipeline, error){
-		func() (*pipeline, error) { return newSTOMPTopic(srv.TCPAddr, prefix+"stomp", load) },
+		func() (*pipeline, error) { return newSTOMPTopic(overTCP(srv.TCPAddr), prefix+"stomp", load) },
 		func() (*pipeline, error) { return newNATSGoTopic(srv.NATSURL, prefix+"go", load) },
 		func() (*pipeline, error) { return newRawNATSTopic(srv.NATSURL, prefix+"raw", load) },
 	} {

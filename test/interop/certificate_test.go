@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -36,11 +35,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	policyFile := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
 	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert,
 		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", caFile, "--authz-policy", policyFile)
-	m := regexp.MustCompile(`(?m)^ +tls +(127\.0\.0\.1:[0-9]+)`).FindStringSubmatch(srv.Log())
-	if m == nil {
-		t.Fatal("no TLS listener in the startup banner")
-	}
-	host, port, _ := strings.Cut(m[1], ":")
+	host, port, _ := strings.Cut(srv.TLSAddr, ":")
 	run := func(name string, args ...string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
@@ -55,7 +50,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	}
 	const rejectionReason = "client didn't provide a certificate"
 	for name, send := range map[string]func(certAndKey ...string) error{
-		"go-stomp": func(certAndKey ...string) error { return sendWithGoStomp(caFile, m[1], certAndKey...) },
+		"go-stomp": func(certAndKey ...string) error { return sendWithGoStomp(caFile, srv.TLSAddr, certAndKey...) },
 		"stomp.py": func(certAndKey ...string) error {
 			return run(pythonPath, append([]string{"-B", "testdata/certificate.py", host, port, "/queue/billing", caFile}, certAndKey...)...)
 		},

@@ -35,6 +35,9 @@ type Server struct {
 	TCPAddr, AdminAddr, NATSURL string
 	// WebSocketURL is the URL for STOMP over WebSocket.
 	WebSocketURL string
+	// TLSAddr is the host:port address of the TLS listener, and WSSURL is the URL for STOMP over WebSocket with TLS.
+	// They are empty unless the arguments enable those listeners.
+	TLSAddr, WSSURL string
 
 	binary        string // The executable to run. If it is empty, Restart uses the result of Binary.
 	dir           string
@@ -210,7 +213,7 @@ func (s *Server) recordOutput(r io.Reader, lines chan<- string) {
 }
 
 // listenerLinePattern matches a line of the startup banner and captures the listener's name and address.
-var listenerLinePattern = regexp.MustCompile(`^\s*(tcp|ws|admin|nats)\b.*?(127\.0\.0\.1:[1-9][0-9]*)`)
+var listenerLinePattern = regexp.MustCompile(`^\s*(tcp|tls|ws|wss|admin|nats)\b.*?(127\.0\.0\.1:[1-9][0-9]*)`)
 
 // waitForStartup reads the listener addresses from the startup banner. Unless skipReadyWait is set, it then waits until
 // the server is ready.
@@ -237,6 +240,10 @@ func (s *Server) waitForStartup(lines <-chan string) error {
 		s.NATSURL = "nats://" + address
 	}
 	s.WebSocketURL = "ws://" + addresses["ws"] + "/stomp"
+	s.TLSAddr = addresses["tls"]
+	if address := addresses["wss"]; address != "" {
+		s.WSSURL = "wss://" + address + "/stomp"
+	}
 	if s.skipReadyWait {
 		return nil
 	}

@@ -25,7 +25,8 @@ type Config struct {
 }
 
 // Subjects holds the NATS subject prefix for each kind of destination. A prefix ends with a dot, and the channel is
-// appended to it to form the subject. A prefix must not start with another prefix, "stomp.user.", "$" or "_".
+// appended to it to form the subject. A prefix must not start with another prefix, "stomp.user.", "stomp.session.", "$"
+// or "_".
 //
 // Only Topic may be empty. Topics could then collide with other subjects, so some topic channels are rejected. These
 // are the channels that start with "$" or "_", and those whose first token is "stomp" or the first token of another
@@ -88,6 +89,9 @@ func (c Config) validate() error {
 		}
 		if prefixesOverlap(UserSubjectPrefix, s.prefix) {
 			errs = append(errs, fmt.Errorf("%s: %q overlaps %q, which is reserved for user destinations", s.key, s.prefix, UserSubjectPrefix))
+		}
+		if prefixesOverlap(SessionSubjectPrefix, s.prefix) && !prefixesOverlap(UserSubjectPrefix, s.prefix) {
+			errs = append(errs, fmt.Errorf("%s: %q overlaps %q, which is reserved for session queues", s.key, s.prefix, SessionSubjectPrefix))
 		}
 		for _, earlier := range settings[:i] {
 			if prefixesOverlap(earlier.prefix, s.prefix) {

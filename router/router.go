@@ -70,6 +70,8 @@ type Route struct {
 	// LeadingWildcard reports whether Subject starts with a wildcard. Such a subject also matches internal NATS
 	// subjects, which a subscriber must not see; see [Router.IsReserved].
 	LeadingWildcard bool
+	// IsSessionQueue reports whether the route is a session queue. Parse never sets it; see [Router.SessionQueue].
+	IsSessionQueue bool
 
 	// Filter is set for a subscription to an exchange if NATS cannot express its key pattern, such as "a.#.b". Subject
 	// then matches too many messages, and only those whose routing key matches Filter are delivered. See [MatchesKey].

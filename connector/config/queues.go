@@ -56,6 +56,20 @@ type Queues struct {
 	// DispatchMemory limits the memory that the dispatch windows of all queues use on this node. One queue uses at most
 	// half of it. The minimum is 1 MiB. Default 128 MiB.
 	DispatchMemory Size `yaml:"dispatch_memory"`
+	// Sessions lists patterns of queue names, as in queues.auto_delete, such as *-user* for Spring's user destinations.
+	// A matching queue is a session queue. It costs little and does not count towards limits.queues, but has only one
+	// subscriber and is emptied 30 s after that subscriber has gone. Queues that already exist and declared queues stay
+	// ordinary queues. Default empty.
+	Sessions []string `yaml:"sessions"`
+	// SessionMaxLength is the maximum number of messages in one session queue, including unacknowledged messages. The
+	// minimum is 1. Default 10000.
+	SessionMaxLength int `yaml:"session_max_length"`
+	// SessionOverflow is what happens when a session queue reaches queues.session_max_length. "reject-publish" rejects
+	// new messages, and "drop-head" drops the oldest messages. Default reject-publish.
+	SessionOverflow string `yaml:"session_overflow"`
+	// SessionMaxBytes is the maximum size of all session queues together. At this size, they reject new messages. The
+	// minimum is 1 MiB. Default 1 GiB.
+	SessionMaxBytes Size `yaml:"session_max_bytes"`
 	// Settings are the overrides for individual queues. Only the first entry that matches a queue applies. If a field
 	// of that entry is omitted or 0, the queue uses the general setting, such as queues.max_bytes.
 	Settings []QueueSetting `yaml:"settings"`
@@ -75,6 +89,9 @@ func DefaultQueues() Queues {
 		DedupWindow:        2 * time.Minute,
 		DispatchWindow:     10_000,
 		DispatchMemory:     128 << 20,
+		SessionMaxLength:   10_000,
+		SessionOverflow:    "reject-publish",
+		SessionMaxBytes:    1 << 30,
 	}
 }
 

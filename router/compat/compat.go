@@ -43,6 +43,7 @@ const (
 	SubscribeBoundConsumer                   // a stored topic that is bound to a JetStream consumer
 	SubscribeQueue                           // an ordinary queue, as a consumer
 	SubscribeBoundQueue                      // a queue in destinations.bindings, as a consumer
+	SubscribeSessionQueue                    // a queue in queues.sessions, as a consumer
 	SubscribeVirtualTopic                    // the queue of an ActiveMQ virtual topic
 	SubscribeBrowser                         // a queue, with browser:true
 	SubscribeResponder                       // /command or /query
@@ -53,6 +54,7 @@ const (
 	SendTopicStore                           // /topic-store
 	SendQueue                                // an ordinary queue
 	SendBoundQueue                           // a queue in destinations.bindings
+	SendSessionQueue                         // a queue in queues.sessions
 	SendRequest                              // /command or /query
 	Connect
 	Unsubscribe
@@ -63,7 +65,7 @@ const (
 // Common sets of situations.
 const (
 	Subscribe = SendTopic - 1
-	Send      = SendTopic | SendTopicStore | SendQueue | SendBoundQueue | SendRequest
+	Send      = SendTopic | SendTopicStore | SendQueue | SendBoundQueue | SendSessionQueue | SendRequest
 
 	// subscribeAnyQueue is every consumer of a destination that starts with /queue.
 	subscribeAnyQueue = SubscribeQueue | SubscribeBoundQueue | SubscribeVirtualTopic

@@ -59,6 +59,9 @@ func SendScope(route *router.Route) compat.Scope {
 		if route.Binding != nil {
 			return compat.SendBoundQueue
 		}
+		if route.IsSessionQueue {
+			return compat.SendSessionQueue
+		}
 		return compat.SendQueue
 	case router.Store:
 		return compat.SendTopicStore
@@ -104,6 +107,8 @@ func queueScope(f *frame.Frame, r *router.Router, route *router.Route) (compat.S
 		return compat.SubscribeBrowser, err
 	case route.Binding != nil:
 		return compat.SubscribeBoundQueue, nil
+	case route.IsSessionQueue:
+		return compat.SubscribeSessionQueue, nil
 	}
 	return compat.SubscribeQueue, nil
 }

@@ -10,7 +10,6 @@ package fanout
 
 import (
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -51,32 +50,53 @@ type OverflowReceiver interface {
 // of Dispatch. Dispatch may run at the same time as Add or Remove.
 type Set struct {
 	router *router.Router
-	// groups is replaced by a modified copy on each change, so that Dispatch needs no lock. Groups with the same
-	// encoding options are adjacent, so that Dispatch encodes each message only once for all of them.
-	groups atomic.Pointer[[]*group]
+	// audiences is the root of a tree of lists, which Dispatch reads without a lock.
+	audiences list[audience]
 
-	// Only Add and Remove use the following fields.
-	selectorsByText map[selectorText]*sharedSelector
-	lastFilterID    uint64
+	// Only Add and Remove use the following field. It is nil until a receiver has a selector.
+	index *selectorIndex
 
 	// Only Dispatch uses the following fields.
 	messageNumber   uint64 // number of messages dispatched so far
 	bytesSinceYield int    // bytes delivered to each receiver since maybeYield last called runtime.Gosched
 }
 
-// group holds the receivers that need identical MESSAGE frames and whose selectors are charged to the same account.
-// Receivers without a selector have no account.
+// audience holds the receivers that need identical MESSAGE frames.
+type audience struct {
+	encoding   message.DeliveryOptions // has no selector and no account
+	unfiltered list[Receiver]          // the receivers without a selector
+	groups     list[group]
+}
+
+// group holds the receivers of an audience whose selectors are charged to the same account.
 type group struct {
-	encoding *message.DeliveryOptions // has no selector and no account; groups with equal options share the pointer
+	groupKey
+	filters      list[filter] // ordered by id
+	lastFilterID atomic.Uint64
+}
+
+type groupKey struct {
+	audience *audience
 	account  *fairqueue.Account
-	filters  atomic.Pointer[[]filter] // ordered by id; replaced by a modified copy on each change
 }
 
 // filter holds the receivers of a group that have the same selector.
 type filter struct {
+	filterKey
 	id        uint64
-	selector  *sharedSelector // nil for the receivers without a selector
-	receivers []Receiver
+	receivers list[Receiver]
+}
+
+type filterKey struct {
+	group    *element[group]
+	selector *sharedSelector
+}
+
+// selectorIndex finds the place of a receiver with a selector, without searching the lists.
+type selectorIndex struct {
+	selectors map[selectorText]*sharedSelector
+	groups    map[groupKey]*element[group]
+	filters   map[filterKey]*element[filter]
 }
 
 // sharedSelector is a selector that receivers share. It caches its result, so that each message is evaluated once.
@@ -101,71 +121,71 @@ func (s *sharedSelector) matches(m *nats.Msg, meta *message.Metadata) bool {
 
 // Member identifies a receiver in a Set.
 type Member struct {
-	group    *group
-	selector *sharedSelector
-	receiver Receiver
+	audience *element[audience]
+	filter   *element[filter] // nil if the receiver has no selector
+	receiver *element[Receiver]
 }
 
 // New returns an empty Set. r derives the destination header for wildcard subscriptions.
-func New(r *router.Router) *Set {
-	s := &Set{router: r}
-	s.groups.Store(new([]*group))
-	return s
-}
+func New(r *router.Router) *Set { return &Set{router: r} }
 
-// Add adds a receiver, and returns the value to pass to Remove. opts.Defaults must be the same for all receivers.
+// Add adds a receiver, and returns the value to pass to Remove. opts.Defaults must be the same for all receivers. The
+// average time of Add and Remove does not depend on the number of receivers.
 func (s *Set) Add(opts message.DeliveryOptions, r Receiver) Member {
-	m := Member{receiver: r}
-	var account *fairqueue.Account
 	opts, keyPattern := opts.CutKeyPattern()
-	if opts.Selector != nil || keyPattern != "" {
-		account, m.selector = opts.Account, s.acquireSelector(&opts, keyPattern)
+	encoding := opts
+	encoding.Selector, encoding.Account = nil, nil
+	m := Member{audience: s.findOrAddAudience(&encoding), receiver: &element[Receiver]{value: r}}
+	if opts.Selector == nil && keyPattern == "" {
+		m.audience.value.unfiltered.add(m.receiver)
+		return m
 	}
-	opts.Selector, opts.Account = nil, nil
-	m.group = s.findOrAddGroup(&opts, account)
-	filters := slices.Clone(*m.group.filters.Load())
-	if i := slices.IndexFunc(filters, m.hasSelectorOf); i >= 0 {
-		filters[i].receivers = append(slices.Clip(filters[i].receivers), r)
-	} else {
-		s.lastFilterID++
-		filters = append(filters, filter{s.lastFilterID, m.selector, []Receiver{r}})
+	if s.index == nil {
+		s.index = &selectorIndex{
+			selectors: make(map[selectorText]*sharedSelector),
+			groups:    make(map[groupKey]*element[group]),
+			filters:   make(map[filterKey]*element[filter]),
+		}
 	}
-	m.group.filters.Store(&filters)
+	g := s.index.findOrAddGroup(groupKey{&m.audience.value, opts.Account})
+	m.filter = s.index.findOrAddFilter(filterKey{g, s.index.acquireSelector(&opts, keyPattern)})
+	m.filter.value.receivers.add(m.receiver)
 	return m
 }
 
-// findOrAddGroup returns the group with the given encoding options and account.
-func (s *Set) findOrAddGroup(encoding *message.DeliveryOptions, account *fairqueue.Account) *group {
-	groups := *s.groups.Load()
-	i := slices.IndexFunc(groups, func(g *group) bool { return *g.encoding == *encoding })
-	if i < 0 {
-		i = len(groups)
-	} else {
-		encoding = groups[i].encoding
-	}
-	for ; i < len(groups) && groups[i].encoding == encoding; i++ {
-		if groups[i].account == account {
-			return groups[i]
+// findOrAddAudience returns the audience with the given encoding options. A topic has only a few audiences.
+func (s *Set) findOrAddAudience(encoding *message.DeliveryOptions) *element[audience] {
+	slots := s.audiences.loadSlots()
+	for i := range slots {
+		if a := slots[i].Load(); a != nil && a.value.encoding == *encoding {
+			return a
 		}
 	}
-	g := &group{encoding: encoding, account: account}
-	g.filters.Store(new([]filter))
-	s.groups.Store(new(slices.Concat(groups[:i], []*group{g}, groups[i:])))
-	return g
+	return s.audiences.add(&element[audience]{value: audience{encoding: *encoding}})
 }
 
-func (m Member) hasSelectorOf(f filter) bool { return f.selector == m.selector }
+func (x *selectorIndex) findOrAddGroup(key groupKey) *element[group] {
+	if x.groups[key] == nil {
+		x.groups[key] = key.audience.groups.add(&element[group]{value: group{groupKey: key}})
+	}
+	return x.groups[key]
+}
+
+func (x *selectorIndex) findOrAddFilter(key filterKey) *element[filter] {
+	if x.filters[key] == nil {
+		g := &key.group.value
+		x.filters[key] = g.filters.add(&element[filter]{value: filter{filterKey: key, id: g.lastFilterID.Add(1)}})
+	}
+	return x.filters[key]
+}
 
 // acquireSelector returns the sharedSelector for opts.Selector and keyPattern, and counts one more receiver for it.
-func (s *Set) acquireSelector(opts *message.DeliveryOptions, keyPattern string) *sharedSelector {
+func (x *selectorIndex) acquireSelector(opts *message.DeliveryOptions, keyPattern string) *sharedSelector {
 	text := selectorText{opts.Selector.String(), keyPattern}
-	shared := s.selectorsByText[text]
+	shared := x.selectors[text]
 	if shared == nil {
-		if s.selectorsByText == nil {
-			s.selectorsByText = make(map[selectorText]*sharedSelector)
-		}
 		shared = &sharedSelector{text: text, parsed: opts.Selector, defaults: opts.Defaults}
-		s.selectorsByText[text] = shared
+		x.selectors[text] = shared
 	}
 	shared.receiverCount.Add(1)
 	return shared
@@ -174,21 +194,38 @@ func (s *Set) acquireSelector(opts *message.DeliveryOptions, keyPattern string) 
 // Remove removes a receiver if it is still in the Set, and reports whether the Set is now empty. A delivery that is
 // already in progress may still reach the receiver.
 func (s *Set) Remove(m Member) (isEmpty bool) {
-	filters := slices.Clone(*m.group.filters.Load())
-	if i := slices.IndexFunc(filters, m.hasSelectorOf); i >= 0 && slices.Contains(filters[i].receivers, m.receiver) {
-		if m.selector != nil && m.selector.receiverCount.Add(-1) == 0 {
-			delete(s.selectorsByText, m.selector.text)
-		}
-		j := slices.Index(filters[i].receivers, m.receiver)
-		if filters[i].receivers = slices.Delete(slices.Clone(filters[i].receivers), j, j+1); len(filters[i].receivers) == 0 {
-			filters = slices.Delete(filters, i, i+1)
-		}
-		m.group.filters.Store(&filters)
+	if m.receiver.index < 0 {
+		return s.audiences.isEmpty()
 	}
-	if len(filters) == 0 {
-		s.groups.Store(new(slices.DeleteFunc(slices.Clone(*s.groups.Load()), func(g *group) bool { return g == m.group })))
+	a := &m.audience.value
+	if m.filter == nil {
+		a.unfiltered.remove(m.receiver)
+	} else {
+		s.index.remove(m)
 	}
-	return len(*s.groups.Load()) == 0
+	if a.unfiltered.isEmpty() && a.groups.isEmpty() {
+		s.audiences.remove(m.audience)
+	}
+	return s.audiences.isEmpty()
+}
+
+// remove removes a receiver with a selector. It also removes the selector, the filter and the group that no other
+// receiver uses.
+func (x *selectorIndex) remove(m Member) {
+	f := &m.filter.value
+	g := &f.group.value
+	if f.selector.receiverCount.Add(-1) == 0 {
+		delete(x.selectors, f.selector.text)
+	}
+	f.receivers.remove(m.receiver)
+	if f.receivers.isEmpty() {
+		g.filters.remove(m.filter)
+		delete(x.filters, f.filterKey)
+	}
+	if g.filters.isEmpty() {
+		g.audience.groups.remove(f.group)
+		delete(x.groups, g.groupKey)
+	}
 }
 
 // Dispatch delivers m to the receivers whose selector matches. Each receiver gets the messages in the order of the
@@ -196,9 +233,10 @@ func (s *Set) Remove(m Member) (isEmpty bool) {
 func (s *Set) Dispatch(m *nats.Msg) {
 	s.messageNumber++
 	d := newDelivery(s.router, m, message.ArrivedNow())
-	for _, g := range *s.groups.Load() {
-		if remainingFilters := s.dispatchWithinShare(&d, g); len(remainingFilters) > 0 {
-			s.enqueue(m, d.meta, g, remainingFilters)
+	for a := range s.audiences.all {
+		d.deliver(&a.encoding, &a.unfiltered)
+		for g := range a.groups.all {
+			s.dispatchToGroup(&d, g)
 		}
 	}
 	d.releaseBuffer()
@@ -207,37 +245,41 @@ func (s *Set) Dispatch(m *nats.Msg) {
 	}
 }
 
-// dispatchWithinShare delivers a message to the receivers of g until the account of g has used up its share. It returns
-// the filters that it has not reached.
-func (s *Set) dispatchWithinShare(d *delivery, g *group) []filter {
-	filters := *g.filters.Load()
+// dispatchToGroup delivers a message to the receivers of g until the account of g has used up its share. It leaves the
+// remaining filters to the account's queue.
+func (s *Set) dispatchToGroup(d *delivery, g *group) {
 	if g.account.HasBacklog() {
-		return filters // The message must not overtake the queued ones.
+		s.enqueue(d.msg, d.meta, g, 0) // The message must not overtake the queued ones.
+		return
 	}
-	for i, f := range filters {
-		if sel := f.selector; sel != nil && sel.lastMessageNumber != s.messageNumber {
+	for f := range g.filters.all {
+		sel := f.selector
+		if sel.lastMessageNumber != s.messageNumber {
 			if !g.account.TryRun(func() { sel.lastResult = sel.matches(d.msg, &d.meta) }) {
-				return filters[i:]
+				s.enqueue(d.msg, d.meta, g, f.id)
+				return
 			}
 			sel.lastMessageNumber = s.messageNumber
 		}
-		if f.selector == nil || f.selector.lastResult {
-			d.deliver(g.encoding, f.receivers)
+		if sel.lastResult {
+			d.deliver(&g.audience.encoding, &f.receivers)
 		}
 	}
-	return nil
 }
 
-// enqueue leaves the delivery of m to the given filters of g to the queue of their account.
-func (s *Set) enqueue(m *nats.Msg, meta message.Metadata, g *group, filters []filter) {
+// enqueue leaves the delivery of m to the queue of g's account, for the current filters with an id from firstID on.
+func (s *Set) enqueue(m *nats.Msg, meta message.Metadata, g *group, firstID uint64) {
 	// The job keeps only the range of ids. Keeping filters would also keep the memory of subscriptions that have ended.
-	firstID, lastID := filters[0].id, filters[len(filters)-1].id
+	lastID := g.lastFilterID.Load()
 	if g.account.Enqueue(message.MemorySize(m), func() { s.dispatchQueued(m, meta, g, firstID, lastID) }) {
 		return
 	}
-	for _, f := range filters {
-		for _, r := range f.receivers {
-			r.(OverflowReceiver).NotifyOverflow()
+	for f := range g.filters.all {
+		if f.id < firstID {
+			continue
+		}
+		for r := range f.receivers.all {
+			(*r).(OverflowReceiver).NotifyOverflow()
 		}
 	}
 }
@@ -246,10 +288,10 @@ func (s *Set) enqueue(m *nats.Msg, meta message.Metadata, g *group, filters []fi
 // account.
 func (s *Set) dispatchQueued(m *nats.Msg, meta message.Metadata, g *group, firstID, lastID uint64) {
 	d := newDelivery(s.router, m, meta)
-	for _, f := range *g.filters.Load() {
+	for f := range g.filters.all {
 		isInUse := f.selector.receiverCount.Load() > 0 // The subscriptions may end while this loop runs.
 		if f.id >= firstID && f.id <= lastID && isInUse && f.selector.matches(m, &d.meta) {
-			d.deliver(g.encoding, f.receivers)
+			d.deliver(&g.audience.encoding, &f.receivers)
 		}
 	}
 	d.releaseBuffer()
@@ -292,17 +334,17 @@ func newDelivery(r *router.Router, m *nats.Msg, meta message.Metadata) delivery 
 }
 
 // deliver passes the message to receivers, which all need the given encoding.
-func (d *delivery) deliver(encoding *message.DeliveryOptions, receivers []Receiver) {
-	if d.encoding != encoding {
-		d.encoding, d.frameTail = encoding, d.encode(encoding)
+func (d *delivery) deliver(encoding *message.DeliveryOptions, receivers *list[Receiver]) {
+	for r := range receivers.all {
+		if d.encoding != encoding {
+			d.encoding, d.frameTail = encoding, d.encode(encoding)
+		}
+		if d.frameTail == nil {
+			return
+		}
+		(*r).DeliverTopic(d.frameTail, d.isBufferShared, d.senderConnID)
+		d.receiverCount++
 	}
-	if d.frameTail == nil {
-		return
-	}
-	for _, r := range receivers {
-		r.DeliverTopic(d.frameTail, d.isBufferShared, d.senderConnID)
-	}
-	d.receiverCount += len(receivers)
 }
 
 // encode returns the MESSAGE frame from the destination header onwards, or nil if the message's subject has no STOMP

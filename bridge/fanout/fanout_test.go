@@ -1,7 +1,10 @@
 package fanout_test
 
 import (
+	"fmt"
 	"log/slog"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -95,4 +98,78 @@ func TestDispatchDoesNotAllocate(t *testing.T) {
 			t.Errorf("got %v allocations, want none", got)
 		}
 	})
+}
+
+// TestChurnDoesNotCopyTheReceivers adds and removes many receivers of each kind. Copying a list for each of them would
+// allocate tens of kilobytes per receiver.
+func TestChurnDoesNotCopyTheReceivers(t *testing.T) {
+	const count = 5_000
+	scheduler := fairqueue.New(1, nil)
+	for name, describe := range map[string]func(i int) (selectorText, user string){
+		"no selector":     func(int) (string, string) { return "", "ann" },
+		"one selector":    func(int) (string, string) { return "amount > 0", "ann" },
+		"a selector each": func(i int) (string, string) { return fmt.Sprint("amount > -", i), "ann" },
+		"a user each":     func(i int) (string, string) { return "amount > 0", fmt.Sprint(i) },
+	} {
+		s, members := fanout.New(nil), make([]fanout.Member, count)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for i := range members {
+			selectorText, user := describe(i)
+			_, members[i] = addReceiver(t, s, selectorText, scheduler.Open(user))
+		}
+		for i, m := range members {
+			if isEmpty := s.Remove(m); isEmpty != (i == count-1) {
+				t.Fatalf("%s: Remove number %d returned %v", name, i, isEmpty)
+			}
+		}
+		runtime.ReadMemStats(&after)
+		if got := (after.TotalAlloc - before.TotalAlloc) / count; got > 4<<10 {
+			t.Errorf("%s: allocated %d bytes per receiver", name, got)
+		}
+	}
+}
+
+// TestChurnDoesNotDisturbOtherReceivers dispatches while the lists grow and are compacted.
+func TestChurnDoesNotDisturbOtherReceivers(t *testing.T) {
+	const messageCount = 2_000
+	s := fanout.New(nil)
+	var dispatcher sync.WaitGroup
+	var staying []*countingReceiver
+	var leaving []fanout.Member
+	selectorTexts := []string{"", "amount > 1", "amount > 2"}
+	for i := range 30 {
+		_, m := addReceiver(t, s, selectorTexts[i%3], nil)
+		r, _ := addReceiver(t, s, selectorTexts[i%3], nil)
+		staying, leaving = append(staying, r), append(leaving, m)
+	}
+	dispatcher.Go(func() {
+		for range messageCount {
+			s.Dispatch(order)
+		}
+	})
+	var lastRemoved *countingReceiver
+	for i := range messageCount {
+		var m fanout.Member
+		lastRemoved, m = addReceiver(t, s, selectorTexts[i%3], nil)
+		leaving = append(leaving, m)
+		if i%100 == 99 {
+			for _, m := range leaving {
+				s.Remove(m)
+				s.Remove(m) // The second call has no effect.
+			}
+			leaving = nil
+		}
+	}
+	dispatcher.Wait()
+	lastRemoved.deliveryCount = 0
+	s.Dispatch(order)
+	if lastRemoved.deliveryCount > 0 {
+		t.Error("a removed receiver got a message")
+	}
+	for i, r := range staying {
+		if r.deliveryCount != messageCount+1 {
+			t.Errorf("receiver %d: got %d messages, want %d", i, r.deliveryCount, messageCount+1)
+		}
+	}
 }

@@ -84,7 +84,7 @@ var allowedImports = map[string][]string{
 		"connector/internal/metrics", "connector/internal/outbox", "connector/internal/pressure",
 		"connector/internal/closecause", "connector/internal/framelimits", "connector/internal/hooks",
 		"connector/internal/incoming", "connector/internal/login", "connector/internal/txbuffer",
-		"connector/internal/receipts", "connector/internal/socket", "connector/internal/tracing",
+		"connector/internal/receipts", "connector/internal/socket", "connector/internal/tracing", "connector/internal/ondemand",
 		"connector/internal/traffic", "connector/resolve", "router", "router/exchange", "router/selector",
 		"bridge/replay", "bridge/fairqueue", "connector/internal/subquota", "connector/internal/failures", "router/compat",
 	},

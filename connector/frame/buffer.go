@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	minBufferSize           = 4 << 10  // The initial buffer size, and the size for an idle connection.
+	minBufferSize           = 4 << 10  // The initial buffer size, and the size for a slow connection.
 	maxSmallFrameBufferSize = 64 << 10 // The largest size to which a stream of small frames can grow the buffer.
 	smallSizeThreshold      = 2 << 10  // A read or a frame of up to this many bytes counts as small.
 	smallReadsBeforeShrink  = 8        // The buffer shrinks after this many consecutive small reads.
@@ -34,8 +34,9 @@ type MemoryLimiter interface {
 	Reserve(size, frameSize int) error
 }
 
-// ErrIdle may be returned by the reader of a [Decoder] when no data has arrived for a while. The decoder then releases
-// spare buffer memory and reads again.
+// ErrIdle may be returned by the reader of a [Decoder] when no data has arrived for a while. Inside a frame, the
+// decoder then releases spare buffer memory and reads again. Between frames, it releases its whole buffer, and Decode
+// returns ErrIdle. The next call of Decode continues with a new buffer of 4 KiB.
 var ErrIdle = errors.New("connection is idle")
 
 // buffer holds the bytes that have been read but not yet decoded.
@@ -73,6 +74,9 @@ func (b *buffer) fill(maxFrameSize int) error {
 	for range maxEmptyReads {
 		n, err := b.r.Read(b.data[b.end:])
 		if errors.Is(err, ErrIdle) {
+			if isBetweenFrames := b.start == b.end; isBetweenFrames {
+				return ErrIdle
+			}
 			if err = b.shrinkWhenIdle(); err != nil {
 				return err
 			}

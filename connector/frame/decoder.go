@@ -1,6 +1,10 @@
 package frame
 
-import "io"
+import (
+	"errors"
+	"io"
+	"sync"
+)
 
 // A Decoder reads frames from a byte stream. A frame may arrive in several reads, and one read may contain several
 // frames. A Decoder is not safe for concurrent use.
@@ -23,7 +27,18 @@ type Decoder struct {
 
 	headers []Header // The headers returned to the caller, built from headerSpans.
 	err     error    // The error that stopped decoding.
+
+	pooled *pooledMemory // The emptied holder of the slices above. It is nil while the decoder is idle.
 }
+
+// pooledMemory holds the slices that an idle decoder has released, for use by another decoder.
+type pooledMemory struct {
+	data        []byte // minBufferSize bytes, or nil
+	headerSpans []headerSpan
+	headers     []Header
+}
+
+var memoryPool = sync.Pool{New: func() any { return new(pooledMemory) }}
 
 // headerSpan holds the start and end offsets of a header's name and value within the frame.
 type headerSpan struct{ nameStart, nameEnd, valueStart, valueEnd int }
@@ -32,7 +47,34 @@ type headerSpan struct{ nameStart, nameEnd, valueStart, valueEnd int }
 // decoder reports its buffer size to r. NewDecoder does not read from r.
 func NewDecoder(r io.Reader, l Limits) *Decoder {
 	limiter, _ := r.(MemoryLimiter)
-	return &Decoder{in: buffer{r: r, limiter: limiter, data: make([]byte, minBufferSize)}, limits: l.normalize()}
+	d := &Decoder{in: buffer{r: r, limiter: limiter}, limits: l.normalize()}
+	d.acquireMemory()
+	return d
+}
+
+// acquireMemory gives a new or idle decoder its initial buffer.
+func (d *Decoder) acquireMemory() {
+	d.pooled = memoryPool.Get().(*pooledMemory)
+	d.in.data, d.headerSpans, d.headers = d.pooled.data, d.pooled.headerSpans, d.pooled.headers
+	*d.pooled = pooledMemory{}
+	if d.in.data == nil {
+		d.in.data = make([]byte, minBufferSize)
+	}
+}
+
+// releaseMemory gives up the buffer, which must hold no undecoded bytes. It returns ErrIdle, or the error of the
+// MemoryLimiter.
+func (d *Decoder) releaseMemory() error {
+	if len(d.in.data) == minBufferSize {
+		d.pooled.data = d.in.data
+	} else if err := d.in.reserveMemory(minBufferSize, 0); err != nil {
+		d.err = err
+		return err
+	}
+	d.pooled.headerSpans, d.pooled.headers = d.headerSpans, d.headers
+	memoryPool.Put(d.pooled)
+	*d = Decoder{in: buffer{r: d.in.r, limiter: d.in.limiter}, version: d.version, limits: d.limits}
+	return ErrIdle
 }
 
 // SetVersion sets the protocol version for subsequent calls to Decode. Until it is called, headers are not unescaped.
@@ -47,18 +89,24 @@ func (d *Decoder) SetLimits(l Limits) { d.limits = l.normalize() }
 // Line ends and NUL bytes between frames are skipped.
 //
 // Decode returns [io.EOF] if the stream ends between frames and [io.ErrUnexpectedEOF] if it ends inside a frame. Any
-// other error is a *[SyntaxError], a *[LimitError] or an error from the reader. Errors are permanent: later calls
-// return the same result.
+// other error is a *[SyntaxError], a *[LimitError] or an error from the reader. Errors other than [ErrIdle] are
+// permanent: later calls return the same result.
 //
 // After an error, f holds the command and the headers decoded so far, and no body. Once a version has been set, Decode
 // also reads the headers of an unknown command, so that the caller's ERROR frame can include the receipt id.
 func (d *Decoder) Decode(f *Frame) error {
 	if d.err == nil {
+		if d.pooled == nil {
+			d.acquireMemory()
+		}
 		d.reset()
 		f.Headers, f.Body = nil, nil // Drop references to the old buffer, so that it can be freed after a resize.
 		d.err = d.decodeFrame()
 	}
 	f.Command = d.command
+	if errors.Is(d.err, ErrIdle) {
+		return d.releaseMemory()
+	}
 	f.Headers = d.buildHeaders()
 	f.Body = nil
 	if d.err != nil {

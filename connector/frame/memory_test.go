@@ -67,7 +67,6 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 		partialFrameLen int // The number of bytes of the next frame that arrive before the reader is idle.
 		wantReservation [2]int
 	}{
-		{"between frames", 0, [2]int{4 * kib, 0}},
 		{"small partial frame", 1 * kib, [2]int{4 * kib, 0}},
 		{"large partial frame", 10 * kib, [2]int{64 * kib, 64 * kib}},
 	} {
@@ -80,16 +79,45 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 				decodeNext(t, d, &f, 100)
 			}
 			reader.reservations = nil
-			if test.partialFrameLen > 0 {
-				reader.add(encodeSendFrame(20 * kib)[:test.partialFrameLen])
-			}
-			if err := d.Decode(&f); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			reader.add(encodeSendFrame(20 * kib)[:test.partialFrameLen])
+			if err := d.Decode(&f); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
 			if want := [][2]int{test.wantReservation}; !slices.Equal(reader.reservations, want) || d.BufferSize() != test.wantReservation[0] {
 				t.Errorf("got %v and a buffer of %d bytes, want %v", reader.reservations, d.BufferSize(), want)
 			}
 		})
+	}
+}
+
+func TestIdleBetweenFramesReleasesTheBuffer(t *testing.T) {
+	for bodyLen, wantReservations := range map[int][][2]int{10: nil, 20 * kib: {{4 * kib, 0}}} {
+		reader := &memoryLimitingReader{}
+		d := frame.NewDecoder(reader, frame.Limits{Body: 20 * kib})
+		d.SetVersion(frame.V12)
+		var f frame.Frame
+		reader.add(encodeSendFrame(bodyLen))
+		decodeNext(t, d, &f, bodyLen)
+		reader.reservations = nil
+		if err := d.Decode(&f); !errors.Is(err, frame.ErrIdle) {
+			t.Fatalf("got %v, want %v", err, frame.ErrIdle)
+		}
+		if d.BufferSize() != 0 || d.HeaderCapacity() != 0 || f.Headers != nil || f.Body != nil {
+			t.Errorf("kept a buffer of %d bytes, room for %d headers and the frame %v", d.BufferSize(), d.HeaderCapacity(), f)
+		}
+		if !slices.Equal(reader.reservations, wantReservations) {
+			t.Errorf("got the reservations %v, want %v", reader.reservations, wantReservations)
+		}
+		// The version and the limits still apply.
+		reader.add([]byte("SEND\na:\\c\n\n\x00"))
+		decodeNext(t, d, &f, 0)
+		if got := f.Get("a"); got != ":" {
+			t.Errorf("got the header value %q, want a colon", got)
+		}
+		reader.add(encodeSendFrame(20*kib + 1))
+		if err := d.Decode(&f); !errors.As(err, new(*frame.LimitError)) {
+			t.Errorf("got %v, want a LimitError", err)
+		}
 	}
 }
 

@@ -1,12 +1,9 @@
 package identity_test
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
-	"os/exec"
 	"reflect"
 	"runtime"
 	"slices"
@@ -65,30 +62,6 @@ type memoryClient struct {
 	publisher *rig.Client // publishes the messages for this client
 }
 
-// subprocessEnvVar is the environment variable that runInSubprocess sets for the child process.
-const subprocessEnvVar = "NATSTOMP_TEST_ALONE"
-
-// runInSubprocess runs a subtest in a new process, so that other tests do not affect its heap measurements.
-func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
-	t.Run(name, func(t *testing.T) {
-		if os.Getenv(subprocessEnvVar) != "" {
-			test(t)
-			return
-		}
-		t.Parallel()
-		var runPatternParts []string
-		for part := range strings.SplitSeq(t.Name(), "/") {
-			runPatternParts = append(runPatternParts, "^"+part+"$")
-		}
-		cmd := exec.Command(os.Args[0], "-test.run", strings.Join(runPatternParts, "/"), "-test.count=1", "-test.v")
-		cmd.Env = append(os.Environ(), subprocessEnvVar+"=1")
-		out, err := cmd.CombinedOutput()
-		if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
-			t.Errorf("%v\n%s", err, out)
-		}
-	})
-}
-
 // TestLimitsMemory checks the limits that bound the server's memory. For a client that has reached a limit, the
 // server's heap may grow by the limit, plus allowedExcessBytes, plus a fixed overhead per object. Exceeding the limit
 // must cause an ERROR that names the limit, and the memory must then be released.
@@ -105,7 +78,7 @@ func TestLimitsMemory(t *testing.T) {
 		}
 		// Most cases need seconds of CPU time, so only three cheap limits are measured outside the long tier.
 		if tier.IsLong() || slices.Contains([]string{"header_bytes", "frame_before_connect", "body"}, tc.limitConfigKey) {
-			runInSubprocess(t, name, tc.run)
+			rig.RunInSubprocess(t, name, tc.run)
 		}
 	}
 	for key, reason := range map[string]string{

@@ -3,6 +3,7 @@
 package outbox
 
 import (
+	"net"
 	"sync"
 	"time"
 
@@ -18,6 +19,8 @@ const (
 	smallChunkSize, largeChunkSize = 2 << 10, 16 << 10
 	// maxBurstBytes limits a burst, the batch of frames in one socket write. The last frame of a burst may exceed it.
 	maxBurstBytes = 256 << 10
+	// maxIdleCapacity is the largest number of elements for which an empty outbox keeps a slice.
+	maxIdleCapacity = 8
 )
 
 // The pools hold unused chunks. A connection keeps no chunk while its outbox is empty.
@@ -48,8 +51,8 @@ func freeChunk(buf []byte) {
 	}
 }
 
-// Chunk is a contiguous run of bytes to write.
-type Chunk struct {
+// chunk is a contiguous run of bytes to write.
+type chunk struct {
 	Data           []byte
 	Frames         traffic.SentFrameCounts // the frames that start in this chunk
 	continuesFrame bool                    // the chunk continues a frame that started in the previous chunk
@@ -66,7 +69,7 @@ type AutoAck[S any] struct {
 // Outbox holds the frames that wait to be written to one connection. S is the connection's subscription type. The zero
 // value is an empty outbox. The connection's mutex guards it.
 type Outbox[S any] struct {
-	chunks              []Chunk
+	chunks              []chunk
 	AutoAcks            []AutoAck[S]
 	bytesAppended       uint64    // total bytes added to the outbox
 	bytesPassedToWriter uint64    // total bytes passed to the writer
@@ -95,7 +98,7 @@ func (o *Outbox[S]) Buffer(size int) []byte {
 		}
 	}
 	buf := newChunk(n == 0 || o.chunks[n-1].isShared, size)
-	o.chunks = append(o.chunks, Chunk{Data: buf})
+	o.chunks = append(o.chunks, chunk{Data: buf})
 	return buf
 }
 
@@ -111,7 +114,7 @@ func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte)
 // AppendShared completes the frame whose start was just passed to Commit. It adds sharedBytes without copying them.
 // Other connections write the same bytes, so they must not be modified.
 func (o *Outbox[S]) AppendShared(sharedBytes []byte) {
-	o.chunks = append(o.chunks, Chunk{Data: sharedBytes, continuesFrame: true, isShared: true})
+	o.chunks = append(o.chunks, chunk{Data: sharedBytes, continuesFrame: true, isShared: true})
 	o.bytesAppended += uint64(len(sharedBytes))
 }
 
@@ -121,31 +124,59 @@ func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
 	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }
 
-// TakeBurst removes the next burst, a batch of whole frames for one socket write, and appends its chunks to dst. The
-// caller writes the chunks and then calls MarkWritten.
-func (o *Outbox[S]) TakeBurst(dst []Chunk) []Chunk {
+// Burst is a batch of whole frames for one socket write.
+type Burst struct {
+	Buffers net.Buffers // the bytes to write; the caller may modify the slice
+	chunks  []chunk
+}
+
+var burstPool = sync.Pool{New: func() any { return new(Burst) }}
+
+// TakeBurst removes and returns the next burst, or returns nil if the outbox is empty. The caller writes the burst and
+// then calls MarkWritten.
+func (o *Outbox[S]) TakeBurst() *Burst {
+	if o.IsEmpty() {
+		o.shrink()
+		return nil
+	}
+	b := burstPool.Get().(*Burst)
 	size, n := 0, 0
 	for n < len(o.chunks) && (size < maxBurstBytes || o.chunks[n].continuesFrame) {
 		size += len(o.chunks[n].Data)
+		b.Buffers = append(b.Buffers, o.chunks[n].Data)
 		n++
 	}
-	dst = append(dst, o.chunks[:n]...)
+	b.chunks = append(b.chunks, o.chunks[:n]...)
 	remainingCount := copy(o.chunks, o.chunks[n:])
 	clear(o.chunks[remainingCount:])
 	o.chunks = o.chunks[:remainingCount]
 	o.bytesPassedToWriter += uint64(size)
-	return dst
+	return b
 }
 
-// MarkWritten records that burst has been written and frees its buffers. It returns the ack:auto deliveries in the
-// burst, which the caller must ack.
-func (o *Outbox[S]) MarkWritten(burst []Chunk, writtenAt time.Time) []AutoAck[S] {
+// shrink releases the slices of an empty outbox if a backlog has made them large.
+func (o *Outbox[S]) shrink() {
+	if cap(o.chunks) > maxIdleCapacity {
+		o.chunks = nil
+	}
+	if len(o.AutoAcks) == 0 && cap(o.AutoAcks) > maxIdleCapacity {
+		o.AutoAcks = nil
+	}
+}
+
+// MarkWritten records that burst has been written, and frees it. It returns the ack:auto deliveries in the burst,
+// which the caller must ack.
+func (o *Outbox[S]) MarkWritten(burst *Burst, writtenAt time.Time) []AutoAck[S] {
 	o.BytesWritten, o.LastWrite = o.bytesPassedToWriter, writtenAt
-	for _, c := range burst {
+	for _, c := range burst.chunks {
 		if !c.isShared {
 			freeChunk(c.Data)
 		}
 	}
+	clear(burst.chunks)
+	clear(burst.Buffers)
+	burst.chunks, burst.Buffers = burst.chunks[:0], burst.Buffers[:0]
+	burstPool.Put(burst)
 	n := 0
 	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.BytesWritten {
 		n++
@@ -183,12 +214,12 @@ func (o *Outbox[S]) Abandon() []AutoAck[S] {
 }
 
 // CountBurst adds the bytes and frames of a written burst to counters.
-func CountBurst(counters *traffic.Counters, burst []Chunk) {
+func CountBurst(counters *traffic.Counters, burst *Burst) {
 	var frames traffic.SentFrameCounts
 	size := 0
-	for i := range burst {
-		size += len(burst[i].Data)
-		frames.Add(&burst[i].Frames)
+	for i := range burst.chunks {
+		size += len(burst.chunks[i].Data)
+		frames.Add(&burst.chunks[i].Frames)
 	}
 	counters.CountWritten(size, &frames)
 }

@@ -19,12 +19,9 @@ func (o *Outbox[S]) add(text string) uint64 {
 
 // flush takes and writes one burst.
 func (o *Outbox[S]) flush() (text string, acked []AutoAck[S]) {
-	burst := o.TakeBurst(nil)
-	var b bytes.Buffer
-	for _, c := range burst {
-		b.Write(c.Data)
-	}
-	return b.String(), o.MarkWritten(burst, time.Time{})
+	burst := o.TakeBurst()
+	text = string(bytes.Join(burst.Buffers, nil))
+	return text, o.MarkWritten(burst, time.Time{})
 }
 
 func TestOutboxKeepsOrderAndCounts(t *testing.T) {
@@ -76,7 +73,7 @@ func TestOutboxKeepsHeadsOfSharedFramesInSmallChunks(t *testing.T) {
 		o.add("head ")
 		o.AppendShared([]byte("body"))
 	}
-	for i, c := range o.TakeBurst(nil) {
+	for i, c := range o.TakeBurst().chunks {
 		if cap(c.Data) > smallChunkSize {
 			t.Errorf("chunk %d holds %q in %d bytes, want at most %d", i, c.Data, cap(c.Data), smallChunkSize)
 		}
@@ -106,12 +103,35 @@ func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 		end := o.add("frame")
 		o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
 	}
-	burst := o.TakeBurst(nil)
+	burst := o.TakeBurst()
 	o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
 	if writtenAutoAcks := o.MarkWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].Delivery.Sequence != 2 {
 		t.Errorf("written: got %v, want the first three", writtenAutoAcks)
 	}
 	if unsentAutoAcks := o.Discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].Delivery.Sequence != 3 || o.PendingBytes() != 0 {
 		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.PendingBytes())
+	}
+}
+
+func TestOutboxKeepsNothingOfAWrittenBacklog(t *testing.T) { // Not parallel, because it inspects a pooled burst.
+	var o Outbox[int]
+	for range 100 {
+		o.add("head ")
+		o.AppendShared([]byte("body"))
+		o.AckWhenWritten(0, stream.Delivery{})
+	}
+	burst := o.TakeBurst()
+	buffers, chunks := burst.Buffers, burst.chunks
+	o.MarkWritten(burst, time.Time{})
+	for i := range buffers {
+		if buffers[i] != nil || chunks[i].Data != nil {
+			t.Fatalf("the burst still refers to chunk %d", i)
+		}
+	}
+	if o.TakeBurst() != nil {
+		t.Error("got a burst from an empty outbox")
+	}
+	if cap(o.chunks) > maxIdleCapacity || cap(o.AutoAcks) > maxIdleCapacity {
+		t.Errorf("the empty outbox has room for %d chunks and %d acks", cap(o.chunks), cap(o.AutoAcks))
 	}
 }

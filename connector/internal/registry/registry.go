@@ -37,7 +37,7 @@ var errConnectionLimit = clienterr.New("connection_limit", "connection limit rea
 type Registry struct {
 	env              *session.Env
 	pending          *pending.Pool                   // the connections that have not logged in
-	wg               sync.WaitGroup                  // waits for the reader goroutine of each connection
+	wg               sync.WaitGroup                  // waits for the last goroutine of each connection
 	rejectedByReason [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
 	// mu guards the fields below. Code that needs both mu and a connection's mutex must lock mu first.
@@ -108,10 +108,11 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 		c.Memory().AddBeforeLogin = e.ticket.AddMemory
 		listen.SetTicket(nc, e.ticket)
 	}
-	r.wg.Go(func() {
-		defer r.removeConn(c)
-		defer e.ticket.Remove()
-		c.Serve()
+	r.wg.Add(1)
+	c.Start(func() {
+		e.ticket.Remove()
+		r.removeConn(c)
+		r.wg.Done()
 	})
 	return c
 }

@@ -104,9 +104,9 @@ func (c *Conn) hasUnwrittenAutoAcks() bool {
 	return len(c.outbox.AutoAcks) > 0
 }
 
-// waitForWriter waits for the writer goroutine to exit, and moves unwritten ack:auto deliveries to unsentAutoAcks.
+// waitForWriter waits until the writer has finished, and moves unwritten ack:auto deliveries to unsentAutoAcks.
 func (c *Conn) waitForWriter() {
-	c.writerWG.Wait()
+	c.writer.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Abandon()...)

@@ -29,6 +29,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/incoming"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/login"
+	"github.com/natstomp/natstomp/connector/internal/ondemand"
 	"github.com/natstomp/natstomp/connector/internal/outbox"
 	"github.com/natstomp/natstomp/connector/internal/receipts"
 	"github.com/natstomp/natstomp/connector/internal/socket"
@@ -49,15 +50,19 @@ type Conn struct {
 	log             *slog.Logger
 	auditLog        *slog.Logger
 	hooks           hooks.Caller[*Conn]
-	publicSession   any // the *connector.Session of this connection, created by Env.NewPublicSession
-	writerWG        sync.WaitGroup
-	backgroundWG    sync.WaitGroup // the goroutines started by runInBackground
-	writerWakeup    chan struct{}  // signals the writer that the outbox has changed
+	publicSession   any             // the *connector.Session of this connection, created by Env.NewPublicSession
+	writer          ondemand.Worker // runs writeOutbox
+	backgroundWG    sync.WaitGroup  // the goroutines started by runInBackground
+	onClosed        func()          // see Start
 	reader          socket.Reader
 	heldMemory      socket.Memory
 	writeStallGuard socket.StallGuard
 	traffic         traffic.Counters
 	acceptedAt      time.Time
+
+	// The writer owns the fields in this group.
+	lastWriteAt      time.Time
+	heartbeatBuffers [1][]byte // saves an allocation for each heart-beat
 
 	// The reader goroutine owns the fields in this group. The one exception is subs, which other goroutines may read
 	// while they hold mu. The reader therefore holds mu when it changes subs.
@@ -157,7 +162,7 @@ type Owner interface {
 	Unregister(c *Conn, user string)
 }
 
-// NewConn returns the connection for a new socket; Serve runs it. upgradeRequest is the request that opened a
+// NewConn returns the connection for a new socket; Start runs it. upgradeRequest is the request that opened a
 // WebSocket, or nil.
 func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *Conn {
 	c := &Conn{
@@ -168,7 +173,6 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		id:                    headers.NewConnectionID(),
 		log:                   env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
 		auditLog:              env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		writerWakeup:          make(chan struct{}, 1),
 		subs:                  make(map[string]*subscription),
 		subsByIndex:           make(map[uint32]*subscription),
 		lastMsgNumByClosedSub: make(map[uint32]uint64),
@@ -190,14 +194,22 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 	return c
 }
 
-// Serve runs the connection and returns when it is closed. The calling goroutine becomes the reader.
-func (c *Conn) Serve() {
-	c.writerWG.Add(1)
-	go func() {
-		defer c.writerWG.Done()
-		c.writeLoop()
-	}()
+// Start runs the connection in the background. When the connection has closed, its last goroutine calls onClosed.
+func (c *Conn) Start(onClosed func()) {
+	c.onClosed = onClosed
+	c.writer.Start(c.writeOutbox)
+	go c.serve()
+}
+
+// serve is the reader. It runs until the connection is closed or idle. An idle connection calls serve again, on another
+// goroutine, when it has input.
+func (c *Conn) serve() {
 	receiptID, err := c.readLoop()
+	if errors.Is(err, frame.ErrIdle) {
+		c.reader.WaitForInput(c.serve)
+		return
+	}
+	defer c.onClosed()
 	c.reader.MarkDone()
 	// Drop the decoder's buffer and the open transactions before the teardown, because other connections may be waiting
 	// for memory.
@@ -209,8 +221,8 @@ func (c *Conn) Serve() {
 	c.workAccount.Close()
 }
 
-// readLoop handles frames until one fails or the client disconnects. It returns the receipt header of the last frame
-// and the reason for stopping.
+// readLoop handles frames until one fails, or the client disconnects or is idle. It returns the receipt header of the
+// last frame and the reason for stopping.
 func (c *Conn) readLoop() (receiptID string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -232,6 +244,8 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 			}
 		}
 		switch {
+		case errors.Is(err, frame.ErrIdle):
+			return "", err
 		case err == nil && c.closing.Load():
 			err = errAlreadyFailed // Ignore frames that were already buffered when the connection failed.
 		case err == nil:
@@ -314,13 +328,8 @@ func (c *Conn) discardOutbox() {
 	c.receipts.SpaceFreed.Broadcast()
 }
 
-// wakeWriter signals the writer to check the outbox. It does not block.
-func (c *Conn) wakeWriter() {
-	select {
-	case c.writerWakeup <- struct{}{}:
-	default:
-	}
-}
+// wakeWriter makes the writer check the outbox. It does not block, and the caller may hold c.mu.
+func (c *Conn) wakeWriter() { c.writer.Wake() }
 
 // runInBackground runs f on a new goroutine, which teardown waits for.
 func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }

@@ -57,7 +57,7 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 func serveAndReadAll(t *testing.T, c *Conn, peer net.Conn) string {
 	t.Helper()
 	serveDone := make(chan struct{})
-	go func() { defer close(serveDone); c.Serve() }()
+	c.Start(func() { close(serveDone) })
 	if err := peer.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -239,10 +239,13 @@ func TestErrorReasons(t *testing.T) {
 
 // flushOutbox takes the next batch of frames from the outbox, marks it as written and returns its text.
 func flushOutbox(c *Conn) string {
-	burst := c.outbox.TakeBurst(nil)
+	burst := c.outbox.TakeBurst()
+	if burst == nil {
+		return ""
+	}
 	var text strings.Builder
-	for _, chunk := range burst {
-		text.Write(chunk.Data)
+	for _, data := range burst.Buffers {
+		text.Write(data)
 	}
 	c.outbox.MarkWritten(burst, time.Time{})
 	return text.String()

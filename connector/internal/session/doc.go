@@ -4,14 +4,15 @@
 //
 // # Goroutines
 //
-// Each Conn has two goroutines. The reader (Conn.Serve) decodes and handles one frame at a time. It applies
-// backpressure by not reading, and it runs teardown when the connection ends. The writer (writeLoop) copies the outbox
-// to the socket and sends heart-beats. Only the writer writes STOMP frames to the socket.
+// Each Conn has a reader and a writer. The reader (Conn.serve) decodes and handles one frame at a time. It applies
+// backpressure by not reading, and it runs teardown when the connection ends. It moves to a new goroutine whenever the
+// client is idle. The writer (writeOutbox) copies the outbox to the socket and sends heart-beats. It has a goroutine
+// only while it has something to write. Only the writer writes STOMP frames to the socket.
 //
 // The backend's goroutines call the Deliver methods of a subscription and the completion callbacks of SENDs and acks.
 // Those only append to the outbox and wake the writer, so a slow client never blocks the backend. Work that must not
 // hold up the reader, such as the requeue after UNSUBSCRIBE, runs in runInBackground. The reader waits for that work
-// and for the writer before Serve returns.
+// and for the writer before the connection ends.
 //
 // # The lock
 //

@@ -10,6 +10,16 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
+// newBurst returns a burst of chunkCount chunks with 25 frames each.
+func newBurst(chunkCount int) *outbox.Burst {
+	const chunkSize = 16 << 10
+	var o outbox.Outbox[int]
+	for range chunkCount {
+		o.Commit(frame.Message, 25, o.Buffer(chunkSize)[:chunkSize])
+	}
+	return o.TakeBurst()
+}
+
 // BenchmarkCounting measures the cost of updating the metrics. It covers a received frame, a delivery, a write of 100
 // frames, and a stored SEND.
 func BenchmarkCounting(b *testing.B) {
@@ -31,10 +41,7 @@ func BenchmarkCounting(b *testing.B) {
 	})
 	b.Run("burst out", func(b *testing.B) {
 		var t traffic.Counters
-		burst := make([]outbox.Chunk, 4)
-		for i := range burst {
-			burst[i].Frames.Count(frame.Message, 25)
-		}
+		burst := newBurst(4)
 		for b.Loop() {
 			outbox.CountBurst(&t, burst)
 		}
@@ -50,7 +57,7 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
 	var counters traffic.Counters
-	burst := make([]outbox.Chunk, 2)
+	burst := newBurst(2)
 	if n := testing.AllocsPerRun(100, func() {
 		counters.CountReceived(frame.Send)
 		outbox.CountBurst(&counters, burst)

@@ -39,8 +39,11 @@ func (c *Conn) completeReceipt(slotNumber uint64, err error) {
 	c.mu.Lock()
 	c.receipts.Complete(slotNumber, err)
 	c.queueDueReceipts()
+	writerHasWork := !c.outbox.IsEmpty() || c.outbox.Closed
 	c.mu.Unlock()
-	c.wakeWriter()
+	if writerHasWork {
+		c.wakeWriter()
+	}
 }
 
 // queueDueReceipts pops the completed slots at the front of the receipt queue and appends their frames to the outbox.

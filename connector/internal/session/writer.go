@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"time"
 
@@ -16,67 +15,57 @@ import (
 // autoAck is an ack:auto delivery in the outbox, with the subscription that it belongs to.
 type autoAck = outbox.AutoAck[*subscription]
 
-// writeLoop writes the outbox to the socket until it is closed and empty, or the socket fails.
-func (c *Conn) writeLoop() {
+// heartbeat is what the server sends as a heart-beat. It must not be modified.
+var heartbeat = []byte{'\n'}
+
+// writeOutbox is the task of c.writer. It writes the outbox to the socket until the outbox is empty. It returns true if
+// nothing more will be written, because the outbox is closed or the socket has failed.
+func (c *Conn) writeOutbox() (isFinished bool) {
 	defer func() {
 		if p := recover(); p != nil {
 			c.log.Error("panic while writing to a connection", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			c.Abort()
+			isFinished = true
 		}
 	}()
-	var burst []outbox.Chunk
-	var buffers net.Buffers
-	lastWrite := time.Now()
 	for {
 		c.mu.Lock()
-		burst = c.outbox.TakeBurst(burst[:0])
-		closed := c.outbox.Closed
-		heartbeatInterval := c.heartbeatInterval
+		burst, closed, heartbeatInterval := c.outbox.TakeBurst(), c.outbox.Closed, c.heartbeatInterval
 		c.mu.Unlock()
-		if len(burst) == 0 {
-			if closed || !c.waitForOutput(heartbeatInterval, &lastWrite) {
-				return
-			}
-			continue
+		if burst == nil {
+			return closed || !c.keepAlive(heartbeatInterval)
 		}
-		buffers = buffers[:0]
-		for _, b := range burst {
-			buffers = append(buffers, b.Data)
+		if !c.write(burst.Buffers) {
+			return true
 		}
-		if err := c.writeStallGuard.Write(c.netConn, buffers); err != nil {
-			c.handleWriteError(err)
-			return
-		}
-		lastWrite = time.Now()
-		c.afterWrite(burst, lastWrite)
-		clear(burst)
+		c.afterWrite(burst, c.lastWriteAt)
 	}
 }
 
-// waitForOutput blocks until the writer is woken. After half the heart-beat interval without a write, it sends a
-// heart-beat instead (STOMP 1.2, Heart-beating). It returns false if that write failed.
-func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Time) bool {
+// keepAlive sends a heart-beat after half the heart-beat interval without a write (STOMP 1.2, Heart-beating), and
+// schedules the writer for the next one. It returns false if the write failed.
+func (c *Conn) keepAlive(heartbeatInterval time.Duration) bool {
 	if heartbeatInterval == 0 {
-		<-c.writerWakeup
-		// Yield so that other goroutines can add more messages to the outbox. One write then carries many messages.
-		runtime.Gosched()
 		return true
 	}
-	timer := time.NewTimer(time.Until(lastWrite.Add(heartbeatInterval / 2)))
-	defer timer.Stop()
-	select {
-	case <-c.writerWakeup:
-		// Yield so that other goroutines can add more messages to the outbox. One write then carries many messages.
-		runtime.Gosched()
-		return true
-	case <-timer.C:
+	if time.Since(c.lastWriteAt) >= heartbeatInterval/2 {
+		c.heartbeatBuffers[0] = heartbeat
+		if !c.write(c.heartbeatBuffers[:]) {
+			return false
+		}
+		c.traffic.BytesOut.Add(1)
 	}
-	if err := c.writeStallGuard.Write(c.netConn, net.Buffers{{'\n'}}); err != nil {
+	c.writer.WakeAfter(heartbeatInterval/2 - time.Since(c.lastWriteAt))
+	return true
+}
+
+// write writes buffers to the socket and reports whether that succeeded.
+func (c *Conn) write(buffers net.Buffers) bool {
+	if err := c.writeStallGuard.Write(c.netConn, buffers); err != nil {
 		c.handleWriteError(err)
 		return false
 	}
-	c.traffic.BytesOut.Add(1)
-	*lastWrite = time.Now()
+	c.lastWriteAt = time.Now()
 	return true
 }
 
@@ -111,7 +100,7 @@ func (c *Conn) abortStalledConn() {
 
 // afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
 // deliveries in the batch and wakes the pull subscriptions.
-func (c *Conn) afterWrite(burst []outbox.Chunk, writtenAt time.Time) {
+func (c *Conn) afterWrite(burst *outbox.Burst, writtenAt time.Time) {
 	outbox.CountBurst(&c.traffic, burst)
 	c.mu.Lock()
 	autoAcks := c.outbox.MarkWritten(burst, writtenAt)

@@ -1,9 +1,12 @@
 package socket
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"net"
 	"os"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,9 +17,12 @@ import (
 )
 
 const (
-	// baseBufferSize is the buffer size that a decoder always has. It does not count against the memory budget.
+	// baseBufferSize is the buffer size that a decoder starts with. It does not count against the memory budget.
 	baseBufferSize = 4 << 10
-	// bufferShrinkDelay is the time without input after which the decoder frees its spare buffer capacity.
+	// idleDelay is the time without input after which the decoder releases its buffer. It is short, so that clients
+	// that connect at the same time do not all hold a buffer at once.
+	idleDelay = 100 * time.Millisecond
+	// bufferShrinkDelay replaces idleDelay for a buffer that has grown, which is more expensive to replace.
 	bufferShrinkDelay = time.Second
 )
 
@@ -36,10 +42,19 @@ type Reader struct {
 	FrameComplete   bool          // a frame was completed since the last read
 	deadlineGrace   listen.DeadlineGrace
 	postponed       func() // see RunBeforeNextRead; nil if there is none
+	idle            idleState
 
 	mu               sync.Mutex
 	interrupted      bool // guarded by mu
 	isDoneChanClosed bool // guarded by mu
+}
+
+// idleState is the state of Reader.WaitForInput.
+type idleState struct {
+	resume     func()
+	buffer     [30]byte
+	start, end uint8 // buffer[start:end] has been read from the socket, but not returned by Read
+	err        error // the error that ended the wait; Read returns it after the bytes
 }
 
 var _ frame.MemoryLimiter = (*Reader)(nil)
@@ -73,13 +88,73 @@ func (r *Reader) RunBeforeNextRead(f func()) {
 	r.postponed = f
 }
 
-// Read implements io.Reader.
+// WaitForInput returns at once, and calls resume on a new goroutine when Read has more to return than heart-beats. That
+// includes errors, such as the heart-beat timeout. Call it after the decoder has returned frame.ErrIdle.
+//
+// The new goroutine takes over as the connection's reader, so the caller must not use r afterwards. The purpose is to
+// let the caller's goroutine exit, because its stack has grown while it handled frames.
+func (r *Reader) WaitForInput(resume func()) {
+	r.idle.resume = resume
+	go r.waitForInput()
+}
+
+// waitForInput and the functions that it calls must have small stack frames. A goroutine keeps its initial stack of 2
+// KiB only if it uses about half of that, and new goroutines get a larger stack if the average goroutine uses more.
+func (r *Reader) waitForInput() {
+	r.readWhileIdle()
+	if r.hasOnlyHeartbeats() {
+		go r.waitForInput() // Reading may have grown this stack, for example to decrypt.
+		return
+	}
+	r.idle.resume()
+}
+
+// readWhileIdle reads from the socket into r.idle.
+func (r *Reader) readWhileIdle() {
+	defer r.recoverWhileIdle()
+	r.idle.start, r.idle.end = 0, 0
+	n, err := r.readWithDeadline(r.idle.buffer[:], false)
+	r.recordRead(n)
+	r.idle.end, r.idle.err = uint8(n), err // n is at most the size of the buffer.
+}
+
+// recoverWhileIdle turns a panic of the transport into a read error, which closes only this connection.
+func (r *Reader) recoverWhileIdle() {
+	if p := recover(); p != nil {
+		r.idle.err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+	}
+}
+
+// hasOnlyHeartbeats reports whether readWhileIdle has read nothing but line ends. It returns false if they fill the
+// buffer, because the decoder skips a flood of them with fewer reads.
+func (r *Reader) hasOnlyHeartbeats() bool {
+	input := r.idle.buffer[:r.idle.end]
+	if r.idle.err != nil || len(input) == 0 || len(input) == len(r.idle.buffer) {
+		return false
+	}
+	return bytes.Count(input, []byte("\n"))+bytes.Count(input, []byte("\r\n")) == len(input)
+}
+
+// Read implements io.Reader. It returns frame.ErrIdle once for each pause in the input.
 func (r *Reader) Read(p []byte) (int, error) {
 	r.RunBeforeNextRead(nil)
-	n, err := r.readWithDeadline(p)
-	if errors.Is(err, frame.ErrIdle) {
-		return 0, err
+	if r.idle.start < r.idle.end {
+		n := copy(p, r.idle.buffer[r.idle.start:r.idle.end])
+		r.idle.start += uint8(n) // n is at most the size of the buffer.
+		return n, nil
 	}
+	if r.idle.err != nil {
+		return 0, r.idle.err
+	}
+	n, err := r.readWithDeadline(p, true)
+	if !errors.Is(err, frame.ErrIdle) {
+		r.recordRead(n)
+	}
+	return n, err
+}
+
+// recordRead ends the current wait for input, and counts n bytes.
+func (r *Reader) recordRead(n int) {
 	r.waitingSince = time.Time{}
 	if r.ConnectDeadline.IsZero() {
 		r.deadlineGrace = listen.DeadlineGrace{}
@@ -89,14 +164,13 @@ func (r *Reader) Read(p []byte) (int, error) {
 	r.bytesIn.Add(uint64(n))
 	r.memory.recordRead(n, r.FrameComplete)
 	r.FrameComplete = false
-	return n, err
 }
 
-// readWithDeadline reads until input arrives or the deadline passes. It returns frame.ErrIdle when the decoder should
-// shrink its buffer.
-func (r *Reader) readWithDeadline(p []byte) (int, error) {
+// readWithDeadline reads until input arrives or the deadline passes. If reportsIdle is true, it returns frame.ErrIdle
+// when the decoder should release memory.
+func (r *Reader) readWithDeadline(p []byte, reportsIdle bool) (int, error) {
 	for {
-		deadline, isBufferShrinkDeadline, err := r.setDeadline()
+		deadline, isIdleDeadline, err := r.setDeadline(reportsIdle)
 		if err != nil {
 			return 0, err
 		}
@@ -106,7 +180,7 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 		switch {
 		case n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || r.IsInterrupted():
 			return n, err
-		case isBufferShrinkDeadline:
+		case isIdleDeadline:
 			return 0, frame.ErrIdle
 		case !r.extendDeadline(deadline):
 			return 0, err
@@ -127,28 +201,41 @@ func (r *Reader) extendDeadline(deadline time.Time) bool {
 	return extension > 0
 }
 
-// setDeadline sets the deadline for the next read. If isBufferShrinkDeadline is true, that deadline is not a timeout.
-// It only signals that the decoder should shrink its buffer.
-func (r *Reader) setDeadline() (deadline time.Time, isBufferShrinkDeadline bool, err error) {
-	now := time.Now()
-	isNewWait := r.waitingSince.IsZero()
-	if isNewWait {
-		r.waitingSince = now
-	}
-	deadline = r.ConnectDeadline
-	if deadline.IsZero() && r.IdleTimeout > 0 {
-		deadline = r.waitingSince.Add(r.IdleTimeout)
-	}
-	shrinkBufferAt := now.Add(bufferShrinkDelay)
-	if isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkBufferAt.Before(deadline)) {
-		isBufferShrinkDeadline, deadline = true, shrinkBufferAt
-	}
+// setDeadline sets the deadline for the next read. If isIdleDeadline is true, that deadline is not a timeout. It only
+// signals that the decoder should release memory.
+func (r *Reader) setDeadline(reportsIdle bool) (deadline time.Time, isIdleDeadline bool, err error) {
+	deadline, isIdleDeadline = r.nextDeadline(reportsIdle)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.interrupted {
 		return deadline, false, os.ErrDeadlineExceeded
 	}
-	return deadline, isBufferShrinkDeadline, r.conn.SetReadDeadline(deadline)
+	return deadline, isIdleDeadline, r.conn.SetReadDeadline(deadline)
+}
+
+// nextDeadline returns the results of setDeadline. It also starts a wait for input if there is none.
+func (r *Reader) nextDeadline(reportsIdle bool) (deadline time.Time, isIdleDeadline bool) {
+	isNewWait := r.waitingSince.IsZero()
+	if isNewWait {
+		r.waitingSince = time.Now()
+	}
+	deadline = r.ConnectDeadline
+	if deadline.IsZero() && r.IdleTimeout > 0 {
+		deadline = r.waitingSince.Add(r.IdleTimeout)
+	}
+	delay := idleDelay
+	switch {
+	case !isNewWait || !reportsIdle:
+		return deadline, false
+	case r.BufferSize > baseBufferSize:
+		delay = bufferShrinkDelay
+	case !r.ConnectDeadline.IsZero():
+		return deadline, false // The read may include a TLS handshake, which does not survive an expired deadline.
+	}
+	if idleAt := r.waitingSince.Add(delay); deadline.IsZero() || idleAt.Before(deadline) {
+		return idleAt, true
+	}
+	return deadline, false
 }
 
 // Interrupt makes the current read and all later reads fail.

@@ -130,14 +130,14 @@ func (tc *memoryCase) run(t *testing.T) {
 	// The first request for metrics allocates memory that is never freed. Make that request now, so that the memory is
 	// part of the baseline.
 	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes")
-	baselineHeapBytes := liveHeapBytes()
+	baselineHeapBytes := tc.measureHeap(t, srv, clients, tc.inputInsteadOfLogin != "")
 	if tc.limitConfigKey == "connections" {
 		baselineHeapBytes = heapWithoutClients
 	}
 	forEachClient(tc.reachLimit)
 	forEachClient(tc.topUp)
 	tc.sendFromAll(t, srv, clients, tc.inputUpToLimit)
-	bytesPerClient := (liveHeapBytes() - baselineHeapBytes) / clientCount
+	bytesPerClient := (tc.measureHeap(t, srv, clients, tc.inputUpToLimit != "") - baselineHeapBytes) / clientCount
 	t.Logf("%d bytes, of at most %d", bytesPerClient, tc.maxHeapBytesPerClient)
 	if bytesPerClient > tc.maxHeapBytesPerClient+unrelatedAllocBytes {
 		t.Errorf("a client at the limit takes %d bytes, want at most %d", bytesPerClient, tc.maxHeapBytesPerClient)
@@ -159,6 +159,17 @@ func (tc *memoryCase) run(t *testing.T) {
 	if retainedBytes := (liveHeapBytes() - baselineHeapBytes) / clientCount; retainedBytes > tc.maxRetainedBytes+allowedExcessBytes {
 		t.Errorf("%d bytes per client are still in use", retainedBytes)
 	}
+}
+
+// measureHeap returns liveHeapBytes while every connection has a read buffer. A connection releases its buffer after a
+// pause between frames, so clients that are not inside a frame pause inside a heart-beat.
+func (tc *memoryCase) measureHeap(t *testing.T, srv *rig.Server, clients []*memoryClient, isInsideFrame bool) int {
+	t.Helper()
+	if !isInsideFrame {
+		tc.sendFromAll(t, srv, clients, "\r")
+		defer tc.sendFromAll(t, srv, clients, "\n")
+	}
+	return liveHeapBytes()
 }
 
 // sendFromAll sends data from every client and waits until the server has read all of it.

@@ -8,7 +8,7 @@ package test
 // connector imports connector itself, so a session cannot reach the Server.
 var allowedImports = map[string][]string{
 	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/localtoken", "connector/logqueue"},
-	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame"},
+	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame", "internal/stompws"},
 	"cmd/natstomp/internal/command/admin": {
 		"authz", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector/localtoken",
 	},
@@ -55,7 +55,7 @@ var allowedImports = map[string][]string{
 		"router/compat",
 		"bridge/replay",
 	},
-	"connector/internal/listen": {"connector/internal/pending"},
+	"connector/internal/listen": {"connector/internal/pending", "internal/stompws"},
 	"connector/internal/operator": {
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
@@ -200,11 +200,9 @@ var allowedImportersByLibrary = map[string][]string{
 	},
 	"go.opentelemetry.io/otel/sdk":       {"cmd/natstomp"},
 	"go.opentelemetry.io/otel/exporters": {"cmd/natstomp"},
-	"github.com/coder/websocket": {
-		"cmd/natstomp/internal/client", "connector/internal/listen",
-	},
-	"github.com/pires/go-proxyproto": {"connector/internal/listen"},
-	"github.com/fsnotify/fsnotify":   {"authz"},
+	"github.com/gobwas/ws":               {"internal/stompws"},
+	"github.com/pires/go-proxyproto":     {"connector/internal/listen"},
+	"github.com/fsnotify/fsnotify":       {"authz"},
 	"github.com/cenkalti/backoff/v5": {
 		"bridge/broker", "cmd/natstomp/internal/command/policy", "connector",
 	},

@@ -89,7 +89,11 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 		}
 	case "websocket":
 		if s.checkAccepting(w) {
-			nc, err := upgrade(w, r, s.cfg.MaxWebSocketFrameBytes, id != "")
+			upgradeTransport := upgradeSockJS
+			if id == "" {
+				upgradeTransport = upgrade // The path /websocket carries plain STOMP.
+			}
+			nc, err := upgradeTransport(w, r, s.cfg.MaxWebSocketFrameBytes)
 			if err != nil {
 				return err
 			}
@@ -227,11 +231,11 @@ func (s *SockJS) pruneClosedSessions() {
 
 // IsSockJS reports whether nc is a SockJS session, on any transport.
 func IsSockJS(nc net.Conn) bool {
-	if ws, ok := nc.(*webSocket); ok {
-		return ws.sockJSDecoder != nil
+	switch nc.(type) {
+	case *sockJSWebSocket, *httpSession:
+		return true
 	}
-	_, ok := nc.(*httpSession)
-	return ok
+	return false
 }
 
 // TakeFirstSendRequest returns the first HTTP request in which the client of a SockJS session sent data. It returns nil

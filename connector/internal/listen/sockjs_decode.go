@@ -1,7 +1,6 @@
 package listen
 
 import (
-	"bufio"
 	"errors"
 	"io"
 	"strconv"
@@ -18,143 +17,196 @@ var (
 	errBrokenJSON = errors.New("broken JSON")
 )
 
-// payloadDecoder decodes the JSON strings in a SockJS payload as a stream. Unlike encoding/json, it never holds a whole
-// string in memory. Payloads therefore need no size limit of their own; the limits on STOMP frames are enough. It is
-// not safe for concurrent use.
+// payloadChunkBytes is the size of the chunks in which payloadDecoder reads and writes.
+const payloadChunkBytes = 4 << 10
+
+// payloadDecoder decodes the payloads of a session's HTTP requests. It is not safe for concurrent use.
 type payloadDecoder struct {
-	out         io.Writer
-	wroteOutput bool // whether any of the current payload has been written to out
+	out io.Writer
+	// wroteOutput is true if any of the current payload has been written to out. If the payload turns out to be
+	// invalid, it shows that a part has already been passed on.
+	wroteOutput bool
+	parser      payloadParser
+}
+
+// payloadBuffer is the working memory of payloadDecoder.decode.
+type payloadBuffer struct {
+	input  [payloadChunkBytes]byte
+	output []byte
+}
+
+// payloadBuffers is a pool of *payloadBuffer. With the pool, an idle session holds no buffers.
+var payloadBuffers = sync.Pool{New: func() any { return new(payloadBuffer) }}
+
+// decode reads one payload to its end and writes the decoded bytes to d.out. It returns errNoPayload for an empty
+// payload, and errBrokenJSON for an invalid or truncated one. Any other error comes from d.out.
+func (d *payloadDecoder) decode(payload io.Reader) error {
+	buf := payloadBuffers.Get().(*payloadBuffer)
+	defer payloadBuffers.Put(buf)
+	buf.output, d.wroteOutput = buf.output[:0], false
+	d.parser.reset()
+	for isAtEnd := false; !isAtEnd; {
+		n, err := payload.Read(buf.input[:])
+		isAtEnd = errors.Is(err, io.EOF)
+		if err != nil && !isAtEnd {
+			return errBrokenJSON
+		}
+		buf.output, err = d.parser.parse(buf.output, buf.input[:n])
+		if err == nil && isAtEnd {
+			err = d.parser.finish()
+		}
+		if err != nil {
+			return err
+		}
+		if len(buf.output) > payloadChunkBytes || isAtEnd && len(buf.output) > 0 {
+			d.wroteOutput = true
+			if _, err := d.out.Write(buf.output); err != nil {
+				return err
+			}
+			buf.output = buf.output[:0]
+		}
+	}
+	return nil
+}
+
+// payloadPosition says where a payloadParser is in the syntax of a payload.
+type payloadPosition uint8
+
+const (
+	atPayloadStart payloadPosition = iota
+	afterOpeningBracket
+	afterComma
+	inArrayElement
+	afterArrayElement
+	inSingleString // the payload is a string, not an array
+	atPayloadEnd
+)
+
+// payloadParser decodes the JSON strings in SockJS payloads, which may arrive in parts of any size. Unlike
+// encoding/json, it never holds a whole string in memory. Payloads therefore need no size limit of their own; the
+// limits on STOMP frames are enough. The zero value is ready to use.
+type payloadParser struct {
+	position   payloadPosition
+	partial    [len(`\u0000`)]byte // the start of the character or escape sequence in which the previous part ended
+	partialLen int
 	// highSurrogate is the first half of a UTF-16 surrogate pair whose second half has not arrived yet, or 0. It is
 	// kept between payloads, because clients may split a pair across messages.
 	highSurrogate rune
 }
 
-// Write implements io.Writer. It writes the decoded bytes p to d.out and sets d.wroteOutput. If the payload later turns
-// out to be invalid, that flag shows that a part of the payload has already been passed on. Write is called only by the
-// bufio.Writer that the decode method uses.
-func (d *payloadDecoder) Write(p []byte) (int, error) {
-	d.wroteOutput = true
-	return d.out.Write(p)
+// parse appends the decoded bytes of the next part of a payload to dst. It returns errBrokenJSON if they are invalid.
+func (p *payloadParser) parse(dst, part []byte) (_ []byte, err error) {
+	for len(part) > 0 && err == nil {
+		switch c := part[0]; {
+		case p.position != inArrayElement && p.position != inSingleString:
+			part, err = part[1:], p.parseDelimiter(c)
+		case p.partialLen > 0:
+			dst, part, err = p.parseChar(dst, part)
+		case c == '"':
+			part, err = part[1:], p.parseDelimiter(c)
+		case ' ' <= c && c < utf8.RuneSelf && c != '\\' && p.highSurrogate == 0: // a shortcut for plain ASCII
+			dst, part = append(dst, c), part[1:]
+		default:
+			dst, part, err = p.parseChar(dst, part)
+		}
+	}
+	return dst, err
 }
 
-// payloadBuffers is a pool of I/O buffers for payloadDecoder.decode. With the pool, an idle session holds no buffers.
-var payloadBuffers = sync.Pool{New: func() any { return bufio.NewReadWriter(bufio.NewReader(nil), bufio.NewWriter(nil)) }}
-
-// decode reads one payload to its end and writes the decoded bytes to d.out. It returns errNoPayload for an empty
-// payload, and errBrokenJSON for an invalid or truncated one. Any other error comes from d.out.
-func (d *payloadDecoder) decode(payload io.Reader) error {
-	buf := payloadBuffers.Get().(*bufio.ReadWriter)
-	buf.Reader.Reset(payload)
-	buf.Writer.Reset(d)
-	defer func() {
-		buf.Reader.Reset(nil)
-		buf.Writer.Reset(nil)
-		payloadBuffers.Put(buf)
-	}()
-	d.wroteOutput = false
-	firstByte, err := nextNonSpace(buf)
-	switch {
-	case errors.Is(err, io.EOF):
+// finish ends a payload. It returns errNoPayload if the payload was empty, and errBrokenJSON if it is incomplete.
+func (p *payloadParser) finish() error {
+	defer p.reset()
+	switch p.position {
+	case atPayloadStart:
 		return errNoPayload
-	case firstByte == '"':
-		err = d.decodeString(buf)
-	case firstByte == '[':
-		err = d.decodeArray(buf)
+	case atPayloadEnd:
+		return nil
+	}
+	return errBrokenJSON
+}
+
+// reset prepares the parser for a new payload.
+func (p *payloadParser) reset() { p.position, p.partialLen = atPayloadStart, 0 }
+
+// parseDelimiter handles a byte that is not part of a string's content.
+func (p *payloadParser) parseDelimiter(c byte) error {
+	switch at := p.position; {
+	case c == ' ', c == '\t', c == '\r', c == '\n':
+	case c == '"' && at == atPayloadStart:
+		p.position = inSingleString
+	case c == '[' && at == atPayloadStart:
+		p.position = afterOpeningBracket
+	case c == '"' && (at == afterOpeningBracket || at == afterComma):
+		p.position = inArrayElement
+	case c == '"' && at == inArrayElement:
+		p.position = afterArrayElement
+	case c == ',' && at == afterArrayElement:
+		p.position = afterComma
+	case c == '"' && at == inSingleString, c == ']' && (at == afterOpeningBracket || at == afterArrayElement):
+		p.position = atPayloadEnd
 	default:
-		err = errBrokenJSON
-	}
-	if err != nil {
-		return err
-	}
-	if _, err := nextNonSpace(buf); !errors.Is(err, io.EOF) {
 		return errBrokenJSON
 	}
-	return buf.Flush()
+	return nil
 }
 
-// nextNonSpace returns the next byte that is not white space, or 0 and an error.
-func nextNonSpace(buf *bufio.ReadWriter) (byte, error) {
-	for {
-		if c, err := buf.ReadByte(); c != ' ' && c != '\t' && c != '\r' && c != '\n' {
-			return c, err
-		}
+// parseChar decodes the character that starts in p.partial or else in part, and appends it to dst. It returns dst and
+// the rest of part. If the character is incomplete, it stays in p.partial.
+func (p *payloadParser) parseChar(dst, part []byte) (_, rest []byte, err error) {
+	available := p.partialLen + copy(p.partial[p.partialLen:], part)
+	r, size, err := decodeChar(p.partial[:available])
+	switch {
+	case size == 0:
+		p.partialLen = available
+		return dst, nil, err
+	case size < p.partialLen: // The first of several bytes has turned out to be invalid UTF-8.
+		p.partialLen = copy(p.partial[:], p.partial[size:p.partialLen])
+	default:
+		part, p.partialLen = part[size-p.partialLen:], 0
 	}
+	return p.appendRune(dst, r), part, nil
 }
 
-// decodeArray decodes an array of strings after its opening bracket.
-func (d *payloadDecoder) decodeArray(buf *bufio.ReadWriter) error {
-	for isFirstElement := true; ; isFirstElement = false {
-		// The error needs no check. After a read error c is 0, which the code below rejects as broken JSON.
-		c, _ := nextNonSpace(buf)
-		if c == ']' {
-			return nil
+// decodeChar decodes the character or escape sequence (RFC 8259, 7) at the start of b. The size is 0 if that is
+// incomplete, and after an error. A byte that is not valid UTF-8 is decoded as U+FFFD.
+func decodeChar(b []byte) (r rune, size int, err error) {
+	const unicodeEscapeLen = len(`\u0000`)
+	switch {
+	case b[0] < ' ':
+		return 0, 0, errBrokenJSON
+	case b[0] != '\\' && utf8.FullRune(b):
+		r, size = utf8.DecodeRune(b)
+		return r, size, nil
+	case b[0] != '\\', len(b) == 1, b[1] == 'u' && len(b) < unicodeEscapeLen:
+		return 0, 0, nil
+	case b[1] == 'u':
+		n, err := strconv.ParseUint(string(b[2:unicodeEscapeLen]), 16, 16)
+		if err != nil {
+			return 0, 0, errBrokenJSON
 		}
-		if !isFirstElement {
-			if c != ',' {
-				return errBrokenJSON
-			}
-			c, _ = nextNonSpace(buf)
-		}
-		if c != '"' {
-			return errBrokenJSON
-		}
-		if err := d.decodeString(buf); err != nil {
-			return err
-		}
+		return rune(n), unicodeEscapeLen, nil
 	}
+	if i := strings.IndexByte(`"\/bfnrt`, b[1]); i >= 0 {
+		return rune("\"\\/\b\f\n\r\t"[i]), 2, nil
+	}
+	return 0, 0, errBrokenJSON
 }
 
-// decodeString decodes a string after its opening quote.
-func (d *payloadDecoder) decodeString(buf *bufio.ReadWriter) error {
-	for {
-		r, _, err := buf.ReadRune()
-		switch {
-		case err != nil, r < ' ':
-			return errBrokenJSON
-		case r == '"':
-			return nil
-		case r == '\\':
-			if r, err = decodeEscape(buf); err != nil {
-				return errBrokenJSON
-			}
-		}
-		if err := d.writeRune(buf, r); err != nil {
-			return err
-		}
-	}
-}
-
-// decodeEscape decodes an escape sequence after its backslash (RFC 8259, 7).
-func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
-	// The error needs no check. After a read error c is 0, which the code below rejects as an invalid escape.
-	c, _ := buf.ReadByte()
-	if i := strings.IndexByte(`"\/bfnrt`, c); i >= 0 {
-		return rune("\"\\/\b\f\n\r\t"[i]), nil
-	}
-	digits, err := buf.Peek(4)
-	if c != 'u' || err != nil {
-		return 0, errBrokenJSON
-	}
-	n, err := strconv.ParseUint(string(digits), 16, 16)
-	_, _ = buf.Discard(len(digits)) // Discard cannot fail, because Peek has buffered these bytes.
-	return rune(n), err
-}
-
-// writeRune writes r to buf as UTF-8. It combines the two halves of a UTF-16 surrogate pair into one character, and
+// appendRune appends r to dst as UTF-8. It combines the two halves of a UTF-16 surrogate pair into one character, and
 // replaces an unpaired half with U+FFFD. A browser makes the same replacement when it computes content-length, so that
 // header stays correct.
-func (d *payloadDecoder) writeRune(buf *bufio.ReadWriter, r rune) error {
-	if highSurrogate := d.highSurrogate; highSurrogate != 0 {
-		d.highSurrogate = 0
+func (p *payloadParser) appendRune(dst []byte, r rune) []byte {
+	if highSurrogate := p.highSurrogate; highSurrogate != 0 {
+		p.highSurrogate = 0
 		combinedRune := utf16.DecodeRune(highSurrogate, r)
-		if _, err := buf.WriteRune(combinedRune); err != nil || combinedRune != utf8.RuneError {
-			return err
+		dst = utf8.AppendRune(dst, combinedRune)
+		if combinedRune != utf8.RuneError {
+			return dst
 		}
 	}
 	if 0xd800 <= r && r < 0xdc00 {
-		d.highSurrogate = r
-		return nil
+		p.highSurrogate = r
+		return dst
 	}
-	_, err := buf.WriteRune(r)
-	return err
+	return utf8.AppendRune(dst, r)
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/internal/stompws"
 )
 
 // These are the two SockJS frames that have no payload. The other two kinds are message frames, written as
@@ -14,6 +16,12 @@ import (
 const (
 	openFrame      = "o"
 	heartbeatFrame = "h"
+)
+
+// SockJS close frames use the status codes of WebSocket (RFC 6455, 7.4.1).
+const (
+	closeCodeNormal        = 1000
+	closeCodeProtocolError = 1002
 )
 
 const (
@@ -37,7 +45,7 @@ func closeFrame(code int, reason string) string {
 func encodeMessages(frames []byte, emit func(chunk []byte, isLast bool) error) error {
 	b := append(make([]byte, 0, min(len(frames), encodedChunkBytes)+64), `a["`...)
 	for {
-		n := firstFrameLen(frames)
+		n := stompws.FirstFrameLen(frames)
 		for text := toTextFrame(frames[:n]); len(text) > 0; {
 			r, size := utf8.DecodeRune(text)
 			b, text = appendQuoted(b, r), text[size:]
@@ -74,7 +82,7 @@ func appendQuoted(b []byte, r rune) []byte {
 // as base64 and marked with a content-transfer-encoding header. Treating such a body as an error would let one
 // publisher disconnect all SockJS subscribers with a binary message.
 func toTextFrame(frame []byte) []byte {
-	const frameTerminator, encodingHeaderPrefix = "\x00\n", "content-transfer-encoding:"
+	const frameTerminator, lengthHeaderPrefix, encodingHeaderPrefix = "\x00\n", "content-length:", "content-transfer-encoding:"
 	commandAndHeaders, body, _ := bytes.Cut(frame, []byte("\n\n"))
 	if utf8.Valid(body) {
 		return frame
@@ -82,10 +90,10 @@ func toTextFrame(frame []byte) []byte {
 	body = body[:len(body)-len(frameTerminator)]
 	var b []byte
 	for line := range bytes.Lines(frame[:len(commandAndHeaders)+1]) {
-		if !bytes.HasPrefix(line, contentLengthPrefix[1:]) && !bytes.HasPrefix(line, []byte(encodingHeaderPrefix)) {
+		if !bytes.HasPrefix(line, []byte(lengthHeaderPrefix)) && !bytes.HasPrefix(line, []byte(encodingHeaderPrefix)) {
 			b = append(b, line...)
 		}
 	}
-	b = fmt.Appendf(b, "%sbase64%s%d\n\n", encodingHeaderPrefix, contentLengthPrefix, base64.StdEncoding.EncodedLen(len(body)))
+	b = fmt.Appendf(b, "%sbase64\n%s%d\n\n", encodingHeaderPrefix, lengthHeaderPrefix, base64.StdEncoding.EncodedLen(len(body)))
 	return append(base64.StdEncoding.AppendEncode(b, body), frameTerminator...)
 }

@@ -11,8 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coder/websocket"
+	"github.com/natstomp/natstomp/internal/stompws"
 )
+
+// closeTimeout is how long a closing session waits for its client.
+const closeTimeout = time.Second
 
 // httpSession is a SockJS session on an HTTP transport, presented as a net.Conn. The client sends data in the bodies of
 // "sending" requests (xhr_send). It gets data in the responses to "receiving" requests (polling or streaming).
@@ -93,7 +96,7 @@ func (c *httpSession) Write(p []byte) (int, error) {
 		data = c.partialFrame
 	}
 	for n := 1; n > 0 && completeFramesLen < len(data); completeFramesLen += n {
-		n = firstFrameLen(data[completeFramesLen:])
+		n = stompws.FirstFrameLen(data[completeFramesLen:])
 	}
 	c.partialFrame = nil
 	if completeFramesLen > 0 {
@@ -217,7 +220,7 @@ func (c *httpSession) Close() error {
 	// open now. Or it had one earlier, and this call is the first to queue a close frame.
 	shouldWaitForClient := c.hadReceivingRequest && c.queuedCloseFrame == ""
 	shouldWaitForClient = shouldWaitForClient || c.receivingRequest != nil
-	c.queueCloseFrame(int(websocket.StatusNormalClosure), "")
+	c.queueCloseFrame(closeCodeNormal, "")
 	c.mu.Unlock()
 	if shouldWaitForClient {
 		select {
@@ -250,7 +253,7 @@ func (c *httpSession) abortLocked() {
 	if c.hasEnded() {
 		return
 	}
-	c.queueCloseFrame(int(websocket.StatusProtocolError), "Connection interrupted")
+	c.queueCloseFrame(closeCodeProtocolError, "Connection interrupted")
 	c.markEnded()
 	_ = c.pipeWriter.Close() // Closing a pipe never fails.
 	if c.receivingRequest != nil && !c.stallDeadline.IsZero() {

@@ -1,74 +1,69 @@
 package listen
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"io"
-	"slices"
+	"math"
+	"net"
+	"net/http"
 	"time"
 
-	"github.com/coder/websocket"
+	"github.com/natstomp/natstomp/internal/stompws"
 )
 
-// startSockJS sends the SockJS open frame and starts two goroutines: the read loop, and a goroutine that sends
-// heartbeats until the read loop ends.
-func (c *webSocket) startSockJS() {
-	c.sockJSDecoder = &payloadDecoder{out: c.pipeWriter}
-	c.writeControlFrame(openFrame)
-	readDone := make(chan struct{})
-	c.wg.Go(func() {
-		defer close(readDone)
-		c.readLoop()
-	})
-	c.wg.Go(func() {
-		ticker := time.NewTicker(heartbeatInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ticker.C:
-				c.writeControlFrame(heartbeatFrame)
-			case <-readDone:
-				return
-			}
-		}
-	})
+// sockJSWebSocket is a SockJS session on the websocket transport.
+type sockJSWebSocket struct {
+	*stompws.Conn
+	heartbeatTimer *time.Timer
 }
 
-// writeControlFrame sends a SockJS open, heartbeat or close frame.
-func (c *webSocket) writeControlFrame(frame string) {
-	_ = c.ws.Write(context.Background(), websocket.MessageText, []byte(frame)) // Read reports a broken connection.
-}
-
-// forwardSockJSMessage decodes a SockJS message into the pipe that Read reads from. An empty message is not an error on
-// a WebSocket.
-func (c *webSocket) forwardSockJSMessage(message io.Reader) error {
-	if err := c.sockJSDecoder.decode(message); !errors.Is(err, errNoPayload) {
-		return err
+// upgradeSockJS is like upgrade, but the messages of the connection are SockJS frames.
+func upgradeSockJS(w http.ResponseWriter, r *http.Request, maxFrameSize int) (net.Conn, error) {
+	ws, err := stompws.Upgrade(w, r, stompws.Options{MaxFrameSize: maxFrameSize, Codec: &sockJSCodec{}})
+	if err != nil {
+		return nil, err
 	}
-	return nil
+	ws.QueueText(openFrame)
+	c := &sockJSWebSocket{Conn: ws}
+	c.heartbeatTimer = time.AfterFunc(math.MaxInt64, c.sendHeartbeat) // Set the field before the timer can fire.
+	c.heartbeatTimer.Reset(heartbeatInterval)
+	return c, nil
 }
 
-// writeSockJSMessage sends a STOMP frame as a SockJS message.
-func (c *webSocket) writeSockJSMessage(ctx context.Context, frame []byte) error {
-	var w io.WriteCloser
-	return encodeMessages(frame, func(chunk []byte, isLast bool) (err error) {
-		if w == nil {
-			if isLast {
-				return c.writeMessage(ctx, websocket.MessageText, chunk)
-			}
-			if w, err = c.ws.Writer(ctx, websocket.MessageText); err != nil {
-				return err
-			}
-		}
-		for fragment := range slices.Chunk(chunk, cmp.Or(c.maxFrameSize, len(chunk))) {
-			if _, err := w.Write(fragment); err != nil {
-				return err
-			}
-		}
-		if isLast {
-			return w.Close()
-		}
-		return nil
-	})
+func (c *sockJSWebSocket) sendHeartbeat() {
+	if c.QueueText(heartbeatFrame) {
+		c.heartbeatTimer.Reset(heartbeatInterval)
+	}
+}
+
+// SendCloseFrame sends the code and the reason in a SockJS close frame, and then in a WebSocket close frame.
+func (c *sockJSWebSocket) SendCloseFrame(code int, reason string) {
+	c.heartbeatTimer.Stop()
+	c.QueueText(closeFrame(code, reason))
+	c.Conn.SendCloseFrame(code, reason)
+}
+
+// Close implements net.Conn.
+func (c *sockJSWebSocket) Close() error {
+	c.SendCloseFrame(closeCodeNormal, "")
+	return c.Conn.Close()
+}
+
+// sockJSCodec implements stompws.Codec.
+type sockJSCodec struct{ parser payloadParser }
+
+// Decode implements stompws.Codec. An empty message is not an error on a WebSocket.
+func (c *sockJSCodec) Decode(dst, part []byte, isLast bool) ([]byte, error) {
+	dst, err := c.parser.parse(dst, part)
+	if err != nil || !isLast {
+		return dst, err
+	}
+	if err := c.parser.finish(); !errors.Is(err, errNoPayload) {
+		return dst, err
+	}
+	return dst, nil
+}
+
+// Encode implements stompws.Codec.
+func (*sockJSCodec) Encode(frame []byte, emit func(part []byte, isLast bool) error) error {
+	return encodeMessages(frame, emit)
 }

@@ -80,8 +80,8 @@ func findStallDetector(nc net.Conn) stallDetector {
 		switch c := nc.(type) {
 		case stallDetector:
 			return c
-		case *webSocket:
-			nc = c.socket
+		case webSocket:
+			nc = c.NetConn()
 		case *tls.Conn:
 			nc = c.NetConn()
 		default:

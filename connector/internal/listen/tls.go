@@ -212,8 +212,8 @@ func TLSState(nc net.Conn) *tls.ConnectionState {
 		defer c.mu.Unlock()
 		return c.tlsState
 	}
-	if ws, ok := nc.(*webSocket); ok {
-		nc = ws.socket
+	if ws, ok := nc.(webSocket); ok {
+		nc = ws.NetConn()
 	}
 	tlsConn, ok := nc.(*tls.Conn)
 	if !ok {

@@ -36,7 +36,7 @@ func (g *StallGuard) Write(nc net.Conn, buffers net.Buffers) error {
 		if err != nil {
 			return err
 		}
-		n, err := buffers.WriteTo(nc)
+		n, err := writeBuffers(nc, &buffers)
 		switch {
 		case err == nil:
 			return nil
@@ -50,6 +50,15 @@ func (g *StallGuard) Write(nc net.Conn, buffers net.Buffers) error {
 			}
 		}
 	}
+}
+
+// writeBuffers writes buffers to nc with as few system calls as the transport allows. It removes the bytes that are
+// known to have been written from buffers, and returns their number.
+func writeBuffers(nc net.Conn, buffers *net.Buffers) (int64, error) {
+	if webSocket, ok := nc.(interface{ WriteBuffers(net.Buffers) error }); ok {
+		return 0, webSocket.WriteBuffers(*buffers) // After an error, the WebSocket fails all further writes.
+	}
+	return buffers.WriteTo(nc)
 }
 
 // setNextDeadline sets and returns the deadline for the next write. A non-zero timeoutOverride replaces the usual

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/internal/stompws"
 )
 
 // DialTimeout limits the time from the start of dialing until CONNECTED arrives.
@@ -105,7 +106,11 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 	case "tls":
 		return (&tls.Dialer{NetDialer: dialer, Config: t.tlsConfig}).DialContext(ctx, "tcp", t.URL.Host)
 	}
-	return dialWebSocket(ctx, t.URL.String(), t.tlsConfig)
+	webSocket, err := stompws.Dial(ctx, t.URL.String(), t.tlsConfig)
+	if err != nil {
+		return nil, err
+	}
+	return webSocket, nil
 }
 
 // handshake sends CONNECT and reads CONNECTED. It returns the interval at which to send heart-beats, or 0 for none.

@@ -1,14 +1,14 @@
-package listen
+package stompws
 
 import "bytes"
 
 // contentLengthPrefix is the start of a content-length header line, including the preceding newline.
 var contentLengthPrefix = []byte("\ncontent-length:")
 
-// firstFrameLen returns the length of the first STOMP frame in b, including its trailing newline, or 0 if the frame is
-// incomplete. It only needs to parse frames as this server writes them. A leading newline is a heart-beat and counts as
-// a frame of its own.
-func firstFrameLen(b []byte) int {
+// FirstFrameLen returns the length of the first STOMP frame in b, including its trailing newline, or 0 if the frame is
+// incomplete. b must not be empty. The function only parses frames as natstomp writes them: lines end in LF, and one LF
+// follows the NUL. A leading newline is a heart-beat and counts as a frame of its own.
+func FirstFrameLen(b []byte) int {
 	if b[0] == '\n' {
 		return 1
 	}

@@ -1,4 +1,4 @@
-package client
+package stompws_test
 
 import (
 	"context"
@@ -16,11 +16,16 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/internal/stompws"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// newWebSocketPair returns a connection from dialWebSocket and the server's end of it.
-func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
+func header(name, value string) frame.Header {
+	return frame.Header{Name: []byte(name), Value: []byte(value)}
+}
+
+// dialServer returns a connection from Dial and the server's end of it.
+func dialServer(t *testing.T) (net.Conn, *websocket.Conn) {
 	t.Helper()
 	acceptedConns := make(chan *websocket.Conn, 1)
 	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -32,7 +37,7 @@ func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
 		acceptedConns <- ws
 	}))
 	t.Cleanup(httpServer.Close)
-	conn, err := dialWebSocket(t.Context(), "ws"+strings.TrimPrefix(httpServer.URL, "http"), nil)
+	conn, err := stompws.Dial(t.Context(), "ws"+strings.TrimPrefix(httpServer.URL, "http"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,9 +52,9 @@ func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
 	return conn, serverConn
 }
 
-// TestWebSocketSendsOneFramePerMessage checks that each STOMP frame is sent as one WebSocket message, however the bytes
+// TestClientSendsOneFramePerMessage checks that each STOMP frame is sent as one WebSocket message, however the bytes
 // are split into Write calls. This matters for the bench command, whose buffered writer both joins and splits frames.
-func TestWebSocketSendsOneFramePerMessage(t *testing.T) {
+func TestClientSendsOneFramePerMessage(t *testing.T) {
 	t.Parallel()
 	encode := func(command frame.Command, body string, headers ...frame.Header) string {
 		return string(frame.Append(nil, frame.V12, &frame.Frame{Command: command, Headers: headers, Body: []byte(body)}))
@@ -58,18 +63,18 @@ func TestWebSocketSendsOneFramePerMessage(t *testing.T) {
 		messageType websocket.MessageType
 		data        string
 	}{
-		{websocket.MessageText, encode(frame.Connect, "", Header("host", "h"))},
+		{websocket.MessageText, encode(frame.Connect, "", header("host", "h"))},
 		{websocket.MessageText, "\n"},
-		{websocket.MessageBinary, encode(frame.Send, "\xff\x00\n\n\x00\n", Header("destination", "/topic/x"))},
-		{websocket.MessageText, encode(frame.Send, "\ncontent-length:99\n\n\u00e4", Header("x-content-length", "7"))},
-		{websocket.MessageText, encode(frame.Send, "", Header("x", "\ncontent-length:5"))},
+		{websocket.MessageBinary, encode(frame.Send, "\xff\x00\n\n\x00\n", header("destination", "/topic/x"))},
+		{websocket.MessageText, encode(frame.Send, "\ncontent-length:99\n\n\u00e4", header("x-content-length", "7"))},
+		{websocket.MessageText, encode(frame.Send, "", header("x", "\ncontent-length:5"))},
 		{websocket.MessageText, encode(frame.Disconnect, "")},
 	}
 	var stream []byte
 	for _, m := range messages {
 		stream = append(stream, m.data...)
 	}
-	conn, server := newWebSocketPair(t)
+	conn, server := dialServer(t)
 	for _, writeSize := range []int{1, 7, 50, len(stream)} {
 		for chunk := range slices.Chunk(stream, writeSize) {
 			if n, err := conn.Write(chunk); n != len(chunk) || err != nil {
@@ -86,16 +91,16 @@ func TestWebSocketSendsOneFramePerMessage(t *testing.T) {
 	}
 }
 
-// TestWebSocketReadsMessagesAsStream checks that Read joins text, binary, empty and large messages into one byte
+// TestClientReadsMessagesAsStream checks that Read joins text, binary, empty and large messages into one byte
 // stream. Read must return io.EOF at the end, no matter how the server closes the connection.
-func TestWebSocketReadsMessagesAsStream(t *testing.T) {
+func TestClientReadsMessagesAsStream(t *testing.T) {
 	t.Parallel()
 	for name, closeServer := range map[string]func(*websocket.Conn) error{
 		"normal closure": func(ws *websocket.Conn) error { return ws.Close(websocket.StatusNormalClosure, "") },
 		"error status":   func(ws *websocket.Conn) error { return ws.Close(websocket.StatusPolicyViolation, "no") },
 		"no handshake":   (*websocket.Conn).CloseNow,
 	} {
-		conn, server := newWebSocketPair(t)
+		conn, server := dialServer(t)
 		parts := []string{"MESS", "AGE\n\n\xff", "", strings.Repeat("x", 100<<10)}
 		// The server's write errors are ignored. If a write fails, the client reads too little and the test fails.
 		go func() {
@@ -112,10 +117,10 @@ func TestWebSocketReadsMessagesAsStream(t *testing.T) {
 	}
 }
 
-// TestWebSocketSurvivesReadDeadline checks that an expired read deadline fails the read but not the connection.
-func TestWebSocketSurvivesReadDeadline(t *testing.T) {
+// TestClientSurvivesReadDeadline checks that an expired read deadline fails the read but not the connection.
+func TestClientSurvivesReadDeadline(t *testing.T) {
 	t.Parallel()
-	conn, server := newWebSocketPair(t)
+	conn, server := dialServer(t)
 	buf := make([]byte, 1)
 	if err := conn.SetReadDeadline(time.Now()); err != nil {
 		t.Fatal(err)
@@ -131,10 +136,10 @@ func TestWebSocketSurvivesReadDeadline(t *testing.T) {
 	}
 }
 
-// TestWebSocketCloseHandshake checks that Close sends a close frame with status 1000, even if unread data is pending.
-func TestWebSocketCloseHandshake(t *testing.T) {
+// TestClientCloseHandshake checks that Close sends a close frame with status 1000, even if unread data is pending.
+func TestClientCloseHandshake(t *testing.T) {
 	t.Parallel()
-	conn, server := newWebSocketPair(t)
+	conn, server := dialServer(t)
 	if err := server.Write(t.Context(), websocket.MessageText, []byte("unread")); err != nil {
 		t.Fatal(err)
 	}
@@ -151,32 +156,31 @@ func TestWebSocketCloseHandshake(t *testing.T) {
 	}
 }
 
-// TestWebSocketCloseWithUnresponsiveServer checks that Close gives up if the server ignores the close frame.
-func TestWebSocketCloseWithUnresponsiveServer(t *testing.T) {
+// TestClientCloseWithUnresponsiveServer checks that Close gives up if the server ignores the close frame.
+func TestClientCloseWithUnresponsiveServer(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	conn, _ := newWebSocketPair(t)
+	conn, _ := dialServer(t)
 	start := time.Now()
 	if err := conn.Close(); err != nil {
 		t.Error(err)
 	}
-	// Close must give up well before the WebSocket library's own close timeout of 5 seconds.
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 3*closeHandshakeTimeout {
-		t.Errorf("Close took %v, want about %v", elapsed, closeHandshakeTimeout)
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 3*time.Second {
+		t.Errorf("Close took %v, want about 1s", elapsed)
 	}
 }
 
-func TestWebSocketDialErrors(t *testing.T) {
+func TestDialErrors(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
 	url := "ws" + strings.TrimPrefix(server.URL, "http")
-	if _, err := dialWebSocket(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
+	if _, err := stompws.Dial(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
 		t.Errorf("got %v, want an error with status 404", err)
 	}
 	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := dialWebSocket(canceledCtx, url, nil); err == nil {
+	if _, err := stompws.Dial(canceledCtx, url, nil); err == nil {
 		t.Error("canceled context: got no error")
 	}
 }

@@ -1,4 +1,4 @@
-package listen_test
+package stompws_test
 
 import (
 	"bufio"
@@ -17,7 +17,7 @@ import (
 	"github.com/coder/websocket"
 	"go.uber.org/goleak"
 
-	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/internal/stompws"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -25,7 +25,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // newWebSocketPair returns both ends of a new WebSocket connection.
-func newWebSocketPair(t *testing.T, subprotocols ...string) (server net.Conn, client *websocket.Conn) {
+func newWebSocketPair(t *testing.T, subprotocols ...string) (server *stompws.Conn, client *websocket.Conn) {
 	t.Helper()
 	url, conns := serveWebSocket(t, 0)
 	client, _, err := websocket.Dial(t.Context(), url, &websocket.DialOptions{Subprotocols: subprotocols})
@@ -38,16 +38,19 @@ func newWebSocketPair(t *testing.T, subprotocols ...string) (server net.Conn, cl
 
 // serveWebSocket starts a WebSocket server with the given maximum frame size. It returns the URL and a channel of
 // accepted connections.
-func serveWebSocket(t *testing.T, maxFrameSize int) (url string, conns <-chan net.Conn) {
+func serveWebSocket(t *testing.T, maxFrameSize int) (url string, conns <-chan *stompws.Conn) {
 	t.Helper()
-	upgradedConns := make(chan net.Conn, 1)
+	upgradedConns := make(chan *stompws.Conn, 1)
 	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		nc, err := listen.Upgrade(w, r, listen.Origins{}, maxFrameSize)
+		nc, err := stompws.Upgrade(w, r, stompws.Options{MaxFrameSize: maxFrameSize})
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		t.Cleanup(func() { _ = nc.Close() })
+		t.Cleanup(func() {
+			_ = nc.Abort()
+			_ = nc.Close()
+		})
 		upgradedConns <- nc
 	}))
 	t.Cleanup(h.Close)
@@ -261,7 +264,7 @@ func TestCloseSendsNormalClosure(t *testing.T) {
 func TestCloseReason(t *testing.T) {
 	t.Parallel()
 	server, client := newWebSocketPair(t)
-	server.(interface{ SendCloseFrame(int, string) }).SendCloseFrame(1001, strings.Repeat("ü", 100))
+	server.SendCloseFrame(1001, strings.Repeat("ü", 100))
 	_, _, err := client.Read(t.Context())
 	var ce websocket.CloseError
 	if !errors.As(err, &ce) || ce.Code != websocket.StatusGoingAway || ce.Reason != strings.Repeat("ü", 61) {
@@ -292,7 +295,7 @@ func TestClosedReturnsPeerReason(t *testing.T) {
 		if _, err := io.Copy(io.Discard, server); err != nil {
 			t.Error(err)
 		}
-		code, text := server.(interface{ PeerCloseReason() (int, string) }).PeerCloseReason()
+		code, text := server.PeerCloseReason()
 		if code != 1009 || text != "Max frame length of 65536 has been exceeded." {
 			t.Errorf("within a message: %t: got %d %q", midMessage, code, text)
 		}
@@ -325,87 +328,10 @@ func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
 func TestAbort(t *testing.T) {
 	t.Parallel()
 	server, client := newWebSocketPair(t)
-	if err := server.(interface{ Abort() error }).Abort(); err != nil {
+	if err := server.Abort(); err != nil {
 		t.Error(err)
 	}
 	if _, _, err := client.Read(t.Context()); err == nil {
 		t.Error("the client read a message")
-	}
-}
-
-func TestOrigins(t *testing.T) {
-	t.Parallel()
-	loopbackAddr, publicAddr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
-	for _, tt := range []struct {
-		name           string
-		localAddr      net.Addr
-		host           string
-		origin         string
-		allowedOrigins []string
-		wantAllowed    bool
-	}{
-		{"no origin", publicAddr, "stomp.example.org", "", []string{"https://a.example"}, true},
-		{"loopback page, loopback listener", loopbackAddr, "127.0.0.1:15674", "http://localhost:3000", nil, true},
-		{"IPv6 loopback page", loopbackAddr, "127.0.0.1:15674", "http://[::1]:3000", nil, true},
-		{"name pointed at loopback", loopbackAddr, "evil.example:15674", "http://evil.example:15674", nil, false},
-		{"foreign page, loopback listener", loopbackAddr, "127.0.0.1:15674", "https://evil.example", nil, false},
-		{"own host", publicAddr, "stomp.example.org", "https://stomp.example.org", nil, true},
-		{"own host, other port", publicAddr, "stomp.example.org", "https://stomp.example.org:8443", nil, false},
-		{"foreign page", publicAddr, "stomp.example.org", "https://evil.example", nil, false},
-		{"null", loopbackAddr, "127.0.0.1", "null", nil, false},
-		{"listed", publicAddr, "x", "https://a.example", []string{"https://a.example"}, true},
-		{"listed with slash and case", publicAddr, "x", "https://a.example", []string{"https://A.example/"}, true},
-		{"suffix trick", publicAddr, "x", "https://a.example.evil.org", []string{"https://a.example"}, false},
-		{"scheme counts", publicAddr, "x", "http://a.example", []string{"https://a.example"}, false},
-		{"list excludes own host", publicAddr, "x", "http://x", []string{"https://a.example"}, false},
-		{"any", publicAddr, "x", "null", []string{"*"}, true},
-	} {
-		r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
-		r.Host = tt.host
-		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, tt.localAddr))
-		if tt.origin != "" {
-			r.Header.Set("Origin", tt.origin)
-		}
-		if got := (listen.Origins{List: tt.allowedOrigins}).IsAllowed(r); got != tt.wantAllowed {
-			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
-		}
-	}
-}
-
-func TestSameHostIgnoresThePort(t *testing.T) {
-	t.Parallel()
-	loopbackAddr, publicAddr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
-	for _, tt := range []struct {
-		name         string
-		localAddr    net.Addr
-		host, origin string
-		wantAllowed  bool
-	}{
-		{"other port", publicAddr, "stomp.example.org:15674", "http://Stomp.example.org:3000", true},
-		{"default port", publicAddr, "stomp.example.org:15674", "https://stomp.example.org", true},
-		{"IPv6 without a port", publicAddr, "[2001:db8::1]", "http://[2001:db8::1]:3000", true},
-		{"forwarded port", publicAddr, "127.0.0.1:15674", "http://localhost:3000", true},
-		{"foreign page, forwarded port", publicAddr, "localhost:15674", "http://evil.example:15674", false},
-		{"loopback page, remote listener", publicAddr, "stomp.example.org", "http://localhost:3000", false},
-		{"subdomain", publicAddr, "example.org", "https://evil.example.org", false},
-		{"name pointed at loopback", loopbackAddr, "evil.example:15674", "http://evil.example", false},
-		{"null", publicAddr, "", "null", false},
-	} {
-		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, tt.localAddr), http.MethodGet, "/stomp", nil)
-		r.Host = tt.host
-		r.Header.Set("Origin", tt.origin)
-		if got := (listen.Origins{Default: listen.SameHost}).IsAllowed(r); got != tt.wantAllowed {
-			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
-		}
-	}
-}
-
-func TestRefusedOriginGets403(t *testing.T) {
-	t.Parallel()
-	r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
-	r.Header.Set("Origin", "https://evil.example")
-	w := httptest.NewRecorder()
-	if _, err := listen.Upgrade(w, r, listen.Origins{}, 0); err == nil || w.Code != http.StatusForbidden {
-		t.Errorf("got %d, %v", w.Code, err)
 	}
 }

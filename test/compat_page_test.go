@@ -98,8 +98,9 @@ func formatCells(rule *compat.Rule) string {
 
 // scopeNames holds the names of the situations, in the order of their bits.
 var scopeNames = []string{
-	"topic", "durable", "replay", "bound consumer", "queue", "bound queue", "virtual topic", "browser", "responder", "reply", "temporary", "user",
-	"topic", "topic store", "queue", "bound queue", "request",
+	"topic", "durable", "replay", "bound consumer", "queue", "bound queue", "session queue", "virtual topic", "browser", "responder",
+	"reply", "temporary", "user",
+	"topic", "topic store", "queue", "bound queue", "session queue", "request",
 	"CONNECT", "UNSUBSCRIBE", "NACK", "MESSAGE",
 }
 

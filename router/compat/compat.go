@@ -67,13 +67,16 @@ const (
 	Subscribe = SendTopic - 1
 	Send      = SendTopic | SendTopicStore | SendQueue | SendBoundQueue | SendSessionQueue | SendRequest
 
+	// subscribeSharedQueue is every consumer of a queue that can have several consumers.
+	subscribeSharedQueue = SubscribeQueue | SubscribeBoundQueue | SubscribeVirtualTopic
 	// subscribeAnyQueue is every consumer of a destination that starts with /queue.
-	subscribeAnyQueue = SubscribeQueue | SubscribeBoundQueue | SubscribeVirtualTopic
+	subscribeAnyQueue = subscribeSharedQueue | SubscribeSessionQueue
 	// subscribeAcked is every subscription whose acks reach JetStream.
 	subscribeAcked = subscribeAnyQueue | SubscribeDurable | SubscribeBoundConsumer
 	// subscribePrivate is every destination that belongs to one connection.
 	subscribePrivate = SubscribeReply | SubscribeTemporary
-	sendAnyQueue     = SendQueue | SendBoundQueue
+	sendSharedQueue  = SendQueue | SendBoundQueue
+	sendAnyQueue     = sendSharedQueue | SendSessionQueue
 )
 
 // Handling is what natstomp does with a header or destination.
@@ -138,6 +141,7 @@ var Headers = []Section{
 	{"Durable subscriptions", durableRules},
 	{"Replays and streams", replayRules},
 	{"Queue arguments", queueArgumentRules},
+	{"Session queues", sessionQueueRules},
 	{"Destination types", destinationTypeRules},
 	{"Other headers", []*Rule{OtherHeader}},
 }

@@ -17,7 +17,7 @@ var destinationTypeRules = []*Rule{
 }
 
 // Destinations lists the rows for destination forms and special names.
-var Destinations = slices.Concat(formRules, prefixRules, nameRules, []*Rule{sharedDeadLetterQueue, NoSharedDeadLetterQueue})
+var Destinations = slices.Concat(formRules, prefixRules, nameRules, []*Rule{sharedDeadLetterQueue, NoSharedDeadLetterQueue, ManySessionNames})
 
 // UnknownPrefix applies to a destination such as /topik/orders, which is often a typo.
 var UnknownPrefix = &Rule{

@@ -13,7 +13,7 @@ var dispatchRules = []*Rule{
 		Handling: Supported, Example: "a = 1", Text: "delivers only the messages that match",
 	},
 	{
-		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: subscribeAnyQueue | SubscribeBrowser, Handling: Supported, Example: "a = 1",
+		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: subscribeSharedQueue | SubscribeBrowser, Handling: Supported, Example: "a = 1",
 		Text: "delivers only the messages that match, and leaves the others in the queue",
 	},
 	{
@@ -49,14 +49,14 @@ var dispatchRules = []*Rule{
 	},
 
 	{
-		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: subscribeAnyQueue, Handling: Supported, OffValue: "false", Example: "true",
+		Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: subscribeSharedQueue, Handling: Supported, OffValue: "false", Example: "true",
 		Text: "one of the consumers with this header receives all messages, and another takes over when it leaves",
 	},
 	{Name: "x-single-active-consumer", Brokers: RabbitMQ, AliasOf: "activemq.exclusive"},
 	ExclusiveDeadLetterReader,
 
 	{
-		Name: "x-priority", Brokers: RabbitMQ, Scope: subscribeAnyQueue, Handling: Supported, Example: "5",
+		Name: "x-priority", Brokers: RabbitMQ, Scope: subscribeSharedQueue, Handling: Supported, Example: "5",
 		Text: "consumers with a higher value receive messages first; the default is 0, and the value may be negative",
 	},
 	{Name: "activemq.priority", Brokers: ActiveMQ, AliasOf: "x-priority"},
@@ -70,7 +70,7 @@ var dispatchRules = []*Rule{
 		Text: "makes a new queue deliver messages with a higher `priority` first; the value is the highest priority, up to 255",
 	},
 	{
-		Name: "x-max-priority", Brokers: RabbitMQ, Scope: subscribeAnyQueue, Handling: Supported, Example: "10",
+		Name: "x-max-priority", Brokers: RabbitMQ, Scope: subscribeSharedQueue, Handling: Supported, Example: "10",
 		Text: "works as on SEND, and also applies to an existing queue while it has consumers",
 	},
 	{
@@ -78,12 +78,12 @@ var dispatchRules = []*Rule{
 		Text: "a bound queue has no queue arguments, so set the header on SUBSCRIBE",
 	},
 	{
-		Name: "x-max-priority", Brokers: RabbitMQ, Scope: Subscribe | Send, Handling: Warned, OffValue: "0", Example: "10",
-		Text: "only the consumers of a queue receive messages in the order of their priority",
+		Name: "x-max-priority", Brokers: RabbitMQ, Scope: (Subscribe | Send) &^ usesSessionQueue, Handling: Warned,
+		OffValue: "0", Example: "10", Text: "only the consumers of a queue receive messages in the order of their priority",
 	},
 
 	{
-		Name: "JMSXGroupID", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue, Handling: Supported, Example: "g",
+		Name: "JMSXGroupID", Brokers: ActiveMQ | Artemis, Scope: sendSharedQueue, Handling: Supported, Example: "g",
 		Text: "one consumer at a time receives the messages with this value, in order",
 	},
 	{Name: "_AMQ_GROUP_ID", Brokers: Artemis, AliasOf: "JMSXGroupID"},
@@ -92,7 +92,7 @@ var dispatchRules = []*Rule{
 		Text: "message groups apply only to queues, including the queues of a virtual topic",
 	},
 	{
-		Name: "JMSXGroupSeq", Brokers: ActiveMQ | Artemis, Scope: sendAnyQueue, Handling: Supported, Values: []string{"-1"}, Example: "-1",
+		Name: "JMSXGroupSeq", Brokers: ActiveMQ | Artemis, Scope: sendSharedQueue, Handling: Supported, Values: []string{"-1"}, Example: "-1",
 		Text: "closes the message's group, so that its next message can go to another consumer",
 	},
 	{Name: "_AMQ_GROUP_SEQUENCE", Brokers: Artemis, AliasOf: "JMSXGroupSeq"},

@@ -33,7 +33,7 @@ var flowControlRules = []*Rule{
 	{Name: "x-ack-wait", Scope: subscribeAcked, Handling: Supported, Example: "60000", Text: "the ack timeout, in milliseconds"},
 	{
 		Name: "requeue", Brokers: RabbitMQ, Scope: Nack, Handling: Supported, Example: "false",
-		Text: "`true` redelivers the message, and `false` moves it to the dead-letter queue",
+		Text: "`true` redelivers the message, and `false` moves it to the dead-letter queue, or discards it from a session queue",
 	},
 	NackWithoutRedelivery,
 }

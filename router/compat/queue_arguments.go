@@ -5,7 +5,7 @@ import "slices"
 const (
 	// createsQueue is every frame that can create an ordinary queue.
 	createsQueue = SubscribeQueue | SendQueue
-	// usesOtherQueue is every other frame whose destination starts with /queue.
+	// usesOtherQueue is every other frame whose destination starts with /queue, except for those of session queues.
 	usesOtherQueue = SubscribeBrowser | SubscribeBoundQueue | SubscribeVirtualTopic | SendBoundQueue
 	usesAnyQueue   = createsQueue | usesOtherQueue
 )
@@ -95,7 +95,7 @@ var queueArgumentRules = slices.Concat(
 			Text: "there is one type of queue, and the server's settings decide whether it is replicated",
 		},
 		{
-			Name: "x-queue-name", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Warned, Example: "q",
+			Name: "x-queue-name", Brokers: RabbitMQ, Scope: subscribeAnyQueue | SubscribeBrowser, Handling: Warned, Example: "q",
 			Text: "the destination names the queue, as in RabbitMQ, so you can remove the header",
 		},
 		{

@@ -304,6 +304,12 @@ func invalidQueueCases() []invalidCase {
 		{"no dispatch window", func(c *connector.Config) { c.Queues.DispatchWindow = 0 }, wantErrorPaths("queues.dispatch_window")},
 		{"dispatch window", func(c *connector.Config) { c.Queues.DispatchWindow = 100_001 }, wantErrorPaths("queues.dispatch_window")},
 		{"dispatch memory", func(c *connector.Config) { c.Queues.DispatchMemory = 1<<20 - 1 }, wantErrorPaths("queues.dispatch_memory")},
+		{"session patterns", func(c *connector.Config) {
+			c.Queues.Sessions = []string{"*-user*", "*.*-user*", "s.>", "/queue/*-user*", "a-user**", "", "*-user*"}
+		}, wantErrorPaths("queues.sessions[3]", "queues.sessions[4]", "queues.sessions[5]", "queues.sessions[6]")},
+		{"session length", func(c *connector.Config) { c.Queues.SessionMaxLength = 0 }, wantErrorPaths("queues.session_max_length")},
+		{"session overflow", func(c *connector.Config) { c.Queues.SessionOverflow = "drop" }, wantErrorPaths("queues.session_overflow")},
+		{"session bytes", func(c *connector.Config) { c.Queues.SessionMaxBytes = 1<<20 - 1 }, wantErrorPaths("queues.session_max_bytes")},
 		{"setting with all fields invalid", withQueueSetting(connector.QueueSetting{Queue: "a", AckTimeout: -1, MaxDeliveries: -1, MaxBytes: 5, MaxAge: time.Millisecond, MaxLength: -1, MaxLengthBytes: -2, Overflow: "drop", Expires: -1}), wantErrorPaths(
 			settingPath+".ack_timeout", settingPath+".max_deliveries", settingPath+".max_bytes", settingPath+".max_age",
 			settingPath+".max_length", settingPath+".max_length_bytes", settingPath+".overflow", settingPath+".expires",

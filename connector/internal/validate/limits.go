@@ -22,6 +22,8 @@ const (
 	maxDispatchWindow = 100_000
 	// minDispatchMemory is the lower bound of queues.dispatch_memory.
 	minDispatchMemory config.Size = 1 << 20
+	// minSessionMaxBytes is the lower bound of queues.session_max_bytes.
+	minSessionMaxBytes config.Size = 1 << 20
 )
 
 // checkLimits checks the limits section. Some limits accept 0, which means no limit. The limits that bound the memory
@@ -92,6 +94,10 @@ func (v *validator) checkQueues(c Input) {
 	v.checkExpires("queues.expires", q.Expires, "0 means that queues never expire")
 	checkRange(v, "queues.dispatch_window", q.DispatchWindow, 1, maxDispatchWindow, "")
 	checkMin(v, "queues.dispatch_memory", q.DispatchMemory, minDispatchMemory, "this limit cannot be disabled")
+	checkList(v, "queues.sessions", q.Sessions, stringAsKey, v.checkQueuePattern)
+	checkMin(v, "queues.session_max_length", q.SessionMaxLength, 1, "this limit cannot be disabled")
+	v.checkOneOf("queues.session_overflow", q.SessionOverflow, "reject-publish", "drop-head")
+	checkMin(v, "queues.session_max_bytes", q.SessionMaxBytes, minSessionMaxBytes, "this limit cannot be disabled")
 	checkList(v, "queues.settings", q.Settings, func(s config.QueueSetting) string { return s.Queue }, func(path string, s config.QueueSetting) {
 		v.checkQueuePattern(path+".queue", s.Queue)
 		checkRange(v, path+".max_priority", s.MaxPriority, 0, math.MaxUint8, "0 leaves the choice to clients")

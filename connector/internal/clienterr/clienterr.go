@@ -91,6 +91,9 @@ func IsInternal(e *Error) bool { return e.reason == reasonInternal }
 // DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
 func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
 
+// sessionQueuesHint ends the errors about too many queues, whose usual cause is a queue for each session.
+const sessionQueuesHint = "; if each session has its own queue, see queues.sessions"
+
 // clientErrorsByCause maps the sentinel errors of other packages to the errors that clients see. From uses the first
 // entry that matches with errors.Is, so the order matters.
 var clientErrorsByCause = []struct {
@@ -115,8 +118,12 @@ var clientErrorsByCause = []struct {
 		Text:   "messages cannot be stored right now because the server's disk is full or unavailable",
 		reason: "store",
 	}},
-	{bridge.ErrQueueLimit, &Error{Text: "cannot create the queue because limits.queues has been reached", reason: "queue_limit"}},
-	{share.ErrQueues, &Error{Text: "cannot create the queue because this user has reached limits.user_share of the queues", reason: "queue_limit"}},
+	{bridge.ErrQueueLimit, &Error{
+		Text: "cannot create the queue because limits.queues has been reached" + sessionQueuesHint, reason: "queue_limit",
+	}},
+	{share.ErrQueues, &Error{
+		Text: "cannot create the queue because this user has reached limits.user_share of the queues" + sessionQueuesHint, reason: "queue_limit",
+	}},
 	{bridge.ErrStreamNameTaken, &Error{Text: "cannot create the queue because its NATS stream name is already in use; choose another queue name"}},
 	{stream.ErrDenied, &Error{Text: "natstomp has no permission on the NATS server to use this destination"}},
 	{stream.ErrNoStorage, &Error{Text: "NATS does not have enough storage for another queue; each queue reserves queues.max_bytes"}},

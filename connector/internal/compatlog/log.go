@@ -18,6 +18,9 @@ const maxEntries = 256
 
 // Log holds the compatibility warnings of one node. It is safe for concurrent use.
 type Log struct {
+	// SessionNames decides when the warning compat.ManySessionNames is due.
+	SessionNames SessionNames
+
 	logger    *slog.Logger
 	firstHost atomic.Pointer[string] // the first host header of a client that logged in, or nil
 

@@ -185,6 +185,7 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 	if err := headers.Check(f, scope, c.warnAboutHeader(f)); err != nil || scope == compat.SendRequest {
 		return err
 	}
+	c.suggestSessionQueues(route, scope)
 	if scope == compat.SendTopic && c.env.Backend.IsStored(*route) {
 		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), bridge.Size(f.Headers, f.Body)); err != nil {
 			return err

@@ -62,6 +62,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 		return nil, 0, err
 	}
 	c.warnIfNoDeadLettersArrive(&route, destination)
+	c.suggestSessionQueues(&route, scope)
 	s, err := c.newSubscription(f, key, route, string(destination))
 	if err != nil {
 		return nil, 0, err

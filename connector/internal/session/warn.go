@@ -1,10 +1,14 @@
 package session
 
 import (
+	"cmp"
+
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/compatlog"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
@@ -35,6 +39,20 @@ func (c *Conn) enableWarnings(f *frame.Frame) {
 func (c *Conn) warnIfUnprefixed(destination []byte) {
 	if c.env.Router.UsesDefaultPattern(string(destination)) {
 		c.warn(compat.UnknownPrefix, nil, destination)
+	}
+}
+
+// suggestSessionQueues records a warning if route is one of many ordinary queues that are named after a session. The
+// warning has a pattern as its destination, so that all sessions share one entry in the list.
+func (c *Conn) suggestSessionQueues(route *router.Route, scope compat.Scope) {
+	if scope&compat.ManySessionNames.Scope == 0 || route.IsDeadLetterQueue() || c.env.DeclaredQueues[route.Channel] {
+		return
+	}
+	limits := &c.env.Limits
+	maxQueues := cmp.Or(share.Limit(c.shareOwner, limits.Queues, limits.UserShare), limits.Queues)
+	prefix, areMany := c.env.Logs.Compatibility.SessionNames.Add(route.Channel, maxQueues)
+	if areMany {
+		c.warn(compat.ManySessionNames, nil, []byte("/queue/"+prefix+"*"))
 	}
 }
 

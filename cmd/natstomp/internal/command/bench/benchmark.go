@@ -21,6 +21,9 @@ const (
 	// maxBacklogBytes and maxBacklogMessages limit how far the publishers may get ahead of a subscriber. Without a
 	// limit the subscribers could fall far behind, and some brokers disconnect such slow consumers.
 	maxBacklogBytes, maxBacklogMessages = 4 << 20, 10_000
+	// maxTotalBacklog limits the messages in flight to all subscribers together, so that a slow broker can deliver them
+	// within --timeout.
+	maxTotalBacklog = 100_000
 	// pollInterval is the delay between checks while the benchmark waits for a condition.
 	pollInterval = 50 * time.Microsecond
 )
@@ -47,9 +50,10 @@ type benchmark struct {
 }
 
 func newBenchmark(opts options, t client.Target, headers []frame.Header, drainTimeout time.Duration) *benchmark {
+	maxBacklog := min(maxBacklogBytes/opts.bodySize, maxBacklogMessages, maxTotalBacklog/max(opts.subscriberCount, 1))
 	return &benchmark{
 		options: opts, target: t, headers: headers, drainTimeout: drainTimeout, startTime: time.Now(),
-		maxInFlightPerSubscriber: uint64(min(max(maxBacklogBytes/opts.bodySize, 16), maxBacklogMessages)),
+		maxInFlightPerSubscriber: uint64(max(maxBacklog, 16)),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/wsload"
 )
 
 // transportSamplePeriod replaces samplePeriod in BenchmarkTransport. It is longer, because the kernel reports CPU time
@@ -33,7 +34,7 @@ func overWebSocket(url string) dialFunc {
 	return func() (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
-		return dialWebSocket(ctx, url, rig.Authority().ClientConfig())
+		return wsload.Dial(ctx, url, rig.Authority().ClientConfig(), readBufferSize)
 	}
 }
 

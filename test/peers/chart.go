@@ -17,7 +17,7 @@ const (
 	rowHeight    = 20
 )
 
-// chart returns an SVG bar chart of the results. Each workload has its own linear scale, because the rates of the
+// chart returns an SVG bar chart of the results. Each workload has its own linear scale, because the results of the
 // workloads differ by several orders of magnitude.
 func (r report) chart() string {
 	panelHeight := (len(r.brokers) + 2) * rowHeight
@@ -26,12 +26,12 @@ func (r report) chart() string {
 	var svg strings.Builder
 	fmt.Fprintf(&svg, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d"
   font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">
-<title>Throughput per second. Longer bars are better.</title>
+<title>Benchmark results. Longer bars are better for rates, and shorter bars for times.</title>
 <rect width="100%%" height="100%%" rx="6" fill="#ffffff"/>
 `, width, height)
 	for i, w := range r.workloads {
 		fmt.Fprintf(&svg, "<g transform=\"translate(%d %d)\">\n", margin+i%panelsPerRow*panelWidth, margin+i/panelsPerRow*panelHeight)
-		fmt.Fprintf(&svg, "  <text y=\"12\"><tspan font-weight=\"bold\">%s</tspan> (%s/s)</text>\n", html.EscapeString(w.name), w.unit)
+		fmt.Fprintf(&svg, "  <text y=\"12\"><tspan font-weight=\"bold\">%s</tspan> (%s)</text>\n", html.EscapeString(w.name), w.unit)
 		medians := r.medians(i)
 		for j, median := range medians {
 			color := "#afb8c1"
@@ -41,7 +41,7 @@ func (r report) chart() string {
 			y, barWidth := (j+1)*rowHeight, maxBarWidth*median/slices.Max(medians)
 			fmt.Fprintf(&svg, "  <text y=\"%d\">%s</text>", y+12, r.brokers[j].name)
 			fmt.Fprintf(&svg, `<rect x="%d" y="%d" width="%.1f" height="15" fill="%s"/>`, labelWidth, y, barWidth, color)
-			fmt.Fprintf(&svg, "<text x=\"%.1f\" y=\"%d\">%s</text>\n", labelWidth+barWidth+6, y+12, formatRate(median))
+			fmt.Fprintf(&svg, "<text x=\"%.1f\" y=\"%d\">%s</text>\n", labelWidth+barWidth+6, y+12, formatResult(median))
 		}
 		svg.WriteString("</g>\n")
 	}

@@ -45,8 +45,9 @@ type runningBroker struct {
 
 var brokers = []broker{
 	{"natstomp", func(dir string) (runningBroker, error) {
-		// Package testserver turns off fsync, so restore natstomp's default.
-		s, err := testserver.Launch(dir, "--nats-embedded-durability", "fsync")
+		// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more
+		// connections than the default limit allows.
+		s, err := testserver.Launch(dir, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
 		return runningBroker{s.TCPAddr, s.WebSocketURL, s.Stop, true}, err
 	}},
 	{"RabbitMQ", func(dir string) (runningBroker, error) { return adaptBroker(judges.StartRabbitMQ(dir)) }},
@@ -61,16 +62,17 @@ func adaptBroker(b *judges.Broker, err error) (runningBroker, error) {
 	if err != nil {
 		return runningBroker{}, err
 	}
-	return runningBroker{tcpAddress: b.Address(), webSocketURL: b.WebSocketURL(), stop: b.Stop}, nil
+	// The data is not needed afterwards. An orderly shutdown would first delete the queues of the broadcast workload.
+	return runningBroker{tcpAddress: b.Address(), webSocketURL: b.WebSocketURL(), stop: b.Kill}, nil
 }
 
 // brokerResults holds the measurements of one broker.
 type brokerResults struct {
 	name, version string
 	coreLayout    string
-	// rates has the sorted rates of all runs for each element of workloads. It is empty for a workload that the broker
-	// does not support.
-	rates [][]float64
+	// values has the sorted results of all runs for each element of workloads. It is empty for a workload that the
+	// broker does not support.
+	values [][]float64
 }
 
 func main() {
@@ -136,29 +138,13 @@ func measureBroker(ctx context.Context, b broker, workloads []workload) (results
 		return results, err
 	}
 	for _, w := range workloads {
-		rates, err := measureWorkload(ctx, w, running)
-		if err != nil {
+		values, err := w.measure(ctx, running)
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return results, fmt.Errorf("%s: %w", w.name, err)
 		}
-		log.Printf("%s: %s: %.0f", b.name, w.name, rates)
-		results.rates = append(results.rates, rates)
+		slices.Sort(values)
+		log.Printf("%s: %s: %.0f", b.name, w.name, values)
+		results.values = append(results.values, values)
 	}
 	return results, nil
-}
-
-// measureWorkload returns the sorted rates of the measured runs, or no rates if the broker does not support w. It
-// discards the first run, which warms up the just-in-time compilers of Java and Erlang.
-func measureWorkload(ctx context.Context, w workload, b runningBroker) ([]float64, error) {
-	var rates []float64
-	for range 1 + *runCount {
-		rate, err := w.run(ctx, b, *runDuration)
-		if errors.Is(err, errors.ErrUnsupported) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		rates = append(rates, rate)
-	}
-	return slices.Sorted(slices.Values(rates[1:])), nil
 }

@@ -54,22 +54,33 @@ func replaceResults(file, results string) error {
 	return os.WriteFile(file, []byte(before+beginMarker+results+endMarker+after), 0o644)
 }
 
-// medians returns each broker's median rate for the workload with the given index. It is 0 for a broker that does not
+// medians returns each broker's median result for the workload with the given index. It is 0 for a broker that does not
 // support the workload.
 func (r report) medians(workloadIndex int) []float64 {
 	medians := make([]float64, len(r.brokers))
 	for i, b := range r.brokers {
-		if rates := b.rates[workloadIndex]; len(rates) > 0 {
-			medians[i] = (rates[(len(rates)-1)/2] + rates[len(rates)/2]) / 2
+		if values := b.values[workloadIndex]; len(values) > 0 {
+			medians[i] = (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 		}
 	}
 	return medians
 }
 
+// bestResult returns the highest rate or the shortest time among medians. It ignores brokers without a result.
+func bestResult(medians []float64, unit string) float64 {
+	best := slices.Max(medians)
+	for _, median := range medians {
+		if unit == milliseconds && median > 0 {
+			best = min(best, median)
+		}
+	}
+	return best
+}
+
 // table returns a Markdown table of the workloads that include selects. The best result in each row is bold.
 func (r report) table(include func(workload) bool) string {
 	var table strings.Builder
-	table.WriteString("| Workload | Per second |")
+	table.WriteString("| Workload | Unit |")
 	for _, b := range r.brokers {
 		table.WriteString(" " + b.name + " |")
 	}
@@ -81,8 +92,8 @@ func (r report) table(include func(workload) bool) string {
 		fmt.Fprintf(&table, "| %s | %s |", w.name, w.unit)
 		medians := r.medians(i)
 		for _, median := range medians {
-			cell := formatRate(median)
-			if median == slices.Max(medians) {
+			cell := formatResult(median)
+			if median == bestResult(medians, w.unit) {
 				cell = "**" + cell + "**"
 			}
 			table.WriteString(" " + cell + " |")
@@ -98,9 +109,9 @@ func (r report) conditions() string {
 	var deviations []float64 // for each result, the largest relative distance of a run from the median
 	for brokerIndex, b := range r.brokers {
 		versions = append(versions, b.name+" "+b.version)
-		for i, rates := range b.rates {
+		for i, values := range b.values {
 			if median := r.medians(i)[brokerIndex]; median > 0 {
-				deviations = append(deviations, max(slices.Max(rates)-median, median-slices.Min(rates))/median)
+				deviations = append(deviations, max(slices.Max(values)-median, median-slices.Min(values))/median)
 			}
 		}
 	}
@@ -109,19 +120,19 @@ func (r report) conditions() string {
 - **Versions:** %s
 - **Machine:** %s
 - **CPU use:** %s
-- **Runs:** Each result is the median of %d runs of %v, after one warm-up run.
+- **Runs:** Each rate is the median of %d runs of %v, after one warm-up run.
 - **Variation:** Runs typically differed from their median by %.0f%%, and at most by %.0f%%.
 `, r.date.Format(time.DateOnly), strings.Join(versions, ", "), r.machine, r.brokers[0].coreLayout,
 		r.runCount, r.runDuration, 100*deviations[len(deviations)/2], 100*slices.Max(deviations))
 }
 
-// formatRate rounds a rate to three significant digits and groups its digits, as in "1,520,000". It returns "n/a" for
-// the rate 0.
-func formatRate(rate float64) string {
-	if rate == 0 {
+// formatResult rounds a result to three significant digits and groups its digits, as in "1,520,000". It returns "n/a"
+// for the result 0.
+func formatResult(result float64) string {
+	if result == 0 {
 		return "n/a"
 	}
-	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 3, 64), 64) // The text is always a valid number.
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(result, 'g', 3, 64), 64) // The text is always a valid number.
 	digits := strconv.FormatFloat(rounded, 'f', 0, 64)
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]

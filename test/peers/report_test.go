@@ -10,26 +10,31 @@ import (
 )
 
 var sampleReport = report{
-	workloads: []workload{{name: "Topic", unit: "deliveries"}, {name: "Send & commit", unit: "commits"}},
+	workloads: []workload{
+		{name: "Topic", unit: "deliveries/s"}, {name: "Send & commit", unit: "commits/s"},
+		{name: "Broadcast", unit: milliseconds}, {name: "WebSocket broadcast", unit: milliseconds},
+	},
 	brokers: []brokerResults{
-		{name: "ours", rates: [][]float64{{1_000_000, 1_516_000, 1_600_000}, {90, 110}}},
-		{name: "theirs", rates: [][]float64{nil, {999.7}}},
+		{name: "ours", values: [][]float64{{1_000_000, 1_516_000, 1_600_000}, {90, 110}, {200}, {50}}},
+		{name: "theirs", values: [][]float64{nil, {999.7}, {100}, nil}},
 	},
 }
 
 // TestTable checks that the table shows rounded medians, marks the fastest broker, and shows unsupported workloads.
 func TestTable(t *testing.T) {
-	want := `| Workload | Per second | ours | theirs |
+	want := `| Workload | Unit | ours | theirs |
 |---|---|--:|--:|
-| Topic | deliveries | **1,520,000** | n/a |
-| Send & commit | commits | 100 | **1,000** |
+| Topic | deliveries/s | **1,520,000** | n/a |
+| Send & commit | commits/s | 100 | **1,000** |
+| Broadcast | ms, lower is better | 200 | **100** |
+| WebSocket broadcast | ms, lower is better | **50** | n/a |
 `
 	if got := sampleReport.table(func(workload) bool { return true }); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 
-// TestChart checks that the chart is valid XML, and that the bars of each workload are proportional to the rates.
+// TestChart checks that the chart is valid XML, and that the bars of each workload are proportional to the results.
 func TestChart(t *testing.T) {
 	var svg struct {
 		Bars []struct {
@@ -43,7 +48,7 @@ func TestChart(t *testing.T) {
 	for _, bar := range svg.Bars {
 		widths = append(widths, bar.Width)
 	}
-	if want := []float64{maxBarWidth, 0, maxBarWidth / 10, maxBarWidth}; !slices.Equal(widths, want) {
+	if want := []float64{maxBarWidth, 0, maxBarWidth / 10, maxBarWidth, maxBarWidth, maxBarWidth / 2, maxBarWidth, 0}; !slices.Equal(widths, want) {
 		t.Errorf("got the bar widths %v, want %v", widths, want)
 	}
 }

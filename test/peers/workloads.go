@@ -26,29 +26,55 @@ const (
 // [errors.ErrUnsupported] if the broker cannot run the workload.
 type runFunc func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error)
 
+// measure returns the rates of the measured runs. It discards the first run, which warms up the just-in-time compilers
+// of Java and Erlang.
+func (run runFunc) measure(ctx context.Context, b runningBroker) ([]float64, error) {
+	var rates []float64
+	for range 1 + *runCount {
+		rate, err := run(ctx, b, *runDuration)
+		if err != nil {
+			return nil, err
+		}
+		rates = append(rates, rate)
+	}
+	return rates[1:], nil
+}
+
+// measurer puts load on a broker several times.
+type measurer interface {
+	// measure returns one result for each time, or [errors.ErrUnsupported] if the broker cannot run the workload.
+	measure(ctx context.Context, b runningBroker) ([]float64, error)
+}
+
+// milliseconds is the unit of a workload that measures a time. All other units are rates.
+const milliseconds = "ms, lower is better"
+
 // workload is one row of the results table.
 type workload struct {
 	name       string
-	unit       string // the operations that are counted, in the plural
+	unit       string
 	isInReadme bool
-	run        runFunc
+	measurer
 }
 
 // workloads are explained in docs/benchmarks.md.
 var workloads = []workload{
-	{"Topic, 1 subscriber", "deliveries", false, overTCP("--pattern topic")},
-	{"Topic, 10 subscribers", "deliveries", true, overTCP("--pattern topic --subs 10")},
-	{"Topic, 10 subscribers, WebSocket", "deliveries", false, overWebSocket("--pattern topic --subs 10")},
-	{"Persistent queue, 100 sends in flight", "messages", true, overTCP(persistentQueue + " --receipts 100")},
-	{"Persistent queue, 1 send in flight", "messages", true, overTCP(persistentQueue + " --receipts 1")},
-	{"Persistent queue, 100 selectors", "messages", false, selectorLoad.run},
-	{"Persistent queue, 1,000 message groups", "messages", false, groupLoad.run},
-	{"Non-persistent queue", "messages", false, overTCP("--pattern queue")},
-	{"Request/reply through a queue", "requests", false, overTCP("--pattern rpc")},
-	{"Transaction on 1 queue", "commits", false, transactions(commitload.OneSend)},
-	{"Transaction on 2 queues", "commits", true, transactions(commitload.TwoQueues)},
-	{"Transaction with an ACK and a SEND", "commits", false, transactions(commitload.AckAndSend)},
-	{"Transaction with 5 SENDs", "commits", false, transactions(commitload.FiveSends)},
+	{"Topic, 1 subscriber", "deliveries/s", false, overTCP("--pattern topic")},
+	{"Topic, 10 subscribers", "deliveries/s", true, overTCP("--pattern topic --subs 10")},
+	{"Topic, 10 subscribers, WebSocket", "deliveries/s", false, overWebSocket("--pattern topic --subs 10")},
+	{"Topic, 100 subscribers, WebSocket", "deliveries/s", false, overWebSocket("--pattern topic --subs 100")},
+	{"Persistent queue, 100 sends in flight", "messages/s", true, overTCP(persistentQueue + " --receipts 100")},
+	{"Persistent queue, 1 send in flight", "messages/s", true, overTCP(persistentQueue + " --receipts 1")},
+	{"Persistent queue, 100 selectors", "messages/s", false, runFunc(selectorLoad.run)},
+	{"Persistent queue, 1,000 message groups", "messages/s", false, runFunc(groupLoad.run)},
+	{"Non-persistent queue", "messages/s", false, overTCP("--pattern queue")},
+	{"Request/reply through a queue", "requests/s", false, overTCP("--pattern rpc")},
+	{"Transaction on 1 queue", "commits/s", false, transactions(commitload.OneSend)},
+	{"Transaction on 2 queues", "commits/s", true, transactions(commitload.TwoQueues)},
+	{"Transaction with an ACK and a SEND", "commits/s", false, transactions(commitload.AckAndSend)},
+	{"Transaction with 5 SENDs", "commits/s", false, transactions(commitload.FiveSends)},
+	// This workload comes last, because RabbitMQ is busy for a long time after the subscribers have gone.
+	{"Broadcast to 10,000 WebSocket clients", milliseconds, false, broadcastLoad{subscriberCount: 10_000}},
 }
 
 const persistentQueue = "--pattern queue --ack client-individual --header persistent:true"
@@ -108,17 +134,22 @@ func transactions(kind commitload.Transaction) runFunc {
 	}
 }
 
-// connect logs in as guest, and returns the connection and the broker's CONNECTED frame.
+// connect logs in over TCP, and returns the connection and the broker's CONNECTED frame.
 func connect(b runningBroker) (*stompclient.Conn, stompclient.Frame, error) {
 	conn, err := stompclient.Dial(b.tcpAddress)
 	if err != nil {
 		return nil, stompclient.Frame{}, err
 	}
-	connected, err := conn.Connect("1.2", "host", "/", "login", "guest", "passcode", "guest")
+	connected, err := logIn(conn)
 	if err != nil {
 		return nil, connected, errors.Join(err, conn.Close())
 	}
 	return conn, connected, nil
+}
+
+// logIn sends CONNECT as guest, and returns the broker's CONNECTED frame.
+func logIn(conn *stompclient.Conn) (stompclient.Frame, error) {
+	return conn.Connect("1.2", "host", "/", "login", "guest", "passcode", "guest")
 }
 
 // queryVersion returns the version that the broker reports in the server header, such as "RabbitMQ/4.2.5".

@@ -52,6 +52,8 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 	b := &Broker{address: freeAddress(), webSocketAddress: freeAddress()}
 	config := fmt.Sprintf("listeners.tcp = none\nstomp.listeners.tcp.1 = %s\nlog.console = true\nlog.file = false\n", b.address)
 	config += "web_stomp.tcp.ip = 127.0.0.1\nweb_stomp.tcp.port = " + portOf(b.webSocketAddress) + "\n"
+	// By default, RabbitMQ closes a WebSocket whose client has sent nothing for a minute.
+	config += "web_stomp.ws_opts.idle_timeout = 3600000\n"
 	err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(config), 0o600),
 		os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("[rabbitmq_stomp,rabbitmq_web_stomp]."), 0o600),
@@ -152,6 +154,12 @@ func (b *Broker) Stop() error {
 	return b.logFile.Close()
 }
 
+// Kill is like Stop, but does not let the broker shut down in an orderly way.
+func (b *Broker) Kill() error {
+	b.process.kill()
+	return b.Stop()
+}
+
 // process is a running child process.
 type process struct {
 	cmd    *exec.Cmd
@@ -179,9 +187,14 @@ func (p *process) stop() {
 	select {
 	case <-p.exited:
 	case <-time.After(time.Minute):
-		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
-		<-p.exited
+		p.kill()
 	}
+}
+
+// kill ends the process and its children, and waits for the process to exit.
+func (p *process) kill() {
+	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // The process may have exited already.
+	<-p.exited
 }
 
 // freeAddress returns a loopback address that is not in use. The port is below the range that the kernel assigns to

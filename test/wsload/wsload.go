@@ -1,4 +1,6 @@
-package bench_test
+// Package wsload is the WebSocket client of the benchmarks. Unlike the one in package stompclient, it does not check
+// the server's messages, needs no goroutine and reads many messages at once, so that it keeps up with the server.
+package wsload
 
 import (
 	"bufio"
@@ -12,9 +14,8 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// A webSocketConn presents a WebSocket as a stream of STOMP frames. Unlike the WebSocket client of package stompclient,
-// it checks nothing and reads many messages at once, so that it keeps up with the server.
-type webSocketConn struct {
+// A conn presents a WebSocket as a stream of STOMP frames.
+type conn struct {
 	net.Conn
 	reader       *bufio.Reader
 	headerBuffer [ws.MaxHeaderSize]byte
@@ -22,8 +23,10 @@ type webSocketConn struct {
 	writeBuffer  bytes.Buffer
 }
 
-// dialWebSocket connects to a ws or wss URL.
-func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Conn, error) {
+// Dial connects to a ws or wss URL without sending CONNECT. config is needed only for wss, and readBufferSize is in
+// bytes. Each Write on the connection must hold complete STOMP frames without a NUL in their bodies. One goroutine may
+// read while another writes.
+func Dial(ctx context.Context, url string, config *tls.Config, readBufferSize int) (net.Conn, error) {
 	nc, earlyData, _, err := ws.Dialer{Protocols: []string{"v12.stomp"}, TLSConfig: config}.Dial(ctx, url)
 	if err != nil {
 		return nil, err
@@ -31,11 +34,11 @@ func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Con
 	if earlyData != nil {
 		return nil, errors.Join(errors.New("the server sent data before CONNECT"), nc.Close())
 	}
-	return &webSocketConn{Conn: nc, reader: bufio.NewReaderSize(nc, readBufferSize)}, nil
+	return &conn{Conn: nc, reader: bufio.NewReaderSize(nc, readBufferSize)}, nil
 }
 
 // Read returns the payloads of as many WebSocket frames as have arrived and fit in p. A control frame is an error.
-func (c *webSocketConn) Read(p []byte) (n int, err error) {
+func (c *conn) Read(p []byte) (n int, err error) {
 	for n < len(p) && (n == 0 || c.reader.Buffered() > 0) {
 		if c.unreadLength == 0 {
 			header, err := ws.ReadHeaderBuffer(c.reader, c.headerBuffer[:])
@@ -57,9 +60,8 @@ func (c *webSocketConn) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// Write sends each STOMP frame in p as a text message of its own, as a browser does, but all of them in one write. The
-// frames must be complete, and their bodies must not contain a NUL.
-func (c *webSocketConn) Write(p []byte) (int, error) {
+// Write sends each STOMP frame in p as a text message of its own, as a browser does, but all of them in one write.
+func (c *conn) Write(p []byte) (int, error) {
 	c.writeBuffer.Reset()
 	for frame := range bytes.SplitAfterSeq(p, []byte{0}) {
 		if len(frame) == 0 {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -333,5 +334,49 @@ func TestAbort(t *testing.T) {
 	}
 	if _, _, err := client.Read(t.Context()); err == nil {
 		t.Error("the client read a message")
+	}
+}
+
+// TestLargeMessages checks bursts and frames that are too large for one write, in both directions.
+func TestLargeMessages(t *testing.T) {
+	t.Parallel()
+	var frames []string
+	for _, size := range []int{100, 200_000, 200_000, 500_000, 100} {
+		frames = append(frames, fmt.Sprintf("MESSAGE\ncontent-length:%d\n\n%s\x00\n", size, strings.Repeat("abcde", size/5)))
+	}
+	server, client := newWebSocketPair(t)
+	dialed, accepted := dialServer(t)
+	for sender, receiver := range map[net.Conn]*websocket.Conn{server: client, dialed: accepted} {
+		receiver.SetReadLimit(-1)
+		go func() { _, _ = io.WriteString(sender, strings.Join(frames, "")) }() // After an error, the read fails.
+		for i, want := range frames {
+			if _, got, err := receiver.Read(t.Context()); err != nil || string(got) != want {
+				t.Fatalf("frame %d: got %d bytes, %v, want the %d that were sent", i, len(got), err, len(want))
+			}
+		}
+	}
+}
+
+// loopSocket returns the same input for every read, and discards its output.
+type loopSocket struct {
+	net.Conn
+	input string
+}
+
+func (s loopSocket) Read(p []byte) (int, error) { return copy(p, s.input), nil }
+func (loopSocket) Write(p []byte) (int, error)  { return len(p), nil }
+
+func TestReadAndWriteDoNotAllocate(t *testing.T) {
+	conn := stompws.NewServerConn(loopSocket{input: strings.Repeat(clientFrame(fin|opText, "SEND\n\nbody\x00"), 10)})
+	buf := make([]byte, 4096)
+	burst := net.Buffers{[]byte(strings.Repeat("MESSAGE\n\nbody\x00\n", 10))}
+	_ = conn.WriteBuffers(burst)
+	// The result is rounded down, which tolerates the buffers that sync.Pool drops under the race detector.
+	allocations := testing.AllocsPerRun(1_000, func() {
+		_, _ = conn.Read(buf)
+		_ = conn.WriteBuffers(burst)
+	})
+	if allocations > 0 {
+		t.Errorf("got %v allocations, want 0", allocations)
 	}
 }

@@ -17,6 +17,7 @@ func FuzzPayloadDecoder(f *testing.F) {
 	for _, seed := range []string{
 		``, `[]`, ` [ "a" , "b" ] `, `"a"`, `["\u0000\n\"\\\/\b\f\r\t"]`, `["\ud83d\ude00é"]`, `["\ud83dx\ude00\ud83d\ud83d"]`, "[\"\xff\"]",
 		`["a",]`, `[,"a"]`, `["a""b"]`, `["a"]x`, `["a`, `["\u12"]`, `["\u+123"]`, `["\x"]`, "[\"\n\"]", `[1]`, `[null]`, `[["a"]]`, `{}`, "[]\x00",
+		"[\"\xf0\x9f\x98\"]", "\"\xe4\xb8\\n\"",
 	} {
 		f.Add(seed)
 	}
@@ -41,6 +42,11 @@ func FuzzPayloadDecoder(f *testing.F) {
 		d := payloadDecoder{out: &got}
 		if err := d.decode(iotest.OneByteReader(strings.NewReader(payload))); (err == nil) != wantValid {
 			t.Fatalf("got %v, want valid %t", err, wantValid)
+		}
+		var gotAtOnce bytes.Buffer
+		err := (&payloadDecoder{out: &gotAtOnce}).decode(strings.NewReader(payload))
+		if (err == nil) != wantValid || wantValid && gotAtOnce.String() != got.String() {
+			t.Fatalf("got %q, %v in one read, and %q byte by byte", &gotAtOnce, err, &got)
 		}
 		if err := d.decode(strings.NewReader(`"."`)); err != nil || wantValid && got.String() != want+"." {
 			t.Errorf("got %q, %v, want %q", &got, err, want+".")

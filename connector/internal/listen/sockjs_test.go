@@ -1,6 +1,7 @@
 package listen_test
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -83,5 +84,39 @@ func TestSockJSPrunesClosedSessions(t *testing.T) {
 		post("/0/1/xhr", "", `200 c[1008,"why"]`)
 		time.Sleep(6 * time.Second)
 		post("/0/1024/xhr_send", "[]", "404 404 page not found")
+	})
+}
+
+// pipeHijacker is a response whose connection is one end of a pipe.
+type pipeHijacker struct {
+	http.ResponseWriter
+	conn net.Conn
+}
+
+func (h pipeHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	return h.conn, bufio.NewReadWriter(bufio.NewReader(h.conn), bufio.NewWriter(h.conn)), nil
+}
+
+func TestSockJSWebSocketHeartbeat(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := listen.NewSockJS(listen.SockJSConfig{
+			IsAccepting: func() bool { return true },
+			OnNewSession: func(nc net.Conn, _ *http.Request) {
+				time.Sleep(time.Minute)
+				_ = nc.Close()
+			},
+		})
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, sockJSPath, nil)
+		r.Header = http.Header{
+			"Connection": {"Upgrade"}, "Upgrade": {"websocket"},
+			"Sec-Websocket-Version": {"13"}, "Sec-Websocket-Key": {"MDEyMzQ1Njc4OWFiY2RlZg=="},
+		}
+		server, client := net.Pipe()
+		go func() { _ = s.Serve(pipeHijacker{httptest.NewRecorder(), server}, r, sockJSPath) }() // An error shows in the output.
+		const want = "\r\n\r\n\x81\x01o\x81\x01h\x81\x01h\x81\x0ac[1000,\"\"]\x88\x02\x03\xe8"
+		if got, err := io.ReadAll(client); err != nil || !strings.HasSuffix(string(got), want) {
+			t.Errorf("got %q, %v, want it to end in %q", got, err, want)
+		}
 	})
 }

@@ -94,7 +94,10 @@ func (p *Pool) Add(client netip.Addr, closeConn func()) *Ticket {
 }
 
 // Remove stops counting the connection for good, because it has logged in or has been closed. It may be called again.
-func (t *Ticket) Remove() { t.update(func() { t.isRemoved = true }) }
+func (t *Ticket) Remove() {
+	// A socket keeps its Ticket. Drop closeConn, which refers to the HTTP context of a socket that became a WebSocket.
+	t.update(func() { t.isRemoved, t.closeConn = true, nil })
+}
 
 // Hold stops counting an HTTP socket while a logged-in client uses it. Calls may nest; each needs one call of Release.
 func (t *Ticket) Hold() { t.update(func() { t.holdCount++ }) }

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
@@ -55,6 +56,8 @@ type Config struct {
 	MessageDefaults *message.DefaultHeaders
 	// Queues configures /queue.
 	Queues QueueConfig
+	// SessionQueues configures the queues that share one stream. By default there are none.
+	SessionQueues SessionQueueConfig
 	// Store configures /topic-store.
 	Store StoreConfig
 }
@@ -104,6 +107,8 @@ type Bridge struct {
 	Streams *stream.Client
 	// Dispatch runs the dispatchers of queues that use selectors, groups or priorities.
 	Dispatch *dispatch.Node
+	// Sessions serves the session queues.
+	Sessions *sessionqueue.Node
 	// RPC handles requests, replies and reply addresses.
 	RPC *rpc.Node
 	// Warnings holds the problems of this node that need an operator's attention.
@@ -134,6 +139,7 @@ func New(cfg Config) *Bridge {
 	b.pacer = pacer.New(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
 	b.Dispatch = b.newDispatchNode()
 	b.Streams.Dispatch, b.queues = b.Dispatch, newQueueManager(b)
+	b.Sessions = b.newSessionQueueNode()
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
 	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
@@ -155,6 +161,9 @@ func (b *Bridge) Start(ctx context.Context) error {
 		return err
 	}
 	b.Streams.Start()
+	if err := b.Sessions.Start(); err != nil {
+		return err
+	}
 	var streams []*jetstream.StreamInfo
 	if !b.cfg.Broker.IsExternal() {
 		var err error
@@ -178,6 +187,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
 	b.Dispatch.Stop()
+	b.Sessions.Stop(ctx)
 	var watermarks map[string]uint64
 	if !b.cfg.Broker.IsExternal() {
 		watermarks = b.collectWatermarks(ctx)

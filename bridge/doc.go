@@ -12,7 +12,8 @@
 //	/topic-store     topic_stream*.go, durable.go (durable subscriptions, also on /topic)
 //	/queue           queue.go (lookup, SUBSCRIBE), queue_config.go (stream and consumer settings), queue_create.go,
 //	                 queue_recover.go (startup and shutdown), queue_delete.go (expiry and eviction),
-//	                 queue_owner.go (limits.user_share); packages queuetable and queueusage
+//	                 queue_owner.go (limits.user_share); packages queuetable and queueusage;
+//	                 session_queue.go and package sessionqueue (queues that share one stream)
 //	bindings         binding.go
 //	/command, /query package rpc, which also handles /reply
 //

@@ -306,7 +306,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 // created. The caller must call Stop on the reader.
 func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (*browse.Reader, error) {
 	cfg := browse.Config{
-		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, FirstSequence: firstSequence, Limit: limit,
+		Client: b.Streams, Broker: b.cfg.Broker, Stream: StreamName(route), Filters: []string{route.Subject}, FirstSequence: firstSequence, Limit: limit,
 		DeliveryOptions: deliveryOpts.ForRoute(route), Receiver: r,
 	}
 	if route.Binding == nil {

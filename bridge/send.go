@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -190,6 +191,13 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // publish stores messages in one stream. It blocks while too many messages to that stream are waiting for their
 // PubAcks. If the stream is deleted during the wait, it starts again with the recreated stream.
 func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
+	if sends[0].Route.IsSessionQueue {
+		done = explainFullSessionQueue(done)
+		if err := b.AdmitToSessionQueues(sends, sends[0].ReserveRoom); err != nil {
+			done(err)
+			return
+		}
+	}
 	var singleMessage [1]*nats.Msg // saves an allocation for a single message
 	for {
 		batch, err := b.newBatch(singleMessage[:0], sends, now)
@@ -318,6 +326,9 @@ func StreamName(route router.Route) string {
 	if route.Pattern == router.Store {
 		return storeStreamName
 	}
+	if route.IsSessionQueue {
+		return sessionqueue.StreamName
+	}
 	return QueueStream(route.Channel)
 }
 
@@ -332,6 +343,9 @@ func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject st
 	case route.Binding != nil:
 		st, subject, err = b.bindings.resolveStreamAndSubject(route)
 		return st, subject, 0, err
+	case route.IsSessionQueue:
+		st, err = b.Sessions.Stream()
+		return st, route.Subject, 0, err
 	case route.Pattern == router.Store:
 		st, err = b.storeStream.open()
 		return st, route.Subject, 0, err
@@ -351,8 +365,8 @@ func SameStream(a, b router.Route) bool {
 	switch {
 	case a.Binding != nil && b.Binding != nil:
 		return a.Binding.Stream == b.Binding.Stream && (a.Binding.Stream != "" || a.Subject == b.Subject)
-	case a.Binding != nil || b.Binding != nil || a.Pattern != b.Pattern:
+	case a.Binding != nil || b.Binding != nil || a.Pattern != b.Pattern || a.IsSessionQueue != b.IsSessionQueue:
 		return false
 	}
-	return a.Pattern == router.Store || a.Channel == b.Channel
+	return a.Pattern == router.Store || a.IsSessionQueue || a.Channel == b.Channel
 }

@@ -74,6 +74,8 @@ func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.Er
 
 func (*MemoryBackend) WaitForStoreRoom(router.Route, string, int) error { return nil }
 
+func (*MemoryBackend) ResolveQueue(*router.Route) {}
+
 func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {

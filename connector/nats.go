@@ -218,6 +218,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			Watermarks:      watermarks.MaxDeliveredSeqByStream,
 			CleanShutdown:   watermarks.WasCleanShutdown,
 		},
+		SessionQueues: resolve.SessionQueues(&s.cfg.Queues, s.env.DeclaredQueues),
 		Store: bridge.StoreConfig{
 			MaxAge:        s.cfg.Store.MaxAge,
 			MaxBytes:      int64(s.cfg.Store.MaxBytes),

@@ -40,11 +40,13 @@ var allowedImports = map[string][]string{
 	"connector/internal/pending":  {"connector/internal/ipgroup"},
 	"connector/internal/admin":    {"connector/internal/pending"},
 	"connector/internal/backend": {
+		"bridge/sessionqueue",
 		"bridge/replay",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
 		"connector/frame", "router",
 	},
 	"connector/internal/clienterr": {
+		"bridge/sessionqueue",
 		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
 		"bridge/share", "router/exchange",
 	},
@@ -116,11 +118,13 @@ var allowedImports = map[string][]string{
 		"bridge/message", "connector/auth", "connector/config", "connector/resolve", "router", "router/exchange",
 	},
 	"connector/resolve": {
+		"bridge/sessionqueue",
 		"bridge/queueargs",
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
 	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {
+		"bridge/sessionqueue",
 		"bridge/dispatch", "bridge/fairqueue",
 		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
@@ -151,6 +155,7 @@ var allowedImports = map[string][]string{
 	"bridge/queueargs":          {},
 	"bridge/queuelength":        {"bridge/broker", "bridge/browse", "bridge/internal/window", "bridge/message", "bridge/queueargs", "bridge/stream"},
 	"bridge/queuetable":         {"bridge/share"},
+	"bridge/sessionqueue":       {"bridge/broker", "bridge/browse", "bridge/message", "bridge/share", "bridge/stream", "router"},
 	"bridge/queueusage":         {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
 		"bridge/queueargs",

@@ -3,7 +3,6 @@ package browse
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"strconv"
 	"time"
 
@@ -40,7 +39,8 @@ func GetBatch(ctx context.Context, b *broker.Broker, streamName string, params B
 	handle func(m *nats.Msg, seq uint64, storedAt time.Time) error,
 ) (hasMore bool, err error) {
 	nc := b.ControlConn
-	sub, err := nc.SubscribeSync(nc.NewInbox())
+	responses := make(chan *nats.Msg, params.MaxMessages+1) // A status follows the messages.
+	sub, err := nc.ChanSubscribe(nc.NewInbox(), responses)
 	if err != nil {
 		return false, err
 	}
@@ -53,14 +53,13 @@ func GetBatch(ctx context.Context, b *broker.Broker, streamName string, params B
 		return false, err
 	}
 	for range params.MaxMessages {
-		m, err := sub.NextMsgWithContext(ctx)
-		if errors.Is(err, nats.ErrNoResponders) {
-			return false, nil
+		var m *nats.Msg
+		select {
+		case m = <-responses:
+		case <-ctx.Done():
+			return false, ctx.Err()
 		}
-		if err != nil {
-			return false, err
-		}
-		seq, storedAt, ok := parseSequenceAndTime(m)
+		seq, storedAt, ok := ParseSequenceAndTime(m)
 		if !ok {
 			numPending := m.Header.Get("Nats-Num-Pending")
 			return numPending != "" && numPending != "0", nil
@@ -75,9 +74,9 @@ func GetBatch(ctx context.Context, b *broker.Broker, streamName string, params B
 	return true, nil
 }
 
-// parseSequenceAndTime returns the stream sequence and storage time of a message in a Direct Get response. It returns
-// false for the status message that ends the batch.
-func parseSequenceAndTime(m *nats.Msg) (seq uint64, storedAt time.Time, ok bool) {
+// ParseSequenceAndTime returns the stream sequence and storage time of a message in a Direct Get response, or of one
+// that a stream has republished. It returns false for any other message, such as the status that ends a batch.
+func ParseSequenceAndTime(m *nats.Msg) (seq uint64, storedAt time.Time, ok bool) {
 	seq, err := strconv.ParseUint(message.LastHeaderValue(m.Header, "Nats-Sequence"), 10, 64)
 	if err != nil {
 		return 0, storedAt, false

@@ -179,6 +179,9 @@ func (l *Log) Commit(tx Transaction) error {
 	if err != nil {
 		return err
 	}
+	if err := l.cfg.Bridge.AdmitToSessionQueues(rec.Sends, true); err != nil {
+		return err
+	}
 	reservations, err := l.reserveRoom(rec)
 	if err != nil {
 		return err

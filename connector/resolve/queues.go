@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
@@ -69,28 +70,45 @@ func matchesQueuePattern(pattern, channel string) bool {
 
 // matchesToken reports whether a token matches a pattern in which "*" matches any run of characters.
 func matchesToken(pattern, token string) bool {
-	parts := strings.Split(pattern, "*")
-	prefix, suffix := parts[0], parts[len(parts)-1]
-	if len(parts) == 1 {
-		return pattern == token
+	prefix, pattern, hasStar := strings.Cut(pattern, "*")
+	token, ok := strings.CutPrefix(token, prefix)
+	if !ok || !hasStar {
+		return ok && token == ""
 	}
-	if len(token) < len(prefix)+len(suffix) || !strings.HasPrefix(token, prefix) || !strings.HasSuffix(token, suffix) {
-		return false
-	}
-	token = token[len(prefix) : len(token)-len(suffix)]
-	for _, part := range parts[1 : len(parts)-1] {
-		_, rest, ok := strings.Cut(token, part)
-		if !ok {
+	for {
+		part, rest, hasStar := strings.Cut(pattern, "*")
+		if !hasStar {
+			return strings.HasSuffix(token, part)
+		}
+		if _, token, ok = strings.Cut(token, part); !ok {
 			return false
 		}
-		token = rest
+		pattern = rest
 	}
-	return true
+}
+
+// matchesAnyQueuePattern reports whether a channel matches one of the patterns.
+func matchesAnyQueuePattern(patterns []string, channel string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return matchesQueuePattern(pattern, channel) })
 }
 
 // IsAutoDelete reports whether a queue's channel matches an entry of queues.auto_delete.
 func IsAutoDelete(q *config.Queues, channel string) bool {
-	return slices.ContainsFunc(q.AutoDelete, func(pattern string) bool { return matchesQueuePattern(pattern, channel) })
+	return matchesAnyQueuePattern(q.AutoDelete, channel)
+}
+
+// SessionQueues returns the bridge's configuration of session queues. declaredQueues is the result of DeclaredQueues.
+func SessionQueues(q *config.Queues, declaredQueues map[string]bool) bridge.SessionQueueConfig {
+	c := bridge.SessionQueueConfig{Limits: sessionqueue.Limits{
+		MaxLength: q.SessionMaxLength, DropsOldest: q.SessionOverflow == queueargs.DropHead, MaxBytes: int(q.SessionMaxBytes),
+	}}
+	if len(q.Sessions) > 0 {
+		deadLetterQueues := DeadLetterQueues(q)
+		c.Matches = func(channel string) bool {
+			return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !slices.Contains(deadLetterQueues, channel)
+		}
+	}
+	return c
 }
 
 // BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. declaredQueues is

@@ -26,6 +26,8 @@ type Backend interface {
 	// safely a message is stored by the time its RECEIPT arrives.
 	Durability() string
 
+	// ResolveQueue changes route to that of a session queue if the queue is one.
+	ResolveQueue(route *router.Route)
 	// IsStored reports whether messages sent to route are stored in JetStream.
 	IsStored(route router.Route) bool
 	// WaitForStoreRoom slows down a sender that is filling the store of durable subscriptions.
@@ -82,6 +84,8 @@ type Backend interface {
 	DeadLetterTarget(source router.Route) (channel string, ok bool)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
 	MoveToDLQ(deadLetter redo.DeadLetter)
+	// Discard removes a message from a session queue, which has no dead-letter queue. done may be nil.
+	Discard(d stream.Delivery, done func(error))
 	// FlushDeadLetters waits until the moves that a user has requested so far have finished.
 	FlushDeadLetters(owner string)
 
@@ -169,6 +173,9 @@ func (b natsBackend) SubscribeTopic(route router.Route, group string, deliveryOp
 func (b natsBackend) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
 	options bridge.QueueOptions, r stream.Receiver,
 ) (Pull, error) {
+	if route.IsSessionQueue {
+		return asPull(b.Sessions.Subscribe(route, deliveryOpts, policy, r))
+	}
 	return asPull(b.Bridge.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r))
 }
 
@@ -188,24 +195,6 @@ func (b natsBackend) BrowseQueue(route router.Route, startSequence uint64, limit
 	r browse.Receiver,
 ) (Pull, error) {
 	return asPull(b.Bridge.BrowseQueue(route, startSequence, limit, deliveryOpts, r))
-}
-
-func (b natsBackend) Ack(d stream.Delivery) error { return b.Streams.Ack(d) }
-
-func (b natsBackend) Nack(d stream.Delivery, delay time.Duration) error {
-	return b.Streams.Nack(d, delay)
-}
-
-func (b natsBackend) ConfirmAck(deliveries []stream.Delivery, done func(error)) {
-	b.Streams.AckWithConfirmation(deliveries, done)
-}
-
-func (b natsBackend) ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
-	b.Streams.NackWithConfirmation(deliveries, delay, done)
-}
-
-func (b natsBackend) Requeue(deliveries []stream.Delivery) error {
-	return b.Streams.Requeue(deliveries)
 }
 
 func (b natsBackend) Reject(replySubject, errorText string) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -100,6 +101,12 @@ var clientErrorsByCause = []struct {
 	cause     error
 	clientErr *Error
 }{
+	{sessionqueue.ErrFull, &Error{Text: "queue full, queues.session_max_length or queues.session_max_bytes has been reached", reason: "queue_full"}},
+	{sessionqueue.ErrShare, &Error{Text: "queue full, this user has reached limits.user_share of queues.session_max_bytes", reason: "queue_full"}},
+	{sessionqueue.ErrSecondSubscriber, &Error{Text: "the queue has another subscriber, and a session queue can have only one (see queues.sessions)"}},
+	{sessionqueue.ErrForeignStream, &Error{
+		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
+	}},
 	{stream.ErrQueueFull, errQueueFull},
 	{redo.ErrEarlierTransactionWaits, &Error{
 		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",

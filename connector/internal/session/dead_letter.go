@@ -64,6 +64,11 @@ func (s *subscription) countFailure(d stream.Delivery) bool {
 // If done is not nil, it is called when JetStream has confirmed the move or the nack. The done function must not block.
 func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason, done func(error)) {
 	env := s.conn.env
+	if s.route.IsSessionQueue { // It has no dead-letter queue.
+		s.forgetFailures(d)
+		env.Backend.Discard(d, done)
+		return
+	}
 	if done == nil {
 		done = func(error) {}
 	}

@@ -42,7 +42,7 @@ func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string
 // parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. Once the queue
 // is found, each argument of f that is not in effect becomes a warning. destination is as for parseQueueSend.
 func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destination string) (*queueargs.Request, error) {
-	if route.Binding != nil || !headers.HasQueueArguments(f) {
+	if route.Binding != nil || route.IsSessionQueue || !headers.HasQueueArguments(f) {
 		return nil, nil
 	}
 	if destination == "" {
@@ -67,9 +67,11 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 		request.Arguments = wanted
 	}
 	if len(path) > 0 {
-		wanted.DeadLetterQueue = path[len(path)-1].Route.Channel
+		target := path[len(path)-1].Route
+		wanted.DeadLetterQueue = target.Channel
+		c.env.Backend.ResolveQueue(&target) // Dead letters must not turn a session queue into an ordinary one.
 		// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
-		if may(authz.Read) && !slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
+		if may(authz.Read) && !target.IsSessionQueue && !slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
 			request.DeadLetterQueue = wanted.DeadLetterQueue
 		}
 	}

@@ -97,7 +97,7 @@ func (c *Conn) checkSubscribeHeaders(f *frame.Frame, route *router.Route) (compa
 // startSubscription starts s with the handler for its kind of subscription, which is not compat.SubscribeTopic.
 func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.Scope) error {
 	switch scope {
-	case compat.SubscribeQueue, compat.SubscribeBoundQueue:
+	case compat.SubscribeQueue, compat.SubscribeBoundQueue, compat.SubscribeSessionQueue:
 		return c.subscribeQueue(f, s)
 	case compat.SubscribeVirtualTopic:
 		return c.subscribeVirtualTopic(f, s)

@@ -258,8 +258,11 @@ type commitPlan struct {
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
-// resumePulls lets the subscriptions fetch again if the plan's NACKs will not be sent.
-func (p commitPlan) resumePulls() {
+// requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied.
+func (c *Conn) requeuePlannedAcks(p commitPlan) {
+	if err := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); err != nil {
+		c.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "err", err)
+	}
 	for i, ack := range p.acks {
 		ack.resumePull(p.deliveries[i])
 	}
@@ -328,38 +331,36 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 
 // commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
 // the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
+// So are the ACKs for session queues, which recovery could not repeat.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	tx := redo.Transaction{Owner: c.shareOwner, DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
 	if id != "" {
 		tx.DedupIDs = []string{id}
 	}
-	var nackPlan commitPlan
+	var laterPlan commitPlan
 	for i, ack := range p.acks {
-		if ack.isNack {
-			nackPlan.acks, nackPlan.deliveries = append(nackPlan.acks, ack), append(nackPlan.deliveries, p.deliveries[i])
+		if ack.isNack || ack.sub.route.IsSessionQueue {
+			laterPlan.acks, laterPlan.deliveries = append(laterPlan.acks, ack), append(laterPlan.deliveries, p.deliveries[i])
 			continue
 		}
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
 		ack.sub.forgetFailures(p.deliveries[i]...)
 	}
 	err := c.env.Backend.Commit(tx)
-	if err != nil {
-		defer nackPlan.resumePulls()
-	}
 	switch {
 	case errors.Is(err, redo.ErrCommitInDoubt):
-		// It is unknown whether the commit will take effect, so do not requeue the messages that it acks. If the commit
-		// turns out to have failed, JetStream redelivers them after the ack timeout.
+		// It is unknown whether the commit will take effect, so do not requeue the messages in its record. If the
+		// commit turns out to have failed, JetStream redelivers them after the ack timeout.
+		c.requeuePlannedAcks(laterPlan)
 		return err
 	case errors.Is(err, stream.ErrDuplicate):
 		// This COMMIT repeats an earlier one with the same x-dedup-id. The client is holding redelivered copies of the
 		// messages that it acks, so ack those copies too.
 		c.env.Backend.ConfirmAck(tx.Acks, func(error) {})
+		c.sendPlannedAcks(laterPlan, commitPlan{}, c.logAckError)
 		return err
 	case err != nil:
-		if requeueErr := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); requeueErr != nil {
-			c.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "err", requeueErr)
-		}
+		c.requeuePlannedAcks(p)
 		if errors.Is(err, redo.ErrAlreadyAcked) {
 			c.env.Stats.LateAcks.Add(1)
 			err = errCommitAfterRequeue
@@ -370,7 +371,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		c.wakePullsAfterAck(ack.sub)
 	}
 	done := make(chan error, 1)
-	c.sendPlannedAcks(nackPlan, p, func(err error) { done <- err })
+	c.sendPlannedAcks(laterPlan, p, func(err error) { done <- err })
 	return <-done
 }
 

@@ -19,6 +19,8 @@ const (
 	natsSubscriptionBytes = 8 << 10
 	// pullBytes is the memory of a loop that pulls from JetStream.
 	pullBytes = 16 << 10
+	// sessionQueueBytes is the memory of a session queue that has a subscriber.
+	sessionQueueBytes = 3 << 10
 	// consumerBytes is the memory of a JetStream consumer. Subscribers of a queue share the queue's consumer.
 	consumerBytes = 48 << 10
 	// textCopies is how many copies of its id and destination a subscription keeps, in various encodings.
@@ -67,6 +69,8 @@ func Estimate(s Subscription) Usage {
 		natsBytes *= 2 // The parent topic has a subscription of its own.
 	}
 	switch p := s.Route.Pattern; {
+	case s.Route.IsSessionQueue && !s.IsStored:
+		u.bytes += sessionQueueBytes
 	case p == router.Queues:
 		u.bytes += pullBytes
 	case p == router.Store, p == router.Events && s.IsStored:

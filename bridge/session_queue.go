@@ -1,0 +1,71 @@
+package bridge
+
+import (
+	"errors"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// SessionQueueConfig configures session queues (see package sessionqueue).
+type SessionQueueConfig struct {
+	sessionqueue.Limits
+	// Matches reports whether the configuration makes a channel a session queue. If it is nil, there are none.
+	Matches func(channel string) bool
+}
+
+func (b *Bridge) newSessionQueueNode() *sessionqueue.Node {
+	return sessionqueue.New(sessionqueue.Config{
+		Limits: b.cfg.SessionQueues.Limits, IsEnabled: b.cfg.SessionQueues.Matches != nil, UserShare: b.cfg.UserShare,
+		Broker: b.cfg.Broker, Streams: b.Streams, Logger: b.log, Timeout: b.cfg.PublishTimeout,
+		BaseStreamConfig: func() jetstream.StreamConfig { return b.baseStreamConfig(sessionqueue.StreamName, 0, 0) },
+	})
+}
+
+// ResolveQueue turns route into the route of a session queue if its name is that of one, and no ordinary queue has the
+// name. The result can change when an ordinary queue is deleted, so it must not be cached. ResolveQueue does not block.
+func (b *Bridge) ResolveQueue(route *router.Route) {
+	matches := b.cfg.SessionQueues.Matches
+	if matches != nil && route.Pattern == router.Queues && matches(route.Channel) && b.queues.table.Get(route.Channel) == nil {
+		*route = b.cfg.Router.SessionQueue(*route)
+	}
+}
+
+// AdmitToSessionQueues checks the messages to session queues among sends against the limits of those queues. Call it
+// once before the messages are stored. It may wait for NATS. The lengths of the queues are checked only if needsRoom is
+// true, and are otherwise left to JetStream.
+func (b *Bridge) AdmitToSessionQueues(sends []Send, needsRoom bool) error {
+	counts := make(map[router.Route]int)
+	for i := range sends {
+		s := &sends[i]
+		if !s.Route.IsSessionQueue {
+			continue
+		}
+		if err := b.Sessions.Admit(s.Options.Owner, s.Route, Size(s.Headers, s.Body)); err != nil {
+			return err
+		}
+		if needsRoom {
+			counts[s.Route]++
+		}
+	}
+	for route, count := range counts {
+		if err := b.Sessions.CheckLength(route, count); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// explainFullSessionQueue wraps the callback of a publish to session queues, so that a client is told which limits
+// apply.
+func explainFullSessionQueue(done func(error)) func(error) {
+	return func(err error) {
+		if errors.Is(err, stream.ErrQueueFull) {
+			err = sessionqueue.ErrFull
+		}
+		done(err)
+	}
+}

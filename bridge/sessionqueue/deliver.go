@@ -1,0 +1,257 @@
+package sessionqueue
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// pageTimeout is how long to wait for a page of messages before asking the stream's leader instead.
+	pageTimeout = 2 * time.Second
+	// typicalHeaderBytes is the room for headers with which the encoding of a MESSAGE frame starts.
+	typicalHeaderBytes = 256
+)
+
+// errPageEnded ends the reading of a page whose next message cannot be delivered now.
+var errPageEnded = errors.New("the rest of the page is not needed")
+
+// storedMessage is a message of the stream. The zero value stands for a message that was not found.
+type storedMessage struct {
+	*nats.Msg
+	seq      uint64
+	storedAt time.Time
+}
+
+// receiveCopies handles the messages on the copy subjects of all queues. It never waits for NATS or for a client.
+func (n *Node) receiveCopies() {
+	for {
+		select {
+		case m := <-n.copies:
+			n.handleCopy(m)
+		case <-n.cfg.Streams.Lifetime().Done():
+			return
+		}
+	}
+}
+
+func (n *Node) handleCopy(m *nats.Msg) {
+	seq, storedAt, isCopy := browse.ParseSequenceAndTime(m)
+	previousSeq, _ := strconv.ParseUint(message.LastHeaderValue(m.Header, nats.JSLastSequence), 10, 64)
+	n.mu.Lock()
+	q := n.queues[strings.TrimPrefix(m.Subject, copySubjectPrefix)]
+	if q == nil || q.subscriber == nil || q.subscriber.copySub != m.Sub {
+		n.mu.Unlock()
+		return // The message was meant for a subscription that has ended, or precedes the first read of a new one.
+	}
+	s := q.subscriber
+	if !isCopy {
+		n.mu.Unlock()
+		s.handleNodeMessage(m)
+		return
+	}
+	defer n.mu.Unlock()
+	n.resetIfRestarted(seq, storedAt)
+	q.newest, q.hasNewMessages = max(q.newest, seq), true
+	if previousSeq <= q.cursor && !q.delivery.isActive {
+		n.runUnlocked(&q.delivery, func() { s.deliverNew(storedMessage{m, seq, storedAt}) })
+	}
+	n.resumeDelivery(q)
+}
+
+// resumeDelivery schedules the queue's delivery task if a message is ready, or sets a timer for the next redelivery.
+// The caller holds n.mu.
+func (n *Node) resumeDelivery(q *queue) {
+	s := q.subscriber
+	if s == nil || s.awaitsCredit.Load() || s.isHalted.Load() {
+		return
+	}
+	next, isDue := q.nextRequeued()
+	switch {
+	case isDue || q.cursor < q.newest:
+		n.schedule(&q.delivery)
+	case next.seq == 0:
+	case s.redeliveryTimer != nil:
+		s.redeliveryTimer.Reset(time.Until(next.dueAt))
+	default:
+		s.redeliveryTimer = time.AfterFunc(time.Until(next.dueAt), func() {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.resumeDelivery(q)
+		})
+	}
+}
+
+// deliverFromStream is a queue's delivery task. It delivers one requeued message, or else a page of new ones. After an
+// error, the next sweep schedules it again.
+func (n *Node) deliverFromStream(q *queue) {
+	n.mu.Lock()
+	s, cursor, newest := q.subscriber, q.cursor, q.newest
+	requeued, isDue := q.nextRequeued()
+	// A replica may still have messages that were acked on another node just now.
+	needsLeader := n.cfg.Broker.IsExternal() && cursor < q.maybeDeliveredUpTo
+	n.mu.Unlock()
+	if s == nil {
+		return
+	}
+	var err error
+	switch messages, bytes := s.credit(); {
+	case messages <= 0:
+	case isDue:
+		err = s.redeliver(requeued)
+	case cursor >= newest:
+	case messages > 1 && !needsLeader && s.deliverPage(cursor, newest, messages, bytes):
+	default:
+		err = s.deliverNextFromLeader(cursor, newest)
+	}
+	if err != nil {
+		n.cfg.Logger.Debug("failed to read a session queue; will retry", "subject", q.subject, "err", err)
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.resumeDelivery(q)
+}
+
+// deliverPage reads the messages after cursor with one Direct Get request, and delivers them. It reports whether it
+// found any. If not, the request may have failed or a lagging replica may have responded.
+func (s *Subscription) deliverPage(cursor, newest uint64, maxMessages, maxBytes int) (isFound bool) {
+	ctx, cancel := s.node.cfg.Streams.WithTimeout(pageTimeout)
+	defer cancel()
+	request := browse.BatchRequest{
+		Sequence: cursor + 1, Subject: s.queue.subject,
+		MaxMessages: min(maxMessages, stream.MaxPageMessages), MaxBytes: min(maxBytes, stream.MaxPageBytes),
+	}
+	_, _ = browse.GetBatch(ctx, s.node.cfg.Broker, StreamName, request, newest, func(m *nats.Msg, seq uint64, storedAt time.Time) error {
+		isFound = true
+		if !s.deliverNew(storedMessage{m, seq, storedAt}) {
+			return errPageEnded
+		}
+		return nil
+	})
+	return isFound
+}
+
+// deliverNextFromLeader delivers the message after cursor. If there is none, the queue has caught up with newest.
+func (s *Subscription) deliverNextFromLeader(cursor, newest uint64) error {
+	n, q := s.node, s.queue
+	m, err := n.getFromLeader(map[string]any{"seq": cursor + 1, "next_by_subj": q.subject})
+	if err != nil {
+		return err
+	}
+	if m.seq > 0 {
+		s.deliverNew(m)
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if q.newest == newest {
+		q.newest = q.cursor
+	}
+	return nil
+}
+
+// redeliver delivers a requeued message, or forgets it if it has left the stream.
+func (s *Subscription) redeliver(requeued requeuedMessage) error {
+	n, q := s.node, s.queue
+	m, err := n.getFromLeader(map[string]any{"seq": requeued.seq, "next_by_subj": q.subject})
+	if err != nil {
+		return err
+	}
+	n.mu.Lock()
+	q.removeRequeued(requeued.seq)
+	if m.seq != requeued.seq {
+		delete(q.unacked, requeued.seq)
+	}
+	n.mu.Unlock()
+	if m.seq == requeued.seq {
+		s.deliver(m, requeued.deliveryCount)
+	}
+	return nil
+}
+
+// deliverNew delivers m, which must be the queue's next message unless it has been delivered before. It returns false
+// if the receiver has no room or a requeued message must be delivered first.
+func (s *Subscription) deliverNew(m storedMessage) bool {
+	n, q := s.node, s.queue
+	if messages, _ := s.credit(); messages <= 0 {
+		return false
+	}
+	n.mu.Lock()
+	n.resetIfRestarted(m.seq, m.storedAt)
+	if _, isDue := q.nextRequeued(); isDue || m.seq <= q.cursor {
+		n.mu.Unlock()
+		return !isDue
+	}
+	if q.unacked == nil {
+		q.unacked = make(map[uint64]struct{})
+	}
+	q.cursor, q.unacked[m.seq], q.hasNewMessages = m.seq, struct{}{}, true
+	n.mu.Unlock()
+	return s.deliver(m, 0)
+}
+
+// deliver passes an unacked message to the receiver, or removes it if it has expired. If the receiver refuses the
+// message, deliver requeues it and returns false.
+func (s *Subscription) deliver(m storedMessage, earlierDeliveryCount uint64) bool {
+	n, q := s.node, s.queue
+	n.mu.Lock()
+	isRedelivered := earlierDeliveryCount > 0 || m.seq <= q.maybeDeliveredUpTo || len(m.Header[message.PossibleDuplicateHeader]) > 0
+	if s.ackTimer == nil && q.subscriber == s {
+		s.ackTimer = time.AfterFunc(s.ackTimeout.CheckInterval, s.checkAckTimeouts)
+	}
+	n.mu.Unlock()
+	d := stream.Delivery{
+		Reply: q.subject, Sequence: m.seq, Count: earlierDeliveryCount + 1, Redelivered: isRedelivered, Size: len(m.Data),
+		Origin: message.LastHeaderValue(m.Header, message.OriginHeader),
+	}
+	meta := message.Metadata{Redelivered: isRedelivered, DeliveryCount: d.Count, Sequence: m.seq, Timestamp: m.storedAt.UnixMilli()}
+	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= time.Now().UnixMilli() {
+		n.Ack(d, nil)
+		return true
+	}
+	frameTail := message.AppendFrameTail(make([]byte, 0, len(m.Data)+typicalHeaderBytes), &s.options, s.options.Destination, m.Msg, &meta)
+	if s.receiver.DeliverQueue(frameTail, d) {
+		return true
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	q.requeue(requeuedMessage{seq: m.seq, deliveryCount: earlierDeliveryCount})
+	return false
+}
+
+// getFromLeader reads one message from the stream's leader. request is the body of a STREAM.MSG.GET request.
+func (n *Node) getFromLeader(request map[string]any) (m storedMessage, err error) {
+	var response struct {
+		broker.APIResponse
+		Message struct {
+			Seq    uint64    `json:"seq"`
+			Header []byte    `json:"hdrs"`
+			Data   []byte    `json:"data"`
+			Time   time.Time `json:"time"`
+		} `json:"message"`
+	}
+	err = n.cfg.Streams.Retry(func(ctx context.Context) error {
+		response.Error = nil
+		return n.cfg.Broker.CallAPI(ctx, "STREAM.MSG.GET."+StreamName, request, &response)
+	})
+	if stream.HasErrorCode(err, int(jetstream.JSErrCodeMessageNotFound), int(jetstream.JSErrCodeStreamNotFound)) {
+		return m, nil
+	}
+	m = storedMessage{&nats.Msg{Data: response.Message.Data}, response.Message.Seq, response.Message.Time}
+	if err == nil && len(response.Message.Header) > 0 {
+		// A native publisher can store malformed headers. Its message is then delivered without them.
+		m.Header, _ = nats.DecodeHeadersMsg(response.Message.Header)
+	}
+	return m, err
+}

@@ -1,0 +1,241 @@
+package sessionqueue
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+const (
+	// StreamName is the name of the stream that holds all session queues.
+	StreamName = "SESSIONS"
+	// MetadataKey is the stream metadata key that marks the stream as created by natstomp.
+	MetadataKey = "natstomp_sessions"
+	// copySubjectPrefix, followed by a queue's name, is the subject on which JetStream republishes the queue's
+	// messages. Only the node of the queue's subscriber listens to it.
+	copySubjectPrefix = "_natstomp.session.copy."
+	// maxWaitingCopies limits the copies that wait for the node. Further copies are dropped and read from the stream.
+	maxWaitingCopies = 16 << 10
+)
+
+var (
+	// ErrSecondSubscriber means that the queue has another subscriber.
+	ErrSecondSubscriber = errors.New("the session queue has another subscriber")
+	// ErrFull means that a queue has reached Limits.MaxLength, or that all together have reached Limits.MaxBytes. It
+	// wraps stream.ErrQueueFull.
+	ErrFull = fmt.Errorf("session %w", stream.ErrQueueFull)
+	// ErrShare means that a sender has used up its share of Limits.MaxBytes.
+	ErrShare = errors.New("the user has reached its share of the session queues")
+	// ErrForeignStream means that another application has created a stream named StreamName.
+	ErrForeignStream = errors.New("another application's stream has the name that natstomp needs for session queues")
+)
+
+// Limits bound the session queues. MaxLength and MaxBytes must be positive.
+type Limits struct {
+	// MaxLength is the maximum number of messages in one queue.
+	MaxLength int
+	// DropsOldest makes a queue at MaxLength drop its oldest message instead of rejecting the new one.
+	DropsOldest bool
+	// MaxBytes is the maximum size of all queues together.
+	MaxBytes int
+}
+
+// Config configures a Node. All fields are required unless they name a default.
+type Config struct {
+	Limits
+	// IsEnabled is false if no queue name is configured as a session queue. The Node then has no background tasks and
+	// must not get subscriptions, but can still store the messages of a transaction from an earlier run.
+	IsEnabled bool
+	// UserShare is the fraction of MaxBytes that one sender may use (see package share). By default it is all.
+	UserShare float64
+	Broker    *broker.Broker
+	Streams   *stream.Client
+	Logger    *slog.Logger
+	// BaseStreamConfig returns the settings that the stream has in common with the streams of ordinary queues.
+	BaseStreamConfig func() jetstream.StreamConfig
+	// Timeout limits how long a caller waits for NATS.
+	Timeout time.Duration
+}
+
+// Node serves the session queues whose subscribers are connected to this process. Its methods are safe for concurrent
+// use.
+type Node struct {
+	cfg    Config
+	id     string
+	stream *stream.Stream
+	isOpen atomic.Bool // the stream has been created or updated
+	// copies receives everything that is sent to the copy subjects of this node's queues.
+	copies    chan *nats.Msg
+	noticeSub *nats.Subscription
+	shares    shareLedger
+
+	abandonedCount, discardedCount atomic.Uint64
+
+	// mu guards the following fields and the state of all queues. Sessions call the Node while they hold their own
+	// lock, so mu must not be held while a stream.Receiver or a callback is called.
+	mu              sync.Mutex
+	queues          map[string]*queue // by name: the queues that have a subscriber on this node or hold messages
+	subscriberCount int
+	readyTasks      []*task
+	workerCount     int
+	// lastSeqAtStart is the stream's last sequence when this process first used it.
+	lastSeqAtStart uint64
+	// highestSeq and highestStoredAt describe the newest message that the node has seen; see resetIfRestarted.
+	highestSeq      uint64
+	highestStoredAt time.Time
+	// lastContactAt is when NATS last responded to a sweep, and inContactSince is when the last long gap ended.
+	lastContactAt, inContactSince time.Time
+}
+
+// New returns a Node. Call Start before using it.
+func New(cfg Config) *Node {
+	n := &Node{cfg: cfg, id: rand.Text(), stream: stream.NewStream(cfg.Streams, StreamName), queues: make(map[string]*queue)}
+	n.stream.EnsureExists = n.ensureStream
+	n.shares.usages, n.shares.bytesByOwner = make(map[usageKey]*usage), make(map[string]int)
+	return n
+}
+
+// IsEnabled returns Config.IsEnabled.
+func (n *Node) IsEnabled() bool { return n.cfg.IsEnabled }
+
+// Start starts the background tasks, which end when Config.Streams stops. It does not wait for NATS.
+func (n *Node) Start() (err error) {
+	if !n.cfg.IsEnabled {
+		return nil
+	}
+	n.copies = make(chan *nats.Msg, maxWaitingCopies)
+	n.cfg.Streams.StartGoroutine(n.receiveCopies)
+	n.cfg.Streams.StartGoroutine(n.runSweeps)
+	if n.cfg.Broker.IsExternal() {
+		n.cfg.Streams.StartGoroutine(n.runUsageNotices)
+		n.noticeSub, err = n.cfg.Broker.ControlConn.Subscribe(usageSubject, n.handleUsageNotice)
+	}
+	return err
+}
+
+// Stop waits until the acked messages have been removed from the stream, or until ctx is done. All subscriptions must
+// have been stopped. Call it before Config.Streams stops.
+func (n *Node) Stop(ctx context.Context) {
+	if n.noticeSub != nil {
+		_ = n.noticeSub.Unsubscribe() // This fails only if the connection is closed.
+	}
+	n.mu.Lock()
+	var unfinished []*queue
+	for _, q := range n.queues {
+		if q.removal.isActive {
+			unfinished = append(unfinished, q)
+		}
+	}
+	n.mu.Unlock()
+	for _, q := range unfinished {
+		n.awaitRemoval(ctx, q)
+	}
+}
+
+// Stream returns the stream of the session queues. The first call creates it or updates its limits, and blocks
+// meanwhile.
+func (n *Node) Stream() (*stream.Stream, error) {
+	if n.isOpen.Load() {
+		return n.stream, nil
+	}
+	return n.stream, n.cfg.Streams.Retry(n.ensureStream)
+}
+
+func (n *Node) ensureStream(ctx context.Context) error {
+	if err := n.stream.CreateIfMissing(ctx, n.streamConfig(), n.updateStream); err != nil {
+		return err
+	}
+	info, err := n.cfg.Streams.StreamInfo(ctx, StreamName)
+	if err != nil {
+		return err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.resetIfRestarted(0, info.Created)
+	if !n.isOpen.Swap(true) {
+		n.lastSeqAtStart = info.State.LastSeq
+	}
+	return nil
+}
+
+func (n *Node) streamConfig() jetstream.StreamConfig {
+	c := n.cfg.BaseStreamConfig()
+	c.Name, c.Description, c.Metadata = StreamName, "natstomp session queues", map[string]string{MetadataKey: "1"}
+	c.Subjects = []string{router.SessionSubjectPrefix + ">", n.stream.DedupMarkerSubject(">")}
+	c.RePublish = &jetstream.RePublish{Source: router.SessionSubjectPrefix + ">", Destination: copySubjectPrefix + ">"}
+	c.MaxBytes, c.Discard = int64(n.cfg.MaxBytes), jetstream.DiscardNew
+	c.MaxMsgsPerSubject, c.DiscardNewPerSubject = int64(n.cfg.MaxLength), !n.cfg.DropsOldest
+	// JetStream would republish the messages of a fast batch before the batch is complete.
+	c.AllowBatchPublish = false
+	return c
+}
+
+// updateStream applies the limits of desired to the existing stream.
+func (n *Node) updateStream(ctx context.Context, desired jetstream.StreamConfig) error {
+	info, err := n.cfg.Streams.StreamInfo(ctx, StreamName)
+	if err != nil {
+		return err
+	}
+	c := info.Config
+	if c.Metadata[MetadataKey] == "" {
+		return ErrForeignStream
+	}
+	if c.MaxBytes == desired.MaxBytes && c.MaxMsgsPerSubject == desired.MaxMsgsPerSubject &&
+		c.DiscardNewPerSubject == desired.DiscardNewPerSubject && c.Duplicates == desired.Duplicates {
+		return nil
+	}
+	c.MaxBytes, c.MaxMsgsPerSubject = desired.MaxBytes, desired.MaxMsgsPerSubject
+	c.DiscardNewPerSubject, c.Duplicates = desired.DiscardNewPerSubject, desired.Duplicates
+	_, err = n.cfg.Broker.JS.UpdateStream(ctx, c)
+	return err
+}
+
+// resetIfRestarted forgets all sequence numbers if the stream has started them again, because it was recreated or has
+// lost its newest messages. Otherwise the node would skip new messages, and an old ack would remove the message of
+// another queue. The arguments say that the stream was at seq at the given time. The caller holds n.mu.
+func (n *Node) resetIfRestarted(seq uint64, at time.Time) {
+	if n.highestSeq > 0 && seq <= n.highestSeq && at.After(n.highestStoredAt) {
+		n.highestSeq, n.lastSeqAtStart = 0, 0
+		for _, q := range n.queues {
+			q.position = position{}
+		}
+	}
+	if seq > n.highestSeq {
+		n.highestSeq, n.highestStoredAt = seq, at
+	}
+}
+
+// Length returns the number of messages in a session queue, including unacked ones. It asks NATS once.
+func (n *Node) Length(ctx context.Context, route router.Route) (int, error) {
+	page, err := n.listPage(ctx, route.Subject, 0)
+	return page.State.Subjects[route.Subject], err
+}
+
+// Stats describes the session queues on one node.
+type Stats struct {
+	// Subscribers is the number of session queues that have their subscriber on this node.
+	Subscribers int
+	// Abandoned counts the messages that this node has removed because their queue had no subscriber.
+	Abandoned uint64
+	// Discarded counts the messages that an ordinary queue would have moved to a dead-letter queue.
+	Discarded uint64
+}
+
+// Stats returns the current figures. It does not wait for NATS.
+func (n *Node) Stats() Stats {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return Stats{Subscribers: n.subscriberCount, Abandoned: n.abandonedCount.Load(), Discarded: n.discardedCount.Load()}
+}

@@ -16,7 +16,7 @@ func hasOpenDeletedBlock(streamDir string) bool {
 	if err != nil {
 		return false
 	}
-	blockPrefix := filepath.Join(parentDir, filepath.Base(streamDir), "msgs") + "/"
+	blockPrefix := filepath.Join(parentDir, filepath.Base(streamDir), blockDirName) + "/"
 	descriptors, _ := os.ReadDir(descriptorsDir) // After an error, the entries that were read are still checked.
 	for _, fd := range descriptors {
 		// An error means that the descriptor has just been closed.

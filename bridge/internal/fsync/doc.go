@@ -5,11 +5,12 @@
 //	PubAck → Syncer.NotifyWhenSynced → fdatasync of the changed message blocks → RECEIPTs
 //
 // A [Syncer] also syncs all other changes once a second. JetStream does not otherwise sync the configuration of streams
-// and consumers, so a power cut could remove them entirely.
+// and consumers, so a power cut could remove them entirely. On Linux, inotify tells the Syncer which streams have
+// changed, so that it does not have to look at the idle ones.
 //
-// syncer.go manages the waiters, and stream.go and dir.go find the changed files. missing_files.go handles streams
-// whose files are not found or were deleted. aio_linux.go syncs many files at once, and rewrite_linux.go protects
-// compacted blocks.
+// syncer.go manages the waiters. background.go and watch_linux.go find the changed streams, and stream.go and dir.go
+// find the changed files. missing_files.go handles streams whose files are not found or were deleted. aio_linux.go
+// syncs many files at once, and rewrite_linux.go protects compacted blocks.
 //
 // The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only
 // with a verified server version. The tests in test/powercut check how real file systems behave in a power cut.

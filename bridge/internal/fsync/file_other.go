@@ -2,7 +2,10 @@
 
 package fsync
 
-import "os"
+import (
+	"os"
+	"sync/atomic"
+)
 
 // syncData syncs a file to disk.
 func syncData(path string) error {
@@ -22,6 +25,16 @@ func (*asyncSyncer) submitSyncs([]string) {}
 func (*asyncSyncer) awaitSyncs() ([]int, error) { return nil, nil }
 
 func (*asyncSyncer) close() {}
+
+// changeWatcher cannot rule out a change on this platform, so the Syncer checks all streams every time. See
+// watch_linux.go.
+type changeWatcher struct{}
+
+func (*changeWatcher) watch(unchanged *atomic.Bool, _ string, _ ...string) { unchanged.Store(false) }
+
+func (*changeWatcher) readChanges() {}
+
+func (*changeWatcher) close() {}
 
 // IsOnRAMFileSystem reports whether a directory is on a RAM file system. On this platform it always returns false.
 func IsOnRAMFileSystem(string) (bool, error) { return false, nil }

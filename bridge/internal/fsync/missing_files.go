@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 	"time"
@@ -106,28 +105,25 @@ func (s *Syncer) ForgetStream(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.streams, globalAccountStreamsDir+name)
+	s.isStreamListCurrent.Store(false) // A stream of the same name may already have been created and listed.
 }
 
 // LostStreams returns the sorted names of the streams whose files were deleted while JetStream was writing to them.
 // Every sync of such a stream fails with ErrFilesNotFound, until ForgetStream is called for it.
 func (s *Syncer) LostStreams() (names []string) {
-	s.mu.Lock()
-	streams := slices.Collect(maps.Values(s.streams))
-	s.mu.Unlock()
-	for _, st := range streams {
-		if st.isLost.Load() {
-			names = append(names, st.name())
-		}
+	for _, st := range s.selectStreams(func(st *trackedStream) bool { return st.isLost.Load() }) {
+		names = append(names, st.name())
 	}
 	slices.Sort(names)
 	return names
 }
 
-// syncIfPresent syncs a stream that was found by listing the store directory. It ignores missing files, because the
-// server may be creating, purging or deleting the stream. That is safe because no publisher is waiting for this sync.
+// syncIfPresent syncs a stream and ignores missing files, because the server may be creating, purging or deleting the
+// stream. That is safe because no publisher is waiting for this sync.
 func (s *Syncer) syncIfPresent(st *trackedStream, includeConsumerState bool) error {
 	if err := s.sync(st, includeConsumerState); !errors.Is(err, ErrFilesNotFound) {
 		return err
 	}
+	s.isStreamListCurrent.Store(false) // The next listing drops the tracker if the stream has no directory.
 	return nil
 }

@@ -1,7 +1,6 @@
 package fsync
 
 import (
-	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
@@ -80,22 +79,16 @@ func (r *compactionGuard) run() {
 		if err != nil {
 			return
 		}
-		// An inotify event consists of the watch descriptor, a mask, a cookie, the length of the file name, and the
-		// file name.
-		for event := buffer[:n]; len(event) > 0; {
-			watchDescriptor, eventMask := int(binary.NativeEndian.Uint32(event)), binary.NativeEndian.Uint32(event[4:])
-			end := unix.SizeofInotifyEvent + binary.NativeEndian.Uint32(event[12:])
-			fileName := unix.ByteSliceToString(event[unix.SizeofInotifyEvent:end])
-			event = event[end:]
+		for event := range parseInotifyEvents(buffer[:n]) {
 			r.mu.Lock()
-			path, isWatched := r.watchedDirs[watchDescriptor]
-			if eventMask&unix.IN_IGNORED != 0 { // The directory was removed.
-				delete(r.watchedDirs, watchDescriptor)
+			path, isWatched := r.watchedDirs[event.watchDescriptor]
+			if event.mask&unix.IN_IGNORED != 0 { // The directory was removed.
+				delete(r.watchedDirs, event.watchDescriptor)
 			}
 			r.mu.Unlock()
-			if isWatched && strings.HasSuffix(fileName, ".blk") {
+			if isWatched && strings.HasSuffix(event.fileName, ".blk") {
 				// If clearing the attribute fails, the next sync tries again and reports the error.
-				_ = setSyncAttribute(filepath.Join(path, fileName), false)
+				_ = setSyncAttribute(filepath.Join(path, event.fileName), false)
 			}
 		}
 	}

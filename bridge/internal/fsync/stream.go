@@ -11,6 +11,12 @@ import (
 	"time"
 )
 
+// The subdirectories of a stream's directory.
+const (
+	blockDirName     = "msgs"
+	consumersDirName = "obs"
+)
+
 // trackedStream tracks which files of one JetStream stream are on disk.
 type trackedStream struct {
 	dir string
@@ -25,6 +31,9 @@ type trackedStream struct {
 	// isLost is true once JetStream is known to have written messages to a deleted block. From then on, the files do
 	// not match JetStream's state, even if they are restored from a copy.
 	isLost atomic.Bool
+	// isIdle is true if the stream has been synced, and Syncer.watcher has reported no change since. It is only
+	// meaningful while Syncer.backgroundMu is held.
+	isIdle atomic.Bool
 
 	mu                 sync.Mutex
 	configDir          trackedDir             // guarded by mu; the stream's configuration files
@@ -39,8 +48,8 @@ func newTrackedStream(path string, guard *compactionGuard) *trackedStream {
 	return &trackedStream{
 		dir:                path,
 		configDir:          trackedDir{path: path, shouldSync: isMetaFile},
-		blockDir:           trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
-		consumersDir:       trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
+		blockDir:           trackedDir{path: filepath.Join(path, blockDirName), shouldSync: isBlockFile},
+		consumersDir:       trackedDir{path: filepath.Join(path, consumersDirName), shouldSync: isPermanentFile},
 		consumerDirsByName: make(map[string]*trackedDir),
 		compactionGuard:    guard,
 	}
@@ -66,6 +75,14 @@ func isBlockFile(name string) bool {
 // must hold st.mu.
 func (st *trackedStream) isFileListUnchanged() bool {
 	return st.configDir.isListingCurrent() && st.blockDir.isListingCurrent() && st.consumersDir.isListingCurrent()
+}
+
+// hasValidListings reports whether the last sync succeeded and found no directory that had only just been modified. In
+// such a directory, JetStream may still be creating a consumer, whose files the changeWatcher does not see.
+func (st *trackedStream) hasValidListings() bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.configDir.listingValid && st.blockDir.listingValid && st.consumersDir.listingValid
 }
 
 // statNewestBlockIfChanged returns the file info of the stream's newest known block file if that file has changed since
@@ -194,7 +211,7 @@ func StreamsWithData(storeDir string) (names []string) {
 	// problem when it opens the store.
 	streamDirs, _ := os.ReadDir(filepath.Join(storeDir, globalAccountStreamsDir))
 	for _, st := range streamDirs {
-		blockDir := trackedDir{path: filepath.Join(storeDir, globalAccountStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}
+		blockDir := trackedDir{path: filepath.Join(storeDir, globalAccountStreamsDir, st.Name(), blockDirName), shouldSync: isBlockFile}
 		if _, err := blockDir.refreshListing(); err != nil || len(blockDir.fileNames) == 0 || strings.HasPrefix(st.Name(), ".") {
 			continue
 		}

@@ -9,22 +9,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// backgroundSyncInterval is how often the Syncer syncs the streams for which no caller is waiting.
-	backgroundSyncInterval = time.Second
-	// minIdleForBackgroundSync keeps the background sync away from busy streams, where it would delay the publishers
-	// that wait for a sync. A stream is skipped if it was synced for a caller of NotifyWhenSynced within this time.
-	minIdleForBackgroundSync = backgroundSyncInterval / 10
 	// maxParallelSyncs is how many streams are synced at the same time for callers of NotifyWhenSynced.
 	maxParallelSyncs = 64
-	// maxBackgroundSyncs is how many streams the background sync handles at a time.
-	maxBackgroundSyncs = 4
 	// The Syncer waits briefly before each round of syncs, so that more publishes can share the round. A publish that
 	// just misses a round has to wait for both that round and the next. The delay is the duration of the previous round
 	// divided by groupCommitDelayDivisor, but at least minGroupCommitDelay.
@@ -69,6 +61,13 @@ type Syncer struct {
 	wake chan struct{}
 	stop chan struct{}
 	wg   sync.WaitGroup
+
+	// backgroundMu is held during syncChangedStreams. Lock it before mu and before any stream.
+	backgroundMu sync.Mutex
+	watcher      changeWatcher // guarded by backgroundMu
+	// isStreamListCurrent is true if streams has an entry for every stream in the store, and watcher will report new
+	// and deleted streams.
+	isStreamListCurrent atomic.Bool
 
 	mu              sync.Mutex
 	streams         map[string]*trackedStream // guarded by mu; by path relative to dir
@@ -304,70 +303,6 @@ func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 	return err
 }
 
-// runBackgroundSync periodically syncs the streams that have no waiters.
-func (s *Syncer) runBackgroundSync() {
-	ticker := time.NewTicker(backgroundSyncInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			// An error is ignored, because the next tick lists the streams again. Syncer.Err reports permanent
-			// failures.
-			streams, _ := s.listStreams()
-			s.mu.Lock()
-			streams = slices.DeleteFunc(streams, func(st *trackedStream) bool { return time.Since(st.lastRequestedSyncAt) < minIdleForBackgroundSync })
-			s.mu.Unlock()
-			syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, false) })
-		case <-s.stop:
-			return
-		}
-	}
-}
-
-// Sync returns when the current messages of all streams, and all removals of messages, are on disk.
-func (s *Syncer) Sync() error { return s.syncStore(false) }
-
-// syncStore syncs all streams of all accounts.
-func (s *Syncer) syncStore(includeConsumerState bool) error {
-	streams, err := s.listStreams()
-	if err != nil {
-		return err
-	}
-	return errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, includeConsumerState) })...)
-}
-
-// listStreams returns the trackers of all streams in the store, and drops the trackers of deleted streams.
-func (s *Syncer) listStreams() (trackedStreams []*trackedStream, err error) {
-	accountDirs, err := os.ReadDir(s.dir)
-	if err != nil {
-		return nil, err
-	}
-	existingPaths := make(map[string]bool)
-	for _, account := range accountDirs {
-		streamDirs, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
-		for _, st := range streamDirs {
-			if !strings.HasPrefix(st.Name(), ".") { // A leading dot marks a stream that is being deleted.
-				existingPaths[account.Name()+"/streams/"+st.Name()] = true
-			}
-		}
-	}
-	s.mu.Lock()
-	for path := range existingPaths {
-		trackedStreams = append(trackedStreams, s.trackStream(path))
-	}
-	allStreams := maps.Clone(s.streams)
-	s.mu.Unlock()
-	for path, st := range allStreams {
-		if !existingPaths[path] {
-			s.forgetIfDeleted(path, st)
-		}
-	}
-	return trackedStreams, nil
-}
-
 // Stop syncs the whole store, including consumer state, and stops the Syncer. Call it after the server has stopped. An
 // error means that some data may not be on disk.
 func (s *Syncer) Stop() error {
@@ -379,7 +314,15 @@ func (s *Syncer) Stop() error {
 	if s.compactionGuard != nil {
 		s.compactionGuard.close()
 	}
-	if err := s.syncStore(true); err != nil {
+	s.backgroundMu.Lock()
+	defer s.backgroundMu.Unlock()
+	defer s.watcher.close()
+	if err := s.listStreams(); err != nil {
+		return err
+	}
+	// The watcher does not cover consumer state, so the idle streams are included.
+	streams := s.selectStreams(func(*trackedStream) bool { return true })
+	if err := errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, true) })...); err != nil {
 		return err
 	}
 	return s.Err()

@@ -17,7 +17,7 @@ var authFailureCodes = []string{
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
 		Version:          s.cfg.Version,
-		Sample:           s.sampleMetrics,
+		Sample:           s.sampleMetricsForScrape,
 		ErrorReasons:     clienterr.AllReasons,
 		AuthFailureCodes: authFailureCodes,
 		Patterns:         []string{router.Events.String(), router.Queues.String(), router.Store.String()},
@@ -25,7 +25,17 @@ func (s *Server) newMetrics() *metrics.Metrics {
 	})
 }
 
-// sampleMetrics collects the current values of the server's metrics for a scrape.
+// sampleMetricsForScrape is like sampleMetrics, and adds the totals over all queues. Those need the state of every
+// queue from NATS, so they are collected only for a scrape.
+func (s *Server) sampleMetricsForScrape() metrics.Sample {
+	m := s.sampleMetrics()
+	if s.natsStarted.Load() {
+		m.QueueTotals = s.adminService.QueueTotals()
+	}
+	return m
+}
+
+// sampleMetrics collects the current values of the server's metrics, except for Sample.QueueTotals.
 func (s *Server) sampleMetrics() metrics.Sample {
 	m := s.sessions.Sample()
 	m.DroppedLogRecords, m.NATSConnsByRole = s.countDroppedLogRecords(), make(map[string]metrics.NATSConnState)
@@ -45,7 +55,6 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.Dispatch = metrics.Dispatch(s.bridge.Dispatch.Stats())
-		m.QueueTotals = s.adminService.QueueTotals()
 		m.WarningsByKind = s.bridge.Warnings.CountByKind()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()

@@ -49,7 +49,7 @@ type Node interface {
 	Ready() error
 	// Checks returns the results of the readiness checks.
 	Checks() []admin.ReadinessCheck
-	// Sample returns the current metrics.
+	// Sample returns the current metrics, except for Sample.QueueTotals.
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
 	Describe() admin.Overview

@@ -132,7 +132,7 @@ func (r *runner) buildFrame(words []string, body string) (stompclient.Frame, err
 	f := stompclient.Frame{Command: r.expand(words[0]), Body: []byte(r.expand(body))}
 	for _, w := range words[1:] {
 		if name, ok := strings.CutPrefix(w, "@"); ok {
-			headers, err := r.ackHeaders(name)
+			headers, err := r.ackHeaders(r.expand(name))
 			if err != nil {
 				return f, err
 			}

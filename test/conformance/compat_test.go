@@ -19,6 +19,7 @@ import (
 // situationsConfig configures the server for the destinations in situations.
 const situationsConfig = `
 rpc: {stomp_responders: true}
+queues: {sessions: ["*.session"]}
 destinations:
   bindings:
   - {destination: /queue/bound, subject: bound.queue, stream: BOUND_QUEUE, consumer: workers}
@@ -39,6 +40,7 @@ var situations = map[compat.Scope]situation{
 	compat.SubscribeBoundConsumer: {"bound-consumer", "SUBSCRIBE", "/topic-store/bound", ""},
 	compat.SubscribeQueue:         {"queue", "SUBSCRIBE", "/queue/table", ""},
 	compat.SubscribeBoundQueue:    {"bound-queue", "SUBSCRIBE", "/queue/bound", ""},
+	compat.SubscribeSessionQueue:  {"session-queue", "SUBSCRIBE", "/queue/${id}.session", ""},
 	compat.SubscribeVirtualTopic:  {"virtual-topic", "SUBSCRIBE", "/queue/Consumer.a.VirtualTopic.table", ""},
 	compat.SubscribeBrowser:       {"browser", "SUBSCRIBE", "/queue/table", "browser:true"},
 	compat.SubscribeResponder:     {"responder", "SUBSCRIBE", "/query/${id}", ""},
@@ -49,6 +51,7 @@ var situations = map[compat.Scope]situation{
 	compat.SendTopicStore:         {"send-topic-store", "SEND", "/topic-store/${id}", ""},
 	compat.SendQueue:              {"send-queue", "SEND", "/queue/table.send", ""},
 	compat.SendBoundQueue:         {"send-bound-queue", "SEND", "/queue/bound", ""},
+	compat.SendSessionQueue:       {"send-session-queue", "SEND", "/queue/${id}.session", ""},
 	compat.SendRequest:            {"send-request", "SEND", "/query/${id}", "reply-to:/temp-queue/r"},
 }
 

@@ -73,7 +73,7 @@ type scriptRun struct {
 
 // scriptRunsForTestTier returns the runs of script that belong to the current test tier.
 func scriptRunsForTestTier(script *conformance.Script) []scriptRun {
-	if script.IsSlow && testing.Short() {
+	if script.IsSlow && testing.Short() || script.IsLong && !tier.IsLong() {
 		return nil
 	}
 	testsWireProtocol := slices.Contains(wireProtocolDirs, path.Dir(script.Name))

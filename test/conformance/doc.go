@@ -35,6 +35,7 @@
 //	alone                   Start a separate server for each run. Required for server steps.
 //	tcp only                Do not run over WebSocket, for example because the script half-closes a socket.
 //	slow                    The script depends on real time or has its own server. See Tiers.
+//	long                    Like slow, for a script that takes half a minute or more. It runs only with TEST_LONG=1.
 //
 // # Tiers
 //
@@ -102,6 +103,7 @@
 //	name:~text      The value contains the text, ignoring case.
 //	name:=~regexp   The value matches the regular expression.
 //	name:$m         Capture the value as m. If m was captured before, the value must equal it.
+//	                In a repeat, write $m${i} and @m${i} to capture a new value in each iteration.
 //	!name           The header is absent.
 //	!*              There are no headers other than those listed.
 //
@@ -132,6 +134,7 @@
 //	js> subject name:value | body         Publish to JetStream and wait for the PubAck.
 //	js< channel name:value | body         Pull one message from a queue's durable consumer, match it and ack it.
 //	js count channel 3                    Wait until a queue holds 3 messages. A missing queue counts as 0.
+//	js stored subject 3                   Wait until 3 messages of a subject are stored, as for a session queue.
 //	js waiting channel 3                  Wait until 3 pull requests are pending on a queue's durable consumer.
 //	                                      Not for a dispatched queue, which knows a consumer by its RECEIPT.
 //	js gone channel                       Wait until a queue's stream does not exist.

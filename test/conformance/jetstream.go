@@ -22,6 +22,8 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 	// receipt.
 	case "count":
 		return poll.Wait(func() error { return checkMessageCount(ctx, js, words[1], words[2]) })
+	case "stored":
+		return poll.Wait(func() error { return checkStoredCount(ctx, js, words[1], words[2]) })
 	case "gone":
 		return poll.Wait(func() error { return checkQueueDeleted(ctx, js, words[1]) })
 	case "waiting":
@@ -46,6 +48,30 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 		return js.DeleteStream(ctx, words[1])
 	}
 	return fmt.Errorf("script: unknown step js %s", words[0])
+}
+
+// checkStoredCount returns an error unless the stream of a subject holds the given number of its messages.
+func checkStoredCount(ctx context.Context, js jetstream.JetStream, subject, countText string) error {
+	want, err := strconv.ParseUint(countText, 10, 64)
+	if err != nil {
+		return err
+	}
+	name, err := js.StreamNameBySubject(ctx, subject)
+	if err != nil {
+		return err
+	}
+	stream, err := js.Stream(ctx, name)
+	if err != nil {
+		return err
+	}
+	info, err := stream.Info(ctx, jetstream.WithSubjectFilter(subject))
+	if err != nil {
+		return err
+	}
+	if got := info.State.Subjects[subject]; got != want {
+		return fmt.Errorf("messages of %s in the stream %s: got %d, want %d", subject, name, got, want)
+	}
+	return nil
 }
 
 // setMaxDeliver limits how often a JetStream consumer delivers each message.

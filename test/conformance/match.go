@@ -94,9 +94,10 @@ func (r *runner) matchValue(name, want, got string, capturedVars capturedVariabl
 		}
 		return nil
 	case strings.HasPrefix(want, "$") && !strings.HasPrefix(want, "${"):
-		earlierValue, ok := r.scriptVars[want[1:]]
+		variable := r.expand(want[1:])
+		earlierValue, ok := r.scriptVars[variable]
 		if !ok {
-			capturedVars[want[1:]] = got
+			capturedVars[variable] = got
 			return nil
 		}
 		want = earlierValue

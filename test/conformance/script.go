@@ -31,6 +31,8 @@ type Script struct {
 	TCPOnly bool
 	// IsSlow means that the script depends on real time or needs its own server. It does not run under -short.
 	IsSlow bool
+	// IsLong means that the script runs only with TEST_LONG=1. Such a script is also slow.
+	IsLong bool
 	// TotalWait is the sum of the script's explicit waits, and thus an estimate of how long a run takes.
 	TotalWait time.Duration
 
@@ -138,6 +140,8 @@ func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 		s.NeedsOwnServer = true
 	case line == "slow":
 		s.IsSlow = true
+	case line == "long":
+		s.IsSlow, s.IsLong = true, true
 	case line == "tcp only":
 		s.TCPOnly = true
 	default:

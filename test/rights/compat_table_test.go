@@ -25,6 +25,7 @@ var deniedFrames = map[compat.Scope][]string{
 	compat.SubscribeBoundConsumer: {"SUBSCRIBE", "destination", "/topic-store/bound"},
 	compat.SubscribeQueue:         {"SUBSCRIBE", "destination", "/queue/a"},
 	compat.SubscribeBoundQueue:    {"SUBSCRIBE", "destination", "/queue/bound"},
+	compat.SubscribeSessionQueue:  {"SUBSCRIBE", "destination", "/queue/a-user1"},
 	compat.SubscribeVirtualTopic:  {"SUBSCRIBE", "destination", "/queue/Consumer.a.VirtualTopic.a"},
 	compat.SubscribeBrowser:       {"SUBSCRIBE", "destination", "/queue/a", "browser", "true"},
 	compat.SubscribeResponder:     {"SUBSCRIBE", "destination", "/query/a"},
@@ -33,6 +34,7 @@ var deniedFrames = map[compat.Scope][]string{
 	compat.SendTopicStore:         {"SEND", "destination", "/topic-store/a"},
 	compat.SendQueue:              {"SEND", "destination", "/queue/a"},
 	compat.SendBoundQueue:         {"SEND", "destination", "/queue/bound"},
+	compat.SendSessionQueue:       {"SEND", "destination", "/queue/a-user1"},
 	compat.SendRequest:            {"SEND", "destination", "/query/a", "reply-to", "/temp-queue/r"},
 	compat.Unsubscribe:            {"UNSUBSCRIBE", "destination", "/topic/a", "durable", "true"},
 }
@@ -45,6 +47,7 @@ const scopesWithoutPermission = compat.SubscribeReply | compat.SubscribeTemporar
 func TestNoTableRowBypassesPolicy(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, reader, *, >, read, allow\np, writer, *, >, write, allow\n", func(cfg *connector.Config) {
+		cfg.Queues.Sessions = []string{"*-user*"}
 		cfg.Destinations.Bindings = []config.Binding{
 			{Destination: "/queue/bound", Subject: "bound", Stream: "BOUND", Consumer: "workers"},
 			{Destination: "/topic-store/bound", Stream: "BOUND", Consumer: "workers"},

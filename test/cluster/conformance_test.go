@@ -18,14 +18,18 @@ import (
 )
 
 // natsDependentScriptDirs names the directories of conformance scripts whose behavior depends on NATS.
-var natsDependentScriptDirs = []string{"dispatch", "rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape", "arguments", "profile"}
+var natsDependentScriptDirs = []string{"dispatch", "rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape", "arguments", "profile", "session-queue"}
 
-// excludedScripts lists the conformance scripts that cannot run in this package, for one of three reasons:
+// excludedScripts lists the conformance scripts that cannot run in this package, for one of these reasons:
 //   - The script uses a topic whose name does not start with the script's unique ${id}. The NATS permissions in this
 //     test do not cover such topics.
 //   - The script waits for 30 s.
 //   - The script sets queues.expires, which would delete the queues of other scripts.
-var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared"}
+//   - The script changes the limits of the session queues, which all nodes share, or counts all queues.
+//   - The script expects exact redelivered headers from a session queue, which only the embedded server provides.
+var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared",
+	"session-queue/emptied", "session-queue/max-length", "session-queue/drop-head", "session-queue/transaction-full", "session-queue/queue-limit", "session-queue/redelivered",
+}
 
 // TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
 // permissions listed in docs/guides/external-nats.md, with the example topics replaced by those of the scripts.

@@ -25,7 +25,7 @@ const (
 	MetadataKey = "natstomp_sessions"
 	// copySubjectPrefix, followed by a queue's name, is the subject on which JetStream republishes the queue's
 	// messages. Only the node of the queue's subscriber listens to it.
-	copySubjectPrefix = "_natstomp.session.copy."
+	copySubjectPrefix = "_natstomp.session_queue.copy."
 	// maxWaitingCopies limits the copies that wait for the node. Further copies are dropped and read from the stream.
 	maxWaitingCopies = 16 << 10
 )

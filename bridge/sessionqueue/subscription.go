@@ -195,7 +195,8 @@ func (s *Subscription) credit() (messages, bytes int) {
 
 // Wake signals that the receiver may have room again. It does not block.
 func (s *Subscription) Wake() {
-	if s.awaitsCredit.Swap(false) {
+	// A connection wakes all its subscriptions after each write, and a load is much cheaper than a swap.
+	if s.awaitsCredit.Load() && s.awaitsCredit.Swap(false) {
 		s.node.mu.Lock()
 		s.node.schedule(&s.queue.delivery)
 		s.node.mu.Unlock()

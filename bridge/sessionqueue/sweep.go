@@ -27,7 +27,7 @@ const (
 	maxParallelPurges = 4
 	// usageSubject carries usage notices. A notice lists the names of queues that have a subscriber or have just lost
 	// it, separated by spaces. It has little more than usageNoticeBytes.
-	usageSubject     = "_natstomp.session.used"
+	usageSubject     = "_natstomp.session_queue.used"
 	usageNoticeBytes = 16 << 10
 )
 

@@ -34,7 +34,7 @@ func overWebSocket(url string) dialFunc {
 	return func() (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
-		return wsload.Dial(ctx, url, rig.Authority().ClientConfig(), readBufferSize)
+		return wsload.Dial(ctx, url, rig.Authority().ClientConfig())
 	}
 }
 

@@ -80,7 +80,7 @@ func (l broadcastLoad) connectSubscribers(ctx context.Context, url string) ([]*s
 		logins.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 			defer cancel()
-			socket, err := wsload.Dial(ctx, url, nil, 4*bodySize)
+			socket, err := wsload.Dial(ctx, url, nil)
 			if err != nil {
 				return err
 			}

@@ -91,8 +91,9 @@ func TestClientSendsOneFramePerMessage(t *testing.T) {
 	}
 }
 
-// TestClientReadsMessagesAsStream checks that Read joins text, binary, empty and large messages into one byte
-// stream. Read must return io.EOF at the end, no matter how the server closes the connection.
+// TestClientReadsMessagesAsStream checks that Read joins text, binary, empty and large messages into one byte stream.
+// Read must return io.EOF at the end, no matter how the server closes the connection. The last text message is not
+// valid UTF-8, like those in which RabbitMQ sends binary bodies.
 func TestClientReadsMessagesAsStream(t *testing.T) {
 	t.Parallel()
 	for name, closeServer := range map[string]func(*websocket.Conn) error{
@@ -101,7 +102,7 @@ func TestClientReadsMessagesAsStream(t *testing.T) {
 		"no handshake":   (*websocket.Conn).CloseNow,
 	} {
 		conn, server := dialServer(t)
-		parts := []string{"MESS", "AGE\n\n\xff", "", strings.Repeat("x", 100<<10)}
+		parts := []string{"MESS", "AGE\n\n\xff", "", strings.Repeat("x", 100<<10), "\xff"}
 		// The server's write errors are ignored. If a write fails, the client reads too little and the test fails.
 		go func() {
 			for i, part := range parts {

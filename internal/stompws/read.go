@@ -171,7 +171,8 @@ func (c *Conn) parseHeader(src []byte) []byte {
 
 // appendData appends the STOMP bytes in the next part of a message to dst. It appends nothing if the part is invalid.
 func (c *Conn) appendData(dst, part []byte, isLast bool) []byte {
-	if c.in.isText && !c.in.text.isValid(part, isLast) {
+	// A client accepts any text, because RabbitMQ sends binary bodies in text messages by default.
+	if c.in.isText && c.side.ServerSide() && !c.in.text.isValid(part, isLast) {
 		c.fail(ws.StatusInvalidFramePayloadData, errInvalidUTF8)
 		return dst
 	}

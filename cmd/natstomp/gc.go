@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 )
 
 const (
@@ -13,6 +14,11 @@ const (
 	// minGCPercent and maxGCPercent bound the GOGC value that tuneGC sets. The minimum is Go's default. The maximum
 	// keeps the heap of an idle server small.
 	minGCPercent, maxGCPercent = 100, 400
+
+	// The process is quiet if it allocates at most maxQuietBytes in quietInterval. A burst is at least minBurstBytes. A
+	// steady load therefore causes at most one extra garbage collection in 160 s.
+	quietInterval                = 10 * time.Second
+	maxQuietBytes, minBurstBytes = 2 << 20, 32 << 20
 )
 
 // gcPercent returns the GOGC value for a process with the given number of live bytes.
@@ -38,4 +44,34 @@ func tuneGC(currentGCPercent int) {
 	// The dummy must contain a pointer. The runtime packs tiny objects without pointers into shared blocks, and frees a
 	// block only when all of its objects are unreachable.
 	runtime.AddCleanup(new(*byte), tuneGC, newGCPercent)
+}
+
+// releaseMemoryWhenQuiet returns unused memory to the operating system whenever the process has become quiet after a
+// burst of work. It returns at once and checks in the background, for the life of the process.
+//
+// The garbage of a burst, such as the HTTP handshakes of thousands of browsers, can be as large as the live heap. If
+// little is allocated afterwards, the runtime needs several minutes to collect and return it.
+func releaseMemoryWhenQuiet(detector burstDetector) {
+	time.AfterFunc(quietInterval, func() {
+		allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+		metrics.Read(allocated)
+		if detector.hasBurstEnded(allocated[0].Value.Uint64()) {
+			debug.FreeOSMemory()
+		}
+		releaseMemoryWhenQuiet(detector)
+	})
+}
+
+// burstDetector finds the ends of bursts of allocation. Its fields are totals of allocated bytes.
+type burstDetector struct{ atLastCheck, atLastBurstEnd uint64 }
+
+// hasBurstEnded takes the bytes allocated since the process started. Call it once per quietInterval.
+func (d *burstDetector) hasBurstEnded(allocatedBytes uint64) bool {
+	isQuiet := allocatedBytes-d.atLastCheck <= maxQuietBytes
+	d.atLastCheck = allocatedBytes
+	if !isQuiet || allocatedBytes-d.atLastBurstEnd < minBurstBytes {
+		return false
+	}
+	d.atLastBurstEnd = allocatedBytes
+	return true
 }

@@ -9,3 +9,17 @@ func TestGCPercent(t *testing.T) {
 		}
 	}
 }
+
+func TestBurstEndsOnceWhenTheProcessIsQuiet(t *testing.T) {
+	var d burstDetector
+	var allocatedBytes uint64
+	for i, step := range []struct {
+		allocatedMiB uint64
+		want         bool
+	}{{12, false}, {0, false}, {100, false}, {3, false}, {1, true}, {0, false}, {29, false}, {2, false}, {1, true}} {
+		allocatedBytes += step.allocatedMiB << 20
+		if got := d.hasBurstEnded(allocatedBytes); got != step.want {
+			t.Errorf("step %d: got %v, want %v", i, got, step.want)
+		}
+	}
+}

@@ -219,7 +219,8 @@ func (s *Server) acceptLoop(l net.Listener) {
 // returns ErrStopped immediately.
 //
 // The connections count toward limits.connections. The allow_insecure check does not apply, so the caller is
-// responsible for restricting access to l.
+// responsible for restricting access to l. As [net.Conn] requires, a connection must stay usable after a read deadline
+// has expired.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	if !s.isRunning() {

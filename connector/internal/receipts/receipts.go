@@ -40,6 +40,13 @@ func (q *Queue) Len() int { return len(q.slots) - q.headIndex }
 // Capacity returns the number of slots for which the queue holds memory.
 func (q *Queue) Capacity() int { return cap(q.slots) }
 
+// Shrink frees the memory that several pending slots have needed, if the queue is empty.
+func (q *Queue) Shrink() {
+	if q.Len() == 0 && cap(q.slots) > 1 {
+		q.slots, q.headIndex = nil, 0
+	}
+}
+
 // Push adds a slot and returns its number.
 func (q *Queue) Push(s Slot) uint64 {
 	if q.headIndex > 0 && q.headIndex == len(q.slots) {

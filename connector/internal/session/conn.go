@@ -29,6 +29,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/incoming"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/login"
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/ondemand"
 	"github.com/natstomp/natstomp/connector/internal/outbox"
 	"github.com/natstomp/natstomp/connector/internal/receipts"
@@ -165,14 +166,15 @@ type Owner interface {
 // NewConn returns the connection for a new socket; Start runs it. upgradeRequest is the request that opened a
 // WebSocket, or nil.
 func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *Conn {
+	remote, remoteIP := nc.RemoteAddr().String(), socket.RemoteIP(nc)
 	c := &Conn{
 		env:                   env,
 		owner:                 owner,
 		netConn:               nc,
 		transport:             traffic.TransportOf(nc),
 		id:                    headers.NewConnectionID(),
-		log:                   env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		auditLog:              env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		log:                   env.Logs.LogLimiter.Logger(loglimit.WithRemote(env.Logs.Log, remote), remoteIP),
+		auditLog:              env.Logs.AuditLimiter.Logger(loglimit.WithRemote(env.Logs.Audit, remote), remoteIP),
 		subs:                  make(map[string]*subscription),
 		subsByIndex:           make(map[uint32]*subscription),
 		lastMsgNumByClosedSub: make(map[uint32]uint64),
@@ -206,6 +208,9 @@ func (c *Conn) Start(onClosed func()) {
 func (c *Conn) serve() {
 	receiptID, err := c.readLoop()
 	if errors.Is(err, frame.ErrIdle) {
+		c.mu.Lock()
+		c.receipts.Shrink()
+		c.mu.Unlock()
 		c.reader.WaitForInput(c.serve)
 		return
 	}

@@ -11,9 +11,11 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// StallGuard sets the write deadlines that detect a client that has stopped reading. It is safe for concurrent use.
+// StallGuard sets the write deadlines that detect a client that has stopped reading. Its methods may be called
+// concurrently, but only one Write may run at a time.
 type StallGuard struct {
-	transportHasTimeout bool // the connection detects stalled writes itself, so no deadlines are needed
+	transportHasTimeout bool        // the connection detects stalled writes itself, so no deadlines are needed
+	unwritten           net.Buffers // used only by Write; a local variable would be allocated in each call
 
 	mu      sync.Mutex
 	timeout time.Duration // guarded by mu; 0 means no limit
@@ -29,6 +31,8 @@ func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
 // Write writes all of buffers to nc. It returns os.ErrDeadlineExceeded if the socket accepts no data for the guard's
 // timeout, and net.ErrClosed after Stop.
 func (g *StallGuard) Write(nc net.Conn, buffers net.Buffers) error {
+	g.unwritten = buffers
+	defer func() { g.unwritten = nil }()
 	var grace listen.DeadlineGrace
 	var deadlineExtension time.Duration
 	for {
@@ -36,7 +40,7 @@ func (g *StallGuard) Write(nc net.Conn, buffers net.Buffers) error {
 		if err != nil {
 			return err
 		}
-		n, err := writeBuffers(nc, &buffers)
+		n, err := writeBuffers(nc, &g.unwritten)
 		switch {
 		case err == nil:
 			return nil

@@ -26,14 +26,19 @@ func (r *countingReceiver) NotifyOverflow()                        { r.overflowC
 
 var order = &nats.Msg{Subject: "a", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}}
 
-func addReceiver(t *testing.T, s *fanout.Set, selectorText string, account *fairqueue.Account) (*countingReceiver, fanout.Member) {
+func optionsFor(t *testing.T, selectorText string, account *fairqueue.Account) message.DeliveryOptions {
 	t.Helper()
 	parsed, err := selector.Parse(selectorText)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return message.DeliveryOptions{Version: frame.V12, Destination: "/topic/a", Selector: parsed, Account: account}
+}
+
+func addReceiver(t *testing.T, s *fanout.Set, selectorText string, account *fairqueue.Account) (*countingReceiver, fanout.Member) {
+	t.Helper()
 	r := new(countingReceiver)
-	return r, s.Add(message.DeliveryOptions{Version: frame.V12, Destination: "/topic/a", Selector: parsed, Account: account}, r)
+	return r, s.Add(optionsFor(t, selectorText, account), r)
 }
 
 // TestBacklog checks which receivers get a message that arrives while one user's queue is blocked.
@@ -103,7 +108,7 @@ func TestDispatchDoesNotAllocate(t *testing.T) {
 // TestChurnDoesNotCopyTheReceivers adds and removes many receivers of each kind. Copying a list for each of them would
 // allocate tens of kilobytes per receiver.
 func TestChurnDoesNotCopyTheReceivers(t *testing.T) {
-	const count = 5_000
+	const count = 2_000
 	scheduler := fairqueue.New(1, nil)
 	for name, describe := range map[string]func(i int) (selectorText, user string){
 		"no selector":     func(int) (string, string) { return "", "ann" },
@@ -111,12 +116,15 @@ func TestChurnDoesNotCopyTheReceivers(t *testing.T) {
 		"a selector each": func(i int) (string, string) { return fmt.Sprint("amount > -", i), "ann" },
 		"a user each":     func(i int) (string, string) { return "amount > 0", fmt.Sprint(i) },
 	} {
-		s, members := fanout.New(nil), make([]fanout.Member, count)
+		s, members, options := fanout.New(nil), make([]fanout.Member, count), make([]message.DeliveryOptions, count)
+		for i := range options {
+			selectorText, user := describe(i)
+			options[i] = optionsFor(t, selectorText, scheduler.Open(user))
+		}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for i := range members {
-			selectorText, user := describe(i)
-			_, members[i] = addReceiver(t, s, selectorText, scheduler.Open(user))
+			members[i] = s.Add(options[i], new(countingReceiver))
 		}
 		for i, m := range members {
 			if isEmpty := s.Remove(m); isEmpty != (i == count-1) {

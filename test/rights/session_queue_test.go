@@ -35,7 +35,7 @@ func TestSessionQueuePermissions(t *testing.T) {
 		c.SendCommand(tt.frame[0], tt.frame[1:]...)
 		c.ExpectDenied(tt.action, inbox)
 	}
-	for _, topic := range []string{"/topic/stomp.session.inbox-user1", "/topic/_natstomp.session.copy.inbox-user1"} {
+	for _, topic := range []string{"/topic/stomp.session.inbox-user1", "/topic/_natstomp.session_queue.copy.inbox-user1"} {
 		for _, command := range []string{"SEND", "SUBSCRIBE"} {
 			c := s.loginAs("mallory")
 			c.SendCommand(command, "id", "s", "destination", topic)

@@ -59,7 +59,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/listen": {"connector/internal/pending", "internal/stompws"},
 	"connector/internal/operator": {
-		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/stream",
+		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks",
 		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",
@@ -148,7 +148,7 @@ var allowedImports = map[string][]string{
 	"bridge/internal/nackbatch": {},
 	"bridge/livetopic":          {"bridge/broker", "bridge/fanout", "bridge/message", "bridge/rpc", "bridge/stream", "router"},
 	"bridge/message":            {"bridge/fairqueue", "connector/frame", "router", "router/selector"},
-	"bridge/monitor":            {"bridge/broker", "bridge/queueargs", "router"},
+	"bridge/monitor":            {"bridge/broker", "bridge/queueargs", "bridge/stream", "router"},
 	"bridge/native":             {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":              {"bridge/broker"},
 	"bridge/pacer":              {},
@@ -163,7 +163,7 @@ var allowedImports = map[string][]string{
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
 	"bridge/rpc":        {"bridge/broker", "bridge/message", "connector/frame", "router"},
-	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/stream", "bridge/warning", "connector/config", "router"},
+	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
 		"bridge/dispatch",
 		"bridge/fairqueue", "bridge/internal/msgsize", "bridge/internal/rotation", "bridge/internal/window", "bridge/internal/withhold",

@@ -18,8 +18,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
@@ -59,9 +62,9 @@ type Checker struct {
 	warnings *warning.Set
 
 	// The following fields hold the results of the previous check, by stream name.
-	topicStreams map[string]bool      // the streams of stored topics, which natstomp never deletes
-	reachable    map[string]time.Time // the creation time of each stream that needs no further search for messages
-	unreachable  map[string]string    // the text of each warning about unreachable messages
+	permanentStreams map[string]bool      // the streams of stored topics and session queues, which natstomp never deletes
+	reachable        map[string]time.Time // the creation time of each stream that needs no further search for messages
+	unreachable      map[string]string    // the text of each warning about unreachable messages
 }
 
 // New returns a Checker.
@@ -125,28 +128,35 @@ func (c *Checker) reportOffline(names []string) {
 	c.warnings.Replace(warning.OfflineStream, texts)
 }
 
-// reportLost reports the streams of stored topics that have disappeared since the previous check. The Bridge notices
-// such a loss only when a client uses the stream. reportLost also clears old warnings about lost streams.
+// reportLost reports the streams of stored topics and session queues that have disappeared since the previous check.
+// The Bridge notices such a loss only when a client uses the stream. reportLost also clears old warnings about lost
+// streams.
 func (c *Checker) reportLost(list broker.StreamList) {
 	current := make(map[string]bool)
 	for _, info := range list.Streams {
-		if role, ok := bridge.RoleOfStream(&info.Config); ok && role.Pattern != router.Queues {
+		role, hasRole := bridge.RoleOfStream(&info.Config)
+		if hasRole && role.Pattern != router.Queues || isSessionStream(&info.Config) && c.cfg.Bridge.Sessions.IsEnabled() {
 			current[info.Config.Name] = true
 		}
 	}
-	for name := range c.topicStreams {
+	for name := range c.permanentStreams {
 		if slices.Contains(list.Offline, name) {
 			current[name] = true
 		} else if !current[name] {
 			c.warnings.RaiseLostStream(name)
 		}
 	}
-	c.topicStreams = current
+	c.permanentStreams = current
 	for _, w := range c.warnings.List() {
 		if w.Kind == warning.LostStream && time.Since(w.Since) > lostStreamWarningAge {
 			c.warnings.Clear(w.Kind, w.Key)
 		}
 	}
+}
+
+// isSessionStream reports whether natstomp created a stream for the session queues.
+func isSessionStream(cfg *jetstream.StreamConfig) bool {
+	return cfg.Name == sessionqueue.StreamName && cfg.Metadata[sessionqueue.MetadataKey] != ""
 }
 
 // hasInternalName reports whether a stream's name is one of those that natstomp uses for its internal data.

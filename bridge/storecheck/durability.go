@@ -37,7 +37,7 @@ func (c *Checker) checkDurability(ctx context.Context, streams []*jetstream.Stre
 			texts[name] = fmt.Sprintf("stream %s is kept in memory, but clients are told the durability %s; recreate the stream with file storage",
 				name, c.cfg.Broker.Durability())
 		case replicas >= want:
-		case !hasRole && !hasInternalName(name):
+		case !hasRole && !hasInternalName(name) && !isSessionStream(&info.Config):
 			texts[name] = fmt.Sprintf("stream %s has %d of %d replicas, and natstomp does not manage it; run: nats stream edit %[1]s --replicas %[3]d",
 				name, replicas, want)
 		default:

@@ -12,17 +12,22 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// CheckOverlaps raises a warning if another application's stream captures all the subjects of queues or of stored
-// topics. An audit stream on ">" is an example. JetStream does not allow overlapping streams, so natstomp cannot create
-// its own streams while that stream exists. Call CheckOverlaps before Run, which clears the warning when the overlap is
-// gone.
+// CheckOverlaps raises a warning if another application's stream captures all the subjects of queues, of session queues
+// or of stored topics. An audit stream on ">" is an example. JetStream does not allow overlapping streams, so natstomp
+// cannot create its own streams while that stream exists. Call CheckOverlaps before Run, which clears the warning when
+// the overlap is gone.
 func (c *Checker) CheckOverlaps(ctx context.Context) error {
 	texts := map[string]string{}
-	for _, required := range [...]struct{ filter, consequence string }{
+	type requirement struct{ filter, consequence string }
+	requirements := []requirement{
 		{c.cfg.Destinations.Subjects.Queue + ">", "queues cannot be created"},
 		{c.cfg.Destinations.Subjects.Store + ">", "topics cannot be stored"},
 		{internalSubjects, "queues cannot be created"},
-	} {
+	}
+	if c.cfg.Bridge.Sessions.IsEnabled() {
+		requirements = append(requirements, requirement{router.SessionSubjectPrefix + ">", "session queues cannot be used"})
+	}
+	for _, required := range requirements {
 		name, err := c.findCoveringStream(ctx, required.filter)
 		if err != nil {
 			return err
@@ -57,7 +62,8 @@ func (c *Checker) findCoveringStream(ctx context.Context, filter string) (string
 		return "", fmt.Errorf("looking up streams for subject %s: %w", filter, err)
 	}
 	for _, info := range c.cfg.Broker.LookUpStreams(ctx, candidates).Streams {
-		if slices.ContainsFunc(info.Config.Subjects, func(subject string) bool { return router.Covers(subject, filter) }) {
+		coversFilter := slices.ContainsFunc(info.Config.Subjects, func(subject string) bool { return router.Covers(subject, filter) })
+		if coversFilter && !isSessionStream(&info.Config) {
 			return info.Config.Name, nil
 		}
 	}

@@ -128,6 +128,36 @@ func TestChangedSubjectsAreReported(t *testing.T) {
 	}
 }
 
+func withSessionQueues(c *connector.Config) { c.Queues.Sessions = []string{"*-user*"} }
+
+func TestLeftoverSessionQueuesAreReported(t *testing.T) {
+	t.Parallel()
+	withNATS := withEmbeddedNATS(natstest.StoreDir(t))
+	s := startNode(t, withNATS, withSessionQueues)
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.SendFrameWithReceipt(rig.Send("/queue/news-user1", "x"))
+	c.SendFrameWithReceipt(rig.Send("/queue/news-user2", "x"))
+	s.Stop()
+	waitForWarnings(t, startNode(t, withNATS), "unreachable_messages", map[string]string{"SESSIONS": "has 2 messages of session queues"})
+}
+
+// TestOverlapWithSessionQueuesIsReported checks that another application's stream on the subjects of session queues is
+// reported, and natstomp's own stream is not.
+func TestOverlapWithSessionQueuesIsReported(t *testing.T) {
+	t.Parallel()
+	withNATS, js := withExternalNATS(t)
+	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "AUDIT", Subjects: []string{"stomp.session.>"}}); err != nil {
+		t.Fatal(err)
+	}
+	s := startNode(t, withNATS, withSessionQueues)
+	waitForWarnings(t, s, "overlapping_stream", map[string]string{"stomp.session.>": "stream AUDIT"})
+	if err := js.DeleteStream(t.Context(), "AUDIT"); err != nil {
+		t.Fatal(err)
+	}
+	rig.Connect(t, s.ListenerAddr("tcp")).SendFrameWithReceipt(rig.Send("/queue/news-user1", "x"))
+	waitForWarnings(t, startNode(t, withNATS, withSessionQueues), "overlapping_stream", nil)
+}
+
 func TestMissingStreamsAreReported(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"after a shutdown", "after a crash"} {
@@ -183,19 +213,21 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := startNode(t, withNATS)
+	s := startNode(t, withNATS, withSessionQueues)
 	c := rig.Connect(t, s.ListenerAddr("tcp"))
 	c.SendFrameWithReceipt(rig.Send("/queue/orders", "x"))
 	c.SendFrameWithReceipt(rig.Send("/topic-store/log", "x"))
+	c.SendFrameWithReceipt(rig.Send("/queue/news-user1", "x"))
 	s.Stop()
 
-	s = startNode(t, withNATS, func(c *connector.Config) {
+	s = startNode(t, withNATS, withSessionQueues, func(c *connector.Config) {
 		c.NATS.Replicas = "3"
 		c.Destinations.Bindings = []config.Binding{{Destination: "/queue/bound", Subject: "bound", Stream: "BOUND"}}
 	})
 	waitForWarnings(t, s, "weak_durability", map[string]string{
 		rig.QueueStream("orders"): "has 1 of 3 replicas, and adding replicas failed",
 		"STORE":                   "has 1 of 3 replicas, and adding replicas failed",
+		"SESSIONS":                "has 1 of 3 replicas, and adding replicas failed",
 		"BOUND":                   "nats stream edit BOUND --replicas 3",
 	})
 }

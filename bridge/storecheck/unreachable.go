@@ -26,7 +26,7 @@ var settingByPattern = map[router.Pattern]string{
 }
 
 // checkReachability reports the streams that hold messages whose subject belongs to no destination, which happens when
-// destinations.subjects is changed.
+// destinations.subjects is changed or queues.sessions is emptied.
 //
 // Reading the subjects of a stream's messages is expensive. A stream without such messages is therefore not searched
 // again, unless it still accepts the old subjects.
@@ -34,6 +34,10 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 	reachable, unreachable := make(map[string]time.Time, len(streams)), map[string]string{}
 	for _, info := range streams {
 		name := info.Config.Name
+		if isSessionStream(&info.Config) && info.State.Msgs > 0 && !c.cfg.Bridge.Sessions.IsEnabled() {
+			unreachable[name] = fmt.Sprintf("stream %s has %d messages of session queues, but queues.sessions is empty; "+
+				"restore that setting to read or discard them, or remove them with: nats stream purge %[1]s", name, info.State.Msgs)
+		}
 		role, ok := bridge.RoleOfStream(&info.Config)
 		if !ok || role.Pattern == router.Events && c.cfg.Destinations.Subjects.Topic == "" {
 			continue // Without a topic prefix, every stored subject is the name of a topic.

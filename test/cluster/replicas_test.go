@@ -20,10 +20,10 @@ func TestReplicasAreAdded(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	natsServers := startNATSCluster(t)
-	args := []string{"--nats-url", joinURLs(natsServers), "--destinations-stored-topics", "/topic/news", "--nats-replicas"}
+	args := []string{"--nats-url", joinURLs(natsServers), "--destinations-stored-topics", "/topic/news", "--queues-sessions", "*-user*", "--nats-replicas"}
 	oldNode := testserver.Start(t, append(args, "1")...)
 	c := rig.Connect(t, oldNode.TCPAddr)
-	for _, destination := range []string{"/queue/a", "/topic-store/log", "/topic/news", "/queue/a,/queue/b"} {
+	for _, destination := range []string{"/queue/a", "/topic-store/log", "/topic/news", "/queue/a,/queue/b", "/queue/a-user1"} {
 		c.SendFrameWithReceipt(rig.Send(destination, destination))
 	}
 	if err := oldNode.Stop(); err != nil {

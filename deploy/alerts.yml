@@ -79,6 +79,14 @@ groups:
           summary: "A queue is {{ $value | humanizePercentage }} full"
           description: "A full queue rejects new messages. Run 'natstomp queues ls --sort full' to find the queue."
 
+      - alert: NatstompSessionQueuesNearlyFull
+        expr: max by (job) (natstomp_session_queues_bytes / (natstomp_session_queues_max_bytes > 0)) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The session queues are {{ $value | humanizePercentage }} full"
+          description: "At queues.session_max_bytes, all session queues reject new messages. Run 'natstomp connections ls --sort unacked' to find subscribers that do not acknowledge messages."
+
       - alert: NatstompMessagesWait
         expr: max by (job) (natstomp_queues_oldest_message_age_seconds) > 3600
         for: 15m

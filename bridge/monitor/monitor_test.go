@@ -45,6 +45,7 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 	}
 	return monitor.New(monitor.Config{
 		Broker: b, Router: r, QueueSubjectWildcard: "stomp.queue.>", StreamNameFor: streamName, BoundQueueRoutes: []router.Route{boundRoute},
+		SessionStream: "SESSIONS", SessionMaxBytes: 1 << 20,
 	}), r, b.JS
 }
 
@@ -91,7 +92,7 @@ func TestQueues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if list, _, err := m.Queues(t.Context()); err != nil || len(list) != 4 {
+	if list, err := m.Queues(t.Context()); err != nil || len(list.Queues) != 4 {
 		t.Errorf("got %+v, %v, want no bound queue whose consumer is missing", list, err)
 	}
 	// Publish the messages before creating the consumer. A new consumer counts the stored messages immediately, whereas
@@ -102,17 +103,45 @@ func TestQueues(t *testing.T) {
 	if _, err := js.CreateConsumer(t.Context(), "ORDERS", workersConsumerConfig); err != nil {
 		t.Fatal(err)
 	}
-	list, _, err := m.Queues(t.Context())
+	list, err := m.Queues(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	got := ""
-	for _, q := range list {
+	for _, q := range list.Queues {
 		got += fmt.Sprintf("%s %d %v %v %d\n", q.Channel, q.MessageCount, !q.OldestMessageAt.IsZero(), q.IsOperatorManaged, q.MaxBytes)
 	}
 	if want := "a.b 3 true false 1048576\nempty 0 false false 1048576\nmarked 0 false false 1048576\none 1 true false 1048576\norders 2 false true 0\n"; got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
+}
+
+// TestSessionTotals checks that the totals exclude natstomp's own bookkeeping messages, and that the stream's size
+// limit replaces the configured one.
+func TestSessionTotals(t *testing.T) {
+	t.Parallel()
+	m, _, js := startMonitor(t)
+	check := func(want string) {
+		t.Helper()
+		list, err := m.List(t.Context())
+		if err != nil || list.Sessions == nil || len(list.Queues) > 0 {
+			t.Fatalf("got %+v, %v, want only totals", list, err)
+		}
+		s := list.Sessions
+		if got := fmt.Sprintf("%d queues, %d messages, %d MiB", s.QueueCount, s.MessageCount, s.MaxBytes>>20); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	check("0 queues, 0 messages, 1 MiB")
+	cfg := jetstream.StreamConfig{Name: "SESSIONS", Subjects: []string{"stomp.session.>", "_natstomp.once.SESSIONS.>"}, MaxBytes: 2 << 20}
+	if _, err := js.CreateStream(t.Context(), cfg); err != nil {
+		t.Fatal(err)
+	}
+	publish(t, js, "stomp.session.a", 3)
+	publish(t, js, "stomp.session.b.c", 1)
+	publish(t, js, "_natstomp.once.SESSIONS.1", 1)
+	publish(t, js, "_natstomp.once.SESSIONS.2", 1)
+	check("2 queues, 4 messages, 2 MiB")
 }
 
 // TestRates checks the per-second rates of stored and removed messages between two calls of Queues.
@@ -122,7 +151,7 @@ func TestRates(t *testing.T) {
 	m, r, js := startMonitor(t)
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 10)
-	if list, _, err := m.Queues(t.Context()); err != nil || list[0].StoredPerSecond != 0 || list[0].RemovedPerSecond != 0 {
+	if list, err := m.Queues(t.Context()); err != nil || list.Queues[0].StoredPerSecond != 0 || list.Queues[0].RemovedPerSecond != 0 {
 		t.Errorf("got %+v, %v, want rates of zero", list, err)
 	}
 	start := time.Now()
@@ -134,15 +163,15 @@ func TestRates(t *testing.T) {
 	if n, err := m.Purge(t.Context(), route); err != nil || n != 30 {
 		t.Errorf("got %d, %v, want 30 messages purged", n, err)
 	}
-	list, _, err := m.Queues(t.Context())
+	list, err := m.Queues(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The exact measurement interval is unknown, so the test accepts a range of rates. The interval is at least 250 ms
 	// and at most the time since the first call of Queues.
-	minRate, outToInRatio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].RemovedPerSecond/list[0].StoredPerSecond
-	if list[0].StoredPerSecond < minRate || list[0].StoredPerSecond > 20/0.25 || outToInRatio < 1.49 || outToInRatio > 1.51 {
-		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])
+	minRate, outToInRatio := 20/(time.Since(start)+poll.Timeout).Seconds(), list.Queues[0].RemovedPerSecond/list.Queues[0].StoredPerSecond
+	if list.Queues[0].StoredPerSecond < minRate || list.Queues[0].StoredPerSecond > 20/0.25 || outToInRatio < 1.49 || outToInRatio > 1.51 {
+		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list.Queues[0])
 	}
 	if err := js.DeleteStream(t.Context(), "Q_busy"); err != nil {
 		t.Fatal(err)
@@ -152,7 +181,7 @@ func TestRates(t *testing.T) {
 	}
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 1)
-	if list, _, err = m.Queues(t.Context()); err != nil || list[0].StoredPerSecond <= 0 || list[0].RemovedPerSecond != 0 {
+	if list, err = m.Queues(t.Context()); err != nil || list.Queues[0].StoredPerSecond <= 0 || list.Queues[0].RemovedPerSecond != 0 {
 		t.Errorf("after recreating the queue: got %+v, %v", list, err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 // ErrNoQueue is returned when a queue does not exist.
 var ErrNoQueue = errors.New("queue not found")
 
-// Config holds the dependencies of a Monitor. All fields except BoundQueueRoutes are required.
+// Config holds the dependencies of a Monitor. The first four fields are required.
 type Config struct {
 	// Broker provides the connection to NATS.
 	Broker *broker.Broker
@@ -32,6 +32,10 @@ type Config struct {
 	StreamNameFor func(channel string) string
 	// BoundQueueRoutes lists the queues that are bound to consumers of streams that the operator manages.
 	BoundQueueRoutes []router.Route
+	// SessionStream names the stream that stores the session queues. It is empty if they are turned off.
+	SessionStream string
+	// SessionMaxBytes is the size limit to report until SessionStream has been created.
+	SessionMaxBytes uint64
 }
 
 // Queue is the state of a queue in JetStream.
@@ -65,6 +69,28 @@ type Queue struct {
 	cluster      *jetstream.ClusterInfo
 }
 
+// Listing is the state of all queues.
+type Listing struct {
+	// Queues holds the queues, sorted by channel. It includes no session queue.
+	Queues []Queue
+	// Sessions sums up the session queues. It is nil if they are turned off or their stream is offline.
+	Sessions *SessionTotals
+	// OfflineStreams holds the sorted names of the streams for which no NATS server responds. Their queues are omitted.
+	OfflineStreams []string
+}
+
+// entries returns pointers to the queues and to the totals of the session queues.
+func (l Listing) entries() []*Queue {
+	entries := make([]*Queue, 0, len(l.Queues)+1)
+	for i := range l.Queues {
+		entries = append(entries, &l.Queues[i])
+	}
+	if l.Sessions != nil {
+		entries = append(entries, &l.Sessions.Queue)
+	}
+	return entries
+}
+
 // Monitor reports on the queues in one NATS server or cluster. Its methods are safe for concurrent use.
 type Monitor struct {
 	cfg Config
@@ -93,37 +119,38 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 
 // Queues is like List, but also measures the rates. If it has not been called within the last minute, it takes an extra
 // 250 ms for that. The rates are 0 if there is no earlier result to compare with and some streams are offline.
-func (m *Monitor) Queues(ctx context.Context) (queues []Queue, offlineStreams []string, err error) {
+func (m *Monitor) Queues(ctx context.Context) (Listing, error) {
 	baseline := m.baselineSnapshot(time.Now())
 	if baseline == nil {
-		if queues, offlineStreams, err = m.List(ctx); err != nil {
-			return nil, nil, err
+		list, err := m.List(ctx)
+		if err != nil {
+			return Listing{}, err
 		}
-		if baseline = m.takeSnapshot(queues); len(offlineStreams) > 0 {
-			return queues, offlineStreams, nil // A second listing would wait for the offline streams again.
+		if baseline = m.takeSnapshot(list); len(list.OfflineStreams) > 0 {
+			return list, nil // A second listing would wait for the offline streams again.
 		}
 	}
 	if delay := minRateMeasurementPeriod - time.Since(baseline.takenAt); delay > 0 {
 		select {
 		case <-time.After(delay):
 		case <-ctx.Done():
-			return nil, nil, ctx.Err()
+			return Listing{}, ctx.Err()
 		}
 	}
-	if queues, offlineStreams, err = m.List(ctx); err != nil {
-		return nil, nil, err
+	list, err := m.List(ctx)
+	if err != nil {
+		return Listing{}, err
 	}
-	currentSnapshot := m.takeSnapshot(queues)
+	currentSnapshot := m.takeSnapshot(list)
 	elapsedSeconds := currentSnapshot.takenAt.Sub(baseline.takenAt).Seconds()
-	for i := range queues {
-		q := &queues[i]
+	for _, q := range list.entries() {
 		baselineQueue := baseline.queues[q.Stream+" "+q.Consumer]
 		if !baselineQueue.Created.Equal(q.Created) || baselineQueue.TotalStoredCount > q.TotalStoredCount || baselineQueue.TotalRemovedCount > q.TotalRemovedCount {
 			baselineQueue = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
 		}
 		q.StoredPerSecond, q.RemovedPerSecond = float64(q.TotalStoredCount-baselineQueue.TotalStoredCount)/elapsedSeconds, float64(q.TotalRemovedCount-baselineQueue.TotalRemovedCount)/elapsedSeconds
 	}
-	return queues, offlineStreams, nil
+	return list, nil
 }
 
 // baselineSnapshot returns the oldest snapshot that is recent enough for computing rates, or nil.
@@ -140,10 +167,10 @@ func (m *Monitor) baselineSnapshot(now time.Time) *queuesSnapshot {
 
 // takeSnapshot returns a timestamped snapshot of the given queues. It also saves the snapshot as a baseline for rates
 // if the newest saved snapshot is older than snapshotInterval.
-func (m *Monitor) takeSnapshot(queues []Queue) *queuesSnapshot {
-	s := &queuesSnapshot{time.Now(), make(map[string]Queue, len(queues))}
-	for _, q := range queues {
-		s.queues[q.Stream+" "+q.Consumer] = q
+func (m *Monitor) takeSnapshot(list Listing) *queuesSnapshot {
+	s := &queuesSnapshot{time.Now(), make(map[string]Queue, len(list.Queues))}
+	for _, q := range list.entries() {
+		s.queues[q.Stream+" "+q.Consumer] = *q
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -153,21 +180,24 @@ func (m *Monitor) takeSnapshot(queues []Queue) *queuesSnapshot {
 	return s
 }
 
-// List returns all queues, sorted by channel, without their rates. The queues of streams for which no NATS server
-// responds are omitted, and offlineStreams holds the sorted names of those streams.
-func (m *Monitor) List(ctx context.Context) (queues []Queue, offlineStreams []string, err error) {
+// List returns all queues, without their rates.
+func (m *Monitor) List(ctx context.Context) (Listing, error) {
 	var (
-		boundQueues  []Queue
-		offlineBound []string
-		boundErr     error
-		wg           sync.WaitGroup
+		queues, boundQueues []Queue
+		sessions            *SessionTotals
+		offlineBound        []string
+		boundErr            error
+		wg                  sync.WaitGroup
 	)
-	// Both requests may have to wait for offline streams, so they run at the same time.
+	// All requests may have to wait for offline streams, so they run at the same time.
 	wg.Go(func() { boundQueues, offlineBound, boundErr = m.listBoundQueues(ctx) })
+	if m.cfg.SessionStream != "" {
+		wg.Go(func() { sessions = m.fetchSessionTotals(ctx) })
+	}
 	list, err := m.cfg.Broker.ListStreams(ctx, m.cfg.QueueSubjectWildcard)
 	wg.Wait()
 	if err = cmp.Or(err, boundErr); err != nil {
-		return nil, nil, fmt.Errorf("listing queues: %w", err)
+		return Listing{}, fmt.Errorf("listing queues: %w", err)
 	}
 	for _, info := range list.Streams {
 		if q, ok := m.queueFromStream(info); ok {
@@ -175,13 +205,16 @@ func (m *Monitor) List(ctx context.Context) (queues []Queue, offlineStreams []st
 		}
 	}
 	if err := m.excludeInternalMessages(ctx, queues); err != nil {
-		return nil, nil, err
+		return Listing{}, err
 	}
 	queues = append(queues, boundQueues...)
 	slices.SortFunc(queues, func(a, b Queue) int { return cmp.Compare(a.Channel, b.Channel) })
-	offlineStreams = slices.Concat(list.Offline, offlineBound)
+	offlineStreams := slices.Concat(list.Offline, offlineBound)
+	if m.cfg.SessionStream != "" && sessions == nil {
+		offlineStreams = append(offlineStreams, m.cfg.SessionStream)
+	}
 	slices.Sort(offlineStreams)
-	return queues, slices.Compact(offlineStreams), nil
+	return Listing{Queues: queues, Sessions: sessions, OfflineStreams: slices.Compact(offlineStreams)}, nil
 }
 
 // listBoundQueues returns the queues that are bound to existing consumers, and the streams of those that are offline.
@@ -271,7 +304,8 @@ func (m *Monitor) fetchBoundQueue(ctx context.Context, route router.Route) (Queu
 	return q, nil
 }
 
-// CheckExists returns ErrNoQueue if the route's queue does not exist. The queue must not be a bound queue.
+// CheckExists returns ErrNoQueue if the route's queue does not exist. The queue must not be a bound queue or a session
+// queue.
 func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 	_, err := m.cfg.Broker.JS.Stream(ctx, m.cfg.StreamNameFor(route.Channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -281,11 +315,17 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 }
 
 // Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
-// bound queue. If it does not exist, the error wraps ErrNoQueue.
+// bound queue. If it does not exist and is not a session queue, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
 	streamName := m.cfg.StreamNameFor(route.Channel)
+	if route.IsSessionQueue {
+		streamName = m.cfg.SessionStream
+	}
 	purgedCount, err := m.cfg.Broker.PurgeSubject(ctx, streamName, route.Subject)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		if route.IsSessionQueue {
+			return 0, nil // No session queue has been used yet.
+		}
 		err = ErrNoQueue
 	}
 	if err != nil {

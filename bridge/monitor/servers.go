@@ -12,10 +12,10 @@ const replicaInactivityTimeout = 5 * time.Second
 
 // AbsentServers returns the sorted names of the cluster's servers that hold queue replicas and have not been in contact
 // with any queue's leader recently.
-func AbsentServers(queues []Queue) []string {
+func (l Listing) AbsentServers() []string {
 	isActiveByServerName := make(map[string]bool)
-	for i := range queues {
-		c := queues[i].cluster
+	for _, q := range l.entries() {
+		c := q.cluster
 		if c == nil || c.Leader == "" {
 			continue // Without a stream leader, JetStream has no information about the replicas.
 		}

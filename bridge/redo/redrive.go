@@ -36,7 +36,7 @@ type RedriveResult struct {
 	MovedCount int
 	// SkippedCount is the number of messages that were left in the dead-letter queue because they cannot be moved back.
 	// Some came from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a second
-	// time. The others were sent directly to the dead-letter queue.
+	// time. The others were sent directly to the dead-letter queue, or their queue is now a session queue.
 	SkippedCount int
 	// HasMoreMessages is true if the context ended before all messages were examined. The next call examines the
 	// skipped messages again, so repeating a call that moved no message is unlikely to help.
@@ -221,5 +221,10 @@ func (rd *redriver) queueOf(deadLetter *nats.Msg) (queue router.Route, ok bool) 
 	}
 	// Parsing fails for the consumer queue of a virtual topic.
 	queue, err := rd.log.cfg.Router.ParseQueueName(origin.Channel)
-	return queue, err == nil && queue.Binding == nil
+	if err != nil {
+		return queue, false
+	}
+	// If the queue has been deleted, its name may now belong to a session queue, which would discard the message.
+	rd.log.cfg.Bridge.ResolveQueue(&queue)
+	return queue, queue.Binding == nil && !queue.IsSessionQueue
 }

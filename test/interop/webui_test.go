@@ -47,7 +47,7 @@ func TestWebUI(t *testing.T) {
 	t.Parallel()
 	modules, chromiumPath := requireChromium(t)
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "looks", "read")+", "+adminTokenSetting(t, "acts", "operate")+"]\n"),
-		"--limits-queues", "0", "--log-level", "warn")
+		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn")
 	createClientsAndQueues(t, srv)
 	clientToDisconnect := rig.Connect(t, srv.TCPAddr, "login", "victim")
 	clientToDisconnect.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))
@@ -56,6 +56,10 @@ func TestWebUI(t *testing.T) {
 	for _, text := range []string{"one", "two", "three"} {
 		sender.SendFrameWithReceipt(rig.Send("/queue/shown", text, "content-type", "text/plain"))
 	}
+	sessionSubscriber := rig.Connect(t, srv.TCPAddr, "login", "browser")
+	sessionSubscriber.Subscribe("1", "/queue/news-user1", "ack", "client")
+	sender.SendFrameWithReceipt(rig.Send("/queue/news-user1", "headline"))
+	sessionSubscriber.ExpectMessage("headline")
 	sender.SendFrameWithReceipt(rig.Send("/queue/failed", "letter"))
 	sender.Subscribe("f", "/queue/failed", "ack", "client-individual")
 	sender.SendWithReceipt("NACK", "id", sender.ExpectMessage("letter").Get("ack"), "requeue", "false")

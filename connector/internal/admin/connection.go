@@ -45,6 +45,8 @@ type Subscription struct {
 	Unacked         int    `json:"unacked"`
 	DroppedMessages uint64 `json:"dropped"` // Messages dropped because the client was too slow.
 	ConsumerOptions
+	// IsSessionQueue is true if the destination is a session queue. It is not sent to other nodes.
+	IsSessionQueue bool `json:"-"`
 	// OldestUnackedAt is when the oldest unacked message was delivered. It is set only for a subscription with a
 	// selector, and is not sent to other nodes.
 	OldestUnackedAt time.Time `json:"-"`

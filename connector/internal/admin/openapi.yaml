@@ -98,7 +98,8 @@ paths:
                 properties:
                   absent_servers: {type: array, description: NATS servers that hold queue replicas but are not responding, items: {type: string}}
                   offline_streams: {type: array, description: Streams for which no NATS server responds. Their queues are not listed., items: {type: string}}
-                  queues: {type: array, items: {$ref: "#/components/schemas/Queue"}}
+                  queues: {type: array, description: All queues except session queues, items: {$ref: "#/components/schemas/Queue"}}
+                  session_queues: {$ref: "#/components/schemas/SessionQueueSummary"}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/queues/{name}:
@@ -114,12 +115,13 @@ paths:
                 allOf: [{$ref: "#/components/schemas/Queue"}]
                 type: object
                 properties:
+                  session_queue: {type: boolean, description: "True for a session queue. Its size and rates are not measured and are always 0."}
                   dispatch: {$ref: "#/components/schemas/Dispatch"}
                   readers: {type: array, description: "The consumers, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
     delete:
-      summary: Delete a queue and its messages. The request fails if the queue has consumers.
+      summary: Delete a queue and its messages. The request fails if the queue has consumers or is a session queue.
       responses: {"200": {$ref: "#/components/responses/Removed"}, default: {$ref: "#/components/responses/Error"}}
   /api/v1/queues/{name}/messages:
     parameters: [{$ref: "#/components/parameters/Queue"}]
@@ -145,7 +147,7 @@ paths:
   /api/v1/queues/{name}/redrive:
     parameters: [{$ref: "#/components/parameters/Queue"}]
     post:
-      summary: Move a queue's dead letters back to the queue
+      summary: Move a queue's dead letters back to the queue. The request fails for a session queue.
       responses:
         "200":
           description: The number of messages moved
@@ -155,7 +157,7 @@ paths:
                 type: object
                 properties:
                   messages: {type: integer}
-                  stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic or a bound queue, or were sent directly to the dead-letter queue."}
+                  stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic, a bound queue or a session queue, or were sent directly to the dead-letter queue."}
                   shared: {type: boolean, description: "True if the queue is a shared dead-letter queue, whose messages were moved to their different queues."}
                   more: {type: boolean, description: True if the request ran out of time before it had examined all messages. Repeat the request as long as it moves messages.}
         default: {$ref: "#/components/responses/Error"}
@@ -469,13 +471,26 @@ components:
         oldest_at: {type: [string, "null"], format: date-time}
         in_per_second: {type: number}
         out_per_second: {type: number}
-        dead_letter_queue: {type: string, description: "The name of the queue that receives this queue's dead letters. Empty if this queue is itself a dead-letter queue."}
+        dead_letter_queue: {type: string, description: "The name of the queue that receives this queue's dead letters. Empty if this queue is itself a dead-letter queue, or a session queue."}
         dead_letters: {type: integer, description: "The number of dead letters. Those in a shared dead-letter queue are not counted."}
         arguments:
           type: object
           additionalProperties: {type: string}
           description: "The arguments in effect, from the client that created the queue or from the settings. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete, dead_letter_queue and max_priority. An argument that is not set is omitted."
         remark: {type: string, description: "A warning if the queue needs attention, and otherwise empty. The warnings are 'nearly full', 'not acknowledged', 'no consumers' and 'dead letters'."}
+    SessionQueueSummary:
+      type: [object, "null"]
+      description: The totals over the session queues of all nodes. Null if queues.sessions is empty, or if the stream SESSIONS is offline.
+      properties:
+        queues: {type: integer, description: The number of session queues that hold messages}
+        messages: {type: integer, description: "The number of messages, including unacknowledged messages"}
+        unacked: {type: integer, description: Messages that clients have not yet acknowledged}
+        bytes: {type: integer, description: The total size of the messages}
+        max_bytes: {type: integer, description: The size limit of all session queues together}
+        consumers: {type: integer, description: The number of session queues that have a subscriber}
+        in_per_second: {type: number}
+        out_per_second: {type: number}
+        remark: {type: string, description: "'nearly full' if bytes is more than 80% of max_bytes, and otherwise empty"}
     Dispatch:
       type: object
       description: How the messages of a queue reach its consumers. Unless mode is dispatched, the other fields are empty, false or 0.

@@ -193,7 +193,7 @@ func checkSchema(t *testing.T, spec specObject, location string, schema specObje
 			return
 		}
 		want := schemaProperties(t, spec, schema)
-		if a, b := slices.Sorted(maps.Keys(v)), slices.Sorted(maps.Keys(want)); schemaType != "object" || !slices.Equal(a, b) {
+		if a, b := slices.Sorted(maps.Keys(v)), slices.Sorted(maps.Keys(want)); !strings.Contains(schemaType, "object") || !slices.Equal(a, b) {
 			t.Errorf("%s: got %v, the file has %v", location, a, b)
 			return
 		}

@@ -20,8 +20,8 @@ type Queue struct {
 	Unacked      int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
 	// Waiting is MessageCount minus Unacked. It includes the messages that a dispatcher holds or has set aside.
 	Waiting uint64 `json:"waiting"`
-	// Bytes is the total size of the queue's messages. It is 0 if the configuration maps the queue to an existing
-	// JetStream stream (see IsBoundToExistingStream).
+	// Bytes is the total size of the queue's messages. It is 0 for a session queue, and if the configuration maps the
+	// queue to an existing JetStream stream (see IsBoundToExistingStream).
 	Bytes           uint64 `json:"bytes"`
 	MaxBytes        uint64 `json:"max_bytes"`
 	SubscriberCount int    `json:"consumers"` // The number of STOMP subscriptions to the queue on all nodes.
@@ -31,7 +31,7 @@ type Queue struct {
 	InPerSecond     float64    `json:"in_per_second"`
 	OutPerSecond    float64    `json:"out_per_second"`
 	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It is empty if this queue is
-	// itself a dead-letter queue.
+	// itself a dead-letter queue, or a session queue.
 	DeadLetterQueue string `json:"dead_letter_queue"`
 	// DeadLetterCount is the number of messages in dlq.<name>, and in DeadLetterQueue unless that queue is shared.
 	DeadLetterCount uint64 `json:"dead_letters"`
@@ -42,9 +42,24 @@ type Queue struct {
 	Warning string `json:"remark"`
 }
 
+// SessionQueueSummary sums up the session queues of all nodes. Except for QueueCount, its fields are as in Queue.
+type SessionQueueSummary struct {
+	QueueCount      int     `json:"queues"` // The number of session queues that hold messages.
+	MessageCount    uint64  `json:"messages"`
+	Unacked         int     `json:"unacked"`
+	Bytes           uint64  `json:"bytes"`
+	MaxBytes        uint64  `json:"max_bytes"`
+	SubscriberCount int     `json:"consumers"`
+	InPerSecond     float64 `json:"in_per_second"`
+	OutPerSecond    float64 `json:"out_per_second"`
+	Warning         string  `json:"remark"`
+}
+
 // QueueList is the response that lists all queues.
 type QueueList struct {
-	Queues []Queue `json:"queues"`
+	Queues []Queue `json:"queues"` // Excludes session queues.
+	// SessionQueues is null if session queues are turned off, or if their stream is in OfflineStreams.
+	SessionQueues *SessionQueueSummary `json:"session_queues"`
 	// UnresponsiveNATSServers lists the NATS servers that should hold queue replicas but do not respond.
 	UnresponsiveNATSServers []string `json:"absent_servers"`
 	// OfflineStreams lists the streams for which no NATS server responds. Their queues are missing from Queues.
@@ -56,6 +71,7 @@ type QueueList struct {
 // QueueDetail is a queue with its consumers. The consumers with the most unacked messages come first.
 type QueueDetail struct {
 	Queue
+	IsSessionQueue    bool              `json:"session_queue"`
 	Dispatch          QueueDispatch     `json:"dispatch"`
 	Subscribers       []QueueSubscriber `json:"readers"`
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
@@ -161,7 +177,7 @@ type RedriveResult struct {
 	// MovedCount is the number of dead letters moved back to their queue.
 	MovedCount int `json:"messages"`
 	// SkippedCount is the number of dead letters that were left in the dead-letter queue because they came from a
-	// topic or a bound queue, or were sent directly to the dead-letter queue.
+	// topic, a bound queue or a session queue, or were sent directly to the dead-letter queue.
 	SkippedCount int `json:"stayed"`
 	// IsShared is true if the request named a shared dead-letter queue, whose messages go to their different queues.
 	IsShared bool `json:"shared"`

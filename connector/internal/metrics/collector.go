@@ -60,6 +60,9 @@ var (
 	dispatchBytesDesc        = newDesc("dispatch_window_bytes", "Bytes used by the waiting messages that this node's dispatchers hold. Limited by queues.dispatch_memory.")
 	dispatchedDesc           = newDesc("dispatched_messages_total", "Total messages that this node's dispatchers passed to consumers on any node.")
 	setAsideDesc             = newDesc("set_aside_messages_total", "Total times that this node's dispatchers set a message aside because no selector matched it.")
+	sessionSubscribersDesc   = newDesc("session_queue_subscribers", "Number of session queues that have a subscriber on this node.")
+	sessionAbandonedDesc     = newDesc("session_queue_abandoned_total", "Total messages that this node removed from session queues that had no subscriber.")
+	sessionDiscardedDesc     = newDesc("session_queue_discarded_total", "Total messages of session queues that this node discarded where another queue would dead-letter them.")
 	natsConnectedDesc        = newDesc("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")
 	natsReconnectsDesc       = newDesc("nats_reconnects_total", "Total reconnects to NATS, by connection role.", "role")
 	buildInfoDesc            = newDesc("build_info", "Always 1. The labels contain the versions of natstomp, Go and the NATS server.", "version", "go", "nats_server")
@@ -70,7 +73,7 @@ var serverDescs = []*prometheus.Desc{
 	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
 	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, trimmedMessagesDesc, publishRetriesDesc, lostStreamsDesc,
 	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, compatWarningsDesc, waitingTransactionsDesc,
-	dispatchersDesc, dispatchBytesDesc, dispatchedDesc, setAsideDesc,
+	dispatchersDesc, dispatchBytesDesc, dispatchedDesc, setAsideDesc, sessionSubscribersDesc, sessionAbandonedDesc, sessionDiscardedDesc,
 }
 
 // Describe implements prometheus.Collector.
@@ -142,6 +145,9 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitGauge(dispatchBytesDesc, float64(s.Dispatch.Bytes))
 	emitCounter(dispatchedDesc, s.Dispatch.Dispatched)
 	emitCounter(setAsideDesc, s.Dispatch.SetAside)
+	emitGauge(sessionSubscribersDesc, float64(s.SessionQueues.Subscribers))
+	emitCounter(sessionAbandonedDesc, s.SessionQueues.Abandoned)
+	emitCounter(sessionDiscardedDesc, s.SessionQueues.Discarded)
 	s.QueueTotals.collect(emitGauge)
 	for role, link := range s.NATSConnsByRole {
 		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)

@@ -10,7 +10,8 @@ import (
 )
 
 // QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields QueueCount, Bytes,
-// MaxFillRatio and DeadLetterCount, but not towards Messages and OldestStoredAt.
+// MaxFillRatio and DeadLetterCount, but not towards Messages and OldestStoredAt. Session queues count only towards
+// Sessions and UnresponsiveServerCount.
 type QueueTotals struct {
 	// QueueCount is the number of queues.
 	QueueCount int
@@ -26,6 +27,18 @@ type QueueTotals struct {
 	MaxFillRatio float64
 	// UnresponsiveServerCount is the number of NATS servers that should hold queue replicas but do not respond.
 	UnresponsiveServerCount int
+	// Sessions is zero if session queues are turned off or their stream is offline.
+	Sessions SessionQueueTotals
+}
+
+// SessionQueueTotals holds totals over all session queues on NATS.
+type SessionQueueTotals struct {
+	// QueueCount is the number of session queues that hold messages.
+	QueueCount int
+	// Messages is the number of their messages, including unacked ones.
+	Messages uint64
+	// Bytes is their size on disk, and MaxBytes is the limit for it.
+	Bytes, MaxBytes uint64
 }
 
 // Queue holds the metrics of one queue.
@@ -52,7 +65,14 @@ var (
 	oldestMessageAgeDesc    = newDesc("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues.")
 	fullestQueueRatioDesc   = newDesc("queues_fullest_ratio", "Fill ratio of the fullest queue, from 0 to 1.")
 	unresponsiveServersDesc = newDesc("nats_absent_servers", "Number of NATS servers that hold queue replicas and are not responding.")
-	queueTotalDescs         = []*prometheus.Desc{queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, unresponsiveServersDesc}
+	sessionQueueCountDesc   = newDesc("session_queues", "Number of session queues that hold messages. All nodes report the same value.")
+	sessionMessagesDesc     = newDesc("session_queues_messages", "Number of messages in all session queues, including unacknowledged messages.")
+	sessionBytesDesc        = newDesc("session_queues_bytes", "Size of all session queues on disk, in bytes.")
+	sessionMaxBytesDesc     = newDesc("session_queues_max_bytes", "Size limit of all session queues together, in bytes, or 0 if session queues are turned off.")
+	queueTotalDescs         = []*prometheus.Desc{
+		queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, unresponsiveServersDesc,
+		sessionQueueCountDesc, sessionMessagesDesc, sessionBytesDesc, sessionMaxBytesDesc,
+	}
 
 	queueMessagesDesc         = newDesc("queue_messages", "Number of messages in the queue, including unacknowledged messages.", "queue")
 	queueUnackedDesc          = newDesc("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "queue")
@@ -75,6 +95,10 @@ func (q *QueueTotals) collect(emitGauge func(d *prometheus.Desc, value float64, 
 	emitGauge(oldestMessageAgeDesc, ageSeconds(q.OldestStoredAt))
 	emitGauge(unresponsiveServersDesc, float64(q.UnresponsiveServerCount))
 	emitGauge(fullestQueueRatioDesc, q.MaxFillRatio)
+	emitGauge(sessionQueueCountDesc, float64(q.Sessions.QueueCount))
+	emitGauge(sessionMessagesDesc, float64(q.Sessions.Messages))
+	emitGauge(sessionBytesDesc, float64(q.Sessions.Bytes))
+	emitGauge(sessionMaxBytesDesc, float64(q.Sessions.MaxBytes))
 }
 
 // ageSeconds returns the seconds since t, or 0 if t is zero.

@@ -77,6 +77,8 @@ type Sample struct {
 	LostStreams uint64
 	// Dispatch describes the queues that this node dispatches.
 	Dispatch Dispatch
+	// SessionQueues describes this node's part in the session queues.
+	SessionQueues SessionQueues
 	// QueueTotals holds the totals over all queues, or nil if they are unknown.
 	QueueTotals *QueueTotals
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.
@@ -92,6 +94,15 @@ type Dispatch struct {
 	// Dispatched counts the messages passed to consumers. SetAside counts how often a message was set aside because no
 	// selector matched it.
 	Dispatched, SetAside uint64
+}
+
+// SessionQueues holds what one node counts about session queues.
+type SessionQueues struct {
+	// Subscribers is the number of session queues that have a subscriber on the node.
+	Subscribers int
+	// Abandoned counts the messages that were removed because their queue had no subscriber. Discarded counts those
+	// that an ordinary queue would have dead-lettered.
+	Abandoned, Discarded uint64
 }
 
 // Policy is the state of the authorization policy. It is zero if there is none.

@@ -30,7 +30,7 @@ import (
 // Names of the requests that nodes send to each other. Responses are encoded as JSON.
 const (
 	connectionsRequestName = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
-	queuesRequestName      = "queues"      // returns a map from channel to queueUsage
+	queuesRequestName      = "queues"      // returns the result of localQueueUsage
 	disconnectRequestName  = "disconnect"  // takes a kickRequest, returns whether the node had the session
 	topicsRequestName      = "topics"      // returns a list of admin.Topic
 	presenceRequestName    = "presence"    // returns the names of the connected users

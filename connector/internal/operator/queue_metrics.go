@@ -70,7 +70,7 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 	defer close(done)
 	start := time.Now()
 	ctx, cancel := o.bridge.Streams.WithTimeout(queueScanTimeout)
-	queues, _, err := o.queueMonitor.List(ctx)
+	listing, err := o.queueMonitor.List(ctx)
 	cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,15 +79,18 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 		o.cfg.Env.Logs.Log.Debug("failed to collect queue metrics", "err", err)
 		return
 	}
-	c.totals, c.scannedAt, c.scanDuration = o.sumQueues(queues), time.Now(), time.Since(start)
+	c.totals, c.scannedAt, c.scanDuration = o.sumQueues(listing), time.Now(), time.Since(start)
 }
 
-// sumQueues computes the totals over queues. Messages in dead-letter queues are counted separately and do not affect
-// the time of the oldest message.
-func (o *Operator) sumQueues(queues []monitor.Queue) *metrics.QueueTotals {
-	totals := &metrics.QueueTotals{QueueCount: len(queues), UnresponsiveServerCount: len(monitor.AbsentServers(queues))}
-	for i := range queues {
-		q := &queues[i]
+// sumQueues computes the totals over all queues. Messages in dead-letter queues and session queues are counted
+// separately and do not affect the time of the oldest message.
+func (o *Operator) sumQueues(listing monitor.Listing) *metrics.QueueTotals {
+	totals := &metrics.QueueTotals{QueueCount: len(listing.Queues), UnresponsiveServerCount: len(listing.AbsentServers())}
+	if s := listing.Sessions; s != nil {
+		totals.Sessions = metrics.SessionQueueTotals{QueueCount: s.QueueCount, Messages: s.MessageCount, Bytes: s.Bytes, MaxBytes: s.MaxBytes}
+	}
+	for i := range listing.Queues {
+		q := &listing.Queues[i]
 		totals.Bytes += q.Bytes
 		if q.MaxBytes > 0 {
 			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
@@ -113,10 +116,11 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	if err != nil {
 		return nil, err
 	}
-	queues, _, err := o.queueMonitor.List(ctx)
+	listing, err := o.queueMonitor.List(ctx)
 	if err != nil {
 		return nil, err
 	}
+	queues := listing.Queues
 	if len(queues) > maxQueueSeries {
 		slices.SortStableFunc(queues, func(a, b monitor.Queue) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
 		queues = queues[:maxQueueSeries]

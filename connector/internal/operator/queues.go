@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -25,8 +26,9 @@ import (
 
 const (
 	// nearlyFullRatio is the fraction of its size limit above which a queue is reported as nearly full. It matches the
-	// alert NatstompQueueNearlyFull.
-	nearlyFullRatio = 0.8
+	// alerts NatstompQueueNearlyFull and NatstompSessionQueuesNearlyFull.
+	nearlyFullRatio   = 0.8
+	warningNearlyFull = "nearly full"
 	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
 	// messages, no messages are leaving it, and its oldest message is older than this.
 	maxUnackedAge = 30 * time.Second
@@ -44,6 +46,9 @@ const (
 func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 	cfg := monitor.Config{
 		Broker: o.broker, Router: o.cfg.Env.Router, QueueSubjectWildcard: o.cfg.Destinations.Subjects.Queue + ">", StreamNameFor: bridge.QueueStream,
+	}
+	if o.bridge.Sessions.IsEnabled() {
+		cfg.SessionStream, cfg.SessionMaxBytes = sessionqueue.StreamName, uint64(o.cfg.Env.Queues.SessionMaxBytes)
 	}
 	for _, binding := range o.cfg.Destinations.Bindings {
 		if binding.Consumer == "" {
@@ -79,16 +84,20 @@ func (u *queueUsage) addConsumer(s *admin.Subscription) {
 	}
 }
 
-// localQueueUsage returns the usage of each queue by the clients of this node, keyed by channel. Browsers do not count
-// as consumers.
+// localQueueUsage returns the usage of each queue by the clients of this node, keyed by channel. All session queues
+// share the entry sessionQueuesUsageKey. Browsers do not count as consumers.
 func (o *Operator) localQueueUsage() map[string]queueUsage {
 	usage := make(map[string]queueUsage)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
 			if s.Pattern == router.Queues.String() && !s.IsQueueBrowser {
-				u := usage[s.Channel]
+				key := s.Channel
+				if s.IsSessionQueue {
+					key = sessionQueuesUsageKey
+				}
+				u := usage[key]
 				u.addConsumer(&s)
-				usage[s.Channel] = u
+				usage[key] = u
 			}
 		}
 	}
@@ -101,18 +110,19 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	queues, offlineStreams, err := o.queueMonitor.Queues(ctx)
+	listing, err := o.queueMonitor.Queues(ctx)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	deadLetters := o.locateDeadLetters(queues)
+	deadLetters := o.locateDeadLetters(listing.Queues)
 	list := admin.QueueList{
-		Queues:                  make([]admin.Queue, 0, len(queues)),
+		Queues:                  make([]admin.Queue, 0, len(listing.Queues)),
+		SessionQueues:           summarizeSessionQueues(listing.Sessions, usagePerNode),
 		UnresponsiveNodes:       unresponsiveNodes,
-		UnresponsiveNATSServers: append([]string{}, monitor.AbsentServers(queues)...),
-		OfflineStreams:          append([]string{}, offlineStreams...),
+		UnresponsiveNATSServers: append([]string{}, listing.AbsentServers()...),
+		OfflineStreams:          append([]string{}, listing.OfflineStreams...),
 	}
-	for _, q := range queues {
+	for _, q := range listing.Queues {
 		adminQueue := admin.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
 			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, InPerSecond: q.StoredPerSecond, OutPerSecond: q.RemovedPerSecond,
@@ -130,12 +140,22 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 			adminQueue.SubscriberCount += usage[q.Channel].Consumers
 			adminQueue.Unacked += usage[q.Channel].Unacked
 		}
-		// Clients may still hold messages that were purged or have expired.
-		adminQueue.Waiting = q.MessageCount - min(uint64(adminQueue.Unacked), q.MessageCount)
+		adminQueue.Waiting = countWaiting(&adminQueue)
 		adminQueue.Warning = queueWarning(&adminQueue, recentlySelected)
 		list.Queues = append(list.Queues, adminQueue)
 	}
 	return list, nil
+}
+
+// countWaiting returns the number of a queue's messages that no STOMP client holds.
+func countWaiting(q *admin.Queue) uint64 {
+	// Clients may still hold messages that were purged or have expired.
+	return q.MessageCount - min(uint64(q.Unacked), q.MessageCount)
+}
+
+// isNearlyFull reports whether size is close to its limit. A limit of 0 means no limit.
+func isNearlyFull(size, limit uint64) bool {
+	return limit > 0 && float64(size) > nearlyFullRatio*float64(limit)
 }
 
 // queueWarning returns a short warning if the queue needs an operator's attention, and "" otherwise.
@@ -143,8 +163,8 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 func queueWarning(q *admin.Queue, recentlySelected int) string {
 	switch {
 	case q.MessageCount == 0:
-	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFullRatio*float64(q.MaxBytes):
-		return "nearly full"
+	case isNearlyFull(q.Bytes, q.MaxBytes):
+		return warningNearlyFull
 	case q.SubscriberCount == 0 && q.DeadLetterQueue == "":
 		return "dead letters"
 	case q.OutPerSecond > 0:
@@ -161,7 +181,7 @@ func queueDestination(channel string) string {
 	return router.Route{Pattern: router.Queues}.Prefix() + strings.ReplaceAll(channel, ".", "/")
 }
 
-// resolveQueue returns the route of a queue. name is either its channel or its destination.
+// resolveQueue returns the route of a queue or session queue. name is either its channel or its destination.
 func (o *Operator) resolveQueue(name string) (router.Route, error) {
 	if !o.cfg.Node.IsStarted() {
 		return router.Route{}, ErrNotStarted
@@ -170,6 +190,7 @@ func (o *Operator) resolveQueue(name string) (router.Route, error) {
 	if err != nil {
 		return route, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
+	o.bridge.ResolveQueue(&route)
 	return route, nil
 }
 
@@ -203,6 +224,9 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
+	if route.IsSessionQueue {
+		return o.describeSessionQueue(ctx, route)
+	}
 	streamName, consumerName := bridge.QueueStream(route.Channel), stream.DurableName
 	if route.Binding != nil {
 		streamName, consumerName = route.Binding.Stream, route.Binding.Consumer
@@ -223,21 +247,26 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	if !found {
 		return admin.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
 	}
-	const maxConnections = 1_000
-	page, err := o.Connections(ctx, admin.ConnectionQuery{
-		AllNodes: true, Queue: route.Channel, SortKey: "unacked", Limit: maxConnections,
-	})
-	if err != nil {
-		return admin.QueueDetail{}, err
-	}
-	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch, Subscribers: []admin.QueueSubscriber{}, UnresponsiveNodes: page.UnresponsiveNodes}
+	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
 	// A dispatcher does not learn that messages were purged or have expired while they are set aside.
 	detail.Dispatch.SetAside = min(detail.Dispatch.SetAside, max(int(detail.Waiting)-detail.Dispatch.InWindow, 0))
-	for i := range page.Connections {
-		detail.Subscribers = append(detail.Subscribers, page.Connections[i].QueueSubscribers(route.Channel)...)
+	detail.Subscribers, detail.UnresponsiveNodes, err = o.listSubscribers(ctx, route.Channel)
+	return detail, err
+}
+
+// listSubscribers returns the consumers of a queue on all nodes, those with the most unacked messages first.
+func (o *Operator) listSubscribers(ctx context.Context, channel string) (_ []admin.QueueSubscriber, unresponsiveNodes []string, _ error) {
+	const maxConnections = 1_000
+	page, err := o.Connections(ctx, admin.ConnectionQuery{AllNodes: true, Queue: channel, SortKey: "unacked", Limit: maxConnections})
+	if err != nil {
+		return nil, nil, err
 	}
-	slices.SortStableFunc(detail.Subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
-	return detail, nil
+	subscribers := []admin.QueueSubscriber{}
+	for i := range page.Connections {
+		subscribers = append(subscribers, page.Connections[i].QueueSubscribers(channel)...)
+	}
+	slices.SortStableFunc(subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	return subscribers, page.UnresponsiveNodes, nil
 }
 
 // describeDispatch returns the state of a queue's dispatcher. If that state cannot be read, for example because the
@@ -270,6 +299,9 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return 0, mapQueueError(name, err)
 	}
 	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
+	if route.IsSessionQueue {
+		return n, nil // A session queue has no dispatcher.
+	}
 	if err := o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0); err != nil {
 		return n, fmt.Errorf("the queue was purged, but its dispatcher may still deliver purged messages, so purge it again: %w", err)
 	}
@@ -282,6 +314,10 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	route, err := o.resolveManagedQueue(name)
 	if err != nil {
 		return 0, err
+	}
+	if route.IsSessionQueue {
+		return 0, conflictError("cannot delete %q because it is a session queue, which is emptied 30 seconds after its subscriber has left: "+
+			"to remove its messages now, purge it", name)
 	}
 	if o.cfg.Env.DeclaredQueues[route.Channel] {
 		return 0, conflictError("cannot delete queue %q because it is listed in queues.declare or as a dead_letter_queue: remove it from that setting first, or purge it instead", name)
@@ -323,6 +359,9 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	if err != nil {
 		return admin.RedriveResult{}, err
 	}
+	if route.IsSessionQueue {
+		return admin.RedriveResult{}, conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
+	}
 	redriveCtx, cancel := context.WithTimeout(ctx, redriveTimeout)
 	defer cancel()
 	result, err := o.redoLog.Redrive(redriveCtx, route.Channel)
@@ -345,7 +384,7 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 	if err != nil {
 		return admin.MessageList{}, err
 	}
-	if route.Binding == nil {
+	if route.Binding == nil && !route.IsSessionQueue {
 		if err := o.queueMonitor.CheckExists(ctx, route); err != nil {
 			return admin.MessageList{}, mapQueueError(name, err)
 		}

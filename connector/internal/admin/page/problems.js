@@ -5,7 +5,7 @@ import { h, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
 import { staticTable } from "./grid.js";
 import { startPolling } from "./poll.js";
-import { urgency } from "./queue_status.js";
+import { sessionQueuesAlarm, urgency } from "./queue_status.js";
 
 const maxRows = 5;
 
@@ -40,11 +40,12 @@ const compatibilityColumns = [
   ...countColumns,
 ];
 
-function renderQueueProblems({ queues, absent_servers: absentServers, offline_streams: offlineStreams }) {
+function renderQueueProblems({ queues, session_queues: sessionQueues, absent_servers: absentServers, offline_streams: offlineStreams }) {
   const problemQueues = queues.filter((q) => q.remark).sort((a, b) => urgency(b) - urgency(a) || b.messages - a.messages);
   return [
     absentServers.length > 0 && h("p", { class: "alarm" }, `Some queue replicas are offline because these NATS servers are unavailable: ${absentServers.join(", ")}.`),
     offlineStreams.length > 0 && h("p", { class: "alarm" }, `Queues that are offline and not listed: ${formatCount(offlineStreams.length)}.`),
+    sessionQueuesAlarm(sessionQueues),
     problemQueues.length > 0 && h("div", {}, h("h2", {}, "Queues that need attention"), staticTable("Queues that need attention", queueColumns, problemQueues.slice(0, maxRows)),
       problemQueues.length > maxRows && h("p", { class: "empty" }, h("a", { href: "#/queues?sort=remark" }, `Show ${formatCount(problemQueues.length - maxRows)} more`))),
   ];

@@ -4,7 +4,7 @@ import { confirmDialog, definitionList, h, updateChildren, setText, setChildren 
 import { formatTime, formatCount, pluralize, formatBytes, formatMessageRate, formatAge } from "./format.js";
 import { Grid, staticTable } from "./grid.js";
 import { canWrite } from "./node.js";
-import { adviceByStatus, urgency } from "./queue_status.js";
+import { adviceByStatus, sessionQueuesAlarm, urgency } from "./queue_status.js";
 import { renderBody, searchInput, renderHeaders, saveStateInURL, showWarnings } from "./components.js";
 import { startPolling } from "./poll.js";
 
@@ -30,11 +30,42 @@ const columns = [
   { title: "Dead letters", key: "dead", width: "7rem", number: true, wideScreenOnly: true, tooltip: "Messages in this queue's dead-letter queue", isWarning: (q) => q.dead_letters > 0, cell: (q) => formatCount(q.dead_letters) },
 ];
 
+const sessionQueueColumns = [
+  { title: "With a subscriber", number: true, cell: (s) => formatCount(s.consumers) },
+  { title: "With messages", number: true, cell: (s) => formatCount(s.queues) },
+  { title: "Messages", number: true, cell: (s) => formatCount(s.messages) },
+  { title: "Unacked", number: true, wideScreenOnly: true, cell: (s) => formatCount(s.unacked) },
+  { title: "Incoming", number: true, wideScreenOnly: true, cell: (s) => formatMessageRate(s.in_per_second) },
+  { title: "Outgoing", number: true, wideScreenOnly: true, cell: (s) => formatMessageRate(s.out_per_second) },
+  { title: "Size", number: true, wideScreenOnly: true, cell: (s) => `${formatBytes(s.bytes)} of ${formatBytes(s.max_bytes)}` },
+];
+
+// sessionQueuesPanel shows the totals over all session queues, and a form that opens one of them. Its update function
+// takes the totals, or null to hide the panel.
+function sessionQueuesPanel() {
+  const label = "Session queue name";
+  const name = h("input", { type: "text", required: true, placeholder: label, "aria-label": label, spellcheck: "false", autocomplete: "off" });
+  const open = (event) => {
+    event.preventDefault();
+    location.hash = `#/queues/${encodeName(name.value.trim())}`;
+  };
+  const totals = h("div");
+  const element = h("div", { class: "session-queues", hidden: true },
+    h("div", { class: "bar" }, h("h2", {}, "Session queues"), h("span", { class: "scope" }, "on all nodes"),
+      h("form", { class: "input-row", onsubmit: open }, name, h("button", {}, "Look up"))),
+    totals);
+  const update = (summary) => {
+    element.hidden = !summary;
+    if (summary) updateChildren(totals, sessionQueuesAlarm(summary), staticTable("Session queues", sessionQueueColumns, [summary]));
+  };
+  return { element, update };
+}
+
 // queueListView lists the queues. Its URL query has search and sort.
 export function queueListView(query) {
   const state = { search: query.get("search") ?? "", sort: comparators[query.get("sort")] ? query.get("sort") : "name" };
   let allQueues = [], matchingQueues = [], loaded = false;
-  const totalLabel = h("span", { class: "total", role: "status" }), warning = h("div");
+  const totalLabel = h("span", { class: "total", role: "status" }), warning = h("div"), sessionQueues = sessionQueuesPanel();
   const filterAndSort = () => {
     const search = state.search.toLowerCase();
     matchingQueues = allQueues.filter((q) => q.name.toLowerCase().includes(search) || q.destination.toLowerCase().includes(search))
@@ -58,6 +89,7 @@ export function queueListView(query) {
       const response = await fetchJSON("queues", { signal });
       [allQueues, loaded] = [response.queues, true];
       showWarnings(warning, response.silent_nodes);
+      sessionQueues.update(response.session_queues);
       filterAndSort();
     } catch (err) {
       if (err.name === "AbortError") throw err;
@@ -66,7 +98,7 @@ export function queueListView(query) {
   });
   const element = h("section", { class: "full" },
     h("div", { class: "bar" }, h("h1", {}, "Queues"), totalLabel, searchInput("Search by name", state.search, (text) => { state.search = text; onQueryChange(); })),
-    warning, h("div", { class: "fill" }, grid.element));
+    warning, h("div", { class: "fill" }, grid.element), sessionQueues.element);
   return { element, dispose: polling.stop };
 }
 
@@ -162,7 +194,7 @@ export function queueView(name) {
         response = await fetchJSON(...redriveRequest);
         moved += response.messages;
       }
-      const skipped = response.stayed ? ` Skipped ${pluralize(response.stayed, "message")} that came from a topic or a bound queue, or directly from a client.` : "";
+      const skipped = response.stayed ? ` Skipped ${pluralize(response.stayed, "message")} that came from a topic, a bound queue or a session queue, or directly from a client.` : "";
       const unfinished = response.more ? " The redrive ran out of time before it had examined all messages." : "";
       return `${pluralize(moved, "message")} moved back to the original queue.${skipped}${unfinished}`;
     }),
@@ -173,11 +205,12 @@ export function queueView(name) {
     try {
       detail = await fetchJSON(path, { signal });
       actions.hidden = !canWrite() || detail.bound;
-      redriveButton.hidden = deadLetterCount() === 0;
+      redriveButton.hidden = detail.session_queue || deadLetterCount() === 0;
+      deleteButton.hidden = detail.session_queue;
       updateChildren(body, detail.remark && h("p", { class: "alarm" }, adviceByStatus[detail.remark]),
         h("div", { class: "columns" },
           definitionList([["Messages", formatCount(detail.messages)], ["Waiting", formatCount(detail.waiting)], ["Unacked", formatCount(detail.unacked)], ["Oldest message", detail.oldest_at ? formatAge(detail.oldest_at) : "–"]]),
-          definitionList([["Incoming", formatMessageRate(detail.in_per_second)], ["Outgoing", formatMessageRate(detail.out_per_second)],
+          definitionList(detail.session_queue ? [["Type", "session queue"]] : [["Incoming", formatMessageRate(detail.in_per_second)], ["Outgoing", formatMessageRate(detail.out_per_second)],
             ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")], ["Mode", detail.dispatch.mode]]),
           definitionList([["Destination", detail.destination], ["JetStream stream", detail.stream], ["JetStream consumer", detail.consumer],
             ["Dead letters", describeDeadLetters(detail)]])),

@@ -244,6 +244,20 @@ await step("purge and delete a queue", page, async () => {
   await waitForText(page, ".notice", "The queue and its 0 messages were deleted.");
 });
 
+await step("look up and purge a session queue", page, async () => {
+  await openView(page, "queues");
+  await waitForText(page, ".session-queues tbody tr", /^1111.* of 1(\.0)? GiB$/);
+  await typeInto(page.getByLabel("Session queue name"), "/queue/news-user1");
+  await page.keyboard.press("Enter");
+  await waitForText(page, "dl > div", /^Typesession queue$/);
+  await waitForText(page, "td", "browser");
+  await waitForText(page, "pre", "headline");
+  assert.deepEqual(await page.locator(".actions button:visible").allTextContents(), ["Purge"]);
+  await press(page.getByRole("button", { name: "Purge" }));
+  await press(page.locator("dialog .danger"));
+  await waitForText(page, ".notice", "1 message purged.");
+});
+
 await step("redrive dead letters", page, async () => {
   await page.goto(`${task.address}/stomp#/queues/failed`);
   await press(page.getByRole("button", { name: "Redrive" }));

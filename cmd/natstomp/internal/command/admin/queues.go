@@ -58,6 +58,31 @@ type queueInfo struct {
 	Warning              string     `json:"remark"`
 
 	Arguments map[string]string `json:"arguments"`
+	// IsSessionQueue is set only in the response for a single queue.
+	IsSessionQueue bool `json:"session_queue"`
+}
+
+// sessionQueueSummary holds the totals over all session queues, as reported by the admin API.
+type sessionQueueSummary struct {
+	queueInfo
+	QueueCount int `json:"queues"` // The number of session queues that hold messages.
+}
+
+// queueList is the admin API's list of queues.
+type queueList struct {
+	Queues         []queueInfo
+	SessionQueues  *sessionQueueSummary `json:"session_queues"` // nil if session queues are turned off or offline
+	OfflineStreams []string             `json:"offline_streams"`
+}
+
+// rows returns the rows of the queue table: the summary of the session queues, if there is one, and then the queues.
+func (l *queueList) rows() []queueInfo {
+	if l.SessionQueues == nil {
+		return slices.Clone(l.Queues)
+	}
+	summary := l.SessionQueues.queueInfo
+	summary.Name = fmt.Sprintf("(session queues: %d with messages)", l.SessionQueues.QueueCount)
+	return append([]queueInfo{summary}, l.Queues...)
 }
 
 // fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
@@ -118,15 +143,17 @@ columns:
   IN/S       messages added per second
   OUT/S      messages removed per second
   DEAD       messages in the queue's dead-letter queue
-  WARNING    a problem that needs attention`,
+  WARNING    a problem that needs attention
+
+If queues.sessions is set, the first row sums up the session queues of all
+nodes. To see one of them, use "natstomp queues show".`,
 		Example: "  natstomp queues ls\n  natstomp queues ls --sort messages\n  natstomp queues ls --output json",
 		Args:    cli.MaxArgs(0),
 	}
 	c.Flags().StringVar(&sortKey, "sort", "name", queueSortUsage)
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		var list struct {
-			Queues            []queueInfo
-			OfflineStreams    []string `json:"offline_streams"`
+			queueList
 			UnresponsiveNodes []string `json:"silent_nodes"`
 		}
 		if printed, err := api.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil || printed {
@@ -137,7 +164,7 @@ columns:
 		}
 		api.warnUnresponsiveNodes(list.UnresponsiveNodes)
 		api.warnIncomplete("these streams are offline", list.OfflineStreams)
-		return printQueueTable(api.Stdout, list.Queues, time.Now())
+		return printQueueTable(api.Stdout, list.rows(), time.Now())
 	})
 }
 
@@ -240,7 +267,8 @@ The command skips a dead letter if a consumer has received it but has not yet
 acknowledged it, or if it is waiting for redelivery. The command also skips dead
 letters that came from a topic or from a queue listed in destinations.bindings.
 Moving those messages back would send duplicates to other subscribers. A message
-that a client sent directly to the dead-letter queue is never moved.
+that a client sent directly to the dead-letter queue is never moved. Neither is
+one from a deleted queue whose name now belongs to a session queue.
 
 If the consumers of the dead-letter queue have selectors, and more dead letters
 than queues.dispatch_window match none of them, some are set aside for a while.
@@ -270,7 +298,7 @@ Repeat the command later to move those.`,
 			text = fmt.Sprintf("Moved %s from %s back to the original queues.", cli.FormatCount(movedCount, "dead letter"), args[0])
 		}
 		if result.Stayed > 0 {
-			text += fmt.Sprintf(" Skipped %s that came from a topic or a bound queue, or directly from a client.",
+			text += fmt.Sprintf(" Skipped %s that came from a topic, a bound queue or a session queue, or directly from a client.",
 				cli.FormatCount(result.Stayed, "dead letter"))
 		}
 		_, err := fmt.Fprintln(api.Stdout, text)
@@ -290,8 +318,9 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 		Long: `Delete a queue and all of its messages. The command asks for confirmation unless
 you pass --yes.
 
-You cannot delete a queue that has consumers or is listed in queues.declare. If
-a client uses a deleted queue, natstomp creates the queue again.`,
+You cannot delete a session queue, or a queue that has consumers or is listed in
+queues.declare. If a client uses a deleted queue, natstomp creates the queue
+again, unless its name matches queues.sessions.`,
 		Example: "  natstomp queues delete orders.eu\n  natstomp queues delete orders.eu --yes",
 		Args:    requireQueueNameArg,
 	}
@@ -303,8 +332,8 @@ a client uses a deleted queue, natstomp creates the queue again.`,
 				return err
 			}
 			prompt := fmt.Sprintf("Delete queue %s and its %s (%s)?", q.Name, cli.FormatCount(int(q.MessageCount), "message"), formatSize(q.Bytes))
-			if q.ConsumerCount > 0 {
-				// Skip the confirmation prompt, because the server will refuse to delete a queue that has consumers.
+			if q.ConsumerCount > 0 || q.IsSessionQueue {
+				// Skip the confirmation prompt, because the server will refuse to delete the queue.
 				prompt = ""
 			}
 			if err := api.confirm(prompt); err != nil {

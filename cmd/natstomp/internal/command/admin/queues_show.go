@@ -26,7 +26,10 @@ dispatching node does not respond. Waiting messages are those that no STOMP
 consumer holds, including those that the dispatcher holds or has set aside.
 
 For a dispatched queue, the table of consumers also shows what each consumer
-asked for. A selector is cut off after 256 bytes.`,
+asked for. A selector is cut off after 256 bytes.
+
+The command also shows a session queue, although "natstomp queues ls" does not
+list it by name. The size and the rates of a session queue are not measured.`,
 		Example: "  natstomp queues show orders.eu\n  natstomp queues show /queue/orders/eu",
 		Args:    requireQueueNameArg,
 	}
@@ -93,7 +96,11 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 	if q.Warning != "" {
 		printRow("warning", "%s", q.Warning)
 	}
-	printRow("mode", "%s", dispatch.describeMode())
+	if q.IsSessionQueue {
+		printRow("type", "session queue")
+	} else {
+		printRow("mode", "%s", dispatch.describeMode())
+	}
 	printRow("messages", "%d (%d unacked)", q.MessageCount, q.UnackedCount)
 	if dispatch.Mode == "dispatched" {
 		printRow("waiting", "%d (%d in the window, %d set aside)", q.WaitingCount, dispatch.InWindow, dispatch.SetAside)
@@ -104,7 +111,7 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 	if q.OldestMessageAt != nil {
 		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
 	}
-	if !q.IsBoundToStream {
+	if !q.IsBoundToStream && !q.IsSessionQueue {
 		limitText := "no limit"
 		if q.MaxBytes > 0 {
 			limitText = "limit " + formatSize(q.MaxBytes)
@@ -114,12 +121,16 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
 		printRow(name, "%s", sanitizeForTerminal(q.Arguments[name]))
 	}
-	printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
-	printRow("dead letters", "%d", q.DeadLetterCount)
-	if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
-		printRow("dead-letter queue", "%s", q.DeadLetterQueue)
+	if q.IsSessionQueue {
+		printRow("JetStream", "stream %s", q.Stream)
+	} else {
+		printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
+		printRow("dead letters", "%d", q.DeadLetterCount)
+		if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
+			printRow("dead-letter queue", "%s", q.DeadLetterQueue)
+		}
+		printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
 	}
-	printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
 	printRow("consumers", "%d", q.ConsumerCount)
 	if len(consumers) > 0 {
 		printConsumerTable(table, consumers, dispatch.Mode != "plain")

@@ -56,9 +56,8 @@ type serverStatus struct {
 	Warnings       []struct{ Kind, Text string }
 	NATS           struct{ Mode, Version, Server, Address, Durability string }
 
-	Queues             []queueInfo
+	queueList
 	OfflineNATSServers []string `json:"absent_servers"`
-	OfflineStreams     []string `json:"offline_streams"`
 	queuesErr          error
 
 	Refusals          []refusalInfo
@@ -123,6 +122,9 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	} else {
 		printRow("queues\t%d total, %d with warnings", len(s.Queues), len(queuesWithWarnings))
 	}
+	if s.SessionQueues != nil {
+		printRow("session queues\t%s", s.SessionQueues.describe())
+	}
 	if s.refusalsErr != nil {
 		printRow("errors\tunavailable, see the log (%v)", s.refusalsErr)
 	}
@@ -138,6 +140,15 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	printRefusals(printRow, s.Refusals, now)
 	printCompatibilityWarnings(printRow, s.CompatibilityWarnings, now)
 	return table.Flush()
+}
+
+// describe returns the totals in one line, followed by the warning if there is one.
+func (s *sessionQueueSummary) describe() string {
+	text := fmt.Sprintf("%d with a subscriber, %d with messages, %s of %s", s.ConsumerCount, s.QueueCount, formatSize(s.Bytes), formatSize(s.MaxBytes))
+	if s.Warning != "" {
+		text += ", " + s.Warning
+	}
+	return text
 }
 
 // printRefusals prints a table of the latest ERROR frames, unless there are none.

@@ -205,11 +205,11 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 func (t *topCommandState) fetchTable(now time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	if t.tableName == "queues" {
-		var list struct{ Queues []queueInfo }
+		var list queueList
 		if _, err := t.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil {
 			return nil, err
 		}
-		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, list.Queues, now))
+		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, list.rows(), now))
 		return b.Bytes(), err
 	}
 	path := "/api/v1/connections?limit=10000"

@@ -1,0 +1,75 @@
+package monitor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// sessionStreamTimeout is how long the stream of the session queues may take to respond before it counts as offline.
+const sessionStreamTimeout = 4 * time.Second
+
+// SessionTotals is the state of all session queues together.
+type SessionTotals struct {
+	// Queue describes their shared stream as if it were one queue. It has no Channel, Consumer or OldestMessageAt.
+	Queue
+	// QueueCount is the number of session queues that hold messages.
+	QueueCount int
+}
+
+// fetchSessionTotals returns the totals over all session queues, without listing them. It returns nil if their stream
+// is offline.
+func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
+	ctx, cancel := context.WithTimeout(ctx, sessionStreamTimeout)
+	defer cancel()
+	var response struct {
+		broker.APIResponse
+		jetstream.StreamInfo
+		MarkerCount uint64 `json:"total"`
+	}
+	// Each deduplication marker has a subject of its own. With this offset, JetStream returns only their number.
+	request := map[string]any{"subjects_filter": stream.DedupMarkerWildcard, "offset": 1 << 30}
+	err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.SessionStream, request, &response)
+	if errors.Is(err, jetstream.ErrStreamNotFound) { // The stream is created on first use.
+		return &SessionTotals{Queue: Queue{Stream: m.cfg.SessionStream, MaxBytes: m.cfg.SessionMaxBytes}}
+	}
+	if err != nil {
+		return nil
+	}
+	s := &response.State
+	return &SessionTotals{
+		Queue: Queue{
+			Stream: m.cfg.SessionStream, Created: response.Created, cluster: response.Cluster,
+			MessageCount: s.Msgs - min(response.MarkerCount, s.Msgs), Bytes: s.Bytes, MaxBytes: uint64(max(response.Config.MaxBytes, 0)),
+			TotalStoredCount: s.LastSeq, TotalRemovedCount: s.LastSeq - s.Msgs,
+		},
+		QueueCount: int(s.NumSubjects - min(response.MarkerCount, s.NumSubjects)),
+	}
+}
+
+// SessionQueue returns the state of one session queue. Only Channel, Stream, MessageCount and OldestMessageAt are set.
+func (m *Monitor) SessionQueue(ctx context.Context, route router.Route) (Queue, error) {
+	q := Queue{Channel: route.Channel, Stream: m.cfg.SessionStream, subject: route.Subject}
+	if err := m.countQueueMessages(ctx, &q); err != nil || q.MessageCount == 0 {
+		return q, err
+	}
+	var response struct {
+		broker.APIResponse
+		Message struct {
+			Time time.Time `json:"time"`
+		} `json:"message"`
+	}
+	err := m.cfg.Broker.CallAPI(ctx, "STREAM.MSG.GET."+q.Stream, map[string]any{"seq": 1, "next_by_subj": q.subject}, &response)
+	if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) { // The queue may have been emptied in the meantime.
+		return q, fmt.Errorf("reading the oldest message of %s: %w", q.subject, err)
+	}
+	q.OldestMessageAt = response.Message.Time
+	return q, nil
+}

@@ -1,0 +1,63 @@
+package operator
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router"
+)
+
+// sessionQueuesUsageKey is the key under which a node reports the usage of all session queues together. No queue has
+// this channel.
+const sessionQueuesUsageKey = ""
+
+// summarizeSessionQueues combines the stored totals with the usage on each node. It returns nil if totals is nil.
+func summarizeSessionQueues(totals *monitor.SessionTotals, usagePerNode []map[string]queueUsage) *admin.SessionQueueSummary {
+	if totals == nil {
+		return nil
+	}
+	summary := &admin.SessionQueueSummary{
+		QueueCount: totals.QueueCount, MessageCount: totals.MessageCount, Bytes: totals.Bytes, MaxBytes: totals.MaxBytes,
+		InPerSecond: totals.StoredPerSecond, OutPerSecond: totals.RemovedPerSecond,
+	}
+	for _, usage := range usagePerNode {
+		summary.SubscriberCount += usage[sessionQueuesUsageKey].Consumers
+		summary.Unacked += usage[sessionQueuesUsageKey].Unacked
+	}
+	if isNearlyFull(totals.Bytes, totals.MaxBytes) {
+		summary.Warning = warningNearlyFull
+	}
+	return summary
+}
+
+// describeSessionQueue returns the state of one session queue. Such a queue is never created, so an unused name
+// describes an empty queue.
+func (o *Operator) describeSessionQueue(ctx context.Context, route router.Route) (admin.QueueDetail, error) {
+	q, err := o.queueMonitor.SessionQueue(ctx, route)
+	if err != nil {
+		return admin.QueueDetail{}, err
+	}
+	settings := &o.cfg.Env.Queues
+	detail := admin.QueueDetail{
+		Queue: admin.Queue{
+			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, MessageCount: q.MessageCount,
+			Arguments: map[string]string{"max_length": strconv.Itoa(settings.SessionMaxLength), "overflow": settings.SessionOverflow},
+		},
+		IsSessionQueue: true,
+		Dispatch:       admin.QueueDispatch{Mode: admin.ModePlain},
+	}
+	if !q.OldestMessageAt.IsZero() {
+		detail.OldestMessageAt = &q.OldestMessageAt
+	}
+	if detail.Subscribers, detail.UnresponsiveNodes, err = o.listSubscribers(ctx, q.Channel); err != nil {
+		return admin.QueueDetail{}, err
+	}
+	detail.SubscriberCount = len(detail.Subscribers)
+	for _, s := range detail.Subscribers {
+		detail.Unacked += s.Unacked
+	}
+	detail.Waiting = countWaiting(&detail.Queue)
+	return detail, nil
+}

@@ -78,6 +78,7 @@ func (s *Subscription) checkAckTimeouts() {
 	n, q := s.node, s.queue
 	_, timedOut := s.receiver.CheckAckTimeouts(time.Now())
 	n.Requeue(timedOut, s.ackTimeout.RedeliveryDelay)
+	s.Wake() // A timeout frees room in the prefetch, and the receiver does not signal that.
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if q.subscriber == s && len(q.unacked) > len(q.requeued) {

@@ -2,9 +2,11 @@ package bridge
 
 import (
 	"errors"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -44,7 +46,12 @@ func (b *Bridge) AdmitToSessionQueues(sends []Send, needsRoom bool) error {
 		if !s.Route.IsSessionQueue {
 			continue
 		}
-		if err := b.Sessions.Admit(s.Options.Owner, s.Route, Size(s.Headers, s.Body)); err != nil {
+		// A message can take several times as much room in the stream as in its frame.
+		storedBytes, err := msgsize.Check(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), true)
+		if err != nil {
+			return err
+		}
+		if err := b.Sessions.Admit(s.Options.Owner, s.Route, storedBytes); err != nil {
 			return err
 		}
 		if needsRoom {

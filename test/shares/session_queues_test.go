@@ -32,6 +32,24 @@ func TestShareOfSessionQueues(t *testing.T) {
 	n.accept("eve", rig.Send("/queue/a-user3", body))
 }
 
+// TestShareOfSessionQueuesCountsEncodedSizes uses a header and a name that grow when they are encoded for NATS.
+func TestShareOfSessionQueuesCountsEncodedSizes(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(cfg *connector.Config) {
+		cfg.Queues.Sessions, cfg.Queues.SessionMaxBytes, cfg.Limits.UserShare = []string{"*-user*"}, 1<<20, 0.125
+	})
+	const shareError = "limits.user_share of queues.session_max_bytes"
+	send := rig.Send("/queue/a-user1", "", "name with spaces", strings.Repeat("<", 8_000)) // It is stored in 24 KB.
+	for range 5 {
+		n.accept("eve", send)
+	}
+	n.refuse("eve", shareError, send)
+
+	longName := "/queue/" + strings.Repeat("<", 490) + "-user" // It takes 3 KB in JSON.
+	n.accept("mallory", rig.Send(longName+"1", ""))
+	n.refuse("mallory", shareError, rig.Send(longName+"2", ""))
+}
+
 // TestSessionQueuesAreSuggestedWithinTheShare checks that the warning comes at half of the user's share of
 // limits.queues, and that the ERROR at the end of the share names the setting too.
 func TestSessionQueuesAreSuggestedWithinTheShare(t *testing.T) {

@@ -1,0 +1,316 @@
+package sessionqueue
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+)
+
+// testNode is a Node on an embedded NATS server. It has no background tasks: the test runs the sweeps, and decides
+// which copies arrive.
+type testNode struct {
+	*Node
+	t *testing.T
+}
+
+func newTestNode(t *testing.T, limits Limits) testNode {
+	t.Helper()
+	t.Parallel()
+	cfg, log := config.DefaultNATS(), slog.New(slog.DiscardHandler)
+	cfg.Embedded = config.EmbeddedNATS{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: config.DurabilityMemory}
+	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: log, MaxPayload: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	streams := stream.New(stream.Config{Broker: b, Logger: log, AuditLogger: log, PublishTimeout: poll.Timeout, OnDataLoss: func(string) {}})
+	t.Cleanup(func() {
+		streams.Stop()
+		if err := b.Stop(time.Minute, broker.DeliveryWatermarks{}); err != nil {
+			t.Error(err)
+		}
+	})
+	n := testNode{New(Config{
+		Limits: limits, IsEnabled: true, UserShare: 0.5, Broker: b, Streams: streams, Logger: log, Timeout: poll.Timeout,
+		BaseStreamConfig: func() jetstream.StreamConfig {
+			return jetstream.StreamConfig{Storage: jetstream.MemoryStorage, AllowDirect: true}
+		},
+	}), t}
+	n.copies = make(chan *nats.Msg, maxWaitingCopies)
+	if _, err := n.Stream(); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+var testLimits = Limits{MaxLength: 100, MaxBytes: 1 << 20}
+
+func routeOf(name string) router.Route {
+	return router.Route{Pattern: router.Queues, Channel: name, Subject: router.SessionSubjectPrefix + name, IsSessionQueue: true}
+}
+
+func (n testNode) store(name string, bodies ...string) {
+	n.t.Helper()
+	for _, body := range bodies {
+		if _, err := n.cfg.Broker.JS.Publish(n.t.Context(), routeOf(name).Subject, []byte(body)); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+}
+
+func (n testNode) mustSweep() {
+	n.t.Helper()
+	if err := n.sweep(); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n testNode) expectLength(name string, want int) {
+	n.t.Helper()
+	if got, err := n.Length(n.t.Context(), routeOf(name)); got != want || err != nil {
+		n.t.Fatalf("queue %s has %d messages (error %v), want %d", name, got, err, want)
+	}
+}
+
+// ack acks the deliveries, and waits until they have been removed.
+func (n testNode) ack(deliveries ...stream.Delivery) {
+	n.t.Helper()
+	result := make(chan error, 1)
+	done := stream.CallAfterNResults(len(deliveries), func(err error) { result <- err })
+	for _, d := range deliveries {
+		n.Ack(d, done)
+	}
+	if err := <-result; err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// passTime makes it appear that d has passed, during which the node was in contact with NATS.
+func (n testNode) passTime(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.inContactSince, n.lastContactAt = n.inContactSince.Add(-d), time.Now()
+	for _, q := range n.queues {
+		q.lastUsedAt = q.lastUsedAt.Add(-d)
+	}
+}
+
+// receiver accepts and records all messages.
+type receiver struct {
+	stream.Receiver
+	t *testing.T
+
+	mu         sync.Mutex
+	bodies     []string
+	deliveries []stream.Delivery
+}
+
+func (n testNode) subscribe(name string) (*receiver, *Subscription) {
+	n.t.Helper()
+	r := &receiver{t: n.t}
+	options := message.DeliveryOptions{Version: frame.V12, Destination: "/queue/" + name}
+	s, err := n.Subscribe(routeOf(name), options, stream.AckTimeoutPolicy{CheckInterval: time.Hour}, r)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return r, s
+}
+
+func (r *receiver) Credit(int) (messages, size int) { return 1_000, 1 << 20 }
+
+func (r *receiver) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, body, _ := bytes.Cut(frameTail, []byte("\n\n"))
+	r.bodies, r.deliveries = append(r.bodies, string(body[:d.Size])), append(r.deliveries, d)
+	return true
+}
+
+// expect waits until the receiver has received exactly the given bodies, and returns their deliveries.
+func (r *receiver) expect(bodies ...string) (deliveries []stream.Delivery) {
+	r.t.Helper()
+	poll.Equal(r.t, "the delivered messages", func() (got, want any) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		deliveries = slices.Clone(r.deliveries)
+		return slices.Clone(r.bodies), bodies
+	})
+	return deliveries
+}
+
+func numbers(count int) (bodies []string) {
+	for i := range count {
+		bodies = append(bodies, strconv.Itoa(i))
+	}
+	return bodies
+}
+
+func TestLostCopiesAreReadFromTheStream(t *testing.T) {
+	n := newTestNode(t, testLimits)
+	r, _ := n.subscribe("a")
+	n.store("a", "1", "2", "3")
+	n.handleCopy(<-n.copies)
+	late := <-n.copies
+	n.handleCopy(<-n.copies) // The third copy reveals the gap.
+	r.expect("1", "2", "3")
+	n.handleCopy(late)
+
+	n.store("a", "4")
+	<-n.copies
+	n.mustSweep() // No later copy reveals this one.
+	r.expect("1", "2", "3", "4")
+}
+
+func TestPurgeOfAckedMessagesKeepsUnackedOnes(t *testing.T) {
+	n := newTestNode(t, testLimits)
+	bodies := numbers(2*minPurgeCount + 2)
+	n.store("other", "x")
+	n.store("a", bodies...)
+	r, s := n.subscribe("a")
+	deliveries := r.expect(bodies...)
+	n.store("a", "undelivered")
+
+	// Keep the removal task from running until all acks have arrived.
+	n.mu.Lock()
+	n.runUnlocked(&s.queue.removal, func() {
+		for _, d := range slices.Delete(slices.Clone(deliveries), minPurgeCount, minPurgeCount+1) {
+			n.Ack(d, nil)
+		}
+	})
+	n.mu.Unlock()
+	n.awaitRemoval(t.Context(), s.queue)
+	n.expectLength("a", 2)
+	n.expectLength("other", 1)
+
+	s.Stop(func() []stream.Delivery { return deliveries[minPurgeCount : minPurgeCount+1] })
+	r, _ = n.subscribe("a")
+	r.expect(bodies[minPurgeCount], "undelivered")
+}
+
+func TestOnlyAbandonedQueuesAreEmptied(t *testing.T) {
+	n := newTestNode(t, testLimits)
+	for _, name := range []string{"abandoned", "subscribed", "elsewhere", "left"} {
+		n.store(name, "1")
+	}
+	n.subscribe("subscribed")
+	_, s := n.subscribe("left")
+	n.mustSweep()
+	n.expectLength("abandoned", 1)
+
+	n.passTime(AbandonDelay)
+	n.handleUsageNotice(&nats.Msg{Data: []byte("unknown elsewhere")})
+	s.Stop(func() []stream.Delivery { return nil })
+	n.mustSweep()
+	n.expectLength("abandoned", 0)
+	for _, name := range []string{"subscribed", "elsewhere", "left"} {
+		n.expectLength(name, 1)
+	}
+
+	// After an outage, the other nodes get time to send their notices again.
+	n.passTime(2 * AbandonDelay)
+	n.lastContactAt = time.Now().Add(-2 * maxContactGap)
+	n.mustSweep()
+	n.expectLength("elsewhere", 1)
+
+	n.passTime(AbandonDelay)
+	n.mustSweep()
+	n.mustSweep() // This one forgets the emptied queues.
+	n.expectLength("subscribed", 1)
+	if got := n.Stats(); got.Abandoned != 3 || len(n.queues) != 1 {
+		t.Errorf("%d messages were abandoned and %d queues are known, want 3 and 1", got.Abandoned, len(n.queues))
+	}
+}
+
+func TestAckFromDeletedStreamRemovesNothing(t *testing.T) {
+	n := newTestNode(t, testLimits)
+	n.store("a", "old")
+	r, _ := n.subscribe("a")
+	old := r.expect("old")
+	if err := n.cfg.Broker.JS.DeleteStream(t.Context(), StreamName); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.cfg.Broker.JS.CreateStream(t.Context(), n.streamConfig()); err != nil { // As another node would.
+		t.Fatal(err)
+	}
+	n.store("other", "has the old message's sequence")
+	n.mustSweep()
+	n.ack(old...)
+	n.expectLength("other", 1)
+	n.store("a", "new")
+	n.handleCopy(<-n.copies)
+	r.expect("old", "new")
+}
+
+func TestDroppedMessagesDoNotStayRequeued(t *testing.T) {
+	n := newTestNode(t, Limits{MaxLength: 2, DropsOldest: true, MaxBytes: 1 << 20})
+	r, s := n.subscribe("a")
+	bodies := numbers(10)
+	for i, body := range bodies {
+		n.store("a", body)
+		n.handleCopy(<-n.copies)
+		n.Requeue(r.expect(bodies[:i+1]...)[i:], func(stream.Delivery) time.Duration { return time.Hour })
+	}
+	n.mustSweep()
+	r.expect(append(bodies, "8", "9")...)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(s.queue.unacked) != 2 || len(s.queue.requeued) != 0 {
+		t.Errorf("%d messages are unacked and %d requeued, want 2 and 0", len(s.queue.unacked), len(s.queue.requeued))
+	}
+}
+
+func TestShareCountsOnlyStoredMessages(t *testing.T) {
+	n := newTestNode(t, testLimits)
+	body := string(make([]byte, testLimits.MaxBytes/5))
+	send := func(owner, name string, want error) {
+		t.Helper()
+		if err := n.Admit(owner, routeOf(name), len(body)); !errors.Is(err, want) {
+			t.Fatalf("Admit for %s returned %v, want %v", owner, err, want)
+		}
+		if want == nil {
+			n.store(name, body)
+		}
+	}
+	send("alice", "a", nil)
+	send("alice", "b", nil)
+	send("alice", "a", ErrShare)
+	send("bob", "c", nil)
+	r, _ := n.subscribe("a")
+	n.ack(r.expect(body)...)
+	send("alice", "b", nil)
+	send("alice", "a", ErrShare)
+}
+
+func TestShareLimitsTheNumberOfNames(t *testing.T) {
+	n := newTestNode(t, testLimits)
+	for owner, want := range map[string]struct {
+		count int
+		err   error
+	}{"alice": {testLimits.MaxBytes / 2 / queueOverheadBytes, ErrShare}, "": {testLimits.MaxBytes / queueOverheadBytes, ErrFull}} {
+		for _, name := range numbers(want.count) {
+			if err := n.Admit(owner, routeOf(name), 0); err != nil {
+				t.Fatalf("queue %s of owner %q: %v", name, owner, err)
+			}
+			n.store(name, "")
+		}
+		if err := n.Admit(owner, routeOf("one-more"), 0); !errors.Is(err, want.err) {
+			t.Errorf("owner %q got %v for one queue too many, want %v", owner, err, want.err)
+		}
+	}
+}

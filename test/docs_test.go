@@ -148,7 +148,7 @@ func TestDocumentedDefaults(t *testing.T) {
 // TestArchitecturePagePaths checks that the files and directories named in docs/architecture.md exist. In a table row,
 // a file name without a directory refers to the directory of the path before it.
 func TestArchitecturePagePaths(t *testing.T) {
-	pathPattern := regexp.MustCompile("`((?:authz|bridge|cmd|connector|internal|router|test)/[\\w./]*|\\w+\\.(?:go|js|yaml))`")
+	pathPattern := regexp.MustCompile("`((?:authz|bridge|cmd|connector|router|test)/[\\w./]*|\\w+\\.(?:go|js|yaml))`")
 	pathCount := 0
 	for line := range strings.Lines(readFile(t, "../docs/architecture.md")) {
 		dir := ""

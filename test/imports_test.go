@@ -8,7 +8,7 @@ package test
 // connector imports connector itself, so a session cannot reach the Server.
 var allowedImports = map[string][]string{
 	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/localtoken", "connector/logqueue"},
-	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame", "internal/stompws"},
+	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame", "connector/stompws"},
 	"cmd/natstomp/internal/command/admin": {
 		"authz", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector/localtoken",
 	},
@@ -57,7 +57,7 @@ var allowedImports = map[string][]string{
 		"router/compat",
 		"bridge/replay",
 	},
-	"connector/internal/listen": {"connector/internal/pending", "internal/stompws"},
+	"connector/internal/listen": {"connector/internal/pending", "connector/stompws"},
 	"connector/internal/operator": {
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
@@ -182,7 +182,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
 		"bridge/backlog",
-		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage",
+		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage", "bridge/sessionqueue",
 		"bridge/storecheck",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
@@ -205,7 +205,7 @@ var allowedImportersByLibrary = map[string][]string{
 	},
 	"go.opentelemetry.io/otel/sdk":       {"cmd/natstomp"},
 	"go.opentelemetry.io/otel/exporters": {"cmd/natstomp"},
-	"github.com/gobwas/ws":               {"internal/stompws"},
+	"github.com/gobwas/ws":               {"connector/stompws"},
 	"github.com/pires/go-proxyproto":     {"connector/internal/listen"},
 	"github.com/fsnotify/fsnotify":       {"authz"},
 	"github.com/cenkalti/backoff/v5": {
@@ -221,7 +221,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor", "bridge/pacer", "bridge/redo"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

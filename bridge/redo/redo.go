@@ -237,8 +237,10 @@ func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
 // bridge.Bridge.SendBatch, except that it may call Commit and return that method's errors.
 func (l *Log) CommitBatch(owner string, sends []bridge.Send, done func(error)) {
 	// On the embedded server, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
-	// batch reveals that all of its messages were duplicates.
-	needsAtomicBatch := func(s bridge.Send) bool { return s.Route.Binding != nil || s.Options.DedupID != "" }
+	// batch reveals that all of its messages were duplicates, and the stream of session queues allows no fast batches.
+	needsAtomicBatch := func(s bridge.Send) bool {
+		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""
+	}
 	if len(sends) > 1 && !l.cfg.Broker.IsExternal() && !slices.ContainsFunc(sends, needsAtomicBatch) {
 		done(l.Commit(Transaction{Owner: owner, Sends: sends}))
 	} else if err := l.checkNoWaitingTransaction(sends); err != nil {

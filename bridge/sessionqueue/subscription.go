@@ -140,18 +140,6 @@ func (s *Subscription) listenForCopies() error {
 	return conn.CheckDenied(false, subject, subscribedAt)
 }
 
-// HasSubscriber reports whether a session queue has a subscriber on any node. It may wait for NATS.
-func (n *Node) HasSubscriber(route router.Route) (bool, error) {
-	n.mu.Lock()
-	q := n.queues[nameOf(route.Subject)]
-	hasLocalSubscriber := q != nil && q.subscriber != nil
-	n.mu.Unlock()
-	if hasLocalSubscriber {
-		return true, nil
-	}
-	return n.hasRemoteSubscriber(route.Subject)
-}
-
 // hasRemoteSubscriber asks the other nodes whether one of them has the queue's subscriber.
 func (n *Node) hasRemoteSubscriber(subject string) (hasSubscriber bool, err error) {
 	if !n.cfg.Broker.IsExternal() {

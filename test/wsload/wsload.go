@@ -9,7 +9,7 @@ import (
 	"errors"
 	"net"
 
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // Dial connects to a ws or wss URL without sending CONNECT. config is needed only for wss. The connection sends each

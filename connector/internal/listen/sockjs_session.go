@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // closeTimeout is how long a closing session waits for its client.

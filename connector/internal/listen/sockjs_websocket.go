@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // sockJSWebSocket is a SockJS session on the websocket transport.

@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // webSocket is a connection that runs over WebSocket, with or without SockJS.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // DialTimeout limits the time from the start of dialing until CONNECTED arrives.

@@ -7,4 +7,6 @@
 //
 // Read never writes to the socket, because a peer that does not read could then block it past its deadline. It queues
 // pongs and close frames instead, and a goroutine runs until they are written.
+//
+// This package is not a supported API and may change in any release.
 package stompws

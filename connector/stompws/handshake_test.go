@@ -12,7 +12,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 	"github.com/natstomp/natstomp/test/poll"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 	"github.com/natstomp/natstomp/test/tier"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/natstomp/natstomp/internal/stompws"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // runOnPipe runs test in a synctest bubble. A pipe has no buffer, so the server's writes block until the client reads.

@@ -25,12 +25,20 @@ const (
 // subject, and must be acked or requeued through the Node.
 func Owns(d stream.Delivery) bool { return strings.HasPrefix(d.Reply, router.SessionSubjectPrefix) }
 
+// queueOf returns the queue of a delivery, or nil if the queue or the delivery's stream is gone. The caller holds n.mu.
+func (n *Node) queueOf(d stream.Delivery) *queue {
+	if d.Epoch != n.epoch {
+		return nil
+	}
+	return n.queues[nameOf(d.Reply)]
+}
+
 // Ack removes a delivered message from its queue. It does not block. If done is not nil, it is called when NATS has
 // confirmed the removal, or with an error after at most Config.Timeout. The node keeps trying after an error. done must
 // not block.
 func (n *Node) Ack(d stream.Delivery, done func(error)) {
 	n.mu.Lock()
-	q := n.queues[nameOf(d.Reply)]
+	q := n.queueOf(d)
 	isUnacked := false
 	if q != nil {
 		_, isUnacked = q.unacked[d.Sequence]
@@ -65,7 +73,7 @@ func (n *Node) Requeue(deliveries []stream.Delivery, delay func(stream.Delivery)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i, d := range deliveries {
-		if q := n.queues[nameOf(d.Reply)]; q != nil {
+		if q := n.queueOf(d); q != nil {
 			q.requeue(messages[i])
 			n.resumeDelivery(q)
 		}

@@ -207,13 +207,14 @@ func (s *Subscription) deliver(m storedMessage, earlierDeliveryCount uint64) boo
 	n, q := s.node, s.queue
 	n.mu.Lock()
 	isRedelivered := earlierDeliveryCount > 0 || m.seq <= q.maybeDeliveredUpTo || len(m.Header[message.PossibleDuplicateHeader]) > 0
+	epoch := n.epoch
 	if s.ackTimer == nil && q.subscriber == s {
 		s.ackTimer = time.AfterFunc(s.ackTimeout.CheckInterval, s.checkAckTimeouts)
 	}
 	n.mu.Unlock()
 	d := stream.Delivery{
 		Reply: q.subject, Sequence: m.seq, Count: earlierDeliveryCount + 1, Redelivered: isRedelivered, Size: len(m.Data),
-		Origin: message.LastHeaderValue(m.Header, message.OriginHeader),
+		Origin: message.LastHeaderValue(m.Header, message.OriginHeader), Epoch: epoch,
 	}
 	meta := message.Metadata{Redelivered: isRedelivered, DeliveryCount: d.Count, Sequence: m.seq, Timestamp: m.storedAt.UnixMilli()}
 	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= time.Now().UnixMilli() {

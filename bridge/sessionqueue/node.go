@@ -95,6 +95,8 @@ type Node struct {
 	// highestSeq and highestStoredAt describe the newest message that the node has seen; see resetIfRestarted.
 	highestSeq      uint64
 	highestStoredAt time.Time
+	// epoch counts how often the stream has started its sequences again. Deliveries of an earlier epoch are ignored.
+	epoch uint32
 	// lastContactAt is when NATS last responded to a sweep, and inContactSince is when the last long gap ended.
 	lastContactAt, inContactSince time.Time
 }
@@ -207,7 +209,7 @@ func (n *Node) updateStream(ctx context.Context, desired jetstream.StreamConfig)
 // another queue. The arguments say that the stream was at seq at the given time. The caller holds n.mu.
 func (n *Node) resetIfRestarted(seq uint64, at time.Time) {
 	if n.highestSeq > 0 && seq <= n.highestSeq && at.After(n.highestStoredAt) {
-		n.highestSeq, n.lastSeqAtStart = 0, 0
+		n.highestSeq, n.lastSeqAtStart, n.epoch = 0, 0, n.epoch+1
 		for _, q := range n.queues {
 			q.position = position{}
 		}

@@ -11,9 +11,12 @@ const (
 	// minHeapGoalBytes is the size in bytes that the heap may reach before the garbage collector runs, even if GOGC=100
 	// would run it sooner.
 	minHeapGoalBytes = 32 << 20
-	// minGCPercent and maxGCPercent bound the GOGC value that tuneGC sets. The minimum is Go's default. The maximum
-	// keeps the heap of an idle server small.
-	minGCPercent, maxGCPercent = 100, 400
+	// largeHeapBytes is the live size in bytes from which the heap may no longer double between two collections. It
+	// may then grow by this much, or by minGCPercent if that is more.
+	largeHeapBytes = 128 << 20
+	// minGCPercent and maxGCPercent bound the GOGC value that tuneGC sets. The maximum keeps the heap of an idle server
+	// small. defaultGCPercent is Go's default.
+	minGCPercent, defaultGCPercent, maxGCPercent = 50, 100, 400
 
 	// The process is quiet if it allocates at most maxQuietBytes in quietInterval. A burst is at least minBurstBytes. A
 	// steady load therefore causes at most one extra garbage collection in 160 s.
@@ -23,7 +26,10 @@ const (
 
 // gcPercent returns the GOGC value for a process with the given number of live bytes.
 func gcPercent(liveBytes uint64) int {
-	return min(max(int(100*minHeapGoalBytes/max(liveBytes, 1<<20))-100, minGCPercent), maxGCPercent)
+	if liveBytes > largeHeapBytes {
+		return max(int(100*largeHeapBytes/liveBytes), minGCPercent)
+	}
+	return min(max(int(100*minHeapGoalBytes/max(liveBytes, 1<<20))-100, defaultGCPercent), maxGCPercent)
 }
 
 // tuneGC adjusts GOGC to the size of the live heap, now and after each garbage collection. The memory_limit setting and

@@ -8,7 +8,7 @@ import (
 
 func main() {
 	if os.Getenv("GOGC") == "" {
-		tuneGC(minGCPercent)
+		tuneGC(defaultGCPercent)
 		releaseMemoryWhenQuiet(burstDetector{})
 	}
 	os.Exit(run(os.Args[1:], cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}))

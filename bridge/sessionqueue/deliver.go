@@ -19,6 +19,9 @@ import (
 const (
 	// pageTimeout is how long to wait for a page of messages before asking the stream's leader instead.
 	pageTimeout = 2 * time.Second
+	// minSingleReads is how many messages a subscription reads one by one before it reads pages. Most backlogs are
+	// short, and for each page JetStream scans the messages of other queues to count the remaining ones.
+	minSingleReads = 8
 	// typicalHeaderBytes is the room for headers with which the encoding of a MESSAGE frame starts.
 	typicalHeaderBytes = 256
 )
@@ -110,8 +113,9 @@ func (n *Node) deliverFromStream(q *queue) {
 	case isDue:
 		err = s.redeliver(requeued)
 	case cursor >= newest:
-	case messages > 1 && !needsLeader && s.deliverPage(cursor, newest, messages, bytes):
+	case messages > 1 && !needsLeader && s.singleReadCount >= minSingleReads && s.deliverPage(cursor, newest, messages, bytes):
 	default:
+		s.singleReadCount++
 		err = s.deliverNextFromLeader(cursor, newest)
 	}
 	if err != nil {

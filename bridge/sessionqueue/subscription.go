@@ -34,6 +34,8 @@ type Subscription struct {
 	// awaitsCredit is true if the receiver had no room when it was last asked.
 	awaitsCredit atomic.Bool
 	isHalted     atomic.Bool
+	// singleReadCount counts the calls of deliverNextFromLeader. Only the queue's delivery task uses it.
+	singleReadCount int
 
 	// Guarded by Node.mu.
 	copySub         *nats.Subscription

@@ -27,13 +27,15 @@ func (b *Bridge) newSessionQueueNode() *sessionqueue.Node {
 	})
 }
 
-// ResolveQueue turns route into the route of a session queue if its name is that of one, and no ordinary queue has the
-// name. The result can change when an ordinary queue is deleted, so it must not be cached. ResolveQueue does not block.
-func (b *Bridge) ResolveQueue(route *router.Route) {
+// ResolveQueue returns the route of a session queue if route has the name of one and no ordinary queue has that name.
+// Otherwise it returns route. The result can change when an ordinary queue is deleted, so it must not be cached.
+// ResolveQueue does not block.
+func (b *Bridge) ResolveQueue(route router.Route) router.Route {
 	matches := b.cfg.SessionQueues.Matches
-	if matches != nil && route.Pattern == router.Queues && matches(route.Channel) && b.queues.table.Get(route.Channel) == nil {
-		*route = b.cfg.Router.SessionQueue(*route)
+	if matches == nil || route.Pattern != router.Queues || !matches(route.Channel) || b.queues.table.Get(route.Channel) != nil {
+		return route
 	}
+	return b.cfg.Router.SessionQueue(route)
 }
 
 // AdmitToSessionQueues checks the messages to session queues among sends against the limits of those queues. Call it

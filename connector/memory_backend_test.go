@@ -74,7 +74,7 @@ func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.Er
 
 func (*MemoryBackend) WaitForStoreRoom(router.Route, string, int) error { return nil }
 
-func (*MemoryBackend) ResolveQueue(*router.Route) {}
+func (*MemoryBackend) ResolveQueue(route router.Route) router.Route { return route }
 
 func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 

@@ -225,6 +225,6 @@ func (rd *redriver) queueOf(deadLetter *nats.Msg) (queue router.Route, ok bool) 
 		return queue, false
 	}
 	// If the queue has been deleted, its name may now belong to a session queue, which would discard the message.
-	rd.log.cfg.Bridge.ResolveQueue(&queue)
+	queue = rd.log.cfg.Bridge.ResolveQueue(queue)
 	return queue, queue.Binding == nil && !queue.IsSessionQueue
 }

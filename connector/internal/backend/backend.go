@@ -26,8 +26,8 @@ type Backend interface {
 	// safely a message is stored by the time its RECEIPT arrives.
 	Durability() string
 
-	// ResolveQueue changes route to that of a session queue if the queue is one.
-	ResolveQueue(route *router.Route)
+	// ResolveQueue returns the route of the session queue that route names, or else route itself.
+	ResolveQueue(route router.Route) router.Route
 	// IsStored reports whether messages sent to route are stored in JetStream.
 	IsStored(route router.Route) bool
 	// WaitForStoreRoom slows down a sender that is filling the store of durable subscriptions.

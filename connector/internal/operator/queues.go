@@ -190,7 +190,7 @@ func (o *Operator) resolveQueue(name string) (router.Route, error) {
 	if err != nil {
 		return route, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
-	o.bridge.ResolveQueue(&route)
+	route = o.bridge.ResolveQueue(route)
 	return route, nil
 }
 

@@ -67,9 +67,9 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 		request.Arguments = wanted
 	}
 	if len(path) > 0 {
-		target := path[len(path)-1].Route
+		// Dead letters must not turn a session queue into an ordinary one.
+		target := c.env.Backend.ResolveQueue(path[len(path)-1].Route)
 		wanted.DeadLetterQueue = target.Channel
-		c.env.Backend.ResolveQueue(&target) // Dead letters must not turn a session queue into an ordinary one.
 		// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
 		if may(authz.Read) && !target.IsSessionQueue && !slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
 			request.DeadLetterQueue = wanted.DeadLetterQueue

@@ -182,7 +182,9 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 // and rewrites the reply-to header. It runs once for each target of a SEND, so it also applies the backpressure of a
 // full store of durable subscriptions.
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
-	c.env.Backend.ResolveQueue(route)
+	if route.Pattern == router.Queues {
+		*route = c.env.Backend.ResolveQueue(*route)
+	}
 	scope := headers.SendScope(route)
 	if err := headers.Check(f, scope, c.warnAboutHeader(f)); err != nil || scope == compat.SendRequest {
 		return err
@@ -218,7 +220,7 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 		return route, errRPCSubscribe
 	}
 	if use == router.Subscribe {
-		c.env.Backend.ResolveQueue(&route) // For a SEND, prepareHeaders does this, because the route may be cached.
+		route = c.env.Backend.ResolveQueue(route) // For a SEND, prepareHeaders does this, because the route may be cached.
 	}
 	if route.Pattern == router.User {
 		userRoute, err := c.resolveUserRoute(route)

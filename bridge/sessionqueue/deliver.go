@@ -99,16 +99,21 @@ func (n *Node) resumeDelivery(q *queue) {
 // error, the next sweep schedules it again.
 func (n *Node) deliverFromStream(q *queue) {
 	n.mu.Lock()
-	s, cursor, newest := q.subscriber, q.cursor, q.newest
-	requeued, isDue := q.nextRequeued()
-	// A replica may still have messages that were acked on another node just now.
-	needsLeader := n.cfg.Broker.IsExternal() && cursor < q.maybeDeliveredUpTo
+	s := q.subscriber
 	n.mu.Unlock()
 	if s == nil {
 		return
 	}
+	// Get the credit before choosing a message. If a NACK has freed the room, its message must come first.
+	messages, bytes := s.credit()
+	n.mu.Lock()
+	cursor, newest := q.cursor, q.newest
+	requeued, isDue := q.nextRequeued()
+	// A replica may still have messages that were acked on another node just now.
+	needsLeader := n.cfg.Broker.IsExternal() && cursor < q.maybeDeliveredUpTo
+	n.mu.Unlock()
 	var err error
-	switch messages, bytes := s.credit(); {
+	switch {
 	case messages <= 0:
 	case isDue:
 		err = s.redeliver(requeued)

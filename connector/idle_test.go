@@ -65,7 +65,7 @@ func TestIdleConnectionTimesOutWithoutHeartbeats(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		c.SendRaw("\n")
 		start := time.Now()
-		if err := c.Conn.ExpectClose(time.Minute); err != nil {
+		if err := c.ExpectClose(time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		if got := time.Since(start).Truncate(time.Second); got != 20*time.Second {

@@ -27,7 +27,8 @@ var natsDependentScriptDirs = []string{"dispatch", "rpc", "reply", "responder", 
 //   - The script sets queues.expires, which would delete the queues of other scripts.
 //   - The script changes the limits of the session queues, which all nodes share, or counts all queues.
 //   - The script expects exact redelivered headers from a session queue, which only the embedded server provides.
-var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared",
+var excludedScripts = []string{
+	"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared",
 	"session-queue/emptied", "session-queue/max-length", "session-queue/drop-head", "session-queue/transaction-full", "session-queue/queue-limit", "session-queue/redelivered",
 }
 

@@ -11,8 +11,10 @@ import (
 
 var sampleReport = report{
 	workloads: []workload{
-		{name: "Topic", unit: "deliveries/s"}, {name: "Send & commit", unit: "commits/s"},
-		{name: "Broadcast", unit: milliseconds}, {name: "WebSocket broadcast", unit: milliseconds},
+		{name: "Topic", unit: "deliveries/s"},
+		{name: "Send & commit", unit: "commits/s"},
+		{name: "Broadcast", unit: milliseconds},
+		{name: "WebSocket broadcast", unit: milliseconds},
 	},
 	brokers: []brokerResults{
 		{name: "ours", values: [][]float64{{1_000_000, 1_516_000, 1_600_000}, {90, 110}, {200}, {50}}},

@@ -64,7 +64,7 @@ func (n *Node) handleCopy(m *nats.Msg) {
 		return
 	}
 	defer n.mu.Unlock()
-	n.resetIfRestarted(seq, storedAt)
+	n.recordCopy(seq, storedAt)
 	q.newest, q.hasNewMessages = max(q.newest, seq), true
 	if previousSeq <= q.cursor && !q.delivery.isActive {
 		n.runUnlocked(&q.delivery, func() { s.deliverNew(storedMessage{m, seq, storedAt}) })
@@ -197,7 +197,6 @@ func (s *Subscription) deliverNew(m storedMessage) bool {
 		return false
 	}
 	n.mu.Lock()
-	n.resetIfRestarted(m.seq, m.storedAt)
 	if _, isDue := q.nextRequeued(); isDue || m.seq <= q.cursor {
 		n.mu.Unlock()
 		return !isDue

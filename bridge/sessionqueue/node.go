@@ -38,6 +38,8 @@ var (
 	ErrFull = fmt.Errorf("session %w", stream.ErrQueueFull)
 	// ErrShare means that a sender has used up its share of Limits.MaxBytes.
 	ErrShare = errors.New("the user has reached its share of the session queues")
+	// ErrNameTooLong means that the name of a queue exceeds MaxNameBytes.
+	ErrNameTooLong = errors.New("the name is too long for a session queue")
 	// ErrForeignStream means that another application has created a stream named StreamName.
 	ErrForeignStream = errors.New("another application's stream has the name that natstomp needs for session queues")
 )
@@ -92,9 +94,11 @@ type Node struct {
 	workerCount     int
 	// lastSeqAtStart is the stream's last sequence when this process first used it.
 	lastSeqAtStart uint64
-	// highestSeq and highestStoredAt describe the newest message that the node has seen; see resetIfRestarted.
-	highestSeq      uint64
-	highestStoredAt time.Time
+	// streamCreatedAt is the stream's creation time, or zero if that is unknown.
+	streamCreatedAt time.Time
+	// lastCopySeq and lastCopyStoredAt describe the copy with the highest sequence.
+	lastCopySeq      uint64
+	lastCopyStoredAt time.Time
 	// epoch counts how often the stream has started its sequences again. Deliveries of an earlier epoch are ignored.
 	epoch uint32
 	// lastContactAt is when NATS last responded to a sweep, and inContactSince is when the last long gap ended.
@@ -165,7 +169,7 @@ func (n *Node) ensureStream(ctx context.Context) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.resetIfRestarted(0, info.Created)
+	n.recordCreationTime(info.Created)
 	if !n.isOpen.Swap(true) {
 		n.lastSeqAtStart = info.State.LastSeq
 	}
@@ -204,18 +208,35 @@ func (n *Node) updateStream(ctx context.Context, desired jetstream.StreamConfig)
 	return err
 }
 
-// resetIfRestarted forgets all sequence numbers if the stream has started them again, because it was recreated or has
-// lost its newest messages. Otherwise the node would skip new messages, and an old ack would remove the message of
-// another queue. The arguments say that the stream was at seq at the given time. The caller holds n.mu.
-func (n *Node) resetIfRestarted(seq uint64, at time.Time) {
-	if n.highestSeq > 0 && seq <= n.highestSeq && at.After(n.highestStoredAt) {
-		n.highestSeq, n.lastSeqAtStart, n.epoch = 0, 0, n.epoch+1
-		for _, q := range n.queues {
-			q.position = position{}
-		}
+// recordCreationTime starts a new epoch if the stream has been recreated. The caller holds n.mu.
+func (n *Node) recordCreationTime(createdAt time.Time) {
+	if !createdAt.After(n.streamCreatedAt) {
+		return
 	}
-	if seq > n.highestSeq {
-		n.highestSeq, n.highestStoredAt = seq, at
+	if !n.streamCreatedAt.IsZero() {
+		n.startEpoch()
+	}
+	n.streamCreatedAt = createdAt
+}
+
+// recordCopy starts a new epoch if a newer message reuses a sequence, because the stream has been recreated or has lost
+// its last messages. The caller holds n.mu.
+func (n *Node) recordCopy(seq uint64, storedAt time.Time) {
+	if seq <= n.lastCopySeq && storedAt.After(n.lastCopyStoredAt) {
+		n.startEpoch()
+	}
+	if seq > n.lastCopySeq {
+		n.lastCopySeq, n.lastCopyStoredAt = seq, storedAt
+	}
+}
+
+// startEpoch forgets all sequences, because the stream uses them again. Otherwise the node would skip new messages, and
+// an old ack would remove the message of another queue. The caller holds n.mu.
+func (n *Node) startEpoch() {
+	n.epoch++
+	n.streamCreatedAt, n.lastCopySeq, n.lastSeqAtStart = time.Time{}, 0, 0
+	for _, q := range n.queues {
+		q.position = position{}
 	}
 }
 

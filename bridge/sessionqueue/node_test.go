@@ -257,6 +257,24 @@ func TestAckFromDeletedStreamRemovesNothing(t *testing.T) {
 	r.expect("old", "new")
 }
 
+// TestClockDifferencesDoNotResetQueues uses the times of a stream whose leaders have different clocks.
+func TestClockDifferencesDoNotResetQueues(t *testing.T) {
+	n, now := &Node{}, time.Now()
+	n.recordCreationTime(now)
+	n.recordCopy(1, now.Add(-time.Second))
+	n.recordCopy(2, now.Add(-2*time.Second))
+	n.recordCreationTime(now)
+	n.recordCreationTime(time.Time{}) // The stream was not found.
+	if n.epoch != 0 {
+		t.Fatalf("the epoch is %d, want 0", n.epoch)
+	}
+	n.recordCopy(1, now.Add(time.Minute))
+	n.recordCreationTime(now.Add(time.Minute))
+	if n.epoch != 1 {
+		t.Errorf("after the stream was recreated once, the epoch is %d", n.epoch)
+	}
+}
+
 func TestDroppedMessagesDoNotStayRequeued(t *testing.T) {
 	n := newTestNode(t, Limits{MaxLength: 2, DropsOldest: true, MaxBytes: 1 << 20})
 	r, s := n.subscribe("a")

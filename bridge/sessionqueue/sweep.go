@@ -122,7 +122,7 @@ func (n *Node) sweep() error {
 func (n *Node) updateQueues(list *listing, listedAt time.Time) (abandoned []*queue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.resetIfRestarted(0, list.Created)
+	n.recordCreationTime(list.Created)
 	for subject := range list.State.Subjects {
 		n.getOrAddQueue(subject)
 	}

@@ -17,9 +17,9 @@ const (
 	// queueOverheadBytes is what each queue that a sender uses counts towards its share. It bounds the number of names
 	// that a sender can make up, each of which costs memory and time in every sweep.
 	queueOverheadBytes = 4 << 10
-	// A queue with a long name instead counts nameOverheadFactor times its size in a listing. NATS closes a connection
-	// whose response exceeds max_pending, 64 MiB by default, and no queue could be emptied after that.
-	nameOverheadFactor = 32
+	// MaxNameBytes limits the name of a queue as JetStream lists it, in JSON. One response lists up to 100,000 names.
+	// If it exceeded max_pending, 64 MiB by default, NATS would close the connection, and no queue could be emptied.
+	MaxNameBytes = 256
 	// inFlightTime is how long after its admission a message may still be missing from a listing.
 	inFlightTime = 2 * sweepInterval
 	// When a sender reaches its limit, the node lists the queues again, after a pause of this many times the duration
@@ -46,7 +46,7 @@ type usageKey struct{ owner, subject string }
 
 // usage is what one sender has sent to one queue. The sizes are in bytes.
 type usage struct {
-	overhead, total, largest int
+	total, largest int
 	// totalBeforeListing is the value of total when the current listing was requested.
 	totalBeforeListing int
 	lastSentAt         time.Time
@@ -54,8 +54,12 @@ type usage struct {
 
 // Admit counts a message of the given stored size towards the share of owner (see package share). Call it once before
 // the message is published. It returns ErrShare if the message does not fit, or ErrFull if owner may use the whole
-// stream. Near the limit, it waits for NATS.
+// stream. Near the limit, it waits for NATS. It also checks the name of the queue against MaxNameBytes.
 func (n *Node) Admit(owner string, route router.Route, size int) error {
+	quotedName, _ := json.Marshal(nameOf(route.Subject)) // Encoding a string cannot fail.
+	if len(quotedName)-len(`""`) > MaxNameBytes {
+		return ErrNameTooLong
+	}
 	ownShare := share.Limit(owner, n.cfg.MaxBytes, n.cfg.UserShare)
 	key, limit := usageKey{owner, route.Subject}, cmp.Or(ownShare, n.cfg.MaxBytes)
 	if n.shares.tryAdd(key, size, limit) {
@@ -104,9 +108,7 @@ func (l *shareLedger) tryAdd(key usageKey, size, limit int) bool {
 	defer l.mu.Unlock()
 	u, charge := l.usages[key], size
 	if u == nil {
-		listedName, _ := json.Marshal(key.subject) // Encoding a string cannot fail.
-		u = &usage{overhead: max(queueOverheadBytes, nameOverheadFactor*len(listedName))}
-		charge += u.overhead
+		u, charge = &usage{}, size+queueOverheadBytes
 	}
 	if l.bytesByOwner[key.owner]+charge > limit {
 		return false
@@ -150,6 +152,6 @@ func (l *shareLedger) endMeasurement(list *listing) {
 			delete(l.usages, key)
 			continue
 		}
-		l.bytesByOwner[key.owner] += u.overhead + min(u.totalBeforeListing, length*u.largest) + u.total - u.totalBeforeListing
+		l.bytesByOwner[key.owner] += queueOverheadBytes + min(u.totalBeforeListing, length*u.largest) + u.total - u.totalBeforeListing
 	}
 }

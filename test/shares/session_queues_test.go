@@ -32,7 +32,7 @@ func TestShareOfSessionQueues(t *testing.T) {
 	n.accept("eve", rig.Send("/queue/a-user3", body))
 }
 
-// TestShareOfSessionQueuesCountsEncodedSizes uses a header and a name that grow when they are encoded for NATS.
+// TestShareOfSessionQueuesCountsEncodedSizes uses a header that grows when it is encoded for NATS.
 func TestShareOfSessionQueuesCountsEncodedSizes(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(cfg *connector.Config) {
@@ -44,10 +44,15 @@ func TestShareOfSessionQueuesCountsEncodedSizes(t *testing.T) {
 		n.accept("eve", send)
 	}
 	n.refuse("eve", shareError, send)
+}
 
-	longName := "/queue/" + strings.Repeat("<", 490) + "-user" // It takes 3 KB in JSON.
-	n.accept("mallory", rig.Send(longName+"1", ""))
-	n.refuse("mallory", shareError, rig.Send(longName+"2", ""))
+func TestSessionQueueNamesAreLimited(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(cfg *connector.Config) { cfg.Queues.Sessions = []string{"*-user*"} })
+	const nameError = "the name of a session queue is limited to 256 bytes"
+	n.accept("eve", rig.Send("/queue/"+strings.Repeat("a", 251)+"-user", ""))
+	n.refuse("eve", nameError, rig.Send("/queue/"+strings.Repeat("a", 252)+"-user", ""))
+	n.refuse("eve", nameError, rig.Send("/queue/"+strings.Repeat("<", 42)+"-user", "")) // JSON needs 6 bytes for each "<".
 }
 
 // TestSessionQueuesAreSuggestedWithinTheShare checks that the warning comes at half of the user's share of

@@ -104,6 +104,10 @@ var clientErrorsByCause = []struct {
 	{sessionqueue.ErrFull, &Error{Text: "queue full, queues.session_max_length or queues.session_max_bytes has been reached", reason: "queue_full"}},
 	{sessionqueue.ErrShare, &Error{Text: "queue full, this user has reached limits.user_share of queues.session_max_bytes", reason: "queue_full"}},
 	{sessionqueue.ErrSecondSubscriber, &Error{Text: "the queue has another subscriber, and a session queue can have only one (see queues.sessions)"}},
+	{sessionqueue.ErrNameTooLong, &Error{
+		Text:   fmt.Sprintf("destination too long, the name of a session queue is limited to %d bytes (see queues.sessions)", sessionqueue.MaxNameBytes),
+		reason: "destination",
+	}},
 	{sessionqueue.ErrForeignStream, &Error{
 		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
 	}},

@@ -185,9 +185,9 @@ func (c *Conn) interruptWriter(cause error) (stop func()) {
 	// so the connection must be closed.
 	_, needsAbort := c.netConn.(interface{ Abort() error })
 	switch {
-	// The client has timed out. Keep the connection open for up to LingerTimeout, so that the client can still receive
-	// a close frame with the reason.
-	case needsAbort && errors.Is(cause, closecause.ErrReadTimeout):
+	// The client has timed out, or its input has ended inside a frame. Keep the connection open for up to
+	// LingerTimeout, so that the client can still receive a close frame.
+	case needsAbort && (errors.Is(cause, closecause.ErrReadTimeout) || errors.Is(cause, io.ErrUnexpectedEOF) && !c.hasUnwrittenAutoAcks()):
 		c.stopWriter()
 		timer := time.AfterFunc(closecause.LingerTimeout, c.closeSocket)
 		return func() { timer.Stop() }

@@ -76,7 +76,7 @@ func TestWrongProtocolHints(t *testing.T) {
 		{"tcp://" + addresses["TLS"], addresses["TLS"] + " speaks TLS" + defaultPortHint + "; for STOMP over TLS, use tls://" + addresses["TLS"] + "\n"},
 		{"tls://" + addresses["tcp"], addresses["tcp"] + " serves STOMP over plain TCP; use tcp://" + addresses["tcp"] + "\n"},
 		// natstomp does not recognize SSH, so it reports the plain connection error without a hint.
-		{"ws://" + addresses["SSH"], "failed to WebSocket dial"},
+		{"ws://" + addresses["SSH"], "/stomp: malformed HTTP response\n"},
 		{"tcp://" + addresses["silent"], "the server closed the connection\n"},
 		// The port speaks TLS, as the URL says. The command therefore reports the certificate error and gives no hint
 		// about the protocol.

@@ -172,9 +172,9 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"Headers that only the broker may set are also removed from messages of native clients.", "native/broker-owned native/broker-owned-packed test/field.TestNativeHeadersAreHarmless"},
 	},
 	"WebSocket (in addition to the scripts, which run over both transports)": {
-		{"The server selects the highest STOMP subprotocol that the client offers.", "test/field.TestReportSubprotocols connector/internal/listen.TestSubprotocols"},
+		{"The server selects the highest STOMP subprotocol that the client offers.", "test/field.TestReportSubprotocols connector/stompws.TestSubprotocols"},
 		{"Frames may be split over or combined in text and binary messages of any size.", "frame/body-4mib frame/byte-by-byte frame/many-in-one-write test/field.TestReportWebSocketMessages"},
-		{"The server sends one frame per message, as text if the frame is valid UTF-8.", "test/field.TestReportWebSocketMessages connector/internal/listen.TestOneFramePerMessage"},
+		{"The server sends one frame per message, as text if the frame is valid UTF-8.", "test/field.TestReportWebSocketMessages connector/stompws.TestOneFramePerMessage"},
 		{"The RECEIPT for a DISCONNECT arrives before the close frame.", "receipt/disconnect"},
 		{"Compression is never negotiated.", "test/field.TestReportSubprotocols"},
 		{"Only allowed origins can connect.", "connector/internal/listen.TestOrigins test/identity.TestDefaultOrigins connector/internal/listen.TestRefusedOriginGets403 test/interop.TestOrigin"},

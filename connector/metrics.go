@@ -55,7 +55,9 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.Dispatch = metrics.Dispatch(s.bridge.Dispatch.Stats())
-		m.SessionQueues = metrics.SessionQueues(s.bridge.Sessions.Stats())
+		if s.bridge.Sessions.IsEnabled() {
+			m.SessionQueues = new(metrics.SessionQueues(s.bridge.Sessions.Stats()))
+		}
 		m.WarningsByKind = s.bridge.Warnings.CountByKind()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()

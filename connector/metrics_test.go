@@ -361,6 +361,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := embeddedConfig(t)
+	c.Queues.Sessions = []string{"*-user*"}
 	registry := prometheus.NewRegistry()
 	c.Registerer = registry
 	startServer(t, c)

@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/testserver"
 )
 
 // runPromtool runs promtool, the checker that comes with Prometheus, in a subtest. The subtest is skipped if promtool
@@ -137,6 +138,10 @@ func TestAlertsAndDashboard(t *testing.T) {
 	serverMetrics, queueMetrics := firstNode.scrapeMetrics(prefilledQueueCount())
 	knownSeries := parseSeries(serverMetrics)
 	maps.Copy(knownSeries, parseSeries(queueMetrics))
+	withSessionQueues := &node{testserver.Start(t, sessionQueueFlags...), t}
+	withSessionQueues.waitForMetrics(map[string]string{"natstomp_session_queues": "0"})
+	sessionQueueMetrics, _ := withSessionQueues.scrapeMetrics(0)
+	maps.Copy(knownSeries, parseSeries(sessionQueueMetrics))
 	const deployDir = "../../deploy/"
 	readDeployFile := func(name string) []byte {
 		text, err := os.ReadFile(filepath.Join(deployDir, name))

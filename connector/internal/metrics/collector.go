@@ -145,9 +145,11 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitGauge(dispatchBytesDesc, float64(s.Dispatch.Bytes))
 	emitCounter(dispatchedDesc, s.Dispatch.Dispatched)
 	emitCounter(setAsideDesc, s.Dispatch.SetAside)
-	emitGauge(sessionSubscribersDesc, float64(s.SessionQueues.Subscribers))
-	emitCounter(sessionAbandonedDesc, s.SessionQueues.Abandoned)
-	emitCounter(sessionDiscardedDesc, s.SessionQueues.Discarded)
+	if sessions := s.SessionQueues; sessions != nil {
+		emitGauge(sessionSubscribersDesc, float64(sessions.Subscribers))
+		emitCounter(sessionAbandonedDesc, sessions.Abandoned)
+		emitCounter(sessionDiscardedDesc, sessions.Discarded)
+	}
 	s.QueueTotals.collect(emitGauge)
 	for role, link := range s.NATSConnsByRole {
 		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)

@@ -68,7 +68,7 @@ var (
 	sessionQueueCountDesc   = newDesc("session_queues", "Number of session queues that hold messages. All nodes report the same value.")
 	sessionMessagesDesc     = newDesc("session_queues_messages", "Number of messages in all session queues, including unacknowledged messages.")
 	sessionBytesDesc        = newDesc("session_queues_bytes", "Size of all session queues on disk, in bytes.")
-	sessionMaxBytesDesc     = newDesc("session_queues_max_bytes", "Size limit of all session queues together, in bytes, or 0 if session queues are turned off.")
+	sessionMaxBytesDesc     = newDesc("session_queues_max_bytes", "Size limit of all session queues together, in bytes.")
 	queueTotalDescs         = []*prometheus.Desc{
 		queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, unresponsiveServersDesc,
 		sessionQueueCountDesc, sessionMessagesDesc, sessionBytesDesc, sessionMaxBytesDesc,
@@ -95,6 +95,9 @@ func (q *QueueTotals) collect(emitGauge func(d *prometheus.Desc, value float64, 
 	emitGauge(oldestMessageAgeDesc, ageSeconds(q.OldestStoredAt))
 	emitGauge(unresponsiveServersDesc, float64(q.UnresponsiveServerCount))
 	emitGauge(fullestQueueRatioDesc, q.MaxFillRatio)
+	if q.Sessions.MaxBytes == 0 {
+		return
+	}
 	emitGauge(sessionQueueCountDesc, float64(q.Sessions.QueueCount))
 	emitGauge(sessionMessagesDesc, float64(q.Sessions.Messages))
 	emitGauge(sessionBytesDesc, float64(q.Sessions.Bytes))

@@ -77,8 +77,8 @@ type Sample struct {
 	LostStreams uint64
 	// Dispatch describes the queues that this node dispatches.
 	Dispatch Dispatch
-	// SessionQueues describes this node's part in the session queues.
-	SessionQueues SessionQueues
+	// SessionQueues describes this node's part in the session queues. It is nil if they are turned off.
+	SessionQueues *SessionQueues
 	// QueueTotals holds the totals over all queues, or nil if they are unknown.
 	QueueTotals *QueueTotals
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.

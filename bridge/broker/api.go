@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"strings"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -42,6 +44,31 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 		return err
 	}
 	return response.apiError()
+}
+
+// GetFromLeader reads one message from a stream's leader, even if the stream allows replicas to respond. request is the
+// body of a STREAM.MSG.GET request. If no message matches, the error matches jetstream.ErrMsgNotFound. Malformed
+// headers, which a native publisher can store, are left out.
+func (b *Broker) GetFromLeader(ctx context.Context, stream string, request map[string]any) (jetstream.RawStreamMsg, error) {
+	var response struct {
+		APIResponse
+		Message struct {
+			Subject  string    `json:"subject"`
+			Sequence uint64    `json:"seq"`
+			Header   []byte    `json:"hdrs"`
+			Data     []byte    `json:"data"`
+			Time     time.Time `json:"time"`
+		} `json:"message"`
+	}
+	if err := b.CallAPI(ctx, "STREAM.MSG.GET."+stream, request, &response); err != nil {
+		return jetstream.RawStreamMsg{}, err
+	}
+	stored := &response.Message
+	m := jetstream.RawStreamMsg{Subject: stored.Subject, Sequence: stored.Sequence, Data: stored.Data, Time: stored.Time}
+	if len(stored.Header) > 0 {
+		m.Header, _ = nats.DecodeHeadersMsg(stored.Header)
+	}
+	return m, nil
 }
 
 // PurgeSubject removes the messages that match subject from a stream, and returns their number.

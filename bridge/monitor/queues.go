@@ -20,7 +20,7 @@ import (
 // ErrNoQueue is returned when a queue does not exist.
 var ErrNoQueue = errors.New("queue not found")
 
-// Config holds the dependencies of a Monitor. The first four fields are required.
+// Config holds the dependencies of a Monitor. Broker, Router, QueueSubjectWildcard and StreamNameFor are required.
 type Config struct {
 	// Broker provides the connection to NATS.
 	Broker *broker.Broker

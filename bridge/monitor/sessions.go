@@ -60,16 +60,10 @@ func (m *Monitor) SessionQueue(ctx context.Context, route router.Route) (Queue, 
 	if err := m.countQueueMessages(ctx, &q); err != nil || q.MessageCount == 0 {
 		return q, err
 	}
-	var response struct {
-		broker.APIResponse
-		Message struct {
-			Time time.Time `json:"time"`
-		} `json:"message"`
-	}
-	err := m.cfg.Broker.CallAPI(ctx, "STREAM.MSG.GET."+q.Stream, map[string]any{"seq": 1, "next_by_subj": q.subject}, &response)
+	oldest, err := m.cfg.Broker.GetFromLeader(ctx, q.Stream, map[string]any{"seq": 1, "next_by_subj": q.subject})
 	if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) { // The queue may have been emptied in the meantime.
 		return q, fmt.Errorf("reading the oldest message of %s: %w", q.subject, err)
 	}
-	q.OldestMessageAt = response.Message.Time
+	q.OldestMessageAt = oldest.Time
 	return q, nil
 }

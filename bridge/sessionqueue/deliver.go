@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -240,27 +239,14 @@ func (s *Subscription) deliver(m storedMessage, earlierDeliveryCount uint64) boo
 }
 
 // getFromLeader reads one message from the stream's leader. request is the body of a STREAM.MSG.GET request.
-func (n *Node) getFromLeader(request map[string]any) (m storedMessage, err error) {
-	var response struct {
-		broker.APIResponse
-		Message struct {
-			Seq    uint64    `json:"seq"`
-			Header []byte    `json:"hdrs"`
-			Data   []byte    `json:"data"`
-			Time   time.Time `json:"time"`
-		} `json:"message"`
-	}
-	err = n.cfg.Streams.Retry(func(ctx context.Context) error {
-		response.Error = nil
-		return n.cfg.Broker.CallAPI(ctx, "STREAM.MSG.GET."+StreamName, request, &response)
+func (n *Node) getFromLeader(request map[string]any) (storedMessage, error) {
+	var m jetstream.RawStreamMsg
+	err := n.cfg.Streams.Retry(func(ctx context.Context) (err error) {
+		m, err = n.cfg.Broker.GetFromLeader(ctx, StreamName, request)
+		return err
 	})
 	if stream.HasErrorCode(err, int(jetstream.JSErrCodeMessageNotFound), int(jetstream.JSErrCodeStreamNotFound)) {
-		return m, nil
+		return storedMessage{}, nil
 	}
-	m = storedMessage{&nats.Msg{Data: response.Message.Data}, response.Message.Seq, response.Message.Time}
-	if err == nil && len(response.Message.Header) > 0 {
-		// A native publisher can store malformed headers. Its message is then delivered without them.
-		m.Header, _ = nats.DecodeHeadersMsg(response.Message.Header)
-	}
-	return m, err
+	return storedMessage{&nats.Msg{Header: m.Header, Data: m.Data}, m.Sequence, m.Time}, err
 }

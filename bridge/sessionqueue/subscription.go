@@ -209,15 +209,15 @@ func (s *Subscription) Stop(takeUnacked func() []stream.Delivery) {
 	n := s.node
 	s.Halt()
 	n.Requeue(takeUnacked(), nil)
-	isShared := n.cfg.Broker.IsExternal() && n.cfg.Broker.ControlConn.IsConnected()
-	if isShared {
+	needsHandover := n.cfg.Broker.IsExternal() && n.cfg.Broker.ControlConn.IsConnected()
+	if needsHandover {
 		ctx, cancel := n.cfg.Streams.WithTimeout(handoverTimeout)
 		defer cancel()
 		n.awaitRemoval(ctx, s.queue)
 		n.sendUsageNotice([]byte(nameOf(s.queue.subject)))
 	}
 	s.detach()
-	if isShared {
+	if needsHandover {
 		_ = n.cfg.Broker.DataConn.FlushTimeout(handoverTimeout) // Otherwise the next subscriber waits for responseTimeout.
 	}
 }

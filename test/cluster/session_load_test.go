@@ -30,10 +30,11 @@ type sessionLoad struct {
 	producers    sync.WaitGroup
 	receiptCount atomic.Int64
 
-	mu              sync.Mutex
-	progress        map[messageSeries]*seriesProgress // guarded by mu
-	errs            []error                           // guarded by mu
-	redeliveryCount int                               // guarded by mu
+	mu       sync.Mutex
+	progress map[messageSeries]*seriesProgress // guarded by mu
+	errs     []error                           // guarded by mu
+	// These count the repeated deliveries of messages that the session had held, and had acked. Guarded by mu.
+	heldRedeliveryCount, ackedRedeliveryCount int
 }
 
 // messageSeries identifies the messages of one producer to one queue. They are numbered from 1.
@@ -172,14 +173,16 @@ func (l *sessionLoad) recordDelivery(f stompclient.Frame, policy ackPolicy) erro
 	defer l.mu.Unlock()
 	p := l.progressOf(series)
 	isDuplicate, next := n <= p.delivered, p.delivered+1
+	if n <= p.acked {
+		l.ackedRedeliveryCount++
+	} else if isDuplicate {
+		l.heldRedeliveryCount++
+	}
 	p.delivered = max(p.delivered, n)
 	if policy == ackMessages {
 		// Messages that an earlier connection of the session has held must arrive again.
 		next = p.acked + 1
 		p.acked = max(p.acked, n)
-	}
-	if isDuplicate {
-		l.redeliveryCount++
 	}
 	switch {
 	case n > next:
@@ -288,7 +291,8 @@ func (l *sessionLoad) finish(t *testing.T) {
 				return fmt.Errorf("%v: %d of %d receipted messages have arrived", series, p.acked, p.receipted)
 			}
 		}
-		t.Logf("%d receipted, %d delivered again", l.receiptCount.Load(), l.redeliveryCount)
+		t.Logf("%d receipted; %d held and %d acked messages were delivered again",
+			l.receiptCount.Load(), l.heldRedeliveryCount, l.ackedRedeliveryCount)
 		return nil
 	})
 }

@@ -47,8 +47,8 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 }
 
 // GetFromLeader reads one message from a stream's leader, even if the stream allows replicas to respond. request is the
-// body of a STREAM.MSG.GET request. If no message matches, the error matches jetstream.ErrMsgNotFound. Malformed
-// headers, which a native publisher can store, are left out.
+// body of a STREAM.MSG.GET request. If no message matches, the error matches jetstream.ErrMsgNotFound. A native
+// publisher can store malformed headers. Such a message is returned without any headers.
 func (b *Broker) GetFromLeader(ctx context.Context, stream string, request map[string]any) (jetstream.RawStreamMsg, error) {
 	var response struct {
 		APIResponse

@@ -33,8 +33,10 @@ type sessionLoad struct {
 	mu       sync.Mutex
 	progress map[messageSeries]*seriesProgress // guarded by mu
 	errs     []error                           // guarded by mu
-	// These count the repeated deliveries of messages that the session had held, and had acked. Guarded by mu.
-	heldRedeliveryCount, ackedRedeliveryCount int
+	// heldRedeliveryCount counts the redeliveries of messages that the session had not acked. Guarded by mu.
+	heldRedeliveryCount int
+	// ackedRedeliveryCount counts the redeliveries of messages that the session had already acked. Guarded by mu.
+	ackedRedeliveryCount int
 }
 
 // messageSeries identifies the messages of one producer to one queue. They are numbered from 1.

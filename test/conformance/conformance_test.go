@@ -21,10 +21,12 @@ var rewriteFlag = flag.Bool("rewrite", false, "replace failed expectations in th
 
 // These constants limit how many scripts run at once, regardless of -parallel. Scripts marked "slow" mostly sleep, so
 // many of them can run together. The other scripts are CPU-bound. Running more of those would be no faster, and would
-// disturb the timing of the slow scripts.
+// disturb the timing of the slow scripts. Several "heavy" scripts at once would starve all other tests on a small
+// machine, including those of other packages.
 const (
-	maxConcurrentFastScripts = 4
-	maxConcurrentSlowScripts = 16
+	maxConcurrentFastScripts  = 4
+	maxConcurrentSlowScripts  = 16
+	maxConcurrentHeavyScripts = 1
 )
 
 // wireProtocolDirs are the script directories whose results depend most on the STOMP version and the transport.
@@ -47,12 +49,16 @@ func loadScripts(t *testing.T) []*conformance.Script {
 // and transports each test tier covers.
 func TestConformance(t *testing.T) {
 	servers := testserver.NewPool[*testserver.Server](t)
-	var fastRuns, slowRuns []scriptRun
+	var fastRuns, slowRuns, heavyRuns []scriptRun
 	for _, script := range loadScripts(t) {
-		if script.IsSlow {
-			slowRuns = append(slowRuns, scriptRunsForTestTier(script)...)
-		} else {
-			fastRuns = append(fastRuns, scriptRunsForTestTier(script)...)
+		runs := scriptRunsForTestTier(script)
+		switch {
+		case script.IsHeavy:
+			heavyRuns = append(heavyRuns, runs...)
+		case script.IsSlow:
+			slowRuns = append(slowRuns, runs...)
+		default:
+			fastRuns = append(fastRuns, runs...)
 		}
 	}
 	// Start the longest scripts first, so that their waits overlap with the other runs.
@@ -61,6 +67,7 @@ func TestConformance(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { runConcurrently(t, servers, fastRuns, maxConcurrentFastScripts) })
 	wg.Go(func() { runConcurrently(t, servers, slowRuns, maxConcurrentSlowScripts) })
+	wg.Go(func() { runConcurrently(t, servers, heavyRuns, maxConcurrentHeavyScripts) })
 	wg.Wait()
 }
 

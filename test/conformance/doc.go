@@ -35,7 +35,9 @@
 //	alone                   Start a separate server for each run. Required for server steps.
 //	tcp only                Do not run over WebSocket, for example because the script half-closes a socket.
 //	slow                    The script depends on real time or has its own server. See Tiers.
-//	long                    Like slow, for a script that takes half a minute or more. It runs only with TEST_LONG=1.
+//	long                    Like slow, for a script that takes half a minute or more, or that needs an idle machine.
+//	                        It runs only with TEST_LONG=1.
+//	heavy                   Like slow, for a script that keeps the processor busy for seconds. Only one runs at a time.
 //
 // # Tiers
 //

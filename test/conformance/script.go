@@ -33,6 +33,8 @@ type Script struct {
 	IsSlow bool
 	// IsLong means that the script runs only with TEST_LONG=1. Such a script is also slow.
 	IsLong bool
+	// IsHeavy means that the script keeps the processor busy for seconds. Such a script is also slow.
+	IsHeavy bool
 	// TotalWait is the sum of the script's explicit waits, and thus an estimate of how long a run takes.
 	TotalWait time.Duration
 
@@ -142,6 +144,8 @@ func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 		s.IsSlow = true
 	case line == "long":
 		s.IsSlow, s.IsLong = true, true
+	case line == "heavy":
+		s.IsSlow, s.IsHeavy = true, true
 	case line == "tcp only":
 		s.TCPOnly = true
 	default:

@@ -301,8 +301,10 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 		// Poll the counter, because the bridge may count the lost stream only after it has recreated the stream.
 		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
+	// The sender and the subscription recreate the queue concurrently. A message that is stored before the queue's
+	// consumer exists can be flagged as redelivered, so check the delivery count instead of the flag.
 	for n := range 20 {
-		if headerText, got := consumer.nextMessage(t); got != fmt.Sprint(n) || strings.Contains(headerText, "redelivered") {
+		if headerText, got := consumer.nextMessage(t); got != fmt.Sprint(n) || !strings.Contains(headerText, "\nx-delivery-count:1\n") {
 			t.Errorf("message %d: got %q %q", n, headerText, got)
 		}
 	}

@@ -84,8 +84,9 @@ func (node *testNode) storeDelayedMessages(queue string, messageCount int) {
 
 // TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 receives a message stored behind thousands
 // of delayed messages. Skipping the delayed messages must not take one pull request each.
+//
+// The test is not parallel, because a single wait covers seconds of processor time under the race detector.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
-	t.Parallel()
 	delayedCount := tier.Pick(5_000, 10_000, 10_000)
 	node := newTestNode(t, nil)
 	node.storeDelayedMessages("/queue/behind", delayedCount)

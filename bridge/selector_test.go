@@ -101,8 +101,9 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 
 // TestDurableSelectorSkipsWithoutUsingPrefetch checks that messages that a selector rejects are acked at once and do
 // not count towards the prefetch.
+//
+// The test is not parallel, because a single wait covers seconds of processor time under the race detector.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
-	t.Parallel()
 	messageCount := tier.Pick(2_000, 5_000, 20_000)
 	node := newTestNode(t, nil)
 	sendResults := make(chan error, messageCount)

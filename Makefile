@@ -74,8 +74,10 @@ race-binary:
 test: binary
 	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST)
 
+# make lint runs vet, so this target need not. By default, the race detector sleeps for a second when a process exits.
 test-full: race-binary
-	TEST_BINARY='$(RACE_BINARY)' $(GOTEST) -race -timeout 10m $(LOAD) $(END_TO_END) $(FAST)
+	TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" $(GOTEST) -race -vet=off -timeout 10m \
+		$(LOAD) $(END_TO_END) $(FAST)
 
 test-long: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m $(FAST) $(END_TO_END) $(LOAD)

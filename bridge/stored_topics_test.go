@@ -185,7 +185,9 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 // The test is not parallel. The updates take turns holding a cluster-wide lock, and on a busy CPU the last update would
 // time out.
 func TestNodesAddSubjectsConcurrently(t *testing.T) {
-	tier.Full(t)
+	if tier.Race {
+		t.Skip("nats-server 2.15.3 reads the stream's name without a lock when it creates a consumer during an update")
+	}
 	const nodes = 3
 	durablesPerNode := tier.Pick(5, 5, 15)
 	srv := startExternalNATS(t)

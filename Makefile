@@ -74,7 +74,8 @@ race-binary:
 test: binary
 	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST)
 
-# make lint runs vet, so this target need not. By default, the race detector sleeps for a second when a process exits.
+# To save time, this target skips vet, which make lint runs. It also turns off the second that the race detector sleeps
+# when each test binary exits.
 test-full: race-binary
 	TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" $(GOTEST) -race -vet=off -timeout 10m \
 		$(LOAD) $(END_TO_END) $(FAST)

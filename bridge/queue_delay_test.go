@@ -85,7 +85,8 @@ func (node *testNode) storeDelayedMessages(queue string, messageCount int) {
 // TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 receives a message stored behind thousands
 // of delayed messages. Skipping the delayed messages must not take one pull request each.
 //
-// The test is not parallel, because a single wait covers seconds of processor time under the race detector.
+// The test is not parallel. With the race detector, skipping the messages takes seconds of CPU time, so on a busy CPU
+// the test would time out.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	delayedCount := tier.Pick(5_000, 10_000, 10_000)
 	node := newTestNode(t, nil)

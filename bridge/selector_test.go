@@ -102,7 +102,8 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 // TestDurableSelectorSkipsWithoutUsingPrefetch checks that messages that a selector rejects are acked at once and do
 // not count towards the prefetch.
 //
-// The test is not parallel, because a single wait covers seconds of processor time under the race detector.
+// The test is not parallel. With the race detector, skipping the messages takes seconds of CPU time, so on a busy CPU
+// the test would time out.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
 	messageCount := tier.Pick(2_000, 5_000, 20_000)
 	node := newTestNode(t, nil)

@@ -22,6 +22,17 @@ export const token = {
   },
 };
 
+// takeTokenFromURL logs in with the link that natstomp prints at startup, which ends in #token=. It removes the token
+// from the address bar. Browsers do not send the fragment to the server, so the token appears in no HTTP log.
+function takeTokenFromURL() {
+  const [, text] = location.hash.match(/^#token=([\w-]+)$/) ?? [];
+  if (!text) return;
+  token.set(text);
+  history.replaceState(null, "", "#/");
+}
+takeTokenFromURL();
+addEventListener("hashchange", takeTokenFromURL); // This listener runs before the one that shows the view.
+
 // tokenNeededHandler is called when a request fails because the token is missing or invalid.
 let tokenNeededHandler = () => {};
 export const onTokenNeeded = (handler) => { tokenNeededHandler = handler; };

@@ -18,9 +18,10 @@ import (
 
 // Exit codes of the process.
 const (
-	exitOK     = 0
-	exitFailed = 1
-	exitUsage  = 2
+	exitOK        = 0
+	exitFailed    = 1
+	exitUsage     = 2
+	exitUnhealthy = 3
 )
 
 // run executes the command line args, which exclude the program name, and returns the exit code.
@@ -43,6 +44,9 @@ func run(args []string, p cli.Process) int {
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("%v\nnatstomp: the configuration has %s\n", err, cli.FormatCount(len(configErrs), "error")))
 	default:
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\n", err))
+	}
+	if errors.Is(err, cli.ErrUnhealthy) {
+		return exitUnhealthy
 	}
 	return exitFailed
 }

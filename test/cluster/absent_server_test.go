@@ -32,6 +32,9 @@ func TestAbsentServer(t *testing.T) {
 		if want := "NATS server " + serverToKill.name + " ("; !strings.Contains(out, want) {
 			return fmt.Errorf("got %s, want %s", out, want)
 		}
-		return err
+		if err == nil || !strings.Contains(out, "a NATS server is offline") {
+			return fmt.Errorf("got %s, want a failure because of the offline server", out)
+		}
+		return nil
 	})
 }

@@ -42,7 +42,7 @@ func TestAdminAuthentication(t *testing.T) {
 	}
 	runPurgeCommand := func(token string, flags ...string) string {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--admin-url", "https://" + s.ListenerAddr("admin"), "--tls-ca", ca}, flags...)...)
+		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--yes", "--admin-url", "https://" + s.ListenerAddr("admin"), "--tls-ca", ca}, flags...)...)
 		cmd.Env = append(os.Environ(), "NATSTOMP_ADMIN_TOKEN="+token)
 		// The exit status is ignored, because the test checks the command's output instead.
 		out, _ := cmd.CombinedOutput()

@@ -176,7 +176,7 @@ func TestPurgeDispatchedQueue(t *testing.T) {
 		}
 		held := busy.ExpectMessage("purged")
 		n.waitForDispatcher(name, 19)
-		n.expectOutput("queues purge "+name, "Purged 20 messages")
+		n.expectOutput("queues purge --yes "+name, "Purged 20 messages")
 		if q := n.showQueue(name); q.Waiting != 0 || q.Dispatch.InWindow != 0 || q.Dispatch.SetAside != 0 {
 			t.Errorf("got %+v", q)
 		}

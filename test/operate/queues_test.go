@@ -80,7 +80,7 @@ func TestManyQueues(t *testing.T) {
 		}
 	}
 	wantOutput := fmt.Sprintf(" %d messages", *messagesPerQueue)
-	if out := firstNode.run("queues", "purge", prefilledQueueName(prefilledQueueCount()-2)); !strings.Contains(out, wantOutput) {
+	if out := firstNode.run("queues", "purge", "--yes", prefilledQueueName(prefilledQueueCount()-2)); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
 	if out := secondNode.run("queues", "delete", prefilledQueueName(prefilledQueueCount()-1), "--yes"); !strings.Contains(out, wantOutput) {
@@ -115,7 +115,7 @@ func TestQueueInUse(t *testing.T) {
 		}
 		n.expectFailure("has consumers", "queues", "delete", "in.use")
 	}
-	if out := firstNode.run("queues", "purge", "in.use"); !strings.Contains(out, "Purged 30 messages from queue in.use.") {
+	if out := firstNode.run("queues", "purge", "--yes", "in.use"); !strings.Contains(out, "Purged 30 messages from queue in.use.") {
 		t.Errorf("got %s", out)
 	}
 	reader.SendWithReceipt("ACK", "id", lastMessage.Get("ack"))

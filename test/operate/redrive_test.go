@@ -130,7 +130,7 @@ func TestRedriveKilled(t *testing.T) {
 			t.Errorf("message %d is in the queue %d times", n, got)
 		}
 	}
-	secondNode.run("queues", "purge", "killed")
+	secondNode.run("queues", "purge", "--yes", "killed")
 }
 
 // TestRedriveSkipsTopicMessages checks that "queues redrive" moves only the dead letters that came from a queue. Dead

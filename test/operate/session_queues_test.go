@@ -91,7 +91,7 @@ func TestSessionQueuesAreSummedUp(t *testing.T) {
 	const table = `^QUEUE .*\n\(session queues: 2 with messages\) +5 +2 +3 +- +90\d.* KiB +88% .* nearly full\norders +1 .*\n$`
 	first.expectMatch(table, "queues", "ls")
 	second.expectMatch(table, "top", "queues")
-	second.expectMatch(`\nqueues +1 total.*\nsession queues +3 with a subscriber, 2 with messages, 90\d.* KiB of 1.0 MiB, nearly full\n`, "status")
+	second.expectUnhealthy(`\nqueues +1 total.*\nsession queues +3 with a subscriber, 2 with messages, 90\d.* KiB of 1.0 MiB, nearly full\n`)
 	serverMetrics, queueMetrics := first.scrapeMetrics(1)
 	if got := metricValue(serverMetrics, "natstomp_session_queues_bytes"); got < 900<<10 || got > 910<<10 {
 		t.Errorf("got %v bytes, want about 900 KiB", got)
@@ -109,7 +109,7 @@ func TestSessionQueueByName(t *testing.T) {
 	second := &node{testserver.Start(t, append([]string{"--nats-url", first.NATSURL}, sessionQueueFlags...)...), t}
 	second.expectMatch(`\ntype +session queue\nmessages +0 \(0 unacked\)\n`, "queues", "show", "a-user1")
 	second.expectMatch(`^$`, "queues", "peek", "a-user1")
-	second.expectMatch(`Purged 0 messages`, "queues", "purge", "a-user1")
+	second.expectMatch(`Purged 0 messages`, "queues", "purge", "--yes", "a-user1")
 
 	first.holdMessages("/queue/a-user2", "other")
 	subscriber, ackID := first.holdMessages("/queue/a-user1", "one", "two", "three")
@@ -124,7 +124,7 @@ func TestSessionQueueByName(t *testing.T) {
 		t.Errorf("DELETE: got status %d, want 409", status)
 	}
 
-	second.expectMatch(`Purged 3 messages`, "queues", "purge", "a-user1")
+	second.expectMatch(`Purged 3 messages`, "queues", "purge", "--yes", "a-user1")
 	if got := first.showQueue("a-user2").Messages; got != 1 {
 		t.Errorf("got %d messages in another session queue, want 1", got)
 	}

@@ -1,7 +1,9 @@
 package operate_test
 
 import (
+	"errors"
 	"fmt"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// waitForOutput repeats a command until it succeeds and its output matches all the regular expressions in want.
+// waitForOutput repeats a command until its output matches all the regular expressions in want. The command must
+// succeed, or exit with the code for an unhealthy broker.
 func (n *node) waitForOutput(command string, want ...string) {
 	n.t.Helper()
 	poll.Until(n.t, func() error {
@@ -23,8 +26,25 @@ func (n *node) waitForOutput(command string, want ...string) {
 				return fmt.Errorf("natstomp %s: got %q\n%s\nwant %s", command, fmt.Sprint(err), out, w)
 			}
 		}
+		if isUnhealthyExit(err) {
+			return nil
+		}
 		return err
 	})
+}
+
+// isUnhealthyExit reports whether a command has exited with code 3, as status does if something is wrong.
+func isUnhealthyExit(err error) bool {
+	exitErr, ok := errors.AsType[*exec.ExitError](err)
+	return ok && exitErr.ExitCode() == 3
+}
+
+// expectUnhealthy checks that the status command exits with code 3, and that its output matches a regular expression.
+func (n *node) expectUnhealthy(want string) {
+	n.t.Helper()
+	if out, err := n.tryRun("status"); !isUnhealthyExit(err) || !regexp.MustCompile(want).MatchString(out) {
+		n.t.Errorf("natstomp status: got %v\n%s\nwant exit code 3 and %s", err, out, want)
+	}
 }
 
 // TestStatus checks that the status command reports three problems: a nearly full queue, a denied SEND on another node,
@@ -49,6 +69,7 @@ func TestStatus(t *testing.T) {
 	}
 	secondNode.waitForOutput("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* no consumers\n`, ` 1 +billing .* queue full\n`,
 		` 2 +anna .* 127.0.0.1 .* no permission to write /queue/payments\n`)
+	secondNode.expectUnhealthy(`natstomp: the broker needs attention: .*a queue is nearly full\n`)
 	secondNode.waitForOutput("queues ls --sort full", `WARNING\nshop.small `)
 	for path, want := range map[string]string{
 		"/api/v1/refusals": `"action":"write","destination":"/queue/payments"`, "/api/v1/policy": `"rules":1,`,
@@ -61,6 +82,7 @@ func TestStatus(t *testing.T) {
 
 	firstNode.Kill()
 	secondNode.waitForOutput("status", `ready +no: `, `nats +not connected to nats://`)
+	secondNode.expectUnhealthy(`needs attention: the node is not ready`)
 	if got := secondNode.fetchHTTPStatus("GET", "/startupz"); got != 200 {
 		t.Errorf("/startupz without NATS: got %d, want 200", got)
 	}

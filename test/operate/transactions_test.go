@@ -20,8 +20,10 @@ func TestTransactionsCommands(t *testing.T) {
 		if got := rig.Metric(t, n.AdminAddr, "natstomp_transactions_waiting"); got != want {
 			t.Errorf("natstomp_transactions_waiting is %s, want %s", got, want)
 		}
-		if out := n.run("status"); strings.Contains(out, "natstomp transactions") != (want != "0") {
-			t.Errorf("with %s waiting transactions, the status is\n%s", want, out)
+		if want != "0" {
+			n.expectUnhealthy("natstomp transactions")
+		} else if out := n.run("status"); strings.Contains(out, "natstomp transactions") {
+			t.Errorf("without waiting transactions, the status is\n%s", out)
 		}
 	}
 	expectWaitingCount("0")

@@ -8,6 +8,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// ErrUnhealthy means that a command has reached the node and found a problem. An error that wraps it makes natstomp
+// exit with code 3.
+var ErrUnhealthy = errors.New("the broker needs attention")
+
 // UsageError reports an invalid command line. It makes natstomp exit with code 2.
 type UsageError struct {
 	Command string // the command whose --help is suggested, such as "natstomp queues ls"

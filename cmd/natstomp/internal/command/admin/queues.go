@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -91,6 +89,11 @@ func (q queueInfo) fillRatio() float64 {
 		return 0
 	}
 	return float64(q.Bytes) / float64(q.MaxBytes)
+}
+
+// describeContents returns the number and size of the messages, such as "2 messages (183 B)".
+func (q queueInfo) describeContents() string {
+	return fmt.Sprintf("%s (%s)", cli.FormatCount(int(q.MessageCount), "message"), formatSize(q.Bytes))
 }
 
 // queueComparators maps each value of --sort to its comparison function.
@@ -235,11 +238,22 @@ func newQueuesPurgeCommand(p cli.Process) *cobra.Command {
 		Short: "Remove all messages from a queue",
 		Long: `Remove all messages from a queue, including unacknowledged messages. Consumers
 can finish processing the messages that they have already received, but those
-messages are never redelivered. The command does not ask for confirmation.`,
-		Example: "  natstomp queues purge orders.eu",
+messages are never redelivered. The command asks for confirmation unless you
+pass --yes.`,
+		Example: "  natstomp queues purge orders.eu\n  natstomp queues purge orders.eu --yes",
 		Args:    requireQueueNameArg,
 	}
+	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
+		if !*skipConfirmation {
+			var q queueInfo
+			if _, err := api.do(http.MethodGet, queueAPIPath(args[0]), &q); err != nil {
+				return err
+			}
+			if err := api.Confirm(fmt.Sprintf("Purge %s from queue %s?", q.describeContents(), q.Name)); err != nil {
+				return err
+			}
+		}
 		return api.removeMessages(http.MethodPost, queueAPIPath(args[0])+"/purge", args[0], "Purged %[1]s from queue %[2]s.\n")
 	})
 }
@@ -311,7 +325,6 @@ Repeat the command later to move those.`,
 }
 
 func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
-	var skipConfirmation bool
 	c := &cobra.Command{
 		Use:   "delete QUEUE",
 		Short: "Delete a queue and its messages",
@@ -324,41 +337,20 @@ again, unless its name matches queues.sessions.`,
 		Example: "  natstomp queues delete orders.eu\n  natstomp queues delete orders.eu --yes",
 		Args:    requireQueueNameArg,
 	}
-	c.Flags().BoolVar(&skipConfirmation, "yes", false, "delete without asking for confirmation")
+	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
-		if !skipConfirmation {
+		if !*skipConfirmation {
 			var q queueInfo
 			if _, err := api.do(http.MethodGet, queueAPIPath(args[0]), &q); err != nil {
 				return err
 			}
-			prompt := fmt.Sprintf("Delete queue %s and its %s (%s)?", q.Name, cli.FormatCount(int(q.MessageCount), "message"), formatSize(q.Bytes))
-			if q.ConsumerCount > 0 || q.IsSessionQueue {
-				// Skip the confirmation prompt, because the server will refuse to delete the queue.
-				prompt = ""
-			}
-			if err := api.confirm(prompt); err != nil {
-				return err
+			// There is nothing to confirm if the server will refuse to delete the queue.
+			if q.ConsumerCount == 0 && !q.IsSessionQueue {
+				if err := api.Confirm(fmt.Sprintf("Delete queue %s and its %s?", q.Name, q.describeContents())); err != nil {
+					return err
+				}
 			}
 		}
 		return api.removeMessages(http.MethodDelete, queueAPIPath(args[0]), args[0], "Deleted queue %[2]s and %[1]s.\n")
 	})
-}
-
-// confirm prints the prompt to stderr and returns an error unless the user enters "y" or "yes". An empty prompt skips
-// the question.
-func (c *Client) confirm(prompt string) error {
-	if prompt == "" {
-		return nil
-	}
-	if err := cli.WriteWithTimeout(c.Stderr, prompt+" [y/N] "); err != nil {
-		return err
-	}
-	input, err := bufio.NewReader(c.Stdin).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if s := strings.ToLower(strings.TrimSpace(input)); s != "y" && s != "yes" {
-		return errors.New("canceled; enter y to confirm, or use --yes")
-	}
-	return nil
 }

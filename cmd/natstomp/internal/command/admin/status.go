@@ -29,7 +29,15 @@ NATS servers are offline and which queues have warnings. It also lists the
 latest ERROR frames that any node sent to clients, and the compatibility
 warnings: headers of other brokers that natstomp accepted but ignored.
 
-The exit code is 0 whenever the node responds, even if the node is not ready.`,
+The exit code is 0 if all is well, 1 if the node cannot be reached, and 3 if
+something is wrong:
+
+  - The node is not ready, cannot store messages or has a warning.
+  - Another node, a NATS server or a queue is unavailable.
+  - A queue is nearly full.
+
+Errors of single clients, compatibility warnings, the warning native_requests
+and messages that wait in a queue do not change the exit code.`,
 		Example: "  natstomp status",
 		Args:    cli.MaxArgs(0),
 	}
@@ -42,7 +50,13 @@ The exit code is 0 whenever the node responds, even if the node is not ready.`,
 		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
 		_, s.compatibilityErr = api.do(http.MethodGet, "/api/v1/compatibility-warnings", &s)
 		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
-		return s.printReport(api.Stdout, time.Now())
+		if err := s.printReport(api.Stdout, time.Now()); err != nil {
+			return err
+		}
+		if problems := s.problems(); len(problems) > 0 {
+			return fmt.Errorf("%w: %s", cli.ErrUnhealthy, strings.Join(problems, ", "))
+		}
+		return nil
 	})
 }
 
@@ -200,4 +214,4 @@ func (s *serverStatus) warningTexts() []string {
 
 // warningPriority ranks the warnings that the admin API can report for a queue (queueInfo.Warning). The status
 // command lists the queues with higher-ranked warnings first.
-var warningPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}
+var warningPriority = map[string]int{warningNearlyFull: 2, "not acknowledged": 1}

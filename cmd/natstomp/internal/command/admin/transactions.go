@@ -80,7 +80,6 @@ func printTransactionTable(w io.Writer, transactions []transactionInfo, now time
 }
 
 func newTransactionsDropCommand(p cli.Process) *cobra.Command {
-	var skipConfirmation bool
 	c := &cobra.Command{
 		Use:   "drop ID",
 		Short: "Discard the waiting messages of a transaction",
@@ -93,10 +92,10 @@ confirmation unless you pass --yes.`,
 		Example: "  natstomp transactions drop 1798275379-K7QF2MXAB4DE.000012",
 		Args:    exactlyOneArg("transaction ID", "list them with 'natstomp transactions ls'"),
 	}
-	c.Flags().BoolVar(&skipConfirmation, "yes", false, "drop without asking for confirmation")
+	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
 		id := args[0]
-		if !skipConfirmation {
+		if !*skipConfirmation {
 			if err := api.confirmDrop(id); err != nil {
 				return err
 			}
@@ -119,5 +118,5 @@ func (c *Client) confirmDrop(id string) error {
 	for _, part := range list.Transactions[i].Parts {
 		losses = append(losses, cli.FormatCount(part.Messages, "message")+" for "+sanitizeForTerminal(part.Destination))
 	}
-	return c.confirm("Discard " + strings.Join(losses, " and ") + "?")
+	return c.Confirm("Discard " + strings.Join(losses, " and ") + "?")
 }

@@ -1,0 +1,37 @@
+package admin
+
+import "slices"
+
+const (
+	// warningNearlyFull is the admin API's warning for a queue that is about to reject messages.
+	warningNearlyFull = "nearly full"
+	// harmlessWarningKind is the only kind of node warning that a healthy node can have. The alert NatstompNodeWarning
+	// ignores it too.
+	harmlessWarningKind = "native_requests"
+)
+
+// problems returns a few words for each problem that makes the status command exit with code 3. The report has the
+// details.
+func (s *serverStatus) problems() []string {
+	var problems []string
+	addIf := func(condition bool, problem string) {
+		if condition && !slices.Contains(problems, problem) {
+			problems = append(problems, problem)
+		}
+	}
+	addIf(s.NotReadyReason != "", "the node is not ready")
+	for _, check := range s.Checks {
+		addIf(check.Reason != "" && s.NotReadyReason == "", "the "+check.Name+" check fails")
+	}
+	for _, w := range s.Warnings {
+		addIf(w.Kind != harmlessWarningKind, "warning "+w.Kind)
+	}
+	addIf(len(s.OfflineNATSServers) > 0, "a NATS server is offline")
+	addIf(len(s.UnresponsiveNodes) > 0, "a node does not respond")
+	addIf(s.queuesErr != nil || len(s.OfflineStreams) > 0, "queues are unavailable")
+	addIf(s.refusalsErr != nil || s.compatibilityErr != nil, "the report is incomplete")
+	for _, q := range s.rows() {
+		addIf(q.Warning == warningNearlyFull, "a queue is nearly full")
+	}
+	return problems
+}

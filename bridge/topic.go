@@ -20,6 +20,9 @@ func (b *Bridge) SubscribeTopic(route router.Route, queueGroup string, deliveryO
 	return b.liveTopics.Subscribe(route, queueGroup, deliveryOpts, r, onSubscribed)
 }
 
+// TopicArrivalCounts returns the number of live messages by subscribed subject; see livetopic.Hub.ArrivalCounts.
+func (b *Bridge) TopicArrivalCounts() map[string]uint64 { return b.liveTopics.ArrivalCounts() }
+
 // Sender publishes one STOMP connection's messages over core NATS, without storing them in a stream. It copies headers
 // and bodies. resend.CorePublisher documents the message order, the behavior during an outage and the done callbacks.
 type Sender struct {

@@ -92,7 +92,7 @@ func (s *Server) newAdminService() *operator.Operator {
 		settings[i] = admin.Setting(setting)
 	}
 	return operator.New(operator.Config{
-		Node: adminNode{s}, Env: s.env, Sessions: s.sessions,
+		Node: adminNode{s}, Env: s.env, Sessions: s.sessions, Version: s.cfg.Version,
 		Destinations: s.cfg.Destinations, Settings: settings, LogLevel: s.cfg.LogLevel,
 	})
 }
@@ -102,6 +102,7 @@ type adminNode struct{ server *Server }
 
 func (n adminNode) IsStarted() bool                        { return n.server.natsStarted.Load() }
 func (n adminNode) Ready() error                           { return n.server.Ready() }
+func (n adminNode) StoreError() error                      { return n.server.storeError() }
 func (n adminNode) Checks() []admin.ReadinessCheck         { return n.server.readinessChecks() }
 func (n adminNode) Sample() metrics.Sample                 { return n.server.sampleMetrics() }
 func (n adminNode) Drain(ctx context.Context) (int, error) { return n.server.drain(ctx) }

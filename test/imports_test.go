@@ -61,7 +61,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/operator": {
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
-		"connector/internal/hooks",
+		"connector/internal/hooks", "bridge/cluster",
 		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",
 	},
 	"connector/internal/outbox": {
@@ -136,6 +136,7 @@ var allowedImports = map[string][]string{
 	},
 	"bridge/broker":             {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":             {"bridge/broker", "bridge/message", "bridge/stream", "router"},
+	"bridge/cluster":            {"bridge/broker", "bridge/warning"},
 	"bridge/clusterlock":        {"bridge/broker", "bridge/stream"},
 	"bridge/dispatch":           {"bridge/broker", "bridge/fairqueue", "bridge/message", "router/selector"},
 	"bridge/fanout":             {"bridge/fairqueue", "bridge/message", "router", "router/selector"},
@@ -188,7 +189,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
 		"bridge/fanout", "bridge/internal/msgsize", "bridge/livetopic", "bridge/replay",
 	},
-	"github.com/nats-io/nats-server/v2":          {"bridge/broker"},
+	"github.com/nats-io/nats-server/v2":          {"bridge/broker", "bridge/cluster"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/casbin/casbin/v2":                {"authz"},
 	"github.com/golang-jwt/jwt/v5":               {"connector/auth"},

@@ -52,6 +52,18 @@ func New(cfg Config) *Hub { return &Hub{cfg: cfg, topicsBySubject: make(map[stri
 // NATS was delivering them to that member.
 func (h *Hub) DroppedGroupMessageCount() uint64 { return h.droppedGroupMessageCount.Load() }
 
+// ArrivalCounts returns, for each subject that has a subscriber outside a queue group, the number of messages that have
+// arrived since the first of them subscribed. The caller owns the map.
+func (h *Hub) ArrivalCounts() map[string]uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	counts := make(map[string]uint64, len(h.topicsBySubject))
+	for subject, t := range h.topicsBySubject {
+		counts[subject] = t.arrivalCount.Load()
+	}
+	return counts
+}
+
 // Subscription is one receiver's subscription to a topic.
 type Subscription struct {
 	topic                *topic // nil for a subscription with an x-group, which has its own NATS subscription
@@ -71,6 +83,7 @@ type topic struct {
 	subject            string
 	hasLeadingWildcard bool
 	receivers          *fanout.Set // Add and Remove are called with Hub.mu held
+	arrivalCount       atomic.Uint64
 
 	// The following fields are guarded by Hub.mu.
 	sub              *nats.Subscription
@@ -195,6 +208,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 	if t.hasLeadingWildcard && t.hub.cfg.Router.IsReserved(m.Subject) || len(m.Header[message.RepublishedHeader]) > 0 {
 		return
 	}
+	t.arrivalCount.Add(1)
 	t.hub.cfg.RPC.SetReplyToHeader(m)
 	t.receivers.Dispatch(m)
 }

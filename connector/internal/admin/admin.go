@@ -18,6 +18,8 @@ import (
 // If a method returns a *StatusError, the HTTP response has that error's status. Any other error is assumed to be a
 // NATS failure and results in status 503.
 type Server interface {
+	NodeServer
+
 	// CheckStarted returns nil once the node has finished starting. A later NATS failure does not change the
 	// result.
 	CheckStarted() error
@@ -140,6 +142,9 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 
 		"GET /api/v1/transactions":         handleTransactions(s),
 		"DELETE /api/v1/transactions/{id}": handleDropTransaction(s),
+
+		"GET /api/v1/nodes":           handleNodes(s),
+		"DELETE /api/v1/nodes/{name}": handleRemoveNode(s),
 
 		"GET /api/v1/overview": handleOverview(s),
 		"GET /api/v1/config":   handleSettings(s),

@@ -47,6 +47,10 @@ type Subscription struct {
 	ConsumerOptions
 	// IsSessionQueue is true if the destination is a session queue. It is not sent to other nodes.
 	IsSessionQueue bool `json:"-"`
+	// Subject is the NATS subject of the destination, and DeliveredCount is the number of MESSAGE frames so far. They
+	// are not sent to other nodes.
+	Subject        string `json:"-"`
+	DeliveredCount uint64 `json:"-"`
 	// OldestUnackedAt is when the oldest unacked message was delivered. It is set only for a subscription with a
 	// selector, and is not sent to other nodes.
 	OldestUnackedAt time.Time `json:"-"`

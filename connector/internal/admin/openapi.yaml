@@ -118,6 +118,10 @@ paths:
                   session_queue: {type: boolean, description: "True for a session queue. Its size and rates are not measured and are always 0."}
                   dispatch: {$ref: "#/components/schemas/Dispatch"}
                   readers: {type: array, description: "The consumers, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
+                  backlog:
+                    type: array
+                    description: The length of the queue over the last hour, oldest first, sampled like the backlog in the overview. The last sample is the current length. A session queue has only that sample.
+                    items: {type: object, properties: {at: {type: string, format: date-time}, messages: {type: integer}}}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
     delete:
@@ -184,6 +188,32 @@ paths:
           description: The number of messages discarded
           content: {application/json: {schema: {type: object, properties: {messages: {type: integer}}}}}
         default: {$ref: "#/components/responses/Error"}
+  /api/v1/nodes:
+    get:
+      summary: List the nodes, as this node sees them. The request also works without a quorum.
+      responses:
+        "200":
+          description: The nodes, sorted by name
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  mode: {type: string, enum: [single, cluster, external], description: "One node with an embedded NATS server, an embedded cluster, or nodes on an external NATS server"}
+                  quorum: {$ref: "#/components/schemas/Quorum"}
+                  nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
+                  problems: {type: array, description: What is wrong and what to do. Empty if all nodes are healthy., items: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/nodes/{name}:
+    parameters: [{name: name, in: path, required: true, schema: {type: string}}]
+    delete:
+      summary: Remove a node that is down from the embedded cluster, so that other nodes take over its replicas
+      description: The request fails with 409 if the node is running, if the cluster has no quorum, or if a stream is unavailable without the node.
+      responses:
+        "200":
+          description: The name of the removed node
+          content: {application/json: {schema: {type: object, properties: {removed: {type: string}}}}}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/overview:
     get:
       summary: Get this node's status and its statistics for the last hour
@@ -216,7 +246,7 @@ paths:
       summary: List the topics that have STOMP subscribers on any node
       parameters:
         - {name: search, in: query, description: Text to find in the destination, schema: {type: string}}
-        - {name: sort, in: query, description: "The sort key. destination sorts in ascending order, and the other keys in descending order.", schema: {type: string, enum: [destination, subscribers, dropped], default: destination}}
+        - {name: sort, in: query, description: "The sort key. destination sorts in ascending order, and the other keys in descending order.", schema: {type: string, enum: [destination, subscribers, dropped, in, out], default: destination}}
         - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
         - {name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 100}}
       responses:
@@ -237,6 +267,8 @@ paths:
                         stored: {type: boolean, description: True for a /topic-store destination}
                         subscribers: {type: integer}
                         dropped: {type: integer, description: Messages dropped because a subscriber was too slow}
+                        in_per_second: {type: [number, "null"], description: "Messages published to the topic, on any node. Null for a /topic-store destination, and if all subscribers are durable, replay stored messages or belong to an x-group."}
+                        out_per_second: {type: number, description: "Messages delivered, summed over the subscribers on all nodes"}
                   total: {type: integer, description: The number of results on all pages}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
@@ -401,11 +433,61 @@ components:
         max_connections: {type: integer}
         memory_limit: {type: integer, description: The memory limit in bytes. 0 means no limit.}
         samples: {type: array, description: "One sample every 10 seconds, oldest first. The last sample has the current values.", items: {$ref: "#/components/schemas/Sample"}}
+        backlog:
+          type: array
+          description: >-
+            The totals over the queues of all nodes, except session queues, oldest first. There is a sample every 10
+            seconds, or less often with more than 450 queues. There are no samples while a queue is offline.
+          items:
+            type: object
+            properties:
+              at: {type: string, format: date-time}
+              messages: {type: integer, description: "Messages in all queues except dead-letter queues, including unacknowledged messages"}
+              dead_letters: {type: integer, description: Messages in dead-letter queues}
+        quorum: {$ref: "#/components/schemas/Quorum"}
         caller:
           type: object
           properties:
             name: {type: string, description: "The name in the caller's admin token or certificate, or else the caller's address"}
             reads_only: {type: boolean, description: True if the caller has read-only access}
+    Quorum:
+      type: [object, "null"]
+      description: >-
+        Whether the embedded cluster can store messages. Null for a single node and for an external NATS server. If an
+        external NATS cluster loses its quorum, the check "store" in the overview fails.
+      properties:
+        state: {type: string, enum: [ok, electing, lost], description: "electing means that enough nodes are up but have no leader, which normally lasts a few seconds"}
+        nodes: {type: integer, description: The number of nodes in the cluster}
+        nodes_up: {type: integer, description: The number of those nodes that this node can reach}
+        needed: {type: integer, description: The number of nodes that must be up}
+    Node:
+      type: object
+      description: If the node is down, the fields from version on are empty, 0 or null.
+      properties:
+        name: {type: string}
+        state: {type: string, enum: [up, catching_up, draining, not_member, down], description: not_member means that the node is running but has not joined the cluster yet or was removed from it}
+        self: {type: boolean, description: True for the node that responded}
+        leader: {type: boolean, description: True for the leader of the cluster's metadata}
+        down_since: {type: [string, "null"], format: date-time, description: "Null if the node is not down, or if the time is unknown"}
+        version: {type: string}
+        started_at: {type: [string, "null"], format: date-time}
+        connections: {type: integer}
+        problem: {type: string, description: Why the node is not ready or cannot store messages. Empty if the node is healthy.}
+        nats_server: {type: string, description: The name of the NATS server that the node is connected to}
+        disk:
+          type: [object, "null"]
+          description: The disk that holds the store directory. Null for an external NATS server.
+          properties:
+            used_bytes: {type: integer, description: The size of the node's streams}
+            free_bytes: {type: integer}
+            total_bytes: {type: integer, description: The size of the disk. 0 if it is unknown.}
+        replicas:
+          type: [object, "null"]
+          description: Null for an external NATS server
+          properties:
+            streams: {type: integer, description: Streams of which the node holds a replica}
+            leading: {type: integer, description: Streams that the node leads}
+            not_current: {type: integer, description: Streams whose replica on this node is behind or missing}
     Sample:
       type: object
       properties:

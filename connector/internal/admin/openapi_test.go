@@ -95,6 +95,12 @@ func (populatedServer) CompatibilityWarnings(context.Context) (admin.Compatibili
 func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
 	return newPopulated[admin.RefusalList](), nil
 }
+
+func (populatedServer) Nodes(context.Context) (admin.NodeList, error) {
+	return newPopulated[admin.NodeList](), nil
+}
+func (populatedServer) RemoveNode(context.Context, string) error { return nil }
+
 func (populatedServer) Policy() admin.PolicyStatus { return newPopulated[admin.PolicyStatus]() }
 func (populatedServer) CheckStarted() error        { return nil }
 func (populatedServer) Explain(admin.PolicyQuery) (any, error) {

@@ -24,6 +24,10 @@ type Overview struct {
 	MemoryLimitBytes uint64 `json:"memory_limit"`
 	// Samples are ordered oldest first. The last one is the current state.
 	Samples []MetricsSample `json:"samples"`
+	// Backlog holds the totals over all queues of all nodes, oldest first. It is never null.
+	Backlog []TotalBacklogSample `json:"backlog"`
+	// Quorum is null unless the node is part of an embedded cluster.
+	Quorum *Quorum `json:"quorum"`
 	// Caller is the sender of the request.
 	Caller Caller `json:"caller"`
 }
@@ -72,6 +76,18 @@ type MetricsSample struct {
 
 	// NATSRoundTripSeconds is the round-trip time to NATS, or null if NATS did not respond.
 	NATSRoundTripSeconds *float64 `json:"nats_seconds"`
+}
+
+// BacklogSample is the number of queued messages at one point in time, including unacked messages.
+type BacklogSample struct {
+	At           time.Time `json:"at"`
+	MessageCount uint64    `json:"messages"`
+}
+
+// TotalBacklogSample sums up all queues except session queues. MessageCount excludes the dead-letter queues.
+type TotalBacklogSample struct {
+	BacklogSample
+	DeadLetterCount uint64 `json:"dead_letters"`
 }
 
 // Setting is a configuration key and its effective value.

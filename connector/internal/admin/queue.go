@@ -75,6 +75,8 @@ type QueueDetail struct {
 	Dispatch          QueueDispatch     `json:"dispatch"`
 	Subscribers       []QueueSubscriber `json:"readers"`
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
+	// Backlog is the length of the queue over the last hour, oldest first. The last sample is the current length.
+	Backlog []BacklogSample `json:"backlog"`
 }
 
 // The values of QueueDispatch.Mode.

@@ -17,6 +17,19 @@ type Topic struct {
 	IsStoredTopic   bool   `json:"stored"`      // True for a stored topic (/topic-store).
 	SubscriberCount int    `json:"subscribers"`
 	DroppedMessages uint64 `json:"dropped"` // Messages dropped because subscribers were too slow.
+	// InPerSecond is the rate of the messages that are published to the topic, on any node. It is null if the topic has
+	// no live subscriber outside an x-group, because only such a subscriber makes a node receive all live messages.
+	InPerSecond *float64 `json:"in_per_second"`
+	// OutPerSecond is the rate of MESSAGE frames, summed over all subscribers.
+	OutPerSecond float64 `json:"out_per_second"`
+}
+
+// inRate returns InPerSecond, or -1 if it is null.
+func (t *Topic) inRate() float64 {
+	if t.InPerSecond == nil {
+		return -1
+	}
+	return *t.InPerSecond
 }
 
 // TopicPage is one page of the topic list.
@@ -41,6 +54,8 @@ var topicComparators = map[string]func(a, b *Topic) int{
 	"destination": func(_, _ *Topic) int { return 0 },
 	"subscribers": func(a, b *Topic) int { return cmp.Compare(b.SubscriberCount, a.SubscriberCount) },
 	"dropped":     func(a, b *Topic) int { return cmp.Compare(b.DroppedMessages, a.DroppedMessages) },
+	"in":          func(a, b *Topic) int { return cmp.Compare(b.inRate(), a.inRate()) },
+	"out":         func(a, b *Topic) int { return cmp.Compare(b.OutPerSecond, a.OutPerSecond) },
 }
 
 // maxTopicsPerPage is the maximum number of topics in one response.
@@ -49,7 +64,7 @@ const maxTopicsPerPage = 10_000
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
 	q := TopicQuery{Search: values.Get("search"), SortKey: cmp.Or(values.Get("sort"), "destination")}
 	if topicComparators[q.SortKey] == nil {
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be destination, subscribers or dropped", q.SortKey)}
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be destination, subscribers, dropped, in or out", q.SortKey)}
 	}
 	var err error
 	if q.Limit, err = intParam(values, "limit", 100, maxTopicsPerPage); err == nil {
@@ -73,6 +88,10 @@ func (q TopicQuery) Merge(topicsByNode [][]Topic, unresponsiveNodes []string) To
 			mergedTopic.Destination = min(mergedTopic.Destination, t.Destination)
 			mergedTopic.SubscriberCount += t.SubscriberCount
 			mergedTopic.DroppedMessages += t.DroppedMessages
+			mergedTopic.OutPerSecond += t.OutPerSecond
+			if t.inRate() > mergedTopic.inRate() { // Every node receives the same messages, so the rates are not added.
+				mergedTopic.InPerSecond = t.InPerSecond
+			}
 		}
 	}
 	all := make([]Topic, 0, len(topicsByChannel))

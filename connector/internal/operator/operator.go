@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
@@ -33,6 +34,7 @@ const (
 	queuesRequestName      = "queues"      // returns the result of localQueueUsage
 	disconnectRequestName  = "disconnect"  // takes a kickRequest, returns whether the node had the session
 	topicsRequestName      = "topics"      // returns a list of admin.Topic
+	nodeRequestName        = "node"        // returns an admin.Node
 	presenceRequestName    = "presence"    // returns the names of the connected users
 	refusalsRequestName    = "refusals"    // returns a list of admin.Refusal
 	compatRequestName      = "compat"      // returns a list of admin.CompatibilityWarning
@@ -47,6 +49,8 @@ type Node interface {
 	IsStarted() bool
 	// Ready returns nil if the server can serve clients, or an error that explains why it cannot.
 	Ready() error
+	// StoreError returns the reason why messages cannot be stored, or nil.
+	StoreError() error
 	// Checks returns the results of the readiness checks.
 	Checks() []admin.ReadinessCheck
 	// Sample returns the current metrics, except for Sample.QueueTotals.
@@ -66,6 +70,8 @@ type Config struct {
 	Env          *session.Env
 	Sessions     *registry.Registry
 	Destinations config.Destinations
+	// Version is natstomp's version.
+	Version string
 	// Settings is the effective configuration, for display only.
 	Settings []admin.Setting
 	// LogLevel is the level of the server's log. If it is nil, operators cannot change the level.
@@ -75,7 +81,8 @@ type Config struct {
 // Operator implements admin.Server. Requests that concern other nodes go through NATS. Its methods are safe for
 // concurrent use.
 type Operator struct {
-	cfg Config
+	cfg       Config
+	createdAt time.Time
 
 	// Attach sets the fields in this group when the server starts.
 	broker       *broker.Broker
@@ -85,6 +92,8 @@ type Operator struct {
 	queueMonitor *monitor.Monitor
 
 	history        statsHistory
+	backlog        backlogHistory
+	topicBaselines rateBaselines
 	recentRefusals admin.RefusalLog
 	queueTotals    queueTotalsCache
 }
@@ -92,7 +101,7 @@ type Operator struct {
 var _ admin.Server = (*Operator)(nil)
 
 // New returns an Operator for a server that has not been started.
-func New(cfg Config) *Operator { return &Operator{cfg: cfg} }
+func New(cfg Config) *Operator { return &Operator{cfg: cfg, createdAt: time.Now().UTC()} }
 
 // Attach connects the operator to NATS. The server calls it once, while it starts.
 func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, group *nodes.Group) (err error) {
@@ -130,6 +139,7 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 			return encodeJSON(json.Unmarshal(request, &kickReq) == nil && o.cfg.Sessions.Kick(kickReq.ID, kickReq.Text))
 		},
 		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
+		nodeRequestName:     func([]byte) []byte { return encodeJSON(o.localNode()) },
 		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.List()) },
 		compatRequestName:   func([]byte) []byte { return encodeJSON(o.localCompatibilityWarnings()) },
 		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },

@@ -24,47 +24,17 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	}
 	overview.Samples = append(o.history.samplesAfter(historySince), o.newSample(currentMetrics))
 	if o.cfg.Node.IsStarted() {
-		overview.Node, overview.StartedAt = o.nodeName(), o.history.startedAt
+		overview.Node, overview.StartedAt = o.nodeName(), o.createdAt
 	}
+	if overview.NotReadyReason == "" && o.backlog.isUnused() {
+		o.QueueTotals() // The node has just started. Its scan takes the first sample.
+	}
+	overview.Backlog = o.backlog.totalsAfter(historySince)
 	return overview
 }
 
 // Settings implements admin.Server.
 func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settings) }
-
-// localTopics returns the topics that clients of this node are subscribed to, with their subscriber and drop counts.
-func (o *Operator) localTopics() []admin.Topic {
-	topicsByChannel := make(map[string]*admin.Topic)
-	for _, c := range o.cfg.Sessions.Connections() {
-		for _, s := range c.Subscriptions {
-			if s.Pattern != router.Events.String() && s.Pattern != router.Store.String() {
-				continue
-			}
-			t := topicsByChannel[s.Pattern+" "+s.Channel]
-			if t == nil {
-				t = &admin.Topic{Destination: s.Destination, Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String()}
-				topicsByChannel[s.Pattern+" "+s.Channel] = t
-			}
-			t.Destination = min(t.Destination, s.Destination)
-			t.SubscriberCount++
-			t.DroppedMessages += s.DroppedMessages
-		}
-	}
-	topics := make([]admin.Topic, 0, len(topicsByChannel))
-	for _, t := range topicsByChannel {
-		topics = append(topics, *t)
-	}
-	return topics
-}
-
-// Topics implements admin.Server.
-func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
-	topicsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]admin.Topic](ctx, o, topicsRequestName, nil)
-	if err != nil {
-		return admin.TopicPage{}, err
-	}
-	return q.Merge(topicsPerNode, unresponsiveNodes), nil
-}
 
 // TailTopic implements admin.Server.
 func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessage func(admin.Message)) (admin.TailSubscription, error) {

@@ -42,15 +42,7 @@ type queueTotalsCache struct {
 // it starts a scan in the background and waits up to one second for the result. The caller must not modify the result.
 func (o *Operator) QueueTotals() *metrics.QueueTotals {
 	cache := &o.queueTotals
-	cache.mu.Lock()
-	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalToDurationRatio*cache.scanDuration, maxScanInterval) {
-		done := make(chan struct{})
-		if o.bridge.Streams.StartGoroutine(func() { cache.refresh(o, done) }) {
-			cache.scanDone = done
-		}
-	}
-	scanDone := cache.scanDone
-	cache.mu.Unlock()
+	scanDone := o.startQueueScan()
 	if scanDone != nil {
 		select {
 		case <-scanDone:
@@ -65,7 +57,23 @@ func (o *Operator) QueueTotals() *metrics.QueueTotals {
 	return cache.totals
 }
 
-// refresh scans all queues, updates the cache and closes done. If the scan fails, the previous totals remain.
+// startQueueScan starts a scan in the background if the cached totals are stale. It returns a channel that is closed
+// when the running scan finishes, or nil if no scan is running.
+func (o *Operator) startQueueScan() <-chan struct{} {
+	cache := &o.queueTotals
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalToDurationRatio*cache.scanDuration, maxScanInterval) {
+		done := make(chan struct{})
+		if o.bridge.Streams.StartGoroutine(func() { cache.refresh(o, done) }) {
+			cache.scanDone = done
+		}
+	}
+	return cache.scanDone
+}
+
+// refresh scans all queues, updates the cache and the backlog history, and closes done. If the scan fails, the previous
+// totals remain.
 func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 	defer close(done)
 	start := time.Now()
@@ -80,6 +88,7 @@ func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
 		return
 	}
 	c.totals, c.scannedAt, c.scanDuration = o.sumQueues(listing), time.Now(), time.Since(start)
+	o.backlog.add(start, c.scannedAt, listing, c.totals)
 }
 
 // sumQueues computes the totals over all queues. Messages in dead-letter queues and session queues are counted

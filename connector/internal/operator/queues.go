@@ -225,7 +225,9 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 		return admin.QueueDetail{}, err
 	}
 	if route.IsSessionQueue {
-		return o.describeSessionQueue(ctx, route)
+		detail, err := o.describeSessionQueue(ctx, route)
+		detail.Backlog = []admin.BacklogSample{{At: time.Now().UTC(), MessageCount: detail.MessageCount}}
+		return detail, err
 	}
 	streamName, consumerName := bridge.QueueStream(route.Channel), stream.DurableName
 	if route.Binding != nil {
@@ -248,6 +250,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 		return admin.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
 	}
 	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
+	detail.Backlog = append(o.backlog.ofQueue(route.Channel), admin.BacklogSample{At: time.Now().UTC(), MessageCount: detail.MessageCount})
 	// A dispatcher does not learn that messages were purged or have expired while they are set aside.
 	detail.Dispatch.SetAside = min(detail.Dispatch.SetAside, max(int(detail.Waiting)-detail.Dispatch.InWindow, 0))
 	detail.Subscribers, detail.UnresponsiveNodes, err = o.listSubscribers(ctx, route.Channel)

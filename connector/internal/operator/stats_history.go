@@ -19,8 +19,6 @@ const (
 
 // statsHistory holds the samples of the last hour, so that the web UI can show activity from before it was opened.
 type statsHistory struct {
-	startedAt time.Time // Set once by StartHistory.
-
 	mu      sync.Mutex
 	samples []admin.MetricsSample // guarded by mu; oldest first
 }
@@ -49,14 +47,17 @@ func (h *statsHistory) samplesAfter(t time.Time) []admin.MetricsSample {
 
 // StartHistory starts a goroutine in wg that records a sample every 10 s until ctx is done.
 func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
-	o.history.startedAt = time.Now().UTC()
 	wg.Go(func() {
 		ticker := time.NewTicker(historyInterval)
 		defer ticker.Stop()
 		for {
 			select {
-			case <-ticker.C:
+			case now := <-ticker.C:
 				o.history.add(o.newSample(o.cfg.Node.Sample()))
+				o.topicBaselines.oldest(now) // Frees the baselines once the topics are no longer being listed.
+				if o.backlog.isDue(now) && o.broker.CheckReady() == nil {
+					o.startQueueScan()
+				}
 			case <-ctx.Done():
 				return
 			}

@@ -56,7 +56,7 @@ func (s *subscription) describeLocked() admin.Subscription {
 	return admin.Subscription{
 		ID: s.clientAssignedID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
 		Ack: s.mode.String(), IsQueueBrowser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
-		DroppedMessages: s.droppedCount, IsSessionQueue: s.route.IsSessionQueue,
+		DroppedMessages: s.droppedCount, IsSessionQueue: s.route.IsSessionQueue, Subject: s.route.Subject, DeliveredCount: s.lastMsgNum,
 		ConsumerOptions: admin.ConsumerOptions{
 			Selector: admin.ShortenSelector(s.selector.String()), Priority: s.consumerPriority, IsExclusive: s.isExclusive,
 		},

@@ -1,0 +1,82 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+)
+
+// DescribeProcess returns the state of this node's STOMP server. It may be called while the server starts.
+func (o *Operator) DescribeProcess() cluster.Process {
+	p := cluster.Process{Version: o.cfg.Version, StartedAt: o.createdAt, IsDraining: o.cfg.Env.Draining.Load()}
+	p.ConnectionCount = len(o.cfg.Sessions.Conns())
+	if err := o.cfg.Node.Ready(); err != nil {
+		p.Problem = err.Error()
+	} else if err := o.cfg.Node.StoreError(); err != nil {
+		p.Problem = err.Error()
+	}
+	return p
+}
+
+// localNode describes this node, if it is not part of an embedded cluster.
+func (o *Operator) localNode() admin.Node {
+	n := cluster.Node{Name: o.nodeGroup.Name(), State: cluster.Up, Process: o.DescribeProcess(), Store: cluster.InspectStore(o.broker)}
+	if n.Process.IsDraining {
+		n.State = cluster.Draining
+	}
+	return newAdminNode(n, o.broker.ServerName())
+}
+
+func newAdminNode(n cluster.Node, natsServer string) admin.Node {
+	node := admin.Node{Name: n.Name, State: string(n.State), IsLeader: n.IsLeader}
+	if n.State == cluster.Down {
+		if !n.DownSince.IsZero() {
+			node.DownSince = new(n.DownSince.UTC())
+		}
+		return node
+	}
+	node.Version, node.StartedAt, node.NATSServer = n.Process.Version, &n.Process.StartedAt, natsServer
+	node.ConnectionCount, node.Problem = n.Process.ConnectionCount, n.Process.Problem
+	if s := n.Store; s != nil {
+		node.Disk = &admin.Disk{UsedBytes: s.UsedBytes, FreeBytes: s.FreeBytes, TotalBytes: s.TotalBytes}
+		node.Replicas = &admin.Replicas{StreamCount: s.StreamCount, LeadingCount: s.LeadingCount, NotCurrentCount: s.NotCurrentCount}
+	}
+	return node
+}
+
+// Nodes implements admin.Server.
+func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
+	if !o.cfg.Node.IsStarted() {
+		return admin.NodeList{}, ErrNotStarted
+	}
+	list := admin.NodeList{Mode: admin.ModeSingle, Nodes: []admin.Node{o.localNode()}, Problems: []string{}}
+	if o.broker.IsExternal() {
+		list.Mode = admin.ModeExternal
+		// If NATS is unavailable, only this node is listed, and its problem says why.
+		others, unresponsiveNodes, _ := requestFromAllNodes[admin.Node](ctx, o, nodeRequestName, nil)
+		for _, name := range unresponsiveNodes {
+			others = append(others, admin.Node{Name: name, State: string(cluster.Down)})
+		}
+		list.Nodes = append(list.Nodes, slices.DeleteFunc(others, func(n admin.Node) bool { return n.Name == o.nodeName() })...)
+		slices.SortFunc(list.Nodes, func(a, b admin.Node) int { return cmp.Compare(a.Name, b.Name) })
+	}
+	for i := range list.Nodes {
+		n := &list.Nodes[i]
+		n.IsSelf = n.Name == o.nodeName()
+		if n.State == string(cluster.Down) {
+			list.Problems = append(list.Problems, fmt.Sprintf("node %s does not respond; check that it is running and can reach NATS", n.Name))
+		} else if n.Problem != "" {
+			list.Problems = append(list.Problems, fmt.Sprintf("node %s: %s", n.Name, n.Problem))
+		}
+	}
+	return list, nil
+}
+
+// RemoveNode implements admin.Server.
+func (o *Operator) RemoveNode(context.Context, string) error {
+	return conflictError("this node is not part of an embedded cluster, so there is no node to remove")
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/natserr"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/operator"
@@ -30,7 +31,7 @@ func (s *Server) Ready() error {
 // checkAcceptingClients returns nil if new clients are accepted, and otherwise the reason why they are not.
 func (s *Server) checkAcceptingClients() error {
 	if err := s.checkCanOpenSessions(); err != nil {
-		return err
+		return natserr.Explain(err)
 	}
 	if s.env.Draining.Load() {
 		return errDraining
@@ -68,7 +69,7 @@ func (s *Server) readinessChecks() []admin.ReadinessCheck {
 // storeError returns the reason why some or all queues cannot store messages, or nil if all can.
 func (s *Server) storeError() error {
 	if err := s.lastStoreError.Load(); err != nil {
-		return *err
+		return natserr.Explain(*err)
 	}
 	return nil
 }

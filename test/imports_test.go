@@ -20,7 +20,7 @@ var allowedImports = map[string][]string{
 	},
 	"cmd/natstomp/internal/command/policy": {
 		"authz", "bridge/broker", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/command/admin",
-		"cmd/natstomp/internal/settings", "connector", "connector/resolve", "policies",
+		"cmd/natstomp/internal/settings", "connector", "connector/resolve", "policies", "bridge/natserr",
 	},
 	"cmd/natstomp/internal/command/token": {
 		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector", "connector/auth",
@@ -31,14 +31,15 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
-		"bridge/message", "bridge/storecheck",
+		"bridge/message", "bridge/storecheck", "bridge/cluster", "bridge/natserr",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},
 	"connector/auth":              {"connector/internal/ipgroup"},
 	"connector/internal/loglimit": {"connector/internal/ipgroup"},
 	"connector/internal/pending":  {"connector/internal/ipgroup"},
-	"connector/internal/admin":    {"connector/internal/pending"},
+	"connector/internal/metrics":  {"bridge/natserr"},
+	"connector/internal/admin":    {"bridge/natserr", "connector/internal/pending"},
 	"connector/internal/backend": {
 		"bridge/sessionqueue",
 		"bridge/replay",
@@ -61,7 +62,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/operator": {
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
-		"connector/internal/hooks", "bridge/cluster",
+		"connector/internal/hooks", "bridge/cluster", "bridge/natserr",
 		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",
 	},
 	"connector/internal/outbox": {
@@ -174,6 +175,7 @@ var allowedImports = map[string][]string{
 	"bridge/user":     {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"router":          {"router/compat"},
 	"router/exchange": {"router"},
+	"bridge/warning":  {"bridge/natserr"},
 }
 
 // allowedImportersByLibrary lists, for each third-party library, the product packages that may import it. The longest
@@ -184,7 +186,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"bridge/internal/window",
 		"bridge/backlog",
 		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage", "bridge/sessionqueue",
-		"bridge/storecheck",
+		"bridge/storecheck", "bridge/cluster", "bridge/natserr",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
 		"bridge/fanout", "bridge/internal/msgsize", "bridge/livetopic", "bridge/replay",

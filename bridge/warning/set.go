@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/bridge/natserr"
 )
 
 const (
@@ -47,8 +49,10 @@ func NewSet(log *slog.Logger) *Set {
 
 // Raise adds a warning and logs it. If the Set already has a warning with this kind and key, Raise only updates its
 // text. If the Set has MaxPerKind other warnings of this kind, Raise does nothing, so callers should raise a warning
-// again whenever they notice that the problem persists. A text of more than 1 KiB is cut.
+// again whenever they notice that the problem persists. NATS errors in the text are replaced by their explanations,
+// and a text of more than 1 KiB is cut.
 func (s *Set) Raise(kind Kind, key, text string) {
+	text = natserr.ExplainText(text)
 	if len(text) > maxTextBytes {
 		text = strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
 	}

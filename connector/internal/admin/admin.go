@@ -11,12 +11,14 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/natstomp/natstomp/bridge/natserr"
 )
 
 // Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
 //
 // If a method returns a *StatusError, the HTTP response has that error's status. Any other error is assumed to be a
-// NATS failure and results in status 503.
+// NATS failure and results in status 503 and an explanation from package natserr.
 type Server interface {
 	NodeServer
 
@@ -251,6 +253,8 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	var statusErr *StatusError
 	if errors.As(err, &statusErr) {
 		status = statusErr.Status
+	} else {
+		err = natserr.Explain(err)
 	}
 	if !strings.HasPrefix(r.URL.Path, "/api/v1/") {
 		setResponseHeaders(w, "text/plain;charset=utf-8")

@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/natstomp/natstomp/bridge/natserr"
 )
 
 // QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields QueueCount, Bytes,
@@ -151,7 +153,7 @@ func NewPerQueueHandler(listQueues func(context.Context) ([]Queue, error)) http.
 		}
 		queues, err := listQueues(r.Context())
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			http.Error(w, natserr.ExplainText(err.Error()), http.StatusServiceUnavailable)
 			return
 		}
 		registry := prometheus.NewPedanticRegistry()

@@ -86,5 +86,9 @@ func (o *Operator) Drain(ctx context.Context) (int, error) {
 		return 0, ErrNotStarted
 	}
 	o.cfg.Env.Logs.Audit.Info("server.drained", "by", admin.CallerName(ctx))
-	return o.cfg.Node.Drain(ctx)
+	closedCount, err := o.cfg.Node.Drain(ctx)
+	if err != nil { // A plain error would be explained as a failure of NATS.
+		return closedCount, &admin.StatusError{Status: http.StatusServiceUnavailable, Text: err.Error()}
+	}
+	return closedCount, nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/natstomp/natstomp/bridge/natserr"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
@@ -19,7 +20,7 @@ func (o *Operator) WaitingTransactions() ([]admin.WaitingTransaction, error) {
 	for _, tx := range o.redoLog.WaitingTransactions() {
 		parts := make([]admin.WaitingPart, len(tx.Parts))
 		for i, p := range tx.Parts {
-			parts[i] = admin.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: p.Reason}
+			parts[i] = admin.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: natserr.ExplainText(p.Reason)}
 		}
 		transactions = append(transactions, admin.WaitingTransaction{ID: tx.ID, CommittedAt: tx.CommittedAt, Parts: parts})
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/natserr"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
@@ -102,5 +103,5 @@ func pushPolicy(ctx context.Context, c connector.Config, fileName string, text [
 	}
 	revision, _ = backoff.Retry(ctx, put,
 		backoff.WithBackOff(backoff.NewConstantBackOff(pushRetryInterval)), backoff.WithMaxElapsedTime(0))
-	return revision, lastErr
+	return revision, natserr.Explain(lastErr)
 }

@@ -69,6 +69,7 @@ type queue struct {
 	// come only from the settings and the stream's metadata. Neither is nil.
 	requestedArguments atomic.Pointer[queueargs.Arguments]
 	arguments          atomic.Pointer[loadedArguments]
+	argumentsMu        sync.Mutex // serializes loadArguments
 	meter              *queuelength.Meter
 	trimmedAtBytes     atomic.Int64 // the value of PublishWindow.PublishedBytes at the last trim; -1 if a trim is due
 
@@ -101,7 +102,6 @@ func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 	q.consumer.IsRecreatedWithStream, q.consumer.IsDispatchable = true, true
 	q.meter = queuelength.New(queuelength.Config{Broker: qm.b.cfg.Broker, Stream: st.Name, Subject: subject, Arguments: q.settings.Arguments})
 	qm.loadArguments(q, &jetstream.StreamInfo{})
-	q.trimmedAtBytes.Store(-1)
 	q.owner.Store(owner)
 	q.activity.MarkUsed()
 	return q
@@ -186,17 +186,17 @@ func (qm *queueManager) unregister(q *queue) {
 }
 
 // addSubscription returns the route's queue, creating it if necessary, and counts one more subscription on it. The
-// caller must call removeSubscription afterwards.
-func (qm *queueManager) addSubscription(route router.Route, opts QueueOptions) (*queue, error) {
+// caller must call removeSubscription afterwards. isForConsumer is false if the caller only keeps the queue in use.
+func (qm *queueManager) addSubscription(route router.Route, opts QueueOptions, isForConsumer bool) (*queue, error) {
 	for {
-		q, err := qm.getOrCreateQueue(route, opts.Owner, opts.Arguments, true)
+		q, err := qm.getOrCreateQueue(route, opts.Owner, opts.Arguments, isForConsumer)
 		if err != nil {
 			return nil, err
 		}
 		if !q.stream.PublishWindow.AddSubscription() {
 			continue // The queue was deleted after the lookup, so look it up again.
 		}
-		if err = qm.announceQueueUse(q); err == nil {
+		if err = qm.announceQueueUse(q); err == nil && isForConsumer {
 			err = qm.applyAutoDelete(q)
 		}
 		if err != nil {
@@ -231,14 +231,15 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 		return nil
 	}
 	return qm.b.Streams.Retry(func(ctx context.Context) error {
-		info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
-		// Set no expiry on a stream that natstomp did not create, because natstomp never deletes such a stream.
-		if err != nil || info.Config.Metadata[channelMetadataKey] != q.channel {
-			return err
-		}
-		info.Config.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
-		if _, err = qm.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
-			q.requestedExpiryMillis.Store(expiryMillis)
+		info, err := qm.b.UpdateStream(ctx, q.stream.Name, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+			// Set no expiry on a stream that natstomp did not create, because natstomp never deletes such a stream.
+			if QueueChannel(cfg) == q.channel {
+				cfg.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
+			}
+			return nil
+		})
+		if err == nil {
+			q.loadExpiry(info.Config.Metadata)
 		}
 		return err
 	})
@@ -287,7 +288,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 		}
 		return consumer.Subscribe(options, r)
 	}
-	q, err := b.queues.addSubscription(route, opts)
+	q, err := b.queues.addSubscription(route, opts, true)
 	if err != nil {
 		return nil, err
 	}

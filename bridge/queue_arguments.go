@@ -19,29 +19,6 @@ const (
 	trimDrainTimeout = 100 * time.Millisecond
 )
 
-// Arguments returns the arguments in effect for a queue that has these settings and was created with the given
-// arguments. The settings take precedence. A declared queue belongs to the operator, and has no arguments of a client.
-func (s QueueSettings) Arguments(created queueargs.Arguments) queueargs.Arguments {
-	operator := queueargs.Arguments{
-		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
-		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue, MaxPriority: s.MaxPriority,
-	}
-	if s.IsDeclared {
-		operator.AutoDelete = false
-		return operator
-	}
-	if s.IdleExpiry > 0 && (s.HasOwnExpiry || created.Expires == 0 || created.Expires > s.IdleExpiry) {
-		created.Expires = s.IdleExpiry
-	}
-	if s.HasOwnExpiry {
-		operator.Expires = s.IdleExpiry
-	}
-	if s.MaxBytes > 0 {
-		created.MaxLengthBytes = min(created.MaxLengthBytes, s.MaxBytes)
-	}
-	return created.OverriddenBy(operator)
-}
-
 // QueueArguments returns the arguments in effect for a channel's queue that was created with the given arguments.
 func (b *Bridge) QueueArguments(channel string, created queueargs.Arguments) queueargs.Arguments {
 	return b.cfg.Queues.Settings(channel).Arguments(created)
@@ -83,7 +60,12 @@ func (q *queue) autoDeleteDelay(inEffect queueargs.Arguments) time.Duration {
 // loadArguments reads the queue's arguments and idle expiry from the metadata of its stream.
 func (qm *queueManager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	q.loadExpiry(info.Config.Metadata)
+	q.argumentsMu.Lock()
+	defer q.argumentsMu.Unlock()
 	created := queueargs.FromStream(&info.Config)
+	if known := q.arguments.Load(); known != nil && known.streamCreatedAt.Equal(info.Created) && known.Revision > created.Revision {
+		created.Overrides, created.Revision = known.Overrides, known.Revision // info was read before the latest change.
+	}
 	inEffect := q.settings.Arguments(created)
 	var limit window.LengthLimit
 	if inEffect.RejectsOverflow() {
@@ -97,7 +79,9 @@ func (qm *queueManager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	}
 	q.stream.PublishWindow.SetLengthLimit(limit)
 	q.requestedArguments.Store(&created)
-	q.arguments.Store(&loadedArguments{inEffect, info.Created})
+	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
+		q.trimmedAtBytes.Store(-1)
+	}
 }
 
 // handleRepeatedArguments is called when a frame with arguments has found its queue. As in RabbitMQ, a frame with an

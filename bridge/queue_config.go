@@ -48,35 +48,7 @@ func QueueStream(channel string) string {
 }
 
 // QueueSettings are the settings of one queue.
-type QueueSettings struct {
-	// MaxBytes is the maximum size of the queue in bytes. 0 means no limit.
-	MaxBytes int64
-	// MaxAge is how long the queue retains a message. 0 means forever.
-	MaxAge time.Duration
-	// MaxLength, MaxLengthBytes and Overflow take precedence over the queueargs.Arguments of the same names, unless
-	// they are zero.
-	MaxLength, MaxLengthBytes int64
-	Overflow                  string
-	// IsExclusive makes all consumers exclusive. IsPrioritized keeps the queue dispatched, so that consumer priorities
-	// apply without a switch. MaxPriority, if not 0, takes precedence over that of clients.
-	IsExclusive, IsPrioritized bool
-	MaxPriority                int
-	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
-	IdleExpiry time.Duration
-	// HasOwnExpiry is true if IdleExpiry was set for this queue in particular. It then replaces a client's expiry.
-	// Otherwise the shorter of the two applies.
-	HasOwnExpiry bool
-	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
-	AutoDeleteDelay time.Duration
-	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
-	// QueueConfig.DeadLetterQueue applies.
-	DeadLetterQueue string
-	// IsDeadLetterQueue is true if the configuration names this queue as the target of dead letters.
-	IsDeadLetterQueue bool
-	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
-	// count towards QueueConfig.MaxQueues.
-	IsDeclared bool
-}
+type QueueSettings = queueargs.Settings
 
 const (
 	// expiryMetadataKey is the stream metadata key that holds the queue's idle expiry in milliseconds.
@@ -106,14 +78,14 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 	}
 }
 
-// streamConfig returns the configuration of a queue's stream.
-func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
-	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.MaxBytes, q.settings.MaxAge)
+// streamConfig returns the configuration of a queue's stream. existing is nil if the stream is to be created.
+func (qm *queueManager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstream.StreamConfig {
+	requested := *q.requestedArguments.Load()
+	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.MaxAge)
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
-	requested := *q.requestedArguments.Load()
-	q.settings.Arguments(requested).ApplyMaxLength(&c)
+	q.settings.Arguments(requested).ApplyMaxLength(&c, existing)
 	if encoded := requested.Encode(); encoded != "" {
 		c.Metadata[queueargs.MetadataKey] = encoded
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -56,7 +57,7 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 		return nil, stream.ErrStreamBeingDeleted
 	}
 	var s jetstream.Stream
-	cfg := qm.streamConfig(q)
+	cfg := qm.streamConfig(q, nil)
 	err = qm.b.shareGate.Create(ctx, qm.quota(q.Kind(), share.Owner(cfg.Metadata)), cfg.Name, func() (err error) {
 		s, err = qm.b.cfg.Broker.JS.CreateStream(ctx, cfg)
 		return err
@@ -92,31 +93,45 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	}
 	qm.loadArguments(q, info)
 	q.owner.Store(share.Owner(existingConfig.Metadata))
-	// The operator may have set a length limit, or declared the queue, after it was created.
-	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" ||
-		q.settings.IsDeclared && q.requestedArguments.Load().MaxLength > 0 {
-		if q.arguments.Load().ApplyMaxLength(&existingConfig); maxLengthDiffers(info.Config, existingConfig) {
-			if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, existingConfig); err != nil {
-				return fmt.Errorf("applying max_length from queues.settings: %w", err)
-			}
-		}
-	}
-	return qm.b.enableStreamFeatures(ctx, existingConfig, q.subject, q.stream.DedupMarkerSubject(">"))
-}
-
-// enableStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects. All nodes ask
-// for the same values, so concurrent updates do not conflict.
-func (b *Bridge) enableStreamFeatures(ctx context.Context, cfg jetstream.StreamConfig, subjects ...string) error {
-	allSubjects := slices.Clone(cfg.Subjects)
-	for _, subject := range subjects {
-		if !slices.Contains(allSubjects, subject) {
-			allSubjects = append(allSubjects, subject)
-		}
-	}
-	if cfg.AllowMsgTTL && cfg.AllowAtomicPublish && cfg.AllowDirect && len(allSubjects) == len(cfg.Subjects) {
+	q.adaptStreamConfig(info, &existingConfig)
+	if !streamNeedsUpdate(info.Config, existingConfig) {
 		return nil
 	}
-	cfg.AllowMsgTTL, cfg.AllowAtomicPublish, cfg.AllowDirect, cfg.Subjects = true, true, true, allSubjects
+	_, err := qm.b.UpdateStream(ctx, q.stream.Name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		q.adaptStreamConfig(info, cfg)
+		return nil
+	})
+	return err
+}
+
+// adaptStreamConfig makes the changes to cfg that the queue's existing stream needs.
+func (q *queue) adaptStreamConfig(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) {
+	// The operator may have configured a length limit, or declared the queue, after it was created.
+	stored := queueargs.FromStream(cfg)
+	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" || q.settings.IsDeclared && stored.MaxLength > 0 {
+		q.settings.Arguments(stored).ApplyMaxLength(cfg, info)
+	}
+	addStreamFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
+}
+
+// addStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects.
+func addStreamFeatures(cfg *jetstream.StreamConfig, subjects ...string) {
+	cfg.AllowMsgTTL, cfg.AllowAtomicPublish, cfg.AllowDirect = true, true, true
+	for _, subject := range subjects {
+		if !slices.Contains(cfg.Subjects, subject) {
+			cfg.Subjects = append(slices.Clip(cfg.Subjects), subject)
+		}
+	}
+}
+
+// enableStreamFeatures applies addStreamFeatures to a stream. All nodes ask for the same values, so concurrent updates
+// do not conflict.
+func (b *Bridge) enableStreamFeatures(ctx context.Context, current jetstream.StreamConfig, subjects ...string) error {
+	cfg := current
+	addStreamFeatures(&cfg, subjects...)
+	if !streamNeedsUpdate(current, cfg) {
+		return nil
+	}
 	if _, err := b.cfg.Broker.JS.UpdateStream(ctx, cfg); err != nil {
 		return fmt.Errorf("updating stream %s: %w", cfg.Name, err)
 	}

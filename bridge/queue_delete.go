@@ -37,17 +37,9 @@ const (
 // ErrInUse means that a queue was not deleted because it is in use or not empty.
 var ErrInUse = queueusage.ErrInUse
 
-// idleExpiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
-// client ask for an expiry, the shorter time applies, except with QueueSettings.HasOwnExpiry.
+// idleExpiry returns the idle time after which the queue is deleted, or 0 for never.
 func (q *queue) idleExpiry() time.Duration {
-	requestedExpiry, configuredExpiry := time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.settings.IdleExpiry
-	switch {
-	case q.settings.IsDeclared:
-		return 0
-	case q.settings.HasOwnExpiry && q.settings.AutoDeleteDelay == 0, requestedExpiry == 0 || configuredExpiry > 0 && configuredExpiry < requestedExpiry:
-		return configuredExpiry
-	}
-	return requestedExpiry
+	return q.settings.Expiry(time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.arguments.Load().Overrides)
 }
 
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
@@ -58,11 +50,13 @@ func (q *queue) hasExpired() bool {
 
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
 func (qm *queueManager) runExpiryLoop() {
-	lastDiscovery := time.Now()
+	conn := qm.b.cfg.Broker.ControlConn
+	lastDiscovery, connGeneration := time.Now(), conn.ReconnectGeneration()
 	for tickNumber := range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryCheckInterval) {
 		qm.announceUsedQueues(tickNumber)
-		if time.Since(lastDiscovery) > queueDiscoveryInterval {
-			lastDiscovery = time.Now()
+		// While this node was disconnected, it may have missed an operator's change to a queue.
+		if time.Since(lastDiscovery) > queueDiscoveryInterval || connGeneration != conn.ReconnectGeneration() {
+			lastDiscovery, connGeneration = time.Now(), conn.ReconnectGeneration()
 			if err := qm.discoverQueues(qm.ctx); err != nil {
 				qm.b.log.Debug("failed to discover queues created by other nodes", "err", err)
 			}
@@ -105,19 +99,19 @@ func (qm *queueManager) announceUsedQueues(tickNumber int) {
 }
 
 // evictQueue deletes an empty, unused queue to make room for another. If owner is not empty, the queue must belong to
-// that owner.
+// that owner. A queue that an operator has created or changed is never evicted.
 func (qm *queueManager) evictQueue(q *queue, owner string) error {
-	if owner != "" {
-		ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
-		defer cancel()
-		// The owner in memory can be that of a deleted queue of the same name.
-		if info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name); err == nil {
-			if q.loadOwner(info.Config.Metadata); share.Owner(info.Config.Metadata) != owner || info.State.Msgs > 0 {
-				return ErrInUse
-			}
-		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
-			return err
+	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
+	defer cancel()
+	// The owner and the overrides in memory can be those of a deleted queue of the same name.
+	if info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name); err == nil {
+		q.loadOwner(info.Config.Metadata)
+		qm.loadOverrides(q, info)
+		if owner != "" && share.Owner(info.Config.Metadata) != owner || info.State.Msgs > 0 || q.arguments.Load().HasOverrides() {
+			return ErrInUse
 		}
+	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
 	}
 	err := qm.deleteUnusedQueue(q, true, 0)
 	if err == nil {
@@ -215,6 +209,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 	// Take the queue's expiry from the stream's metadata. The value in memory may be wrong: it can be left over from a
 	// failed SUBSCRIBE, or from a deleted queue of the same name.
 	q.loadExpiry(info.Config.Metadata)
+	qm.loadOverrides(q, info)
 	if !onlyIfEmpty && (q.idleExpiry() != expectedExpiry || time.Since(info.Created) < expectedExpiry) {
 		return ErrInUse // The expiry has changed, or the queue was recreated less than one expiry period ago.
 	}

@@ -105,7 +105,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
 func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	currentConfig := info.Config
-	if desiredConfig := qm.streamConfig(q); streamNeedsUpdate(currentConfig, desiredConfig) {
+	if desiredConfig := qm.streamConfig(q, info); streamNeedsUpdate(currentConfig, desiredConfig) {
 		desiredConfig.Storage = currentConfig.Storage
 		if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, desiredConfig); err != nil {
 			return fmt.Errorf("updating stream %s: %w", q.stream.Name, err)

@@ -354,8 +354,9 @@ func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject st
 	if err != nil {
 		return nil, "", 0, err
 	}
-	if q.settings.MaxAge == 0 { // JetStream applies the operator's max_age itself.
-		ttl = q.arguments.Load().MessageTTL
+	// JetStream applies the configured max_age itself.
+	if inEffect := q.arguments.Load(); q.settings.MaxAge == 0 || inEffect.Overrides.MessageTTL > 0 {
+		ttl = inEffect.MessageTTL
 	}
 	return q.stream, q.subject, ttl, nil
 }

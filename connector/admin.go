@@ -7,7 +7,9 @@ import (
 	"net/netip"
 
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -132,6 +134,14 @@ func (n adminNode) Describe() admin.Overview {
 		overview.Warnings = append(overview.Warnings, admin.Warning{Kind: string(w.Kind), Key: w.Key, Text: w.Text, Since: w.Since})
 	}
 	return overview
+}
+
+// Publish calls Server.Publish for the admin API endpoint /api/v1/messages.
+func (n adminNode) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
+	if _, err := newInProcessFrame(frame.Send, nil, headers, nil); err != nil {
+		return clienterr.Newf("%v", err)
+	}
+	return n.server.Publish(ctx, destination, headers, body)
 }
 
 // Subscribe calls Server.Subscribe for the admin API endpoint /api/v1/tail, which streams a topic's messages to an

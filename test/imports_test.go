@@ -60,6 +60,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/listen": {"connector/internal/pending", "connector/stompws"},
 	"connector/internal/operator": {
+		"bridge/queueargs", "bridge/queueedit", "connector/internal/clienterr",
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks", "bridge/cluster", "bridge/natserr",
@@ -155,6 +156,7 @@ var allowedImports = map[string][]string{
 	"bridge/nodes":              {"bridge/broker"},
 	"bridge/pacer":              {},
 	"bridge/queueargs":          {},
+	"bridge/queueedit":          {"bridge", "bridge/broker", "bridge/queueargs", "bridge/stream", "router"},
 	"bridge/queuelength":        {"bridge/broker", "bridge/browse", "bridge/internal/window", "bridge/message", "bridge/queueargs", "bridge/stream"},
 	"bridge/queuetable":         {"bridge/share"},
 	"bridge/sessionqueue":       {"bridge/broker", "bridge/browse", "bridge/message", "bridge/share", "bridge/stream", "router"},
@@ -182,7 +184,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
-		"bridge/queueargs", "bridge/queuelength",
+		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/window",
 		"bridge/backlog",
 		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage", "bridge/sessionqueue",

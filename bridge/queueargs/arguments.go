@@ -1,6 +1,7 @@
 // Package queueargs defines the arguments of a queue: the limits and the dead-letter queue that a client chooses when
 // its SEND or SUBSCRIBE creates the queue. They are stored in the metadata of the queue's stream, so they survive
-// restarts and all nodes see them.
+// restarts and all nodes see them. An operator's Overrides are stored with them. Settings.Arguments combines both with
+// the configuration.
 //
 // A queue's stream also holds the markers of transactions, each on a subject of its own (see package redo). No argument
 // may count or remove those markers, so none becomes a limit on the whole stream:
@@ -30,7 +31,7 @@ const (
 // AutoDeleteDelay is how long an auto-delete queue remains after its last consumer has left.
 const AutoDeleteDelay = 30 * time.Second
 
-// MetadataKey is the stream metadata key that holds the encoded Arguments with which the queue was created.
+// MetadataKey is the stream metadata key that holds the queue's encoded Arguments.
 const MetadataKey = "natstomp_arguments"
 
 // Arguments configure one queue. A zero field is not set. The JSON form is part of the storage format.
@@ -51,6 +52,10 @@ type Arguments struct {
 	DeadLetterQueue string `json:"dead_letter_queue,omitempty"`
 	// MaxPriority is the highest message priority, up to 255. If it is set, higher priorities are delivered first.
 	MaxPriority int `json:"max_priority,omitempty"`
+
+	// Overrides come from an operator, never from a client. Revision counts the changes to them.
+	Overrides Overrides `json:"overrides,omitzero"`
+	Revision  uint64    `json:"revision,omitempty"`
 }
 
 // Request holds the arguments of one frame. They apply only if that frame creates the queue.
@@ -78,23 +83,23 @@ func Decode(text string) (a Arguments) {
 	return a
 }
 
-// FromStream returns the arguments with which a queue was created.
+// FromStream returns the arguments with which a queue was created, and its current overrides.
 func FromStream(cfg *jetstream.StreamConfig) Arguments { return Decode(cfg.Metadata[MetadataKey]) }
 
-// OverriddenBy returns a with the fields that are set in operator replaced. Some fields are replaced together, because
+// OverriddenBy returns a with the fields that are set in other replaced. Some fields are replaced together, because
 // they determine the same thing: the length limits with Overflow, and Expires with AutoDelete.
-func (a Arguments) OverriddenBy(operator Arguments) Arguments {
-	if operator.HasLengthLimit() {
-		a.MaxLength, a.MaxLengthBytes, a.Overflow = operator.MaxLength, operator.MaxLengthBytes, ""
+func (a Arguments) OverriddenBy(other Arguments) Arguments {
+	if other.HasLengthLimit() {
+		a.MaxLength, a.MaxLengthBytes, a.Overflow = other.MaxLength, other.MaxLengthBytes, ""
 	}
-	if operator.Expires > 0 {
-		a.Expires, a.AutoDelete = operator.Expires, false
+	if other.Expires > 0 {
+		a.Expires, a.AutoDelete = other.Expires, false
 	}
-	a.MessageTTL = cmp.Or(operator.MessageTTL, a.MessageTTL)
-	a.Overflow = cmp.Or(operator.Overflow, a.Overflow)
-	a.MaxPriority = cmp.Or(operator.MaxPriority, a.MaxPriority)
-	a.AutoDelete = a.AutoDelete || operator.AutoDelete
-	a.DeadLetterQueue = cmp.Or(operator.DeadLetterQueue, a.DeadLetterQueue)
+	a.MessageTTL = cmp.Or(other.MessageTTL, a.MessageTTL)
+	a.Overflow = cmp.Or(other.Overflow, a.Overflow)
+	a.MaxPriority = cmp.Or(other.MaxPriority, a.MaxPriority)
+	a.AutoDelete = a.AutoDelete || other.AutoDelete
+	a.DeadLetterQueue = cmp.Or(other.DeadLetterQueue, a.DeadLetterQueue)
 	return a
 }
 
@@ -106,11 +111,6 @@ func (a Arguments) RejectsOverflow() bool { return a.HasLengthLimit() && a.Overf
 
 // DropsOverflow reports whether the queue has a length limit at which it drops its oldest messages.
 func (a Arguments) DropsOverflow() bool { return a.HasLengthLimit() && a.Overflow != RejectPublish }
-
-// ApplyMaxLength makes JetStream enforce MaxLength in a stream whose discard policy is DiscardNew.
-func (a Arguments) ApplyMaxLength(cfg *jetstream.StreamConfig) {
-	cfg.MaxMsgsPerSubject, cfg.DiscardNewPerSubject = cmp.Or(a.MaxLength, -1), a.MaxLength > 0 && a.RejectsOverflow()
-}
 
 // BySettingName returns the arguments that are set as text, by their keys in queues.settings. The result is not nil.
 func (a Arguments) BySettingName() map[string]string {

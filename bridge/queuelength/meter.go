@@ -64,12 +64,17 @@ func New(cfg Config) *Meter { return &Meter{cfg: cfg, turn: make(chan struct{}, 
 // room really is. If ctx ends first, the next call continues the work.
 func (m *Meter) Free(ctx context.Context, needed window.Length) (free window.Length, err error) {
 	free = window.Length{Messages: math.MaxInt64, BodyBytes: math.MaxInt64}
-	err = m.withState(ctx, func(limits queueargs.Arguments, state *jetstream.StreamState) (err error) {
+	err = m.withState(ctx, func(limits queueargs.Arguments, info *jetstream.StreamInfo) (err error) {
+		state := &info.State
 		if !limits.RejectsOverflow() {
 			return nil
 		}
 		if limits.MaxLength > 0 {
 			free.Messages = limits.MaxLength - int64(state.Subjects[m.cfg.Subject])
+			if info.Config.MaxMsgsPerSubject != limits.MaxLength {
+				// JetStream does not enforce this limit, so leave most of the room to the other nodes.
+				free.Messages = min(free.Messages, max(needed.Messages, free.Messages/8))
+			}
 		}
 		if limits.MaxLengthBytes == 0 {
 			return nil
@@ -89,7 +94,8 @@ func (m *Meter) Free(ctx context.Context, needed window.Length) (free window.Len
 // Trim drops the oldest messages of a queue that drops overflow, until their bodies fit into MaxLengthBytes. It returns
 // the number of dropped messages. If ctx ends first, the next call continues the work.
 func (m *Meter) Trim(ctx context.Context) (droppedCount uint64, err error) {
-	err = m.withState(ctx, func(limits queueargs.Arguments, state *jetstream.StreamState) error {
+	err = m.withState(ctx, func(limits queueargs.Arguments, info *jetstream.StreamInfo) error {
+		state := &info.State
 		if !limits.DropsOverflow() || limits.MaxLengthBytes == 0 || int64(state.Bytes) <= limits.MaxLengthBytes {
 			return nil
 		}
@@ -109,7 +115,7 @@ func (m *Meter) Trim(ctx context.Context) (droppedCount uint64, err error) {
 }
 
 // withState calls f with the queue's current limits and state, while no other call uses the pages.
-func (m *Meter) withState(ctx context.Context, f func(queueargs.Arguments, *jetstream.StreamState) error) error {
+func (m *Meter) withState(ctx context.Context, f func(queueargs.Arguments, *jetstream.StreamInfo) error) error {
 	select {
 	case m.turn <- struct{}{}:
 		defer func() { <-m.turn }()
@@ -126,7 +132,7 @@ func (m *Meter) withState(ctx context.Context, f func(queueargs.Arguments, *jets
 	if !info.Created.Equal(m.streamCreatedAt) || info.State.LastSeq < m.lastSeq {
 		m.streamCreatedAt, m.pages, m.lastSeq = info.Created, nil, 0
 	}
-	return f(m.cfg.Arguments(queueargs.FromStream(&info.Config)), &info.State)
+	return f(m.cfg.Arguments(queueargs.FromStream(&info.Config)), &info.StreamInfo)
 }
 
 // updatePages makes the pages describe the messages that the queue has in the given state.

@@ -90,7 +90,7 @@ func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.Deli
 		return false
 	}
 	inEffect := l.cfg.Bridge.QueueArguments(channel, created)
-	if created.MessageTTL > 0 && inEffect.MessageTTL > 0 && time.Since(missing.StoredAt) >= inEffect.MessageTTL {
+	if max(created.MessageTTL, created.Overrides.MessageTTL) > 0 && inEffect.MessageTTL > 0 && time.Since(missing.StoredAt) >= inEffect.MessageTTL {
 		return true
 	}
 	// The size of the messages that were stored since is unknown, but their number is not.

@@ -69,23 +69,18 @@ func (c *Checker) addReplicas(ctx context.Context, listed *jetstream.StreamInfo,
 	name := listed.Config.Name
 	role, hasRole := bridge.RoleOfStream(&listed.Config)
 	update := func() error {
-		// An update replaces the whole configuration, so read it again first.
-		info, err := c.cfg.Bridge.Streams.StreamInfo(ctx, name)
-		if err != nil || info.Config.Replicas >= want {
-			return err
-		}
-		if hasRole && role.Pattern == router.Queues {
-			if err := c.checkNotBeingDeleted(ctx, info); err != nil {
-				return err
+		previous := want
+		_, err := c.cfg.Bridge.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+			previous, cfg.Replicas = cfg.Replicas, max(cfg.Replicas, want)
+			if previous < want && hasRole && role.Pattern == router.Queues {
+				return c.checkNotBeingDeleted(ctx, info)
 			}
+			return nil
+		})
+		if err == nil && previous < want {
+			c.cfg.Logger.Info("added replicas to a stream", "stream", name, "from", previous, "to", want)
 		}
-		cfg := info.Config
-		cfg.Replicas = want
-		if _, err := c.cfg.Broker.JS.UpdateStream(ctx, cfg); err != nil {
-			return err
-		}
-		c.cfg.Logger.Info("added replicas to a stream", "stream", name, "from", info.Config.Replicas, "to", want)
-		return nil
+		return err
 	}
 	if hasRole && role.Pattern == router.Events {
 		return c.cfg.Bridge.WithTopicStreamsLocked(ctx, update)

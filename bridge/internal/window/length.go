@@ -28,16 +28,17 @@ func (w *Window) SetLengthLimit(limit LengthLimit) {
 
 // takeLength subtracts needed from the room in the queue, or returns ErrFull. It asks the server only when the room of
 // the last measurement is used up or may be outdated. The caller must hold w.admission.
-func (w *Window) takeLength(limit LengthLimit, needed Length) error {
-	if time.Since(w.freeLengthAt) >= maxMeasurementAge || !w.freeLength.covers(needed) {
+func (w *Window) takeLength(limit *LengthLimit, needed Length) error {
+	if limit != w.freeLengthOf || time.Since(w.freeLengthAt) >= maxMeasurementAge || !w.freeLength.covers(needed) {
 		if !w.Drain(w.timeout) {
 			return broker.ErrTimeout
 		}
-		free, err := limit(needed)
+		free, err := (*limit)(needed)
 		if err != nil {
 			return err
 		}
-		if w.freeLength, w.freeLengthAt = free, time.Now(); !free.covers(needed) {
+		w.freeLength, w.freeLengthAt, w.freeLengthOf = free, time.Now(), limit
+		if !free.covers(needed) {
 			return ErrFull
 		}
 	}

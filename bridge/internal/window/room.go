@@ -74,7 +74,7 @@ func (w *Window) Admit(messageCount, byteCount int, length Length) (err error) {
 		err = w.checkRoom(int64(byteCount))
 	}
 	if err == nil && lengthLimit != nil {
-		err = w.takeLength(*lengthLimit, length)
+		err = w.takeLength(lengthLimit, length)
 	}
 	if err == nil && !w.Acquire(messageCount, byteCount) {
 		err = ErrDeleted

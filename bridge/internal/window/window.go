@@ -33,8 +33,9 @@ type Window struct {
 	claimedBytes    atomic.Int64
 	lastMeasurement atomic.Pointer[measurement]
 	lengthLimit     atomic.Pointer[LengthLimit]
-	freeLength      Length    // guarded by admission; the room that this node may still use without asking the server
-	freeLengthAt    time.Time // guarded by admission; when the server was last asked
+	freeLength      Length       // guarded by admission; the room that this node may still use without asking the server
+	freeLengthAt    time.Time    // guarded by admission; when the server was last asked
+	freeLengthOf    *LengthLimit // guarded by admission; the limit for which it was asked
 
 	mu                              sync.Mutex
 	stateChanged                    sync.Cond

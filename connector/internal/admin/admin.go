@@ -65,6 +65,9 @@ type Server interface {
 	// Redrive moves a queue's dead letters back into the queue.
 	Redrive(ctx context.Context, name string) (RedriveResult, error)
 
+	Publisher
+	QueueEditor
+
 	// WaitingTransactions returns the committed transactions that could not yet store all messages, oldest first.
 	WaitingTransactions() ([]WaitingTransaction, error)
 	// DropTransaction discards the messages that a waiting transaction has yet to store, and returns their number.
@@ -141,6 +144,10 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"POST /api/v1/queues/{name}/purge":   handleRemoveMessages(s.PurgeQueue),
 		"POST /api/v1/queues/{name}/redrive": handleRedrive(s),
 		"DELETE /api/v1/queues/{name}":       handleRemoveMessages(s.DeleteQueue),
+
+		"PUT /api/v1/queues/{name}":   handleCreateQueue(s),
+		"PATCH /api/v1/queues/{name}": handleChangeQueue(s),
+		"POST /api/v1/messages":       handlePublish(s),
 
 		"GET /api/v1/transactions":         handleTransactions(s),
 		"DELETE /api/v1/transactions/{id}": handleDropTransaction(s),

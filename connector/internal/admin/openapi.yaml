@@ -117,12 +117,33 @@ paths:
                 properties:
                   session_queue: {type: boolean, description: "True for a session queue. Its size and rates are not measured and are always 0."}
                   dispatch: {$ref: "#/components/schemas/Dispatch"}
+                  settings: {$ref: "#/components/schemas/QueueSettings"}
                   readers: {type: array, description: "The consumers, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
                   backlog:
                     type: array
                     description: The length of the queue over the last hour, oldest first, sampled like the backlog in the overview. The last sample is the current length. A session queue has only that sample.
                     items: {type: object, properties: {at: {type: string, format: date-time}, messages: {type: integer}}}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Create a queue
+      description: >-
+        The queue stays until it is deleted, unless the request sets expires. The request fails with 409 if the queue
+        exists, if limits.queues has been reached, or if the name is that of a session queue, a bound queue or a
+        virtual topic's queue.
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/QueueSettingValues"}}}}
+      responses: {"200": {$ref: "#/components/responses/QueueChange"}, default: {$ref: "#/components/responses/Error"}}
+    patch:
+      summary: Change the settings of a queue on all nodes
+      description: >-
+        The request changes only the settings that it names. It fails with 409 for a session queue, a bound queue and a
+        virtual topic's queue.
+      parameters:
+        - {name: allow_drop, in: query, description: Set to true to confirm a drop-head limit that is below the queue's backlog, schema: {type: boolean, default: false}}
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/QueueSettingValues"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/QueueChange"}
+        "428": {$ref: "#/components/responses/Error", description: "Nothing was changed, because the new limits would drop messages. Show the error to the operator, and repeat the request with allow_drop=true if the operator agrees."}
         default: {$ref: "#/components/responses/Error"}
     delete:
       summary: Delete a queue and its messages. The request fails if the queue has consumers or is a session queue.
@@ -164,6 +185,28 @@ paths:
                   stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic, a bound queue or a session queue, or were sent directly to the dead-letter queue."}
                   shared: {type: boolean, description: "True if the queue is a shared dead-letter queue, whose messages were moved to their different queues."}
                   more: {type: boolean, description: True if the request ran out of time before it had examined all messages. Repeat the request as long as it moves messages.}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/messages:
+    post:
+      summary: Publish a message to a queue, a topic, a stored topic or an exchange
+      description: >-
+        The request works like a SEND frame with a receipt, and has the same limits. The authorization policy does not
+        apply. Set at most one of body and body_base64. The status is 400 for an invalid message, 409 if the queue is
+        full or cannot be created, and 413 if the request is larger than twice limits.body plus 1 MiB. After a 503, the
+        message may still have been published.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {allOf: [{$ref: "#/components/schemas/Message"}], required: [destination]}}}
+      responses:
+        "200":
+          description: The message is stored or, for a topic that is not stored, NATS has received it
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  destination: {type: string}
+                  bytes: {type: integer, description: The size of the body}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/transactions:
     get:
@@ -374,6 +417,17 @@ components:
     Removed:
       description: The number of messages deleted
       content: {application/json: {schema: {type: object, properties: {messages: {type: integer}}}}}
+    QueueChange:
+      description: The queue's settings after the request
+      content:
+        application/json:
+          schema:
+            type: object
+            properties:
+              name: {type: string, description: "The queue name, such as orders.eu"}
+              settings: {$ref: "#/components/schemas/QueueSettings"}
+              notes: {type: array, description: "Sentences to show to the operator, for example that the queue now rejects messages", items: {type: string}}
+              silent_nodes: {type: array, description: Nodes that did not confirm the change. They apply it within a minute., items: {type: string}}
     Level:
       description: The current log level
       content: {application/json: {schema: {type: object, properties: {level: {type: string}}}}}
@@ -558,8 +612,30 @@ components:
         arguments:
           type: object
           additionalProperties: {type: string}
-          description: "The arguments in effect, from the client that created the queue or from the settings. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete, dead_letter_queue and max_priority. An argument that is not set is omitted."
+          description: "The arguments in effect, from the client that created the queue, the configuration or an operator. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete, dead_letter_queue and max_priority. An argument that is not set is omitted."
         remark: {type: string, description: "A warning if the queue needs attention, and otherwise empty. The warnings are 'nearly full', 'not acknowledged', 'no consumers' and 'dead letters'."}
+    QueueSettings:
+      type: array
+      description: The settings in effect. A session queue or a bound queue lists only those that apply to it.
+      items:
+        type: object
+        properties:
+          name: {type: string, description: "max_length, max_length_bytes, overflow, max_age, max_bytes, expires, auto_delete, max_priority, exclusive, prioritized, ack_timeout, max_deliveries or dead_letter_queue"}
+          value: {type: string, description: "The value as in the configuration file, such as 1000, 64MiB, 1h30m or drop-head. It is none if there is no limit."}
+          source: {type: string, enum: [default, configuration, creator, operator], description: "Where the value comes from. The creator is the client whose SEND or SUBSCRIBE created the queue, and an operator is a caller of this API."}
+          inherited: {type: string, description: The value that applies without an operator's value}
+          changeable: {type: boolean, description: True if a PATCH request can change the setting}
+    QueueSettingValues:
+      type: object
+      description: New values for a queue's settings. "none" or 0 means no limit. null removes the operator's value, so that the inherited value applies again.
+      additionalProperties: false
+      properties:
+        max_length: {type: [integer, string, "null"], description: "The maximum number of messages, including unacknowledged messages"}
+        max_length_bytes: {type: [integer, string, "null"], description: "The maximum total size of the bodies, in bytes or as in 64MiB"}
+        overflow: {type: [string, "null"], enum: [drop-head, reject-publish, null], description: What happens at max_length or max_length_bytes}
+        max_age: {type: [integer, string, "null"], description: "The TTL of new messages, as in 90s or 24h"}
+        max_bytes: {type: [integer, string, "null"], description: "The size in storage at which the queue rejects messages, in bytes or as in 2GiB"}
+        expires: {type: [integer, string, "null"], description: "How long the queue may have no consumer before it is deleted with its messages, as in 30m"}
     SessionQueueSummary:
       type: [object, "null"]
       description: The totals over the session queues of all nodes. Null if queues.sessions is empty, or if the stream SESSIONS is offline.

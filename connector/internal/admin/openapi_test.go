@@ -83,6 +83,16 @@ func (populatedServer) Redrive(context.Context, string) (admin.RedriveResult, er
 	return newPopulated[admin.RedriveResult](), nil
 }
 
+func (populatedServer) Publish(context.Context, string, map[string]string, []byte) error { return nil }
+func (populatedServer) MaxBodyBytes() int64                                              { return 1 << 20 }
+func (populatedServer) CreateQueue(context.Context, string, admin.QueueSettingValues) (admin.QueueChange, error) {
+	return newPopulated[admin.QueueChange](), nil
+}
+
+func (populatedServer) ChangeQueue(context.Context, string, admin.QueueSettingValues, bool) (admin.QueueChange, error) {
+	return newPopulated[admin.QueueChange](), nil
+}
+
 func (populatedServer) WaitingTransactions() ([]admin.WaitingTransaction, error) {
 	return newPopulated[[]admin.WaitingTransaction](), nil
 }

@@ -35,8 +35,8 @@ type Queue struct {
 	DeadLetterQueue string `json:"dead_letter_queue"`
 	// DeadLetterCount is the number of messages in dlq.<name>, and in DeadLetterQueue unless that queue is shared.
 	DeadLetterCount uint64 `json:"dead_letters"`
-	// Arguments holds the queue's arguments in effect, from its creator or from the settings. The keys are those of
-	// queues.settings, and auto_delete. It is never null.
+	// Arguments holds the queue's arguments in effect, from its creator, the settings or an operator. The keys are
+	// those of queues.settings, and auto_delete. It is never null.
 	Arguments map[string]string `json:"arguments"`
 	// Warning is a short warning if the queue needs attention, and otherwise empty.
 	Warning string `json:"remark"`
@@ -73,6 +73,7 @@ type QueueDetail struct {
 	Queue
 	IsSessionQueue    bool              `json:"session_queue"`
 	Dispatch          QueueDispatch     `json:"dispatch"`
+	Settings          []QueueSetting    `json:"settings"` // Never null.
 	Subscribers       []QueueSubscriber `json:"readers"`
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
 	// Backlog is the length of the queue over the last hour, oldest first. The last sample is the current length.

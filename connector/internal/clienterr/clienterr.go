@@ -26,6 +26,9 @@ import (
 // reasonInternal is the metrics label of internal errors. The client cannot fix them and must not see their details.
 const reasonInternal = "internal"
 
+// The texts with which internal errors begin.
+const internalErrorText, natsRejectionText = "internal error", "NATS rejected the operation"
+
 // AllReasons lists the values of the "reason" label in the metric that counts ERROR frames.
 var AllReasons = []string{
 	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked",
@@ -253,11 +256,25 @@ func From(err error) *Error {
 	if stream.IsUnavailable(err) {
 		return errNATSUnavailable
 	}
-	e := &Error{Text: "internal error", reason: reasonInternal}
+	e := &Error{Text: internalErrorText, reason: reasonInternal}
 	if code := stream.ErrorCode(err); code != 0 {
-		e.Text = fmt.Sprintf("NATS rejected the operation%s (JetStream error %d)", jetStreamErrorDetails[code], code)
+		e.Text = fmt.Sprintf("%s%s (JetStream error %d)", natsRejectionText, jetStreamErrorDetails[code], code)
 	}
 	return e
+}
+
+// ReasonOfText returns the Reason of the error that From converts to text, for a client that has only the ERROR frame.
+// It returns "request" for all errors that describe an invalid frame.
+func ReasonOfText(text string) string {
+	for _, entry := range clientErrorsByCause {
+		if entry.clientErr.Text == text {
+			return Reason(entry.clientErr)
+		}
+	}
+	if text == internalErrorText || strings.HasPrefix(text, natsRejectionText) {
+		return reasonInternal
+	}
+	return Reason(&Error{})
 }
 
 // fromLimitError returns an Error that describes the exceeded frame limit and names its setting.

@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/bridge/queueedit"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -38,6 +39,8 @@ const (
 	presenceRequestName    = "presence"    // returns the names of the connected users
 	refusalsRequestName    = "refusals"    // returns a list of admin.Refusal
 	compatRequestName      = "compat"      // returns a list of admin.CompatibilityWarning
+
+	queueChangedRequestName = "queue-changed" // takes queueedit.Result.Notice, returns whether it was valid
 )
 
 // ErrNotStarted means that the server has not been started yet.
@@ -59,6 +62,9 @@ type Node interface {
 	Describe() admin.Overview
 	// Drain closes all client connections and rejects new ones. It returns the number of connections closed.
 	Drain(ctx context.Context) (int, error)
+	// Publish sends a message without checking permissions, and waits for its confirmation. If the message is
+	// invalid or rejected, the error wraps a *clienterr.Error.
+	Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error
 	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
 		handleMessage func(hooks.Message)) (admin.TailSubscription, error)
@@ -90,6 +96,7 @@ type Operator struct {
 	redoLog      *redo.Log
 	nodeGroup    *nodes.Group
 	queueMonitor *monitor.Monitor
+	queueEditor  *queueedit.Editor
 
 	history        statsHistory
 	backlog        backlogHistory
@@ -106,6 +113,7 @@ func New(cfg Config) *Operator { return &Operator{cfg: cfg, createdAt: time.Now(
 // Attach connects the operator to NATS. The server calls it once, while it starts.
 func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, group *nodes.Group) (err error) {
 	o.broker, o.bridge, o.redoLog, o.nodeGroup = b, br, r, group
+	o.queueEditor = queueedit.New(br, b)
 	o.queueMonitor, err = o.newMonitor()
 	return err
 }
@@ -143,6 +151,8 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.List()) },
 		compatRequestName:   func([]byte) []byte { return encodeJSON(o.localCompatibilityWarnings()) },
 		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
+
+		queueChangedRequestName: func(notice []byte) []byte { return encodeJSON(o.queueEditor.Load(notice) == nil) },
 	}
 }
 

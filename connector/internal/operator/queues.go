@@ -251,6 +251,9 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	}
 	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
 	detail.Backlog = append(o.backlog.ofQueue(route.Channel), admin.BacklogSample{At: time.Now().UTC(), MessageCount: detail.MessageCount})
+	if detail.Settings, err = o.readSettings(route); err != nil {
+		return admin.QueueDetail{}, err
+	}
 	// A dispatcher does not learn that messages were purged or have expired while they are set aside.
 	detail.Dispatch.SetAside = min(detail.Dispatch.SetAside, max(int(detail.Waiting)-detail.Dispatch.InWindow, 0))
 	detail.Subscribers, detail.UnresponsiveNodes, err = o.listSubscribers(ctx, route.Channel)

@@ -46,6 +46,7 @@ func (o *Operator) describeSessionQueue(ctx context.Context, route router.Route)
 			Arguments: map[string]string{"max_length": strconv.Itoa(settings.SessionMaxLength), "overflow": settings.SessionOverflow},
 		},
 		IsSessionQueue: true,
+		Settings:       describeSessionQueueSettings(settings),
 		Dispatch:       admin.QueueDispatch{Mode: admin.ModePlain},
 	}
 	if !q.OldestMessageAt.IsZero() {

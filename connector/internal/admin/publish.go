@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+)
+
+// Publisher sends messages on behalf of an operator. Errors are as for Server.
+type Publisher interface {
+	// Publish sends a message like a SEND frame, and returns when a client would receive the RECEIPT.
+	Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error
+	// MaxBodyBytes returns the size limit of a message's body.
+	MaxBodyBytes() int64
+}
+
+// publishResult describes a message that was published.
+type publishResult struct {
+	Destination string `json:"destination"`
+	BodyBytes   int    `json:"bytes"`
+}
+
+func handlePublish(s Publisher) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (publishResult, error) {
+		// The JSON form is larger than the message, because it has the headers, and escapes or encodes the body.
+		const maxOtherBytes = 1 << 20
+		var m Message
+		if err := decodeRequest(r, 2*s.MaxBodyBytes()+maxOtherBytes, &m); err != nil {
+			return publishResult{}, err
+		}
+		body := m.BinaryBody
+		switch {
+		case m.Destination == "":
+			return publishResult{}, &StatusError{http.StatusBadRequest, "the field destination is required"}
+		case m.Body != nil && body != nil:
+			return publishResult{}, &StatusError{http.StatusBadRequest, "set either body or body_base64, not both"}
+		case m.Body != nil:
+			body = []byte(*m.Body)
+		}
+		return publishResult{m.Destination, len(body)}, s.Publish(ctx, m.Destination, m.Headers, body)
+	})
+}

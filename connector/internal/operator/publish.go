@@ -1,0 +1,67 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router"
+)
+
+// MaxBodyBytes implements admin.Publisher.
+func (o *Operator) MaxBodyBytes() int64 { return int64(o.cfg.Env.Limits.Body) }
+
+// Publish implements admin.Publisher. The message takes the path of the host application's messages, so neither the
+// policy nor the hooks apply.
+func (o *Operator) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
+	if !o.cfg.Node.IsStarted() {
+		return ErrNotStarted
+	}
+	// The name of an admin token is not a user name, even if a user has the same name.
+	if _, hasUserID := headers["user-id"]; hasUserID && o.cfg.Env.VerifyUserID {
+		return badRequestError("header user-id cannot be set, because an operator is not a logged-in user (see headers.verify_user_id)")
+	}
+	if err := o.checkPublishDestination(destination); err != nil {
+		return err
+	}
+	err := o.cfg.Node.Publish(ctx, destination, headers, body)
+	var clientErr *clienterr.Error
+	if errors.As(err, &clientErr) {
+		if status := statusOfReason(clienterr.ReasonOfText(clientErr.Text)); status != http.StatusServiceUnavailable {
+			return &admin.StatusError{Status: status, Text: clientErr.Text}
+		}
+	}
+	o.cfg.Env.Logs.Audit.Info("message.published", "by", admin.CallerName(ctx), "destination", clienterr.Printable(destination),
+		"bytes", len(body), "confirmed", err == nil)
+	if err != nil {
+		return fmt.Errorf("the message was not confirmed, but may have been published: %w", err)
+	}
+	return nil
+}
+
+// checkPublishDestination rejects the destinations that belong to a connection or a user, or that expect a reply. The
+// SEND path makes all other checks.
+func (o *Operator) checkPublishDestination(destination string) error {
+	for part := range strings.SplitSeq(destination, ",") {
+		route, err := o.cfg.Env.Exchanges.ParseDestination(o.cfg.Env.Router, part, router.Send)
+		if err == nil && route.Pattern != router.Queues && route.Pattern != router.Events && route.Pattern != router.Store {
+			return badRequestError("cannot publish to %q: the destination must be a queue, a topic, a stored topic or an exchange", part)
+		}
+	}
+	return nil
+}
+
+// statusOfReason returns the HTTP status for an element of clienterr.AllReasons.
+func statusOfReason(reason string) int {
+	switch reason {
+	case "queue_full", "queue_limit":
+		return http.StatusConflict
+	case "store", "stream_gone", "publish_timeout", "nats_unavailable", "internal":
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusBadRequest
+}

@@ -1,0 +1,116 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router"
+)
+
+// CreateQueue implements admin.QueueEditor.
+func (o *Operator) CreateQueue(ctx context.Context, name string, values admin.QueueSettingValues) (admin.QueueChange, error) {
+	route, err := o.resolveEditableQueue(name)
+	if err != nil {
+		return admin.QueueChange{}, err
+	}
+	patch, err := parseQueueSettings(values, o.cfg.Env.Limits.Body)
+	if err != nil {
+		return admin.QueueChange{}, err
+	}
+	var overrides queueargs.Overrides
+	patch(&overrides)
+	overrides.Expires = cmp.Or(overrides.Expires, queueargs.None) // An operator's queue stays until it is deleted.
+	result, err := o.queueEditor.Create(route, overrides)
+	if refusal := mapEditError(name, err); refusal != nil {
+		return admin.QueueChange{}, refusal
+	}
+	o.cfg.Env.Logs.Audit.Info("queue.created", "by", admin.CallerName(ctx), "queue", route.Channel,
+		"settings", formatValues(values), "confirmed", err == nil)
+	if err != nil {
+		return admin.QueueChange{}, fmt.Errorf("the request was not confirmed, but the queue may have been created: %w", err)
+	}
+	return o.announceQueue(ctx, route, result), nil
+}
+
+// ChangeQueue implements admin.QueueEditor.
+func (o *Operator) ChangeQueue(ctx context.Context, name string, values admin.QueueSettingValues, allowDrop bool) (admin.QueueChange, error) {
+	route, err := o.resolveEditableQueue(name)
+	if err != nil {
+		return admin.QueueChange{}, err
+	}
+	if len(values) == 0 {
+		return admin.QueueChange{}, badRequestError("the request names no setting to change")
+	}
+	patch, err := parseQueueSettings(values, o.cfg.Env.Limits.Body)
+	if err != nil {
+		return admin.QueueChange{}, err
+	}
+	result, err := o.queueEditor.Change(ctx, route, patch, allowDrop)
+	if refusal := mapEditError(name, err); refusal != nil {
+		return admin.QueueChange{}, refusal
+	}
+	o.cfg.Env.Logs.Audit.Info("queue.changed", "by", admin.CallerName(ctx), "queue", route.Channel,
+		"settings", formatValues(values), "drops_messages", result.DropsMessages, "confirmed", err == nil)
+	if err != nil {
+		return admin.QueueChange{}, fmt.Errorf("the change was not confirmed, but may have been made, so repeat it: %w", err)
+	}
+	return o.announceQueue(ctx, route, result), nil
+}
+
+// resolveEditableQueue is like resolveManagedQueue, but also rejects the queues that have no stream of their own.
+func (o *Operator) resolveEditableQueue(name string) (router.Route, error) {
+	route, err := o.resolveManagedQueue(name)
+	if err != nil {
+		return route, err
+	}
+	if route.IsSessionQueue {
+		return route, conflictError("%q is a session queue (see queues.sessions), which needs no creation and has the limits "+
+			"queues.session_max_length and queues.session_max_bytes", name)
+	}
+	if _, isVirtual := o.cfg.Env.Router.VirtualTopic(route); isVirtual {
+		return route, conflictError("%q is the queue of a virtual topic, which its first subscriber creates and which has the limits "+
+			"store.max_age and store.max_bytes", name)
+	}
+	return route, nil
+}
+
+// mapEditError returns the response for an error of a queueedit.Editor that has left the queue unchanged. It returns
+// nil for any other error.
+func mapEditError(name string, err error) error {
+	switch {
+	case errors.Is(err, queueedit.ErrNotFound):
+		return mapQueueError(name, monitor.ErrNoQueue)
+	case errors.Is(err, queueedit.ErrExists):
+		return conflictError("queue %q already exists", name)
+	case errors.Is(err, queueedit.ErrWouldDrop):
+		return &admin.StatusError{Status: http.StatusPreconditionRequired, Text: err.Error()}
+	case errors.Is(err, queueedit.ErrRefused):
+		return conflictError("%v", err)
+	case errors.Is(err, stream.ErrNoStorage):
+		return conflictError("NATS does not have enough storage to reserve max_bytes for queue %q", name)
+	case errors.Is(err, bridge.ErrQueueLimit), errors.Is(err, bridge.ErrStreamNameTaken):
+		return conflictError("%v", clienterr.From(err))
+	}
+	return nil
+}
+
+// announceQueue makes all nodes apply the values of a queue that was created or changed, and returns the response.
+func (o *Operator) announceQueue(ctx context.Context, route router.Route, result queueedit.Result) admin.QueueChange {
+	change := admin.QueueChange{Name: route.Channel, Settings: o.describeSettings(route, result.Queue), Notes: append([]string{}, result.Notes...)}
+	_, unresponsiveNodes, err := requestFromAllNodes[bool](context.WithoutCancel(ctx), o, queueChangedRequestName, result.Notice)
+	if err != nil {
+		change.Notes = append(change.Notes, "The other nodes could not be notified. They apply the settings within a minute.")
+	}
+	change.UnresponsiveNodes = append([]string{}, unresponsiveNodes...)
+	return change
+}

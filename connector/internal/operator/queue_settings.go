@@ -1,0 +1,148 @@
+package operator
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/router"
+)
+
+// The values of admin.QueueSetting.Source.
+const sourceDefault, sourceConfiguration, sourceCreator, sourceOperator = "default", "configuration", "creator", "operator"
+
+// boundQueueSettings lists the settings that also apply to a queue that is bound to an existing stream.
+var boundQueueSettings = []string{"max_priority", "exclusive", "prioritized", "ack_timeout", "max_deliveries", "dead_letter_queue"}
+
+// namedValue is a setting with its value as text.
+type namedValue struct{ name, text string }
+
+// readSettings returns the settings in effect for a queue that is not a session queue.
+func (o *Operator) readSettings(route router.Route) ([]admin.QueueSetting, error) {
+	if route.Binding != nil {
+		return o.describeSettings(route, queueedit.Queue{IsForeign: true}), nil
+	}
+	q, err := o.queueEditor.Get(route)
+	if err != nil {
+		return nil, cmp.Or(mapEditError(route.Channel, err), err)
+	}
+	return o.describeSettings(route, q), nil
+}
+
+// describeSettings returns the settings in effect for a queue that is not a session queue. It finds the source of each
+// by computing the values again without the operator's, then without the creator's, and then without the configuration.
+func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []admin.QueueSetting {
+	settings, cfg, defaultCfg := o.bridge.SettingsOfQueue(route.Channel), &o.cfg.Env.Queues, config.DefaultQueues()
+	defaultSettings := resolve.BridgeQueueSettings(&defaultCfg, nil, o.broker.IsExternal())(route.Channel)
+	overrides, created := q.Stored.Overrides, q.Stored
+	created.Overrides = queueargs.Overrides{}
+	// The stream can have the limits of an earlier configuration.
+	if overrides.MaxBytes == 0 {
+		settings.MaxBytes = q.MaxBytes
+	}
+	if settings.MaxAge > 0 && q.MaxAge == 0 {
+		created.MessageTTL = 0 // The bridge leaves the TTL to JetStream.
+	}
+	settings.MaxAge = q.MaxAge
+	if settings.Arguments(q.Stored).MaxLength == 0 {
+		settings.MaxLength = cmp.Or(settings.MaxLength, q.MaxLength)
+	}
+	withOverrides := created
+	withOverrides.Overrides = overrides
+	_, hasDeadLetters := o.bridge.QueueDeadLetterTarget(route.Channel, q.Stored)
+	list := func(cfg *config.Queues, settings queueargs.Settings, stored queueargs.Arguments) []namedValue {
+		return listValues(route.Channel, cfg, settings, stored, hasDeadLetters)
+	}
+	inherited, configured := list(cfg, settings, created), list(cfg, settings, queueargs.Arguments{})
+	defaults := list(&defaultCfg, defaultSettings, queueargs.Arguments{})
+	isOverridden := map[string]bool{
+		"max_length": overrides.MaxLength != 0, "max_length_bytes": overrides.MaxLengthBytes != 0, "overflow": overrides.Overflow != "",
+		"max_age": overrides.MessageTTL != 0, "max_bytes": overrides.MaxBytes != 0, "expires": overrides.Expires != 0,
+	}
+	var result []admin.QueueSetting
+	for i, v := range list(cfg, settings, withOverrides) {
+		s := admin.QueueSetting{Name: v.name, Value: v.text, Source: sourceDefault, InheritedValue: inherited[i].text}
+		s.IsChangeable = !q.IsForeign && slices.Contains(changeableSettings, v.name)
+		switch {
+		case isOverridden[v.name] || v != inherited[i]:
+			s.Source = sourceOperator
+		case v != configured[i]:
+			s.Source = sourceCreator
+		case v != defaults[i]:
+			s.Source = sourceConfiguration
+		}
+		if route.Binding == nil || slices.Contains(boundQueueSettings, v.name) {
+			result = append(result, s)
+		}
+	}
+	return result
+}
+
+// listValues returns the values that a queue has with the given configuration and stored arguments.
+func listValues(channel string, cfg *config.Queues, settings queueargs.Settings, stored queueargs.Arguments, hasDeadLetters bool) []namedValue {
+	a, entry := settings.Arguments(stored), resolve.QueueSettingFor(cfg, channel)
+	deadLetterQueue := noLimit
+	if hasDeadLetters {
+		deadLetterQueue = cmp.Or(a.DeadLetterQueue, cfg.DeadLetterQueue, router.DeadLetterPrefix+channel)
+	}
+	return []namedValue{
+		{"max_length", formatCount(a.MaxLength)},
+		{"max_length_bytes", formatBytes(a.MaxLengthBytes)},
+		{"overflow", cmp.Or(a.Overflow, queueargs.DropHead)},
+		{"max_age", formatDuration(a.MessageTTL)},
+		{"max_bytes", formatBytes(settings.StreamMaxBytes(stored.Overrides))},
+		{"expires", formatDuration(a.Expires)},
+		{"auto_delete", strconv.FormatBool(a.AutoDelete)},
+		{"max_priority", formatCount(int64(a.MaxPriority))},
+		{"exclusive", strconv.FormatBool(settings.IsExclusive)},
+		{"prioritized", strconv.FormatBool(settings.IsPrioritized)},
+		{"ack_timeout", formatDuration(entry.AckTimeout)},
+		{"max_deliveries", formatCount(int64(entry.MaxDeliveries))},
+		{"dead_letter_queue", deadLetterQueue},
+	}
+}
+
+// describeSessionQueueSettings returns the settings that each session queue has.
+func describeSessionQueueSettings(cfg *config.Queues) []admin.QueueSetting {
+	defaults := config.DefaultQueues()
+	describe := func(name, value, defaultValue string) admin.QueueSetting {
+		s := admin.QueueSetting{Name: name, Value: value, Source: sourceDefault, InheritedValue: value}
+		if value != defaultValue {
+			s.Source = sourceConfiguration
+		}
+		return s
+	}
+	return []admin.QueueSetting{
+		describe("max_length", strconv.Itoa(cfg.SessionMaxLength), strconv.Itoa(defaults.SessionMaxLength)),
+		describe("overflow", cfg.SessionOverflow, defaults.SessionOverflow),
+	}
+}
+
+func formatCount(n int64) string {
+	if n == 0 {
+		return noLimit
+	}
+	return strconv.FormatInt(n, 10)
+}
+
+func formatBytes(n int64) string {
+	if n == 0 {
+		return noLimit
+	}
+	return config.Size(n).String()
+}
+
+// formatDuration returns a duration without its trailing zero units, as in 1h30m.
+func formatDuration(d time.Duration) string {
+	if d == 0 {
+		return noLimit
+	}
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}

@@ -196,7 +196,10 @@ paths:
         message may still have been published.
       requestBody:
         required: true
-        content: {application/json: {schema: {allOf: [{$ref: "#/components/schemas/Message"}], required: [destination]}}}
+        content:
+          application/json:
+            schema: {allOf: [{$ref: "#/components/schemas/Message"}], required: [destination]}
+            example: {destination: /queue/orders, headers: {content-type: text/plain}, body: two teas}
       responses:
         "200":
           description: The message is stored or, for a topic that is not stored, NATS has received it

@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -166,7 +167,11 @@ func TestOpenAPI(t *testing.T) {
 			documentedRoutes = append(documentedRoutes, strings.ToUpper(method)+" "+path)
 			w := httptest.NewRecorder()
 			url := strings.NewReplacer("{name}", "orders.eu", "{id}", "c1", "/stomp/{name}", "/stomp/app.js").Replace(path)
-			handler.ServeHTTP(w, httptest.NewRequest(strings.ToUpper(method), url, nil))
+			example, err := json.Marshal(lookupSpecObject(t, spec, operation, "requestBody", "content", "application/json")["example"])
+			if err != nil {
+				t.Fatal(err)
+			}
+			handler.ServeHTTP(w, httptest.NewRequest(strings.ToUpper(method), url, bytes.NewReader(example)))
 			if w.Code != http.StatusOK {
 				t.Errorf("%s %s: got %d %s", method, path, w.Code, w.Body)
 				continue

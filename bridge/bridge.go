@@ -144,7 +144,7 @@ func New(cfg Config) *Bridge {
 	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
 	b.storedTopics, b.locker = newStoredTopics(b), clusterlock.New(cfg.Broker, b.Streams, cfg.Logger)
-	if cfg.Broker.IsExternal() {
+	if cfg.Broker.IsShared() {
 		b.shareGate.Lock = b.locker.Lock
 	}
 	b.bindings = &bindingResolver{b: b}
@@ -152,7 +152,7 @@ func New(cfg Config) *Bridge {
 }
 
 // Start subscribes to replies and starts the background tasks. With an embedded NATS server it also recovers the stored
-// queues and topics before it returns. With an external server, call InitExternal afterwards.
+// queues and topics before it returns. With an external server, call InitShared afterwards.
 func (b *Bridge) Start(ctx context.Context) error {
 	if err := b.RPC.Start(); err != nil {
 		return err
@@ -165,7 +165,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 		return err
 	}
 	var streams []*jetstream.StreamInfo
-	if !b.cfg.Broker.IsExternal() {
+	if !b.cfg.Broker.IsShared() {
 		var err error
 		if streams, err = b.listStreams(ctx, ""); err != nil {
 			return err
@@ -189,7 +189,7 @@ func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.Dispatch.Stop()
 	b.Sessions.Stop(ctx)
 	var watermarks map[string]uint64
-	if !b.cfg.Broker.IsExternal() {
+	if !b.cfg.Broker.IsShared() {
 		watermarks = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()

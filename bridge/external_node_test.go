@@ -70,7 +70,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 		node.t.Fatal(err)
 	}
 	b.OnReconnect(func(r broker.Role) { node.Streams.NotifyReconnect(r == broker.ControlRole) })
-	for _, initStep := range []func(context.Context) error{b.ProbeJetStream, node.InitExternal} {
+	for _, initStep := range []func(context.Context) error{b.ProbeJetStream, node.InitShared} {
 		if err := initStep(node.t.Context()); err != nil {
 			node.t.Fatal(err)
 		}

@@ -147,7 +147,7 @@ func (qm *queueManager) lookupOrRegister(route router.Route, owner string) (*que
 		return q, nil
 	}
 	kind := queueKind(route.Channel, qm.b.cfg.Queues.Settings(route.Channel))
-	if qm.b.cfg.Broker.IsExternal() && qm.table.Share(kind, owner) > 0 {
+	if qm.b.cfg.Broker.IsShared() && qm.table.Share(kind, owner) > 0 {
 		// Another node may have created the queue. Using it then needs no room in the owner's share.
 		if s, err := qm.b.Streams.FindStream(QueueStream(route.Channel)); err == nil {
 			qm.registerDiscovered(s.CachedInfo())

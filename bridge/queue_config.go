@@ -73,7 +73,7 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 		Duplicates:         dedupWindow,
 		AllowMsgTTL:        true,
 		AllowAtomicPublish: true,
-		AllowBatchPublish:  !b.cfg.Broker.IsExternal(),
+		AllowBatchPublish:  !b.cfg.Broker.IsShared(),
 		AllowDirect:        true,
 	}
 }
@@ -140,7 +140,7 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 // storage.
 func (qm *queueManager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
 	c := baseConsumerConfig(stream.DurableName)
-	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.IsExternal()
+	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.IsShared()
 	if maxDeliveredSeq > 0 {
 		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(maxDeliveredSeq, 10)}
 	}

@@ -84,7 +84,7 @@ func (qm *queueManager) runExpiryLoop() {
 // nodes then know roughly when each queue was last used. tickNumber counts the rounds of runExpiryLoop; a queue with a
 // long expiry is announced only in some rounds.
 func (qm *queueManager) announceUsedQueues(tickNumber int) {
-	if !qm.b.cfg.Broker.IsExternal() {
+	if !qm.b.cfg.Broker.IsShared() {
 		return // With an embedded NATS server, no other node outlives a crash of this node, so no notices are needed.
 	}
 	for _, q := range qm.table.All() {

@@ -24,7 +24,7 @@ func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams
 	if err := qm.usageTracker.Start(); err != nil {
 		return err
 	}
-	if !qm.b.cfg.Broker.IsExternal() {
+	if !qm.b.cfg.Broker.IsShared() {
 		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
 		}
@@ -123,10 +123,10 @@ func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstr
 	return nil
 }
 
-// InitExternal discovers the queues on an external NATS server, without changing them, and creates the stream for
+// InitShared discovers the queues on an external NATS server, without changing them, and creates the stream for
 // stored topics. It may be called again after an error. With an embedded server it has no effect.
-func (b *Bridge) InitExternal(ctx context.Context) error {
-	if !b.cfg.Broker.IsExternal() {
+func (b *Bridge) InitShared(ctx context.Context) error {
+	if !b.cfg.Broker.IsShared() {
 		return nil
 	}
 	if err := b.queues.discoverQueues(ctx); err != nil {

@@ -147,7 +147,7 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 			t.b.Streams.StartGoroutine(t.refreshSubjectIndex)
 		}
 	})
-	if err != nil || t.b.cfg.Broker.IsExternal() {
+	if err != nil || t.b.cfg.Broker.IsShared() {
 		return err
 	}
 	if err := errors.Join(t.configuredTopicsStream.recoverStream(ctx), t.durableTopicsStream.recoverStream(ctx)); err != nil {

@@ -30,6 +30,8 @@ type Config struct {
 	Auth Auth `yaml:"auth"`
 	// NATS configures the embedded NATS server or the connection to an external one.
 	NATS NATS `yaml:"nats"`
+	// Cluster joins the embedded NATS servers of several nodes into a cluster.
+	Cluster Cluster `yaml:"cluster"`
 	// Authz configures the policy that gives clients their permissions.
 	Authz Authz `yaml:"authz"`
 	// Destinations configures how STOMP destinations map to NATS subjects.
@@ -125,7 +127,7 @@ func (c Config) Validate() error {
 	return validate.Check(validate.Input{
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
-		Headers: c.Headers, RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing,
+		Headers: c.Headers, RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing, Cluster: c.Cluster,
 		HasLoginHook: c.Hooks.Login != nil, HostAppExchanges: c.hasRouteFuncByExchange(),
 	})
 }
@@ -180,6 +182,10 @@ type (
 	Authz = config.Authz
 	// NATS is an alias of [config.NATS].
 	NATS = config.NATS
+	// Cluster is an alias of [config.Cluster].
+	Cluster = config.Cluster
+	// ClusterTLS is an alias of [config.ClusterTLS].
+	ClusterTLS = config.ClusterTLS
 	// NATSTLS is an alias of [config.NATSTLS].
 	NATSTLS = config.NATSTLS
 	// EmbeddedNATS is an alias of [config.EmbeddedNATS].

@@ -41,16 +41,19 @@ const (
 	timeReservedForExit = 500 * time.Millisecond
 )
 
-// natsMode returns "external" or "embedded".
+// natsMode returns "external", "cluster" or "embedded".
 func (s *Server) natsMode() string {
-	if s.broker.IsExternal() {
+	switch {
+	case s.broker.IsExternal():
 		return "external"
+	case s.broker.IsCluster():
+		return "cluster"
 	}
 	return "embedded"
 }
 
-// initNATS checks the capabilities of the NATS server and creates the declared queues. If that fails with an external
-// server, which may be down, initNATS returns nil and retries in the background until serverCtx is done. Clients are
+// initNATS checks the capabilities of the NATS server and creates the declared queues. If that fails in a cluster or
+// with an external server, initNATS returns nil and retries in the background until serverCtx is done. Clients are
 // rejected until an attempt succeeds. After that, natstomp's streams are checked until serverCtx is done.
 func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	var declaredQueues []router.Route
@@ -61,19 +64,14 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		}
 		declaredQueues = append(declaredQueues, route)
 	}
-	s.broker.OnReconnect(func(role broker.Role) {
-		s.updateMaxBodySize()
-		s.bridge.Streams.NotifyReconnect(role == broker.ControlRole)
-		if role == broker.ControlRole {
-			s.nodeGroup.Announce()
-		}
-	})
+	s.broker.OnReconnect(s.handleNATSReconnect)
+	s.wg.Go(func() { s.broker.WatchMajority(serverCtx, s.handleMajorityChange) })
 	s.updateMaxBodySize()
 	checker := storecheck.New(storecheck.Config{
 		Broker: s.broker, Bridge: s.bridge, Router: s.env.Router, Destinations: s.cfg.Destinations, Logger: s.log,
 	})
 	err := s.tryInitNATS(ctx, declaredQueues, checker)
-	if err != nil && !s.broker.IsExternal() {
+	if err != nil && !s.broker.IsShared() {
 		return err
 	}
 	s.wg.Go(func() {
@@ -91,6 +89,28 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	return nil
 }
 
+// handleNATSReconnect resumes the work that was waiting for a connection to NATS.
+func (s *Server) handleNATSReconnect(role broker.Role) {
+	s.updateMaxBodySize()
+	s.bridge.Streams.NotifyReconnect(role == broker.ControlRole)
+	if role == broker.ControlRole {
+		s.nodeGroup.Announce()
+	}
+}
+
+// handleMajorityChange is called with an error when this node loses contact with the majority of its cluster, and with
+// nil when it gains contact. A node without a majority closes its client connections, so that the clients fail over.
+// Otherwise its consumers would wait forever, and its topics would be cut off from the other nodes.
+func (s *Server) handleMajorityChange(err error) {
+	if err == nil {
+		s.log.Info("in contact with a majority of the cluster", "node", s.broker.NodeName())
+		s.handleNATSReconnect(broker.ControlRole)
+		return
+	}
+	s.log.Error("lost contact with the majority of the cluster; closing client connections", "err", err)
+	s.sessions.FailClients(err)
+}
+
 // tryInitNATS is a single attempt of initNATS. On success it sets s.natsInitialized.
 func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route, checker *storecheck.Checker) error {
 	ctx, cancel := context.WithTimeout(ctx, natsInitTimeout)
@@ -99,7 +119,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 		return err
 	}
 	s.updateMaxBodySize()
-	if err := s.bridge.InitExternal(ctx); err != nil {
+	if err := s.bridge.InitShared(ctx); err != nil {
 		return err
 	}
 	if err := checker.CheckOverlaps(ctx); err != nil {
@@ -114,11 +134,11 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 	return nil
 }
 
-// startNATSAbortTimer starts the timer that limits how long Shutdown waits for an external NATS server. When the timer
+// startNATSAbortTimer starts the timer that limits how long Shutdown waits for a cluster or external NATS. When the timer
 // fires, all operations that still wait for NATS are aborted. The timer fires immediately if NATS is known to be
-// unavailable. With an embedded server the timer has no effect. The caller must stop the timer.
+// unavailable. On a single node the timer has no effect. The caller must stop the timer.
 func (s *Server) startNATSAbortTimer() *time.Timer {
-	if !s.broker.IsExternal() {
+	if !s.broker.IsShared() {
 		return time.NewTimer(0)
 	}
 	delay := natsShutdownWaitTimeout
@@ -187,6 +207,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	b, err := broker.Start(ctx, s.cfg.NATS, broker.Options{
 		Logger:     s.log,
 		MaxPayload: int(s.cfg.Limits.Body) + embeddedNATSHeaderBytes,
+		Cluster:    s.cfg.Cluster,
 	})
 	if err != nil {
 		return err
@@ -196,7 +217,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	if err != nil {
 		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
-	s.nodeGroup = nodes.New(b.ControlConn, s.log, s.adminService.NodeHandlers())
+	s.nodeGroup = nodes.New(b.ControlConn, b.NodeName(), s.log, s.adminService.NodeHandlers())
 	s.bridge = bridge.New(bridge.Config{
 		NodeName:        s.nodeGroup.Name(),
 		Broker:          b,

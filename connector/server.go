@@ -200,7 +200,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
 	defer s.startNATSAbortTimer().Stop()
 	s.sessions.HaltPulls()
-	if !s.broker.IsExternal() {
+	if !s.broker.IsShared() {
 		s.bridge.Streams.SetServerClosing()
 	}
 	stopAbortOnCancel := context.AfterFunc(ctx, s.bridge.Streams.AbortPendingOperations)

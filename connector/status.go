@@ -26,7 +26,7 @@ type ListenerStatus struct {
 
 // NATSStatus describes the NATS server that a [Server] uses.
 type NATSStatus struct {
-	// Mode is "embedded" or "external".
+	// Mode is "embedded" for a single node, "cluster" for a node of an embedded cluster, or "external".
 	Mode string
 	// ServerVersion is the version of the NATS server, for example "2.15.3". It is empty while disconnected.
 	ServerVersion string
@@ -35,8 +35,8 @@ type NATSStatus struct {
 	ServerName, Cluster string
 	// Address lists the URLs of an external NATS server, without credentials. It is empty for an embedded server.
 	Address string
-	// Replicas is the number of replicas for new streams on an external NATS server. It is 0 while the number is
-	// unknown, and for an embedded server.
+	// Replicas is the number of replicas for new streams in a cluster or on an external NATS server. It is 0
+	// while the number is unknown, and for a single node.
 	Replicas int
 	// ClientAddress is the address at which native NATS clients can connect to the embedded server. It is empty if that
 	// port is disabled.

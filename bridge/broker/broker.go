@@ -22,12 +22,14 @@ import (
 // ErrNotReady is returned while NATS cannot be used.
 var ErrNotReady = errors.New("NATS is not available")
 
-// Options holds the settings of a Broker that do not come from the configuration file.
+// Options holds the settings of a Broker that are not in the nats section of the configuration.
 type Options struct {
 	// Logger receives warnings and errors of the server and of the connections. Required.
 	Logger *slog.Logger
 	// MaxPayload is the maximum size of a message in bytes, including headers. Required.
 	MaxPayload int
+	// Cluster makes the embedded server part of a cluster, if it is enabled.
+	Cluster config.Cluster
 
 	// serverVersion replaces server.VERSION in tests.
 	serverVersion string
@@ -44,6 +46,8 @@ type Broker struct {
 	WildcardConn *Conn
 	// JS is the JetStream API on ControlConn.
 	JS jetstream.JetStream
+	// SystemConn is connected to the system account, which manages the cluster. It is nil unless IsCluster is true.
+	SystemConn *nats.Conn
 
 	cfg             Config
 	log             *slog.Logger
@@ -57,12 +61,12 @@ type Broker struct {
 	watermarksMu    sync.Mutex
 	watermarks      DeliveryWatermarks // guarded by watermarksMu once Start has returned
 	recordedStreams []string           // guarded by watermarksMu; the names passed to RecordStream
-	loginOption     nats.Option        // nil if the embedded server requires no login
+	cluster         *embeddedCluster   // nil unless the embedded server is part of a cluster
+	replicaCount    atomic.Int32       // the replica count for new streams; 0 until ProbeJetStream has succeeded
 
 	// These fields are only set for an external NATS server.
-	external     *externalNATS
-	connGroup    *connGroup
-	replicaCount atomic.Int32 // the replica count for new streams; 0 until ProbeJetStream has succeeded
+	external  *externalNATS
+	connGroup *connGroup
 }
 
 // Start starts the embedded server and connects to it, or creates the connections to an external NATS server. It fails
@@ -81,9 +85,12 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		}
 		return b, nil
 	}
-	err := b.startEmbedded(ctx, o)
+	opts, err := b.prepareEmbedded(o)
 	if err == nil {
-		err = b.connectEmbedded()
+		err = b.startEmbedded(ctx, opts, o)
+	}
+	if err == nil {
+		err = b.connectEmbedded(opts)
 	}
 	if err != nil {
 		// A broker that failed to start has stored no data, so a shutdown error can be ignored.
@@ -113,17 +120,14 @@ func (b *Broker) ConnsByRole() map[string]*Conn {
 // time, which lowers throughput.
 const writeBufferSize = 256 << 10
 
-func (b *Broker) connectEmbedded() error {
+func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	// Reusing a reply subject for the next request is faster, but a second PubAck for the old request would then
 	// complete the new request. A NATS config file can cause a second PubAck, by adding a leaf node or an account that
-	// has a stream of the same name. Reuse is therefore enabled only if there is no config file.
-	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == ""
+	// has a stream of the same name. So can a change of leader in a cluster.
+	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == "" && !b.IsCluster()
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
-		if b.loginOption != nil {
-			opts = append(opts, b.loginOption)
-		}
-		nc, err := nats.Connect("", opts...)
+		nc, err := nats.Connect("", append(opts, loginOption(serverOpts, internalUser))...)
 		if err == nil {
 			err = c.start(nc)
 		}
@@ -137,7 +141,10 @@ func (b *Broker) connectEmbedded() error {
 			b.syncer.ForgetStream(stream)
 		}
 	})
-	return err
+	if err != nil || !b.IsCluster() {
+		return err
+	}
+	return b.connectSystem(loginOption(serverOpts, systemUser))
 }
 
 // commonOptions returns the options that apply to every connection. The reconnect buffer of nats.go is disabled, so
@@ -181,13 +188,14 @@ func (b *Broker) CheckReady() error {
 	if err := b.checkConnected(); err != nil {
 		return err
 	}
-	if b.IsExternal() && b.Replicas() == 0 {
+	if b.IsShared() && b.Replicas() == 0 {
 		return fmt.Errorf("%w: waiting for JetStream", ErrNotReady)
 	}
 	return nil
 }
 
-// checkConnected returns nil if all connections are up, and an error that wraps ErrNotReady otherwise.
+// checkConnected returns nil if all connections are up, and a cluster node reaches the majority of the nodes.
+// Otherwise it returns an error that wraps ErrNotReady.
 func (b *Broker) checkConnected() error {
 	for _, nc := range b.conns() {
 		if nc.IsConnected() {
@@ -202,24 +210,26 @@ func (b *Broker) checkConnected() error {
 		}
 		return fmt.Errorf("%w: %s is %s", ErrNotReady, nc.Opts.Name, nc.Status())
 	}
-	return nil
+	return b.checkMajority()
 }
 
 // IsExternal reports whether the broker uses an external NATS server instead of the embedded server.
 func (b *Broker) IsExternal() bool { return b.external != nil }
 
 // Durability returns how safely a confirmed message is stored, for example "fsync". The value is announced to clients
-// in the CONNECTED frame. For an external server it may be empty until ProbeJetStream has succeeded.
+// in the CONNECTED frame. In a cluster and for an external server it may be empty until ProbeJetStream has succeeded.
 func (b *Broker) Durability() string {
 	switch {
-	case b.isStoreInRAM:
+	case b.isStoreInRAM && !b.IsCluster():
 		return config.DurabilityMemory
-	case !b.IsExternal():
+	case !b.IsShared():
 		return b.cfg.Embedded.Durability
 	case b.cfg.Durability != "":
 		return b.cfg.Durability
 	case b.Replicas() == 0:
 		return ""
+	case b.IsCluster() && b.cluster.cfg.SyncAlways && !b.isStoreInRAM:
+		return config.DurabilityFsync + ";r=" + strconv.Itoa(b.Replicas())
 	}
 	return "nats;r=" + strconv.Itoa(b.Replicas())
 }
@@ -276,8 +286,14 @@ func (b *Broker) StoreDir() string { return b.storeDir }
 // process exits, and the stop is recorded as unclean.
 func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
 	serverStopped, syncErr := b.shutdown(timeout)
-	if b.IsExternal() {
+	switch {
+	case b.IsExternal():
 		return nil
+	case b.IsCluster() && !serverStopped:
+		b.log.Warn("timed out waiting for the embedded NATS server to stop")
+		return nil
+	case b.IsCluster():
+		return b.storeDirLock.release()
 	}
 	b.watermarksMu.Lock()
 	watermarks.MaxDeliveredSeqByStream = withStreams(watermarks.MaxDeliveredSeqByStream, b.recordedStreams)
@@ -298,13 +314,18 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 // shutdown closes the connections and stops the embedded server. It reports whether the server stopped within the
 // timeout. An error means that the store may not be completely on disk.
 func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr error) {
+	deadline := time.Now().Add(timeout)
+	waitForHandover := b.handOverLeadership()
 	for _, c := range b.conns() {
 		c.Close()
 	}
+	b.SystemConn.Close()
 	if b.srv == nil {
 		return true, nil
 	}
-	serverStopped = b.stopServer(timeout)
+	if serverStopped = b.stopServer(time.Until(deadline)); serverStopped {
+		waitForHandover()
+	}
 	if b.syncer != nil {
 		syncErr = b.syncer.Stop()
 	}

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
 	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -19,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
@@ -33,41 +32,57 @@ const unlimitedStorageBytes = int64(1) << 62
 // maxServerPendingBytes is how much the server buffers for one connection before it closes that connection.
 const maxServerPendingBytes = 1 << 30
 
-func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
-	cfg := b.cfg.Embedded
-	dir, err := absoluteStoreDir(cfg.StoreDir)
+// prepareEmbedded locks and inspects the store directory, and returns the options of the embedded server.
+func (b *Broker) prepareEmbedded(o Options) (*server.Options, error) {
+	dir, err := absoluteStoreDir(b.cfg.Embedded.StoreDir)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	b.storeDir = dir
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return fmt.Errorf("nats.embedded.store_dir: %w", err)
+		return nil, fmt.Errorf("nats.embedded.store_dir: %w", err)
 	}
 	if b.storeDirLock, err = lockDir(dir); err != nil {
-		return err
+		return nil, err
+	}
+	nodeName, err := nodestore.Name(dir, o.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	if o.Cluster.Enabled() {
+		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
 	}
 	if b.watermarks, err = readWatermarks(dir); err != nil {
-		return err
+		return nil, err
 	}
 	if err := b.inspectStore(); err != nil {
-		return err
+		return nil, err
 	}
-	opts, err := embeddedOptions(cfg, dir, o.MaxPayload)
-	if err != nil {
-		return err
+	opts, err := embeddedOptions(b.cfg.Embedded, dir, o.MaxPayload)
+	if err != nil || !b.IsCluster() {
+		return opts, err
 	}
-	useSyncer := configureSync(opts, cfg.Durability, o)
-	b.loginOption = internalLoginOption(opts)
+	return opts, addClusterOptions(opts, o.Cluster, nodeName)
+}
+
+func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {
+	// In a cluster, the server confirms a message when other nodes have written it. Only they can sync it.
+	useSyncer := !b.IsCluster() && configureSync(opts, b.cfg.Embedded.Durability, o)
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
 	logger := &serverLogAdapter{log: o.Logger}
 	b.srv.SetLoggerV2(logger, false, false, false)
+	if b.IsCluster() {
+		if err := b.srv.SetSystemAccount(server.DEFAULT_SYSTEM_ACCOUNT); err != nil {
+			return fmt.Errorf("embedded NATS server: %w", err)
+		}
+	}
 	b.srv.Start()
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err
 	}
-	if b.disk, err = newDiskMonitor(dir); err != nil || !useSyncer || b.isStoreInRAM {
+	if b.disk, err = newDiskMonitor(b.storeDir); err != nil || !useSyncer || b.isStoreInRAM {
 		return err
 	}
 	return b.startSyncer(logger)
@@ -109,8 +124,8 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 			return nil, fmt.Errorf("nats.embedded.config_file: %w", err)
 		}
 		if opts.Cluster.Port != 0 || opts.Cluster.Name != "" || len(opts.Routes) > 0 {
-			return nil, errors.New("nats.embedded.config_file: the embedded NATS server does not support clustering; " +
-				"run an external NATS cluster and list its servers in nats.url")
+			return nil, errors.New("nats.embedded.config_file: the file must not have a cluster block; " +
+				"use the settings cluster.listen and cluster.routes instead")
 		}
 	}
 	if opts.ServerName == "" {
@@ -138,23 +153,10 @@ func setListenAddress(opts *server.Options, listenAddress string) error {
 		opts.DontListen = true
 		return nil
 	}
-	host, portText, err := net.SplitHostPort(listenAddress)
-	if err != nil {
-		return fmt.Errorf("nats.embedded.listen %q: %w", listenAddress, err)
-	}
-	port, err := strconv.Atoi(portText)
-	if err != nil {
-		return fmt.Errorf("nats.embedded.listen %q: %w", listenAddress, err)
-	}
-	// If the client port is in use, nats-server only logs an error. Listening on the port briefly detects the conflict,
-	// so that it can be returned to the caller.
-	l, err := net.Listen("tcp", listenAddress)
+	host, port, err := splitFreeAddress(listenAddress)
 	if err != nil {
 		return fmt.Errorf("nats.embedded.listen: %w; to use a NATS server that already runs there, pass --nats-url nats://%s; "+
 			"to run without a NATS port, pass --nats-embedded-listen off", err, listenAddress)
-	}
-	if err := l.Close(); err != nil {
-		return err
 	}
 	if port == 0 {
 		// Port 0 asks for any free port, which nats-server spells RANDOM_PORT.
@@ -187,17 +189,15 @@ func addUsers(opts *server.Options, users []string) error {
 // internalUser is the user name of natstomp's own connections if the embedded server has users.
 const internalUser = "natstomp-internal"
 
-// internalLoginOption returns the credentials for natstomp's own connections, or nil if the server requires no login.
-func internalLoginOption(opts *server.Options) nats.Option {
+// loginOption returns the credentials of one of natstomp's own users. If the server has no users, it returns the
+// server's token, which may be empty.
+func loginOption(opts *server.Options, username string) nats.Option {
 	for _, u := range opts.Users {
-		if u.Username == internalUser {
+		if u.Username == username {
 			return nats.UserInfo(u.Username, u.Password)
 		}
 	}
-	if opts.Authorization != "" {
-		return nats.Token(opts.Authorization)
-	}
-	return nil
+	return nats.Token(opts.Authorization)
 }
 
 // serverLogAdapter forwards the embedded server's log to slog. Notices are logged at debug level, because natstomp

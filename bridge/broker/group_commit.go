@@ -29,7 +29,7 @@ func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jets
 // from the page cache. If a sync failed in the previous run, the cache may hold data that never reached the disk, and
 // the server must not read that data.
 func (b *Broker) inspectStore() error {
-	if !b.watermarks.WasCleanShutdown {
+	if !b.watermarks.WasCleanShutdown && !b.IsCluster() {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}

@@ -36,7 +36,9 @@ const (
 func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, reportHealth func(error)) {
 	interval, checkStore := diskCheckInterval, b.newEmbeddedStoreCheck()
 	if b.IsExternal() {
-		interval, checkStore = healthCheckInterval, func() error { return b.checkExternalStore(ctx, timeout) }
+		interval, checkStore = healthCheckInterval, func() error { return b.checkSharedStore(ctx, timeout) }
+	} else if b.IsCluster() {
+		checkStore = b.newClusterStoreCheck(ctx, timeout)
 	}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -85,6 +87,21 @@ func (b *Broker) newEmbeddedStoreCheck() func() error {
 	}
 }
 
+// newClusterStoreCheck returns a function that checks this node's disk and, less often, stores a probe message.
+func (b *Broker) newClusterStoreCheck(ctx context.Context, timeout time.Duration) func() error {
+	var probeErr error
+	var probedAt time.Time
+	return func() error {
+		if err := b.disk.checkFreeSpace(); err != nil {
+			return err
+		}
+		if probeErr != nil || time.Since(probedAt) >= healthCheckInterval {
+			probeErr, probedAt = b.checkSharedStore(ctx, timeout), time.Now()
+		}
+		return probeErr
+	}
+}
+
 // streamErrors returns the reasons why the running embedded server cannot store messages in some or all streams. After
 // a disk error, JetStream does not write to the affected stream until it is restarted.
 func (b *Broker) streamErrors() []string {
@@ -108,8 +125,8 @@ func (b *Broker) streamErrors() []string {
 	return descriptions
 }
 
-// checkExternalStore tries to store a probe message until it succeeds or the timeout expires.
-func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) error {
+// checkSharedStore tries to store a probe message until it succeeds or the timeout expires.
+func (b *Broker) checkSharedStore(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var lastErr error
@@ -126,9 +143,9 @@ func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) 
 	return fmt.Errorf("%w: test write to JetStream failed: %s", ErrStoreUnavailable, lastErr.Error())
 }
 
-// publishHealthProbe publishes a test message to the health stream. If the publish fails, it recreates the stream and
-// tries again. Recreating helps if the stream's only replica was on a lost server. It also helps if the stream keeps
-// rejecting messages because its disk was once full.
+// publishHealthProbe publishes a test message to the health stream, and creates the stream if that fails. On an external
+// server it deletes the old stream first. That helps if the stream's only replica was on a lost server, or if the
+// stream keeps rejecting messages because its disk was once full.
 func (b *Broker) publishHealthProbe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -141,19 +158,29 @@ func (b *Broker) publishHealthProbe(ctx context.Context) error {
 	if publishProbe() == nil {
 		return nil
 	}
-	if err := b.JS.DeleteStream(ctx, healthStreamName); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if b.IsExternal() {
+		if err := b.JS.DeleteStream(ctx, healthStreamName); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return err
+		}
+	}
+	if err := b.createHealthStream(ctx, b.Replicas()); err != nil {
 		return err
 	}
+	return publishProbe()
+}
+
+// createHealthStream creates the stream for probe messages, unless it exists.
+func (b *Broker) createHealthStream(ctx context.Context, replicas int) error {
 	_, err := b.JS.CreateStream(ctx, jetstream.StreamConfig{
 		Name:        healthStreamName,
 		Description: "natstomp storage health check",
 		Subjects:    []string{healthSubject},
 		MaxMsgs:     1,
 		MaxBytes:    1 << 10,
-		Replicas:    b.Replicas(),
+		Replicas:    replicas,
 	})
-	if err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-		return err
+	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		return nil
 	}
-	return publishProbe()
+	return err
 }

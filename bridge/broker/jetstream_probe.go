@@ -27,32 +27,40 @@ const (
 )
 
 // Replicas returns the replica count of the streams that natstomp creates. It is 0 until ProbeJetStream has succeeded,
-// and always 0 for the embedded server.
+// and always 0 for the embedded server of a single node.
 func (b *Broker) Replicas() int { return int(b.replicaCount.Load()) }
 
-// ProbeJetStream checks that JetStream is available to natstomp's user on the external NATS server, and chooses the
+// ProbeJetStream checks that JetStream is available in the cluster or on the external NATS server, and chooses the
 // replica count. natstomp cannot work until it has succeeded, so the caller must retry after an error. For the embedded
-// server it is a no-op.
+// server of a single node it is a no-op.
 func (b *Broker) ProbeJetStream(ctx context.Context) error {
-	if !b.IsExternal() || b.Replicas() > 0 {
+	if !b.IsShared() || b.Replicas() > 0 {
 		return nil
 	}
 	if err := b.checkConnected(); err != nil {
 		return err
 	}
+	probe := b.probeExternal
+	if b.IsCluster() {
+		probe = b.probeCluster
+	}
+	replicas, err := probe(ctx)
+	if err == nil {
+		b.replicaCount.Store(int32(replicas))
+	}
+	return err
+}
+
+// probeExternal checks that natstomp's user may use JetStream, and returns the replica count for new streams.
+func (b *Broker) probeExternal(ctx context.Context) (replicas int, err error) {
 	if _, err := b.JS.AccountInfo(ctx); err != nil {
-		return fmt.Errorf("%w: checking JetStream access for the NATS account: %s", ErrNotReady, err.Error())
+		return 0, fmt.Errorf("%w: checking JetStream access for the NATS account: %s", ErrNotReady, err.Error())
 	}
 	if v := b.ServerVersion(); isServerTooOld(v) {
 		b.log.Warn("NATS server version is too old; transactions on queues will fail",
 			"version", v, "needed", minServerVersion)
 	}
-	replicas, err := b.chooseReplicaCount(ctx)
-	if err != nil {
-		return err
-	}
-	b.replicaCount.Store(int32(replicas))
-	return nil
+	return b.chooseReplicaCount(ctx)
 }
 
 // chooseReplicaCount returns the value of nats.replicas. For "auto" it returns 3 if three replicas can be placed, and

@@ -30,9 +30,9 @@ type DeliveryWatermarks struct {
 }
 
 // LoadWatermarks returns the highest delivered sequence of each stream, as saved by the previous stop. It also marks
-// the store as not cleanly stopped until Stop is called. For an external NATS server the result is empty.
+// the store as not cleanly stopped until Stop is called. If IsShared is true, the result is empty.
 func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
-	if b.IsExternal() {
+	if b.IsShared() {
 		return DeliveryWatermarks{}, nil
 	}
 	m := b.watermarks
@@ -42,7 +42,7 @@ func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
 // DeleteWatermark removes a stream from the file of highest delivered sequences. Call it before deleting the stream.
 // The next start reports a stream as lost if it is listed in that file but does not exist.
 func (b *Broker) DeleteWatermark(stream string) error {
-	if b.IsExternal() {
+	if b.IsShared() {
 		return nil
 	}
 	b.watermarksMu.Lock()
@@ -59,9 +59,9 @@ func (b *Broker) DeleteWatermark(stream string) error {
 
 // RecordStream adds a stream to the file of highest delivered sequences, now and when the Broker stops, so that the
 // next start notices if the stream is missing. Use it for streams that natstomp never deletes. It is a no-op unless the
-// embedded server stores new streams in files.
+// embedded server of a single node stores new streams in files.
 func (b *Broker) RecordStream(stream string) error {
-	if b.storeDir == "" || b.Storage() != jetstream.FileStorage {
+	if b.IsShared() || b.Storage() != jetstream.FileStorage {
 		return nil
 	}
 	b.watermarksMu.Lock()
@@ -109,18 +109,7 @@ func writeWatermarks(dir string, m DeliveryWatermarks) error {
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(dir, watermarksFile)
-	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return fmt.Errorf("writing the delivery state file: %w", err)
-	}
-	_, err = f.Write(data)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		// Without the directory sync, a power cut could bring the old file back.
-		err = errors.Join(os.Rename(path+".new", path), fsync.SyncDir(dir))
-	}
-	if err != nil {
+	if err := fsync.WriteFile(filepath.Join(dir, watermarksFile), data); err != nil {
 		return fmt.Errorf("writing the delivery state file: %w", err)
 	}
 	return nil

@@ -89,7 +89,7 @@ func (l *Locker) Lock(ctx context.Context, key string) (unlock func(), err error
 func (l *Locker) openBucket(ctx context.Context, config jetstream.KeyValueConfig) (jetstream.KeyValue, error) {
 	kv, err := l.broker.JS.KeyValue(ctx, config.Bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
-		if config.Replicas = l.broker.Replicas(); !l.broker.IsExternal() {
+		if config.Replicas = l.broker.Replicas(); !l.broker.IsShared() {
 			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of the embedded server.
 		}
 		kv, err = l.broker.JS.CreateKeyValue(ctx, config)

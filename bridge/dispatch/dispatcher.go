@@ -212,7 +212,7 @@ func (d *dispatcher) stop() {
 func (d *dispatcher) mayServe() bool {
 	if !d.hasStartedServing {
 		d.node.mu.Lock()
-		memberCount, isShared := len(d.queue.members), d.node.cfg.Broker.IsExternal() || !d.queue.usedElsewhereAt.IsZero()
+		memberCount, isShared := len(d.queue.members), d.node.cfg.Broker.IsShared() || !d.queue.usedElsewhereAt.IsZero()
 		d.node.mu.Unlock()
 		age := d.now.Sub(d.startedAt)
 		d.hasStartedServing = age > maxStartDelay || len(d.consumers) >= memberCount && (!isShared || age > remoteStartDelay)

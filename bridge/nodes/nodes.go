@@ -77,21 +77,23 @@ type Response struct {
 	Data []byte
 }
 
-// New returns a Group. Call Start before using it. handlers maps request names, which must be valid subject tokens, to
-// their handlers.
-func New(conn *broker.Conn, log *slog.Logger, handlers map[string]Handler) *Group {
-	hostname, err := os.Hostname()
-	if err != nil {
-		hostname = "natstomp"
+// New returns a Group. Call Start before using it. name is the name of this node. If it is empty, the name is the host
+// name and four random characters. handlers maps request names, which must be valid subject tokens, to their handlers.
+func New(conn *broker.Conn, name string, log *slog.Logger, handlers map[string]Handler) *Group {
+	if name == "" {
+		hostname, err := os.Hostname()
+		if err != nil {
+			hostname = "natstomp"
+		}
+		name = hostname + "-" + strings.ToLower(rand.Text()[:4]) // The suffix distinguishes nodes on the same host.
 	}
-	name := hostname + "-" + strings.ToLower(rand.Text()[:4]) // The suffix distinguishes nodes on the same host.
 	return &Group{
 		conn: conn, log: log, nodeName: name, handlers: handlers, stop: make(chan struct{}),
 		responseTimeout: defaultResponseTimeout, missedHeartbeatsByNode: map[string]int{name: 0},
 	}
 }
 
-// Name returns the name of this node: the host name and four random characters that change at each start.
+// Name returns the name of this node. Only the nodes of a cluster keep their names across restarts.
 func (g *Group) Name() string { return g.nodeName }
 
 // Start starts handling requests and announces this node to the others. If NATS is unavailable, both take effect after

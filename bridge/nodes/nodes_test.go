@@ -28,7 +28,7 @@ func startNode(t *testing.T, srv *server.Server, handler nodes.Handler) (*nodes.
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	g := nodes.New(c, slog.New(slog.DiscardHandler), map[string]nodes.Handler{"echo": handler})
+	g := nodes.New(c, "", slog.New(slog.DiscardHandler), map[string]nodes.Handler{"echo": handler})
 	if err := g.Start(); err != nil {
 		t.Fatal(err)
 	}

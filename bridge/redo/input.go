@@ -197,7 +197,7 @@ func (l *Log) removeAckedMessages(ctx context.Context, streams streamCache, rec 
 // JetStream ignores acks for messages beyond that position until they have been delivered again. fetchUpToDelivery does
 // nothing if the consumer was created after recordCreatedAt.
 func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.DeliveryInfo, recordCreatedAt time.Time) (fetchedDeliveries []stream.Delivery, err error) {
-	if l.cfg.Broker.IsExternal() {
+	if l.cfg.Broker.IsShared() {
 		// An external server keeps running when this process crashes, so its consumers have not lost their position.
 		return nil, nil
 	}

@@ -198,7 +198,7 @@ func (l *Log) admitBatches(rec *redoRecord) (rs reservations, err error) {
 		if err := msgsize.CheckStreamLimit(cfg, p.batch.Messages); err != nil {
 			return rs, err
 		}
-		if cfg.AllowBatchPublish && !l.cfg.Broker.IsExternal() {
+		if cfg.AllowBatchPublish && !l.cfg.Broker.IsShared() {
 			rec.fastBatchStarts[p.streamName] = p.batch.Stream.LastKnownSequence()
 		}
 	}

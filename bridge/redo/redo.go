@@ -117,7 +117,7 @@ func New(cfg Config) *Log {
 // Start starts the background recovery. With the embedded server it first completes the transactions that the previous
 // process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
-	if !l.cfg.Broker.IsExternal() {
+	if !l.cfg.Broker.IsShared() {
 		if err := l.recoverOrphanRecords(ctx, startupScan); err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func (l *Log) Stop() {
 	// server, all deduplication markers are deleted. With an external server, the markers that another node may still
 	// need are kept.
 	markerDeletionDelay := multiNodeDedupMarkerRetention
-	if l.cfg.Broker.IsExternal() {
+	if l.cfg.Broker.IsShared() {
 		markerDeletionDelay = recordCleanupDelay
 	}
 	l.runDueCleanups(time.Now().Add(recordCleanupDelay)) // This deletes the redo records, and the next call their markers.
@@ -241,7 +241,7 @@ func (l *Log) CommitBatch(owner string, sends []bridge.Send, done func(error)) {
 	needsAtomicBatch := func(s bridge.Send) bool {
 		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""
 	}
-	if len(sends) > 1 && !l.cfg.Broker.IsExternal() && !slices.ContainsFunc(sends, needsAtomicBatch) {
+	if len(sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(sends, needsAtomicBatch) {
 		done(l.Commit(Transaction{Owner: owner, Sends: sends}))
 	} else if err := l.checkNoWaitingTransaction(sends); err != nil {
 		done(err)

@@ -74,7 +74,7 @@ func (r *responderProber) start() error {
 		}
 		r.subs = append(r.subs, sub)
 	}
-	if r.n.cfg.Broker.IsExternal() {
+	if r.n.cfg.Broker.IsShared() {
 		r.activate() // Other nodes may have wildcard subscriptions already.
 	}
 	ownSubscriptionCount := r.n.cfg.Broker.WildcardConn.NumSubscriptions()

@@ -109,7 +109,7 @@ func (n *Node) deliverFromStream(q *queue) {
 	cursor, newest := q.cursor, q.newest
 	requeued, isDue := q.nextRequeued()
 	// A replica may still have messages that were acked on another node just now.
-	needsLeader := n.cfg.Broker.IsExternal() && cursor < q.maybeDeliveredUpTo
+	needsLeader := n.cfg.Broker.IsShared() && cursor < q.maybeDeliveredUpTo
 	n.mu.Unlock()
 	var err error
 	switch {

@@ -124,7 +124,7 @@ func (n *Node) Start() (err error) {
 	n.copies = make(chan *nats.Msg, maxWaitingCopies)
 	n.cfg.Streams.StartGoroutine(n.receiveCopies)
 	n.cfg.Streams.StartGoroutine(n.runSweeps)
-	if n.cfg.Broker.IsExternal() {
+	if n.cfg.Broker.IsShared() {
 		n.cfg.Streams.StartGoroutine(n.runUsageNotices)
 		n.noticeSub, err = n.cfg.Broker.ControlConn.Subscribe(usageSubject, n.handleUsageNotice)
 	}

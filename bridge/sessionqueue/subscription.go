@@ -112,7 +112,7 @@ func (s *Subscription) start() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	q.newest, q.maybeDeliveredUpTo = max(q.newest, last.seq), n.lastSeqAtStart
-	if n.cfg.Broker.IsExternal() {
+	if n.cfg.Broker.IsShared() {
 		q.maybeDeliveredUpTo = last.seq
 	}
 	n.resumeDelivery(q)
@@ -131,7 +131,7 @@ func (s *Subscription) listenForCopies() error {
 	n.mu.Lock()
 	s.copySub = sub
 	n.mu.Unlock()
-	if n.cfg.Broker.IsExternal() {
+	if n.cfg.Broker.IsShared() {
 		// The claim ends a subscription that did not respond in time, or that began on another node at the same moment.
 		_ = conn.Publish(subject, []byte(n.id)) // If NATS is unavailable, the flush reports that.
 		n.sendUsageNotice([]byte(nameOf(s.queue.subject)))
@@ -144,7 +144,7 @@ func (s *Subscription) listenForCopies() error {
 
 // hasRemoteSubscriber asks the other nodes whether one of them has the queue's subscriber.
 func (n *Node) hasRemoteSubscriber(subject string) (hasSubscriber bool, err error) {
-	if !n.cfg.Broker.IsExternal() {
+	if !n.cfg.Broker.IsShared() {
 		return false, nil
 	}
 	err = n.cfg.Streams.Retry(func(context.Context) error {
@@ -209,7 +209,7 @@ func (s *Subscription) Stop(takeUnacked func() []stream.Delivery) {
 	n := s.node
 	s.Halt()
 	n.Requeue(takeUnacked(), nil)
-	needsHandover := n.cfg.Broker.IsExternal() && n.cfg.Broker.ControlConn.IsConnected()
+	needsHandover := n.cfg.Broker.IsShared() && n.cfg.Broker.ControlConn.IsConnected()
 	if needsHandover {
 		ctx, cancel := n.cfg.Streams.WithTimeout(handoverTimeout)
 		defer cancel()

@@ -106,7 +106,7 @@ func (c *Checker) listStreams(ctx context.Context) (broker.StreamList, error) {
 		return list, err
 	}
 	var otherNames []string
-	if c.cfg.Broker.IsExternal() {
+	if c.cfg.Broker.IsShared() {
 		otherNames = slices.Clone(bucketStreams)
 	}
 	for _, binding := range c.cfg.Destinations.Bindings {

@@ -129,7 +129,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	sortDeliveries(deliveries)
 	numSentWithoutConfirmation := len(deliveries) - 1
 	delay, timeout := c.requeueDelay(), c.cfg.PublishTimeout
-	if c.cfg.Broker.IsExternal() {
+	if c.cfg.Broker.IsShared() {
 		timeout = flushTimeout
 	}
 	if !c.cfg.Broker.ControlConn.IsConnected() {
@@ -214,7 +214,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 		return
 	}
 	reportResult := CallAfterNResults(len(deliveries), done)
-	isExternalServer := c.cfg.Broker.IsExternal()
+	isExternalServer := c.cfg.Broker.IsShared()
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
 		Conn:       c.cfg.Broker.ControlConn,

@@ -62,7 +62,7 @@ const (
 // retried with backoff while NATS is temporarily unavailable. Retry gives up with ErrTimeout after the publish timeout,
 // or with ErrStopped when the Client stops.
 func (c *Client) Retry(f func(context.Context) error) error {
-	if !c.cfg.Broker.IsExternal() {
+	if !c.cfg.Broker.IsShared() {
 		ctx, cancel := c.WithTimeout(APITimeout)
 		defer cancel()
 		return f(ctx)

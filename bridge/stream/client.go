@@ -101,7 +101,7 @@ func New(cfg Config) *Client {
 		cfg:                cfg,
 		log:                cfg.Logger,
 		stop:               make(chan struct{}),
-		backlogReadLimiter: readlimit.New(cfg.Broker.IsExternal()),
+		backlogReadLimiter: readlimit.New(cfg.Broker.IsShared()),
 		largePullSemaphore: make(chan struct{}, maxConcurrentLargePulls),
 	}
 	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())

@@ -27,9 +27,9 @@ func (b *publishBatch) dropDuplicates() {
 	case err == nil && len(unstoredMsgs) == 0: // An earlier attempt stored the batch, but the PubAck was lost.
 		b.finish(nil)
 		return
-	case (err == nil || c.cfg.Broker.IsExternal() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
+	case (err == nil || c.cfg.Broker.IsShared() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
 		err = ErrTimeout
-	case err != nil && c.cfg.Broker.IsExternal() && isRetryablePublishError(err):
+	case err != nil && c.cfg.Broker.IsShared() && isRetryablePublishError(err):
 		c.Sleep(resend.MinBackoff)
 		// The duplicates could not be identified because of a temporary error, so submit the whole batch again.
 		unstoredMsgs, err = b.msgs, nil

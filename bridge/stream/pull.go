@@ -135,7 +135,7 @@ func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit
 		maxOutstandingMessages = min(maxOutstandingMessages, consumer.maxPullMessages)
 	}
 	st, heartbeatPeriod, channelCapacity := consumer.Source, heartbeatInterval, maxOutstandingMessages
-	if st.client.cfg.Broker.IsExternal() {
+	if st.client.cfg.Broker.IsShared() {
 		// An external server can lose a pull request, which is then repeated with a new inbox. If the first request was
 		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
 		heartbeatPeriod, channelCapacity = externalHeartbeatInterval, 2*maxOutstandingMessages

@@ -113,7 +113,7 @@ func NewStream(c *Client, name string) *Stream {
 	st.sender = resend.Sender{
 		Scheduler:  c.scheduler,
 		Conn:       c.cfg.Broker.DataConn,
-		Idempotent: c.cfg.Broker.IsExternal(),
+		Idempotent: c.cfg.Broker.IsShared(),
 		OnStall:    st.verifyExistsAsync,
 	}
 	return st
@@ -240,7 +240,7 @@ func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 	}
 	connGeneration := st.client.cfg.Broker.ControlConn.ReconnectGeneration()
 	st.connGenerationWhenLastSeen.Store(connGeneration)
-	if st.client.cfg.Broker.IsExternal() {
+	if st.client.cfg.Broker.IsShared() {
 		st.Watermark.replicaCount.Store(int32(info.Config.Replicas))
 		if connGeneration == st.client.connGenerationAtStartup.Load() {
 			// This node has not reconnected since startup, so JetStream's delivery counts are trusted. Mark the

@@ -407,7 +407,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 // has started. With an external server the result is always false, because that server's clock may differ from this
 // node's.
 func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata) bool {
-	if s.client.cfg.Broker.IsExternal() {
+	if s.client.cfg.Broker.IsShared() {
 		return false
 	}
 	ttlEndMillis := meta.TTLEndMillis(m.Header)

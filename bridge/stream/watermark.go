@@ -59,7 +59,7 @@ func (c *Client) Watermarks() map[string]uint64 {
 // pull only while it is true. It is always true for the embedded server. It is also always true for replicated streams,
 // whose delivery counts survive the loss of a server.
 func (st *Stream) isWatermarkValid() bool {
-	return !st.client.cfg.Broker.IsExternal() || st.Watermark.replicaCount.Load() > 1 || st.Watermark.connGenerationAtUpdate.Load() == st.client.cfg.Broker.ControlConn.ReconnectGeneration()+connGenerationOffset
+	return !st.client.cfg.Broker.IsShared() || st.Watermark.replicaCount.Load() > 1 || st.Watermark.connGenerationAtUpdate.Load() == st.client.cfg.Broker.ControlConn.ReconnectGeneration()+connGenerationOffset
 }
 
 // invalidateWatermark records that the stream's server may have restarted and lost its delivery counts. Subscriptions

@@ -30,11 +30,14 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 		}
 	}
 	natsStatus := status.NATS
-	if natsStatus.Mode == "embedded" {
+	if natsStatus.Mode != "external" {
 		addLine("nats", "embedded nats-server "+natsStatus.ServerVersion+", data directory "+natsStatus.StoreDir)
 		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress))
 	} else {
 		addLine("nats", describeExternalNATS(natsStatus))
+	}
+	if cluster := config.Config.Cluster; cluster.Enabled() {
+		addLine("cluster", fmt.Sprintf("node %s of %d, listening on %s", natsStatus.ServerName, len(cluster.Routes), cluster.Listen))
 	}
 	if status.Durability != "" {
 		addLine("durability", describeDurability(status.Durability))
@@ -85,6 +88,8 @@ func describeDurability(level string) string {
 	receiptGuarantee := "stored by NATS"
 	if strings.HasPrefix(level, "nats;r=") {
 		receiptGuarantee = "stored by NATS with this number of replicas"
+	} else if strings.HasPrefix(level, "fsync;r=") {
+		receiptGuarantee = "synced to disk on a majority of this number of replicas"
 	}
 	switch level {
 	case "fsync":

@@ -215,6 +215,7 @@ var clientErrorsByCause = []struct {
 	}},
 	{rpc.ErrInvalidReplyAddress, &Error{Text: "destination is not a valid reply destination; send replies to the reply-to header of a MESSAGE"}},
 	{exchange.ErrNoMatchingBinding, &Error{Text: "no destination is bound to the routing key"}},
+	{broker.ErrNoMajority, &Error{Text: "this node cannot reach a majority of the cluster, try another node", reason: "nats_unavailable"}},
 	{broker.ErrNotReady, errNATSUnavailable},
 }
 

@@ -34,6 +34,16 @@ func (r *Registry) Drain(ctx context.Context) (int, error) {
 	return len(clients), nil
 }
 
+// FailClients closes the connections of all clients with the ERROR for err, and does not wait for them to end.
+// Connections of the host application stay open.
+func (r *Registry) FailClients(err error) {
+	for _, c := range r.Conns() {
+		if c.Transport() != traffic.InProcess {
+			c.Fail(err)
+		}
+	}
+}
+
 // haltPullsOf stops the subscriptions of conns from fetching messages and waits until no message is in flight.
 func haltPullsOf(conns []*session.Conn) {
 	var pulls []backend.Pull

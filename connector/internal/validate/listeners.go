@@ -79,8 +79,8 @@ func isHostName(s string) bool {
 	return strings.Trim(s, hostNameChars) == ""
 }
 
-// checkListeners checks the listeners section. It also checks the client port of the embedded NATS server, which must
-// not conflict with a listener.
+// checkListeners checks the listeners section. It also checks the cluster and the client port of the embedded NATS
+// server, whose ports must not conflict with a listener.
 func (v *validator) checkListeners(c Input) {
 	l := c.Listeners
 	listeners := []struct {
@@ -115,6 +115,9 @@ func (v *validator) checkListeners(c Input) {
 		endpoints = append(endpoints, e)
 	}
 	if e, ok := v.checkEmbeddedListen(c); ok {
+		endpoints = append(endpoints, e)
+	}
+	if e, ok := v.checkCluster(c); ok {
 		endpoints = append(endpoints, e)
 	}
 	for i, e := range endpoints {

@@ -22,6 +22,7 @@ type Input struct {
 	Listeners     config.Listeners
 	Auth          config.Auth
 	NATS          config.NATS
+	Cluster       config.Cluster
 	Authz         config.Authz
 	Destinations  config.Destinations
 	Headers       config.Headers

@@ -1,0 +1,151 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// ErrNoMajority means that this node is in contact with too few of the cluster's nodes to store or deliver messages.
+// It wraps ErrNotReady.
+var ErrNoMajority = fmt.Errorf("%w: waiting for a majority of the cluster", ErrNotReady)
+
+const (
+	// defaultClusterReplicas is the replica count of a cluster's streams for `nats.replicas: auto`.
+	defaultClusterReplicas = 3
+	// majorityCheckInterval is how often WatchMajority counts the reachable nodes.
+	majorityCheckInterval = 250 * time.Millisecond
+	// clusterProbeTimeout limits one attempt of probeCluster. JetStream does not respond while it elects a leader.
+	clusterProbeTimeout = time.Second
+	// handoverTimeout limits how long a stopping node waits for the other nodes to take over.
+	handoverTimeout = 2 * time.Second
+)
+
+// embeddedCluster is the state of a Broker whose embedded server is part of a cluster.
+type embeddedCluster struct {
+	cfg      config.Cluster
+	nodeName string
+	// handedOver is closed when the server has asked other nodes to lead its streams, and has given them time to do so.
+	handedOver     chan struct{}
+	handedOverOnce sync.Once
+}
+
+// IsCluster reports whether the embedded server is part of a cluster.
+func (b *Broker) IsCluster() bool { return b.cluster != nil }
+
+// IsShared reports whether other nodes may use the same streams, which is the case in a cluster and with external
+// NATS. Requests can then be lost, and the streams outlive this process.
+func (b *Broker) IsShared() bool { return b.IsCluster() || b.IsExternal() }
+
+// NodeName returns this node's name in the cluster, or "" if the embedded server is not part of a cluster.
+func (b *Broker) NodeName() string {
+	if !b.IsCluster() {
+		return ""
+	}
+	return b.cluster.nodeName
+}
+
+// ClusterSize returns the number of nodes in cluster.routes, or 0 if the embedded server is not part of a cluster.
+func (b *Broker) ClusterSize() int {
+	if !b.IsCluster() {
+		return 0
+	}
+	return len(b.cluster.cfg.Routes)
+}
+
+// reachableNodeCount returns the number of nodes to which this node has a route, plus one for this node.
+func (b *Broker) reachableNodeCount() int { return b.srv.NumRemotes() + 1 }
+
+// checkMajority returns an error that wraps ErrNoMajority if this node reaches too few nodes of its cluster.
+//
+// It counts routes instead of asking for JetStream's leader, because there is no leader for several seconds after a
+// node has failed. The remaining nodes must accept that node's clients during this time.
+func (b *Broker) checkMajority() error {
+	if !b.IsCluster() {
+		return nil
+	}
+	reachable, needed := b.reachableNodeCount(), b.ClusterSize()/2+1
+	if reachable >= needed {
+		return nil
+	}
+	return fmt.Errorf("%w: this node is in contact with %d of the other %d nodes in cluster.routes, and needs %d",
+		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
+}
+
+// WatchMajority calls report whenever this node loses contact with the majority of its cluster or regains it, until ctx
+// is done. The error wraps ErrNoMajority or is nil. A node starts without a majority. WatchMajority returns immediately
+// if the embedded server is not part of a cluster.
+func (b *Broker) WatchMajority(ctx context.Context, report func(error)) {
+	ticker := time.NewTicker(majorityCheckInterval)
+	defer ticker.Stop()
+	for hadMajority := false; b.IsCluster() && ctx.Err() == nil; {
+		if err := b.checkMajority(); hadMajority != (err == nil) {
+			hadMajority = err == nil
+			report(err)
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// probeCluster checks that the cluster works and that this node has caught up with it, and returns the replica count
+// for new streams. A new cluster does not work until it has one node for each replica. The existence of the health
+// stream shows that the cluster has reached that size before.
+func (b *Broker) probeCluster(ctx context.Context) (replicas int, err error) {
+	if replicas, err = strconv.Atoi(b.cfg.Replicas); err != nil {
+		replicas = defaultClusterReplicas
+	}
+	if !b.srv.JetStreamIsCurrent() {
+		return 0, fmt.Errorf("%w: waiting for the cluster to elect a leader and send this node the list of queues", ErrNotReady)
+	}
+	ctx, cancel := context.WithTimeout(ctx, clusterProbeTimeout)
+	defer cancel()
+	if _, err = b.JS.StreamNameBySubject(ctx, healthSubject); errors.Is(err, jetstream.ErrStreamNotFound) {
+		if reachable := b.reachableNodeCount(); reachable < replicas {
+			return 0, fmt.Errorf("%w: waiting for more nodes: a new cluster needs %d, and %d have joined", ErrNotReady, replicas, reachable)
+		}
+		err = b.createHealthStream(ctx, replicas)
+	}
+	if err != nil {
+		b.log.Debug("the cluster does not respond yet", "err", err)
+		return 0, fmt.Errorf("%w: waiting for the cluster to respond", ErrNotReady)
+	}
+	return replicas, nil
+}
+
+// connectSystem opens Broker.SystemConn.
+func (b *Broker) connectSystem(login nats.Option) (err error) {
+	b.SystemConn, err = nats.Connect("", nats.Name("natstomp-system"), nats.InProcessServer(b.srv), login,
+		nats.LameDuckModeHandler(func(*nats.Conn) { b.cluster.handedOverOnce.Do(func() { close(b.cluster.handedOver) }) }))
+	if err != nil {
+		return fmt.Errorf("connecting to the embedded NATS server (system connection): %w", err)
+	}
+	return nil
+}
+
+// handOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for
+// an election timeout. The caller must shut the server down afterwards, and then call wait.
+func (b *Broker) handOverLeadership() (wait func()) {
+	var wg sync.WaitGroup
+	if b.SystemConn == nil || b.checkMajority() != nil {
+		return wg.Wait
+	}
+	wg.Go(b.srv.LameDuckShutdown)
+	timer := time.NewTimer(handoverTimeout)
+	defer timer.Stop()
+	select {
+	case <-b.cluster.handedOver:
+	case <-timer.C:
+	}
+	return wg.Wait
+}

@@ -1,0 +1,130 @@
+package broker
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+const (
+	// clusterName is the NATS cluster name of every embedded cluster, and the user name of its routes.
+	clusterName = "natstomp"
+	// A node counts as unreachable after maxRoutePingsOutstanding unanswered pings, which are sent every
+	// routePingInterval.
+	routePingInterval        = 2 * time.Second
+	maxRoutePingsOutstanding = 3
+	// systemUser is the user name of Broker.SystemConn. anonymousUser is the identity of native clients if they need
+	// no login.
+	systemUser    = "natstomp-system"
+	anonymousUser = "natstomp-anonymous"
+)
+
+// addClusterOptions makes the embedded server a member of the cluster, under the given name.
+func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (err error) {
+	if len(opts.Accounts) > 0 || len(opts.TrustedOperators) > 0 || opts.Authorization != "" || opts.AuthCallout != nil {
+		return errors.New("nats.embedded.config_file: a cluster supports only users with passwords or NKeys; " +
+			"remove the accounts, operator, token or auth_callout")
+	}
+	c := &opts.Cluster
+	if c.Host, c.Port, err = splitFreeAddress(cfg.Listen); err != nil {
+		return fmt.Errorf("cluster.listen: %w", err)
+	}
+	if c.TLSConfig, err = newRouteTLSConfig(cfg.TLS); err != nil {
+		return fmt.Errorf("cluster.tls: %w", err)
+	}
+	opts.ServerName, c.Name, c.Advertise = name, clusterName, cfg.Advertise
+	c.PingInterval, c.MaxPingsOut = routePingInterval, maxRoutePingsOutstanding
+	var login *url.Userinfo
+	if cfg.Token != "" {
+		c.Username, c.Password, login = clusterName, cfg.Token, url.UserPassword(clusterName, cfg.Token)
+	}
+	for _, address := range cfg.Routes {
+		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats-route", User: login, Host: address})
+	}
+	opts.SyncAlways, opts.SyncInterval = cfg.SyncAlways, time.Second
+	// Broker.handOverLeadership uses lame duck mode, but ends it long before the server would close connections.
+	opts.LameDuckGracePeriod, opts.LameDuckDuration = time.Hour, 2*time.Hour
+	addClusterUsers(opts)
+	return nil
+}
+
+// addClusterUsers adds the users of natstomp's own connections, and protects the client port if it should be closed.
+func addClusterUsers(opts *server.Options) {
+	hasInternalUser := slices.ContainsFunc(opts.Users, func(u *server.User) bool { return u.Username == internalUser })
+	switch {
+	case opts.DontListen:
+		// A server that does not listen for clients never opens its routes. It listens on a free loopback port instead,
+		// where it accepts only the passwords that this process generates.
+		opts.DontListen, opts.Host, opts.Port, opts.Cluster.NoAdvertise = false, "127.0.0.1", server.RANDOM_PORT, true
+		opts.Users, opts.Nkeys, opts.NoAuthUser, hasInternalUser = nil, nil, "", false
+	case !hasInternalUser:
+		// The system user would otherwise make a login mandatory for all native clients.
+		opts.Users, opts.NoAuthUser = append(opts.Users, &server.User{Username: anonymousUser}), anonymousUser
+	}
+	if !hasInternalUser {
+		opts.Users = append(opts.Users, &server.User{Username: internalUser, Password: rand.Text()})
+	}
+	// opts.SystemAccount stays empty, because the server would then let anonymous clients in. Broker.startEmbedded
+	// calls SetSystemAccount instead.
+	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
+	opts.Accounts = append(opts.Accounts, system)
+	opts.Users = append(opts.Users, &server.User{Username: systemUser, Password: rand.Text(), Account: system})
+}
+
+// splitFreeAddress returns the host and port of a listen address. It returns an error if the address is in use, which
+// nats-server would only log.
+func splitFreeAddress(address string) (host string, port int, err error) {
+	host, portText, err := net.SplitHostPort(address)
+	if err != nil {
+		return "", 0, err
+	}
+	if port, err = strconv.Atoi(portText); err != nil {
+		return "", 0, err
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return "", 0, err
+	}
+	return cmp.Or(host, "0.0.0.0"), port, l.Close()
+}
+
+// newRouteTLSConfig returns the configuration for both ends of a route, or nil if files is empty. The certificate is
+// read for each handshake, so that a renewed certificate needs no restart.
+func newRouteTLSConfig(files config.ClusterTLS) (*tls.Config, error) {
+	if files == (config.ClusterTLS{}) {
+		return nil, nil
+	}
+	loadCertificate := func() (*tls.Certificate, error) {
+		certificate, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
+		return &certificate, err
+	}
+	if _, err := loadCertificate(); err != nil {
+		return nil, err
+	}
+	pem, err := os.ReadFile(files.CAFile)
+	if err != nil {
+		return nil, err
+	}
+	authorities := x509.NewCertPool()
+	if !authorities.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("%s contains no certificate", files.CAFile)
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: authorities, RootCAs: authorities,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return loadCertificate() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return loadCertificate() },
+	}, nil
+}

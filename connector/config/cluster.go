@@ -1,0 +1,45 @@
+package config
+
+// Cluster joins the embedded NATS servers of three or five natstomp nodes into a cluster that replicates all stored
+// messages. All fields are unset by default, and natstomp then runs as a single node.
+type Cluster struct {
+	// Listen is the host:port on which this node accepts connections from the other nodes, for example 0.0.0.0:6222.
+	// Setting it makes the node part of a cluster. Default empty.
+	Listen string `yaml:"listen"`
+	// Routes lists the host:port of cluster.listen on all three or five nodes, including this node. Use the same list
+	// on every node. Default none.
+	Routes []string `yaml:"routes"`
+	// Token is the password with which the nodes log in to each other. It must be the same on every node. A token or
+	// cluster.tls is required if cluster.listen is not a loopback address, and if clients have to log in. Default
+	// empty.
+	Token string `yaml:"token" secret:"true"`
+	// Name is the name of this node, which must be unique in the cluster. It may contain letters, digits, "-" and "_".
+	// The name is saved in the data directory at the first start and cannot be changed later. If the setting is empty,
+	// a new node is named after its host, followed by the port of cluster.listen unless that port is 6222. Default
+	// empty.
+	Name string `yaml:"name"`
+	// Advertise is the host:port at which the other nodes reach this node, if that differs from cluster.listen, for
+	// example behind network address translation. Default empty.
+	Advertise string `yaml:"advertise"`
+	// SyncAlways syncs every write to disk before it is confirmed, so that confirmed messages survive a power cut on all
+	// nodes at once. This lowers throughput. Otherwise each node syncs once a second. Default false.
+	SyncAlways bool `yaml:"sync_always"`
+	// TLS configures mutual TLS between the nodes.
+	TLS ClusterTLS `yaml:"tls"`
+}
+
+// Enabled reports whether c makes the node part of a cluster.
+func (c Cluster) Enabled() bool { return c.Listen != "" && c.Listen != "off" }
+
+// ClusterTLS configures mutual TLS between the nodes of a cluster. Set all three files or none.
+type ClusterTLS struct {
+	// CAFile is the path of a PEM file with the certificate authority of the nodes. Anyone who has a certificate from
+	// this authority can join the cluster, unless cluster.token is set too.
+	CAFile string `yaml:"ca_file"`
+	// CertFile is the path of a PEM file with this node's certificate. The certificate must be valid for servers and
+	// for clients, and must name the node's host as it appears in cluster.routes. The file is read again for each new
+	// connection.
+	CertFile string `yaml:"cert_file"`
+	// KeyFile is the path of a PEM file with the private key of the certificate.
+	KeyFile string `yaml:"key_file"`
+}

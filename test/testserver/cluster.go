@@ -1,0 +1,86 @@
+package testserver
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/test/natstest"
+)
+
+// ClusterToken is the cluster.token of the clusters that this package starts.
+const ClusterToken = "test-cluster-token"
+
+// StartCluster starts three natstomp processes as an embedded cluster, and waits until all are ready. The nodes are
+// named node-1 to node-3, and each gets the extra arguments. They are stopped when the test ends, as in [Start].
+func StartCluster(tb testing.TB, args ...string) []*Server {
+	tb.Helper()
+	routes := FreeAddresses(tb, 3)
+	var nodes []*Server
+	for i, address := range routes {
+		nodes = append(nodes, StartClusterNode(tb, "node-"+strconv.Itoa(i+1), address, routes, args...))
+	}
+	WaitUntilReady(tb, nodes...)
+	return nodes
+}
+
+// StartClusterNode starts one node of a cluster with an empty store, and does not wait until it is ready. Neither does
+// its Restart method. address is its cluster.listen, and routes lists that address for all nodes.
+func StartClusterNode(tb testing.TB, name, address string, routes []string, args ...string) *Server {
+	tb.Helper()
+	s, err := LaunchClusterNode(natstest.StoreDir(tb), name, address, routes, args...)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	s.stopOnCleanup(tb)
+	return s
+}
+
+// LaunchClusterNode is like [StartClusterNode], but uses dir as the working and store directory. The caller must Stop or
+// Kill the server.
+func LaunchClusterNode(dir, name, address string, routes []string, args ...string) (*Server, error) {
+	s := &Server{dir: dir, skipReadyWait: true, args: slices.Concat([]string{
+		"--cluster-name", name, "--cluster-listen", address, "--cluster-routes", strings.Join(routes, ","),
+		"--cluster-token", ClusterToken,
+	}, args)}
+	return s, s.Restart()
+}
+
+// WaitUntilReady waits until all servers are ready, and fails the test if one is not.
+func WaitUntilReady(tb testing.TB, servers ...*Server) {
+	tb.Helper()
+	for _, s := range servers {
+		if err := s.WaitReady(2 * startTimeout); err != nil {
+			reason, _ := s.Readiness()
+			tb.Fatalf("natstomp at %s: %v: %s", s.AdminAddr, err, reason)
+		}
+	}
+}
+
+// FreeAddresses returns count loopback addresses on which a process can listen later, also after a restart. The ports
+// are below the range from which the kernel assigns ports to other sockets. Until the test ends, each port is reserved
+// against other callers, in any process, by a UDP socket with the same number.
+func FreeAddresses(tb testing.TB, count int) (addresses []string) {
+	tb.Helper()
+	for port := 20000; len(addresses) < count; port++ {
+		if port == 30000 {
+			tb.Fatal("no free ports")
+		}
+		address := fmt.Sprintf("127.0.0.1:%d", port)
+		reservation, err := net.ListenPacket("udp", address)
+		if err != nil {
+			continue
+		}
+		tb.Cleanup(func() { _ = reservation.Close() })
+		if l, err := net.Listen("tcp", address); err == nil && l.Close() == nil {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+// StoreDir returns the server's working and store directory.
+func (s *Server) StoreDir() string { return s.dir }

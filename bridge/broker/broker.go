@@ -59,10 +59,11 @@ type Broker struct {
 	syncer          *fsync.Syncer // nil if natstomp does not sync the store itself
 	streamsToRepair []string      // after an unclean stop, the streams that may end in an incomplete atomic batch
 	watermarksMu    sync.Mutex
-	watermarks      DeliveryWatermarks // guarded by watermarksMu once Start has returned
-	recordedStreams []string           // guarded by watermarksMu; the names passed to RecordStream
-	cluster         *embeddedCluster   // nil unless the embedded server is part of a cluster
-	replicaCount    atomic.Int32       // the replica count for new streams; 0 until ProbeJetStream has succeeded
+	watermarks      DeliveryWatermarks    // guarded by watermarksMu once Start has returned
+	recordedStreams []string              // guarded by watermarksMu; the names passed to RecordStream
+	cluster         *embeddedCluster      // nil unless the embedded server is part of a cluster
+	replicaCount    atomic.Int32          // the replica count for new streams; 0 until ProbeJetStream has succeeded
+	lastProbeErr    atomic.Pointer[error] // why ProbeJetStream has not succeeded yet; may be nil
 
 	// These fields are only set for an external NATS server.
 	external  *externalNATS
@@ -188,10 +189,13 @@ func (b *Broker) CheckReady() error {
 	if err := b.checkConnected(); err != nil {
 		return err
 	}
-	if b.IsShared() && b.Replicas() == 0 {
-		return fmt.Errorf("%w: waiting for JetStream", ErrNotReady)
+	if !b.IsShared() || b.Replicas() > 0 {
+		return nil
 	}
-	return nil
+	if err := b.lastProbeErr.Load(); err != nil && b.IsCluster() {
+		return *err
+	}
+	return fmt.Errorf("%w: waiting for JetStream", ErrNotReady)
 }
 
 // checkConnected returns nil if all connections are up, and a cluster node reaches the majority of the nodes.

@@ -26,8 +26,10 @@ const (
 	// routePingInterval.
 	routePingInterval        = 2 * time.Second
 	maxRoutePingsOutstanding = 3
-	// systemUser is the user name of Broker.SystemConn. anonymousUser is the identity of native clients if they need
-	// no login.
+	// The server dials an unreachable node once a second, and logs one of routeAttemptsPerLogRecord failures.
+	routeAttemptsPerLogRecord = 60
+	// systemUser is the user name of Broker.SystemConn. anonymousUser is the identity of native clients that send
+	// no credentials.
 	systemUser    = "natstomp-system"
 	anonymousUser = "natstomp-anonymous"
 )
@@ -47,6 +49,8 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (e
 	}
 	opts.ServerName, c.Name, c.Advertise = name, clusterName, cfg.Advertise
 	c.PingInterval, c.MaxPingsOut = routePingInterval, maxRoutePingsOutstanding
+	c.PoolSize = 1 // All messages belong to one account, so further connections would be idle.
+	opts.ConnectErrorReports, opts.ReconnectErrorReports = routeAttemptsPerLogRecord, routeAttemptsPerLogRecord
 	var login *url.Userinfo
 	if cfg.Token != "" {
 		c.Username, c.Password, login = clusterName, cfg.Token, url.UserPassword(clusterName, cfg.Token)
@@ -63,24 +67,27 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (e
 
 // addClusterUsers adds the users of natstomp's own connections, and protects the client port if it should be closed.
 func addClusterUsers(opts *server.Options) {
-	hasInternalUser := slices.ContainsFunc(opts.Users, func(u *server.User) bool { return u.Username == internalUser })
-	switch {
-	case opts.DontListen:
+	isLoginRequired := len(opts.Users) > 0
+	if opts.DontListen {
 		// A server that does not listen for clients never opens its routes. It listens on a free loopback port instead,
 		// where it accepts only the passwords that this process generates.
 		opts.DontListen, opts.Host, opts.Port, opts.Cluster.NoAdvertise = false, "127.0.0.1", server.RANDOM_PORT, true
-		opts.Users, opts.Nkeys, opts.NoAuthUser, hasInternalUser = nil, nil, "", false
-	case !hasInternalUser:
-		// The system user would otherwise make a login mandatory for all native clients.
-		opts.Users, opts.NoAuthUser = append(opts.Users, &server.User{Username: anonymousUser}), anonymousUser
+		opts.Users, opts.Nkeys, opts.NoAuthUser, isLoginRequired = nil, nil, "", true
 	}
-	if !hasInternalUser {
+	if opts.NoAuthUser == "" {
+		// If the system account has a user and NoAuthUser is empty, the server lets all clients in without a login.
+		// NoAuthUser is therefore always set, if necessary to a user who cannot connect over the network.
+		anonymous := &server.User{Username: anonymousUser, Password: rand.Text()}
+		if isLoginRequired {
+			anonymous.AllowedConnectionTypes = map[string]struct{}{"IN_PROCESS": {}}
+		}
+		opts.Users, opts.NoAuthUser = append(opts.Users, anonymous), anonymousUser
+	}
+	if !slices.ContainsFunc(opts.Users, func(u *server.User) bool { return u.Username == internalUser }) {
 		opts.Users = append(opts.Users, &server.User{Username: internalUser, Password: rand.Text()})
 	}
-	// opts.SystemAccount stays empty, because the server would then let anonymous clients in. Broker.startEmbedded
-	// calls SetSystemAccount instead.
 	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
-	opts.Accounts = append(opts.Accounts, system)
+	opts.Accounts, opts.SystemAccount = append(opts.Accounts, system), system.Name
 	opts.Users = append(opts.Users, &server.User{Username: systemUser, Password: rand.Text(), Account: system})
 }
 

@@ -73,11 +73,6 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	}
 	logger := &serverLogAdapter{log: o.Logger}
 	b.srv.SetLoggerV2(logger, false, false, false)
-	if b.IsCluster() {
-		if err := b.srv.SetSystemAccount(server.DEFAULT_SYSTEM_ACCOUNT); err != nil {
-			return fmt.Errorf("embedded NATS server: %w", err)
-		}
-	}
 	b.srv.Start()
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err
@@ -211,9 +206,16 @@ type serverLogAdapter struct {
 var _ server.Logger = (*serverLogAdapter)(nil)
 
 func (l *serverLogAdapter) Noticef(format string, v ...any) { l.write(slog.LevelDebug, format, v) }
-func (l *serverLogAdapter) Warnf(format string, v ...any)   { l.write(slog.LevelWarn, format, v) }
 func (l *serverLogAdapter) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
 func (l *serverLogAdapter) Tracef(string, ...any)           {}
+
+// Warnf logs a warning of the embedded server. It drops the warning about plaintext passwords, which the generated
+// passwords of natstomp's own connections always cause.
+func (l *serverLogAdapter) Warnf(format string, v ...any) {
+	if !strings.HasPrefix(format, "Plaintext passwords") {
+		l.write(slog.LevelWarn, format, v)
+	}
+}
 
 // Errorf logs an error of the embedded server. If the error is a failed fsync, Errorf also passes it to natstomp's own
 // fsync.Syncer. The Syncer cannot detect that failure itself, because the kernel reports a write error only to the

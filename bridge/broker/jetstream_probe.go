@@ -45,10 +45,12 @@ func (b *Broker) ProbeJetStream(ctx context.Context) error {
 		probe = b.probeCluster
 	}
 	replicas, err := probe(ctx)
-	if err == nil {
-		b.replicaCount.Store(int32(replicas))
+	if err != nil {
+		b.lastProbeErr.Store(&err)
+		return err
 	}
-	return err
+	b.replicaCount.Store(int32(replicas))
+	return nil
 }
 
 // probeExternal checks that natstomp's user may use JetStream, and returns the replica count for new streams.

@@ -44,8 +44,8 @@ func StartClusterNode(tb testing.TB, name, address string, routes []string, args
 func LaunchClusterNode(dir, name, address string, routes []string, args ...string) (*Server, error) {
 	s := &Server{dir: dir, skipReadyWait: true, args: slices.Concat([]string{
 		"--cluster-name", name, "--cluster-listen", address, "--cluster-routes", strings.Join(routes, ","),
-		"--cluster-token", ClusterToken,
 	}, args)}
+	s.env = []string{"NATSTOMP_CLUSTER_TOKEN=" + ClusterToken}
 	return s, s.Restart()
 }
 

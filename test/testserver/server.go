@@ -42,8 +42,9 @@ type Server struct {
 	binary        string // The executable to run. If it is empty, Restart uses the result of Binary.
 	dir           string
 	args          []string
-	skipReadyWait bool // Restart returns as soon as the listeners are open, without waiting for readiness.
-	fileLimit     int  // The open-file limit of the process, or 0 to inherit it.
+	env           []string // Additional environment variables.
+	skipReadyWait bool     // Restart returns as soon as the listeners are open, without waiting for readiness.
+	fileLimit     int      // The open-file limit of the process, or 0 to inherit it.
 	cmd           *exec.Cmd
 	exited        chan struct{} // Closed when the process has exited and all of its output is in the log.
 	exitErr       error         // The result of cmd.Wait. Valid after exited is closed.
@@ -159,7 +160,7 @@ func (s *Server) Restart() (err error) {
 	}
 	s.cmd = exec.Command(binary, args...)
 	s.cmd.Dir = s.dir
-	s.cmd.Env = serverEnvironment()
+	s.cmd.Env = append(serverEnvironment(), s.env...)
 	pr, pw := io.Pipe()
 	s.cmd.Stdout, s.cmd.Stderr = pw, pw
 	if err := s.cmd.Start(); err != nil {

@@ -228,10 +228,6 @@ func (c *Conn) Kick(errorText string) {
 	c.closeWithError(clienterr.New("kicked", errorText), false)
 }
 
-// Fail closes the connection because of a problem of the server. The client receives its pending frames and then the
-// ERROR for err. Fail does not wait.
-func (c *Conn) Fail(err error) { c.closeWithError(err, false) }
-
 // closeWithError queues an ERROR and closes the connection. If discardUnsent is set, unsent frames are dropped first. A
 // client that does not read the ERROR is aborted after LingerTimeout.
 func (c *Conn) closeWithError(err error, discardUnsent bool) {

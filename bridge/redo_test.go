@@ -49,7 +49,7 @@ func TestRedriveReportsUnexaminedMessages(t *testing.T) {
 	node.storeDeadLetter("letter")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(ctx, "dlq.x"); err != nil || result != (redo.RedriveResult{HasMoreMessages: true}) {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(ctx, "dlq.x", redo.Selection{}); err != nil || !result.HasMoreMessages || result.MovedCount != 0 {
 		t.Errorf("got %+v, %v, want more messages and none moved", result, err)
 	}
 }
@@ -82,7 +82,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	node := newNodeOnServer(t, srv, nil)
 	node.storeDeadLetter("1")
 	node.broker = inProcessBroker(t, slowPullConn{provider: srv})
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != 1 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{}); err != nil || result.MovedCount != 1 {
 		t.Errorf("got %+v, %v, want 1 moved", result, err)
 	}
 }
@@ -104,7 +104,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != deadLetterCount {
+			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{}); err != nil || result.MovedCount != deadLetterCount {
 				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetterCount)
 			}
 		})
@@ -129,7 +129,7 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
 		t.Fatal(err)
 	}
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.MovedCount != 3 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{}); err != nil || result.MovedCount != 3 {
 		t.Errorf("got %+v, %v, want 3 moved", result, err)
 	}
 }

@@ -60,7 +60,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/listen": {"connector/internal/pending", "connector/stompws"},
 	"connector/internal/operator": {
-		"bridge/queueargs", "bridge/queueedit", "connector/internal/clienterr",
+		"bridge/browse", "bridge/queueargs", "bridge/queueedit", "bridge/share", "connector/internal/clienterr",
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks", "bridge/cluster", "bridge/natserr",
@@ -152,7 +152,7 @@ var allowedImports = map[string][]string{
 	"bridge/internal/nackbatch": {},
 	"bridge/livetopic":          {"bridge/broker", "bridge/fanout", "bridge/message", "bridge/rpc", "bridge/stream", "router"},
 	"bridge/message":            {"bridge/fairqueue", "connector/frame", "router", "router/selector"},
-	"bridge/monitor":            {"bridge/broker", "bridge/queueargs", "bridge/stream", "router"},
+	"bridge/monitor":            {"bridge/broker", "bridge/browse", "bridge/queueargs", "bridge/stream", "router"},
 	"bridge/native":             {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":              {"bridge/broker"},
 	"bridge/pacer":              {},
@@ -163,7 +163,7 @@ var allowedImports = map[string][]string{
 	"bridge/sessionqueue":       {"bridge/broker", "bridge/browse", "bridge/message", "bridge/share", "bridge/stream", "router"},
 	"bridge/queueusage":         {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
-		"bridge/queueargs",
+		"bridge/browse", "bridge/queueargs",
 		"bridge/internal/msgsize", "bridge/internal/window", "bridge/warning",
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},

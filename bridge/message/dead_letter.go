@@ -40,6 +40,18 @@ func RedriveHeaders(h nats.Header) nats.Header {
 	return headers
 }
 
+// MoveHeaders returns the headers with which an operator moves a message to another queue. A dead letter remains one,
+// so that only the readers of its original destination receive it. A possible duplicate remains flagged.
+func MoveHeaders(h nats.Header) nats.Header {
+	headers := UserHeaders(h)
+	for _, name := range [...]string{deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, PossibleDuplicateHeader} {
+		if values := h[name]; len(values) > 0 {
+			headers[name] = values
+		}
+	}
+	return headers
+}
+
 // DeadLetterSource returns the destination that a dead letter was last moved from, or "" for any other message.
 func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
 

@@ -317,10 +317,7 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 // Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
 // bound queue. If it does not exist and is not a session queue, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
-	streamName := m.cfg.StreamNameFor(route.Channel)
-	if route.IsSessionQueue {
-		streamName = m.cfg.SessionStream
-	}
+	streamName := m.streamOf(route)
 	purgedCount, err := m.cfg.Broker.PurgeSubject(ctx, streamName, route.Subject)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		if route.IsSessionQueue {

@@ -1,6 +1,6 @@
 // Package redo makes operations atomic that span several JetStream streams, or that combine publishes with acks.
 // JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends to
-// several streams or combines SENDs with ACKs, for moving a message to its dead-letter queue, and for redriving it. On
+// several streams or combines SENDs with ACKs, for moving a message to its dead-letter queue or another queue. On
 // the embedded server it also replaces atomic batches, which are slow there.
 //
 // It works like a redo log. The messages of a [Transaction] for one stream are called a part. [Log.Commit] takes these
@@ -23,7 +23,8 @@
 // A part can still fail in step 3, for example because a native publisher has filled the queue. The transaction then
 // waits and is retried, and other transactions to that queue are rejected meanwhile (waiting.go).
 //
-// deadletter.go and redrive.go build transactions that move messages to and from dead-letter queues.
+// deadletter.go builds the transactions that move messages to dead-letter queues. mover.go builds those with which an
+// operator moves messages to another queue (move.go), or dead letters back to their queues (redrive.go).
 //
 // This package is not a supported API and may change in any release.
 package redo

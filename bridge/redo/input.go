@@ -35,16 +35,17 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 }
 
 // checkNotAlreadyAcked returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The
-// check needs requests to NATS, so it runs only in two situations:
+// check needs requests to NATS, so it runs only in three situations:
 //   - The client has held the messages for almost the ack wait. JetStream may have redelivered them to another client,
 //     so all of them are checked.
 //   - Recovery of unfinished transactions has fallen behind. A crashed node may have committed an ack without sending
 //     it, so the redelivered messages are checked.
+//   - An operator moves redelivered messages, for example after a node has crashed during an earlier move.
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {
 	case time.Since(tx.OldestDeliveryAt) >= stream.AckWait-recoveryDelay:
-	case l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
+	case !tx.isMove && l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
 		return nil
 	default:
 		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })
@@ -52,12 +53,15 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	if len(acksToCheck) == 0 {
 		return nil
 	}
-	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
 		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after
 		// its acks have removed the messages. In this order, at least one of the two reads reveals such an ack.
-		ackedByOrphanRecords, err := l.messagesAckedByOrphanRecords(ctx)
-		if err != nil {
-			return err
+		// If recovery is up to date, it sends the acks of such records before JetStream can redeliver the messages.
+		var ackedByOrphanRecords map[ackedMessageKey]bool
+		if tx.isMove || !l.isRecoveryCaughtUpSince(time.Now()) {
+			if ackedByOrphanRecords, err = l.messagesAckedByOrphanRecords(ctx); err != nil {
+				return err
+			}
 		}
 		streams := make(streamCache)
 		for _, d := range acksToCheck {
@@ -71,7 +75,7 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
 			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
-				if !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), info) {
+				if tx.isMove || !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), info) {
 					return ErrAlreadyAcked
 				}
 			} else if err != nil {
@@ -99,12 +103,8 @@ func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.Deli
 }
 
 // messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed
-// transaction that this node is not applying, for example one left by a crashed node. If recovery is up to date, such
-// acks are sent before JetStream can redeliver the messages, so the function returns nil without reading any record.
+// transaction that this node is not applying, for example one left by a crashed node.
 func (l *Log) messagesAckedByOrphanRecords(ctx context.Context) (map[ackedMessageKey]bool, error) {
-	if l.isRecoveryCaughtUpSince(time.Now()) {
-		return nil, nil
-	}
 	recordStream, records, err := l.listRecords(ctx)
 	if err != nil {
 		return nil, err

@@ -99,6 +99,9 @@ type Transaction struct {
 	// Acks are the deliveries to acknowledge, and OldestDeliveryAt is when the client received the oldest of them.
 	Acks             []stream.Delivery
 	OldestDeliveryAt time.Time
+
+	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked.
+	isMove bool
 }
 
 // New returns a Log. Call Start before using it.

@@ -62,8 +62,7 @@ type Server interface {
 	// PurgeQueue empties a queue, and DeleteQueue also deletes it. Both return the number of messages removed.
 	PurgeQueue(ctx context.Context, name string) (uint64, error)
 	DeleteQueue(ctx context.Context, name string) (uint64, error)
-	// Redrive moves a queue's dead letters back into the queue.
-	Redrive(ctx context.Context, name string) (RedriveResult, error)
+	MessageMover
 
 	Publisher
 	QueueEditor
@@ -142,12 +141,15 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/v1/queues/{name}":          handleQueue(s),
 		"GET /api/v1/queues/{name}/messages": handleMessages(s),
 		"POST /api/v1/queues/{name}/purge":   handleRemoveMessages(s.PurgeQueue),
-		"POST /api/v1/queues/{name}/redrive": handleRedrive(s),
 		"DELETE /api/v1/queues/{name}":       handleRemoveMessages(s.DeleteQueue),
 
 		"PUT /api/v1/queues/{name}":   handleCreateQueue(s),
 		"PATCH /api/v1/queues/{name}": handleChangeQueue(s),
 		"POST /api/v1/messages":       handlePublish(s),
+
+		"POST /api/v1/queues/{name}/move":            handleMove(s),
+		"POST /api/v1/queues/{name}/redrive":         handleRedrive(s),
+		"POST /api/v1/queues/{name}/messages/delete": handleDeleteMessages(s),
 
 		"GET /api/v1/transactions":         handleTransactions(s),
 		"DELETE /api/v1/transactions/{id}": handleDropTransaction(s),

@@ -169,10 +169,63 @@ paths:
     post:
       summary: Delete all messages in a queue, including unacknowledged messages
       responses: {"200": {$ref: "#/components/responses/Removed"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/queues/{name}/messages/delete:
+    parameters: [{$ref: "#/components/parameters/Queue"}]
+    post:
+      summary: Delete chosen messages from a queue, including unacknowledged messages
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [ids], properties: {ids: {$ref: "#/components/schemas/MessageIDs"}}}
+      responses:
+        "200":
+          description: The number of messages deleted
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  messages: {type: integer}
+                  missing: {type: integer, description: The number of IDs whose messages were not in the queue}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/queues/{name}/move:
+    parameters: [{$ref: "#/components/parameters/Queue"}]
+    post:
+      summary: Move all messages, the first ones or chosen ones to the end of another queue
+      description: >-
+        The messages keep their order, headers, expiry and due time. Unacknowledged messages stay. The request fails
+        with status 409 for a session queue or a bound queue, and if the target does not accept the next message.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [to]
+              properties:
+                to: {type: string, description: The name or destination of the target queue. It is created if it does not exist.}
+                limit: {type: integer, minimum: 1, description: Move only the first messages. It cannot be combined with ids.}
+                ids: {$ref: "#/components/schemas/MessageIDs"}
+                until: {$ref: "#/components/schemas/Until"}
+      responses:
+        "200":
+          description: The number of messages moved
+          content: {application/json: {schema: {$ref: "#/components/schemas/MoveResult"}}}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/queues/{name}/redrive:
     parameters: [{$ref: "#/components/parameters/Queue"}]
     post:
       summary: Move a queue's dead letters back to the queue. The request fails for a session queue.
+      description: The name is that of the queue or of its dead-letter queue. Without ids, all dead letters are moved.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                ids: {$ref: "#/components/schemas/MessageIDs"}
+                until: {$ref: "#/components/schemas/Until"}
       responses:
         "200":
           description: The number of messages moved
@@ -180,11 +233,9 @@ paths:
             application/json:
               schema:
                 type: object
+                allOf: [{$ref: "#/components/schemas/MoveResult"}]
                 properties:
-                  messages: {type: integer}
-                  stayed: {type: integer, description: "The number of messages that were skipped because they came from a topic, a bound queue or a session queue, or were sent directly to the dead-letter queue."}
                   shared: {type: boolean, description: "True if the queue is a shared dead-letter queue, whose messages were moved to their different queues."}
-                  more: {type: boolean, description: True if the request ran out of time before it had examined all messages. Repeat the request as long as it moves messages.}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/messages:
     post:
@@ -677,9 +728,21 @@ components:
         selector: {type: string, description: "The selector, or empty. After 256 bytes it is cut off and ends with three dots."}
         priority: {type: integer, description: The consumer priority on a queue}
         exclusive: {type: boolean, description: True if the client asked to be the exclusive consumer of a queue}
+    MessageIDs: {type: array, minItems: 1, maxItems: 1000, description: The id of each chosen message, items: {type: string}}
+    Until: {type: string, format: date-time, description: "Messages that were stored later are not moved. When you repeat a request, pass the value of the previous response unchanged. The move then ends even if messages keep arriving."}
+    MoveResult:
+      type: object
+      properties:
+        messages: {type: integer, description: The number of messages that this request has moved}
+        stayed: {type: integer, description: "The number of selected messages that could not be moved. A move counts those that are unacknowledged or wait for redelivery. A redrive counts those that came from a topic, a bound queue or a session queue, or were sent directly to the dead-letter queue. With ids, both kinds count. Only the value of the last request is complete."}
+        missing: {type: integer, description: The number of IDs whose messages were not in the queue when the request began}
+        more: {type: boolean, description: "True if the request ended early, because it ran out of time or the target refused a message. Repeat it with until, and with a lower limit, as long as it moves messages."}
+        until: {$ref: "#/components/schemas/Until"}
     Message:
       type: object
       properties:
+        position: {type: integer, description: "The place of the message in its queue, starting at 1. Present only for the messages of a queue."}
+        id: {type: string, description: "Chooses the message in a request that moves, redrives or deletes it. It is valid while the message stays in its queue. Present only for the messages of a queue that is not bound."}
         destination: {type: string}
         headers: {type: object, additionalProperties: {type: string}}
         body: {type: string, description: "The body, if it is valid UTF-8"}

@@ -47,6 +47,8 @@ func populate(v reflect.Value) {
 		v.SetMapIndex(reflect.ValueOf("a"), reflect.Zero(v.Type().Elem()))
 	case reflect.String:
 		v.SetString("x")
+	case reflect.Int:
+		v.SetInt(1)
 	}
 }
 
@@ -80,7 +82,7 @@ func (populatedServer) TailTopic(context.Context, admin.TailQuery, func(admin.Me
 }
 func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
 func (populatedServer) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
-func (populatedServer) Redrive(context.Context, string) (admin.RedriveResult, error) {
+func (populatedServer) Redrive(context.Context, string, admin.RedriveRequest) (admin.RedriveResult, error) {
 	return newPopulated[admin.RedriveResult](), nil
 }
 
@@ -92,6 +94,14 @@ func (populatedServer) CreateQueue(context.Context, string, admin.QueueSettingVa
 
 func (populatedServer) ChangeQueue(context.Context, string, admin.QueueSettingValues, bool) (admin.QueueChange, error) {
 	return newPopulated[admin.QueueChange](), nil
+}
+
+func (populatedServer) MoveMessages(context.Context, string, admin.MoveRequest) (admin.MoveResult, error) {
+	return newPopulated[admin.MoveResult](), nil
+}
+
+func (populatedServer) DeleteMessages(context.Context, string, []string) (admin.DeleteMessagesResult, error) {
+	return newPopulated[admin.DeleteMessagesResult](), nil
 }
 
 func (populatedServer) WaitingTransactions() ([]admin.WaitingTransaction, error) {

@@ -126,6 +126,10 @@ func (c *Connection) QueueSubscribers(queue string) (list []QueueSubscriber) {
 
 // Message is the JSON form of a message, with the headers that a consumer would see.
 type Message struct {
+	// Position and ID are set only for the messages of a queue. Position is 1 for the oldest message. ID chooses the
+	// message in a request that moves or deletes it, and is empty in a bound queue.
+	Position    int               `json:"position,omitempty"`
+	ID          string            `json:"id,omitempty"`
 	Destination string            `json:"destination"`
 	Headers     map[string]string `json:"headers"`
 	Body        *string           `json:"body,omitempty"`
@@ -172,24 +176,5 @@ func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64,
 	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
 		n, err := remove(ctx, r.PathValue("name"))
 		return result{n}, err
-	})
-}
-
-// RedriveResult is the result of moving a queue's dead letters back into the queue.
-type RedriveResult struct {
-	// MovedCount is the number of dead letters moved back to their queue.
-	MovedCount int `json:"messages"`
-	// SkippedCount is the number of dead letters that were left in the dead-letter queue because they came from a
-	// topic, a bound queue or a session queue, or were sent directly to the dead-letter queue.
-	SkippedCount int `json:"stayed"`
-	// IsShared is true if the request named a shared dead-letter queue, whose messages go to their different queues.
-	IsShared bool `json:"shared"`
-	// HasMore is true if the request ran out of time before it had examined all dead letters.
-	HasMore bool `json:"more"`
-}
-
-func handleRedrive(s Server) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (RedriveResult, error) {
-		return s.Redrive(ctx, r.PathValue("name"))
 	})
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -32,9 +31,6 @@ const (
 	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
 	// messages, no messages are leaving it, and its oldest message is older than this.
 	maxUnackedAge = 30 * time.Second
-	// redriveTimeout limits how long one admin request spends moving messages from a dead-letter queue back to their
-	// queue.
-	redriveTimeout = 3 * time.Second
 	// dispatchStatusTimeout limits the wait for the node that dispatches a queue to report its state.
 	dispatchStatusTimeout = 2 * time.Second
 	// maxPreviewBytes limits the total size of the messages that Messages returns. The last message may exceed it.
@@ -359,31 +355,6 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	return purgedCount, conflictError("queue %q was purged but not deleted, because a STOMP or NATS client is still using it", name)
 }
 
-// Redrive implements admin.Server.
-func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResult, error) {
-	route, err := o.resolveManagedQueue(name)
-	if err != nil {
-		return admin.RedriveResult{}, err
-	}
-	if route.IsSessionQueue {
-		return admin.RedriveResult{}, conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
-	}
-	redriveCtx, cancel := context.WithTimeout(ctx, redriveTimeout)
-	defer cancel()
-	result, err := o.redoLog.Redrive(redriveCtx, route.Channel)
-	if errors.Is(err, redo.ErrNoDLQ) {
-		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
-		// itself does not exist.
-		return admin.RedriveResult{}, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
-	}
-	if result.MovedCount > 0 {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", result.MovedCount)
-	}
-	_, hasTarget := o.bridge.DeadLetterTarget(route)
-	isShared := !hasTarget && !route.IsDeadLetterQueue()
-	return admin.RedriveResult{MovedCount: result.MovedCount, SkippedCount: result.SkippedCount, IsShared: isShared, HasMore: result.HasMoreMessages}, err
-}
-
 // PeekMessages implements admin.Server.
 func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (admin.MessageList, error) {
 	route, err := o.resolveQueue(name)
@@ -414,6 +385,7 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 	if err != nil {
 		return admin.MessageList{}, err
 	}
+	identifyMessages(route, collector.list.Messages)
 	return collector.list, nil
 }
 

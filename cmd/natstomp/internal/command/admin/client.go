@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -152,14 +153,31 @@ func (c *Client) urlFromConfig() (string, error) {
 // do sends a request, decodes the JSON response into v unless v is nil, and returns the response body. For a status
 // other than 200 it returns the server's error message.
 func (c *Client) do(method, path string, v any) ([]byte, error) {
+	return c.doWithBody(method, path, nil, v)
+}
+
+// doJSON is like do, but sends body as JSON.
+func (c *Client) doJSON(method, path string, body, v any) error {
+	data, err := json.Marshal(body)
+	if err == nil {
+		_, err = c.doWithBody(method, path, bytes.NewReader(data), v)
+	}
+	return err
+}
+
+// doWithBody is like do, but sends a JSON body unless it is nil.
+func (c *Client) doWithBody(method, path string, body io.Reader, v any) ([]byte, error) {
 	if err := c.init(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(c.command.Context(), requestTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.baseURL.String(), "/")+path, nil)
+	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.baseURL.String(), "/")+path, body)
 	if err != nil {
 		return nil, err
+	}
+	if body != nil {
+		request.Header.Set("Content-Type", "application/json")
 	}
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -31,7 +30,8 @@ You can identify a queue by its name (orders.eu) or by its destination
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
-	c.AddCommand(newQueuesListCommand(p), newQueuesShowCommand(p), newQueuesPeekCommand(p), newQueuesPurgeCommand(p), newQueuesRedriveCommand(p), newQueuesDeleteCommand(p))
+	c.AddCommand(newQueuesListCommand(p), newQueuesShowCommand(p), newQueuesPeekCommand(p), newQueuesPurgeCommand(p), newQueuesDeleteCommand(p))
+	c.AddCommand(newQueuesMoveCommand(p), newQueuesRedriveCommand(p), newQueuesDeleteMessagesCommand(p))
 	return c
 }
 
@@ -206,7 +206,8 @@ func newQueuesPeekCommand(p cli.Process) *cobra.Command {
 		Short: "Print the first messages of a queue without consuming them",
 		Long: `Print the first messages of a queue, one JSON object per line. The output
 includes unacknowledged messages. The messages stay in the queue, and their
-order and delivery counts do not change.`,
+order and delivery counts do not change. To move, redrive or delete a single
+message, pass its "id" to the --id flag of that command.`,
 		Example: "  natstomp queues peek orders.eu\n  natstomp queues peek orders.eu --count 100",
 		Args:    requireQueueNameArg,
 	}
@@ -267,61 +268,6 @@ func (c *Client) removeMessages(method, path, queueName, format string) error {
 	}
 	_, err := fmt.Fprintf(c.Stdout, format, cli.FormatCount(result.Messages, "message"), queueName)
 	return err
-}
-
-func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "redrive QUEUE",
-		Short: "Move dead letters back to their queue",
-		Long: `Move the messages in a queue's dead-letter queue back to the queue, in order.
-Each message is moved only once, even if a failure interrupts the command.
-If QUEUE is a shared dead-letter queue, each message returns to its own queue.
-
-The command skips a dead letter if a consumer has received it but has not yet
-acknowledged it, or if it is waiting for redelivery. The command also skips dead
-letters that came from a topic or from a queue listed in destinations.bindings.
-Moving those messages back would send duplicates to other subscribers. A message
-that a client sent directly to the dead-letter queue is never moved. Neither is
-one from a deleted queue whose name now belongs to a session queue.
-
-If the consumers of the dead-letter queue have selectors, and more dead letters
-than queues.dispatch_window match none of them, some are set aside for a while.
-Repeat the command later to move those.`,
-		Example: "  natstomp queues redrive orders.eu",
-		Args:    requireQueueNameArg,
-	}
-	return withClient(c, p, func(api *Client, args []string) error {
-		var result struct {
-			// Messages counts the dead letters that the server moved back to their queue. Stayed counts the dead
-			// letters that it skipped, which remain in the dead-letter queue.
-			Messages, Stayed int
-			// More is true if another request is needed to move the remaining dead letters.
-			More bool
-			// Shared is true if the named queue is a shared dead-letter queue.
-			Shared bool
-		}
-		movedCount := 0
-		for canContinue := true; canContinue; canContinue = result.More && result.Messages > 0 {
-			if _, err := api.do(http.MethodPost, queueAPIPath(args[0])+"/redrive", &result); err != nil {
-				return err
-			}
-			movedCount += result.Messages
-		}
-		text := fmt.Sprintf("Moved %s back to queue %s.", cli.FormatCount(movedCount, "dead letter"), args[0])
-		if result.Shared {
-			text = fmt.Sprintf("Moved %s from %s back to the original queues.", cli.FormatCount(movedCount, "dead letter"), args[0])
-		}
-		if result.Stayed > 0 {
-			text += fmt.Sprintf(" Skipped %s that came from a topic, a bound queue or a session queue, or directly from a client.",
-				cli.FormatCount(result.Stayed, "dead letter"))
-		}
-		_, err := fmt.Fprintln(api.Stdout, text)
-		if result.More {
-			return errors.New("the redrive ran out of time before it reached a dead letter that can be moved; " +
-				"consume the skipped messages and try again")
-		}
-		return err
-	})
 }
 
 func newQueuesDeleteCommand(p cli.Process) *cobra.Command {

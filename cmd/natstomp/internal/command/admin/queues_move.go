@@ -1,0 +1,196 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+// moveRequest is the body of a request that moves, redrives or deletes messages.
+type moveRequest struct {
+	To    string   `json:"to,omitempty"`
+	Limit int      `json:"limit,omitempty"`
+	IDs   []string `json:"ids,omitempty"`
+	Until string   `json:"until,omitempty"`
+}
+
+// moveResult is the response to a moveRequest.
+type moveResult struct {
+	// Messages counts the messages that were moved or deleted, Stayed those that could not be moved, and Missing the
+	// IDs whose messages were not in the queue.
+	Messages, Stayed, Missing int
+	// More is true if another request is needed, which must pass Until.
+	More  bool
+	Until string
+	// Shared is true if a redrive named a shared dead-letter queue.
+	Shared bool
+}
+
+// addIDFlag adds --id to c. It also makes c refuse an empty --id, which would otherwise select all messages.
+func addIDFlag(c *cobra.Command, ids *[]string, verb string) {
+	c.Flags().StringSliceVar(ids, "id", nil, verb+" the message with this `id`, as shown by \"queues peek\"; may be repeated")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if c.Flags().Changed("id") && len(*ids) == 0 {
+			return cli.NewUsageError(c, errors.New("--id must not be empty"))
+		}
+		slices.Sort(*ids)
+		*ids = slices.Compact(*ids)
+		return nil
+	}
+}
+
+// moveMessages repeats a request until the server has examined all selected messages, or no longer makes progress. The
+// total is valid after an error too.
+func (c *Client) moveMessages(path string, request moveRequest) (total moveResult, err error) {
+	for {
+		var result moveResult
+		if err := c.doJSON(http.MethodPost, path, request, &result); err != nil {
+			return total, err
+		}
+		// The messages that earlier requests have moved are missing now.
+		result.Missing = max(result.Missing-total.Messages, 0)
+		hasMoved, isLimitReached := result.Messages > 0, request.Limit > 0 && result.Messages >= request.Limit
+		request.Until, request.Limit = result.Until, max(request.Limit-result.Messages, 0)
+		result.Messages += total.Messages
+		if total = result; !result.More || isLimitReached {
+			return total, nil
+		}
+		if !hasMoved {
+			return total, errors.New("the server ran out of time before it reached a message that can be moved; " +
+				"consume the skipped messages and try again")
+		}
+	}
+}
+
+// reportMove prints the summary of a move. It returns moveErr, or an error if a chosen message was not moved.
+func (c *Client) reportMove(summary string, request moveRequest, total moveResult, moveErr error) error {
+	if moveErr != nil && total.Messages == 0 {
+		return moveErr
+	}
+	if _, err := fmt.Fprintln(c.Stdout, summary); err != nil || moveErr != nil {
+		return errors.Join(moveErr, err)
+	}
+	if total.Missing > 0 {
+		return fmt.Errorf("%s not found; run \"natstomp queues peek\" again for the current IDs", cli.FormatCount(total.Missing, "chosen message"))
+	}
+	if len(request.IDs) > 0 && total.Stayed > 0 {
+		return fmt.Errorf("%s could not be moved", cli.FormatCount(total.Stayed, "chosen message"))
+	}
+	return nil
+}
+
+func newQueuesMoveCommand(p cli.Process) *cobra.Command {
+	var request moveRequest
+	c := &cobra.Command{
+		Use:   "move QUEUE TARGET",
+		Short: "Move messages to another queue",
+		Long: `Move the messages of a queue to the end of another queue, in order. The target
+is created if it does not exist. Without --count or --id, the command moves all
+messages that are in the queue when it starts.
+
+The messages keep their headers, expiry and delay. Each ends up in exactly one
+of the two queues, even if a failure interrupts the command. If the target fills
+up, the command stops, and the remaining messages stay where they are.
+
+The command skips a message that a consumer has received but not acknowledged,
+or that is waiting for redelivery. Neither queue may be a session queue or be
+listed in destinations.bindings.`,
+		Example: "  natstomp queues move orders.eu orders.us\n  natstomp queues move orders.eu parked --count 100\n" +
+			"  natstomp queues move orders.eu parked --id 3f9c01d2a7be5",
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) != 2 {
+				return cli.NewUsageError(c, fmt.Errorf("expected two queue names, the source and the target, got %d", len(args)))
+			}
+			return nil
+		},
+	}
+	c.Flags().IntVar(&request.Limit, "count", 0, "move only this `number` of messages, oldest first")
+	addIDFlag(c, &request.IDs, "move only")
+	return withClient(c, p, func(api *Client, args []string) error {
+		if c.Flags().Changed("count") && (request.Limit < 1 || len(request.IDs) > 0) {
+			return cli.NewUsageError(c, errors.New("--count must be at least 1, and cannot be combined with --id"))
+		}
+		request.To = args[1]
+		total, err := api.moveMessages(queueAPIPath(args[0])+"/move", request)
+		summary := fmt.Sprintf("Moved %s from queue %s to queue %s.", cli.FormatCount(total.Messages, "message"), args[0], args[1])
+		if total.Stayed > 0 && err == nil {
+			summary += fmt.Sprintf(" Skipped %s that a consumer has not acknowledged or has postponed.", cli.FormatCount(total.Stayed, "message"))
+		}
+		return api.reportMove(summary, request, total, err)
+	})
+}
+
+func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
+	var request moveRequest
+	c := &cobra.Command{
+		Use:   "redrive QUEUE",
+		Short: "Move dead letters back to their queue",
+		Long: `Move the messages in a queue's dead-letter queue back to the queue, in order.
+Each message is moved only once, even if a failure interrupts the command.
+If QUEUE is a shared dead-letter queue, each message returns to its own queue.
+To move only some dead letters, peek at the dead-letter queue and pass their IDs.
+
+The command skips a dead letter if a consumer has received it but has not yet
+acknowledged it, or if it is waiting for redelivery. The command also skips dead
+letters that came from a topic or from a queue listed in destinations.bindings.
+Moving those messages back would send duplicates to other subscribers. A message
+that a client sent directly to the dead-letter queue is never moved. Neither is
+one from a deleted queue whose name now belongs to a session queue.
+
+If the consumers of the dead-letter queue have selectors, and more dead letters
+than queues.dispatch_window match none of them, some are set aside for a while.
+Repeat the command later to move those.`,
+		Example: "  natstomp queues redrive orders.eu\n  natstomp queues redrive orders.eu --id 3f9c01d2a7be5",
+		Args:    requireQueueNameArg,
+	}
+	addIDFlag(c, &request.IDs, "move only")
+	return withClient(c, p, func(api *Client, args []string) error {
+		total, err := api.moveMessages(queueAPIPath(args[0])+"/redrive", request)
+		summary := fmt.Sprintf("Moved %s back to queue %s.", cli.FormatCount(total.Messages, "dead letter"), args[0])
+		if total.Shared {
+			summary = fmt.Sprintf("Moved %s from %s back to the original queues.", cli.FormatCount(total.Messages, "dead letter"), args[0])
+		}
+		switch skipped := cli.FormatCount(total.Stayed, "dead letter"); {
+		case total.Stayed == 0 || len(request.IDs) > 0 && err != nil:
+		case len(request.IDs) > 0:
+			summary += fmt.Sprintf(" Skipped %s that a consumer holds or that cannot return to this queue.", skipped)
+		default:
+			summary += fmt.Sprintf(" Skipped %s that came from a topic, a bound queue or a session queue, or directly from a client.", skipped)
+		}
+		return api.reportMove(summary, request, total, err)
+	})
+}
+
+func newQueuesDeleteMessagesCommand(p cli.Process) *cobra.Command {
+	var request moveRequest
+	c := &cobra.Command{
+		Use:   "delete-messages QUEUE --id ID",
+		Short: "Delete chosen messages from a queue",
+		Long: `Delete the messages with the given IDs from a queue. "natstomp queues peek"
+shows the IDs. A consumer can finish processing a message that it has already
+received, but the message is never redelivered. The command asks for
+confirmation unless you pass --yes.`,
+		Example: "  natstomp queues delete-messages dlq.orders.eu --id 3f9c01d2a7be5",
+		Args:    requireQueueNameArg,
+	}
+	addIDFlag(c, &request.IDs, "delete")
+	skipConfirmation := cli.AddYesFlag(c)
+	return withClient(c, p, func(api *Client, args []string) error {
+		if len(request.IDs) == 0 {
+			return cli.NewUsageError(c, errors.New(`--id is required; to delete all messages, use "natstomp queues purge"`))
+		}
+		if !*skipConfirmation {
+			if err := api.Confirm(fmt.Sprintf("Delete %s from queue %s?", cli.FormatCount(len(request.IDs), "message"), args[0])); err != nil {
+				return err
+			}
+		}
+		var result moveResult
+		err := api.doJSON(http.MethodPost, queueAPIPath(args[0])+"/messages/delete", request, &result)
+		return api.reportMove(fmt.Sprintf("Deleted %s from queue %s.", cli.FormatCount(result.Messages, "message"), args[0]), request, result, err)
+	})
+}

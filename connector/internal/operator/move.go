@@ -1,0 +1,189 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router"
+)
+
+// moveTimeout limits how long one admin request spends moving messages.
+const moveTimeout = 3 * time.Second
+
+// targetRefusals are the errors with which a queue refuses a message that is moved to it.
+var targetRefusals = []error{
+	stream.ErrQueueFull, stream.ErrTooLarge, stream.ErrHeadersTooLarge, redo.ErrEarlierTransactionWaits, redo.ErrTooManyQueues,
+	bridge.ErrQueueLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
+}
+
+// invalidMoveRequest returns an error with the HTTP status 400 and a formatted text.
+func invalidMoveRequest(format string, args ...any) error {
+	return &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf(format, args...)}
+}
+
+// identifyMessages gives the first messages of a queue their positions and IDs.
+func identifyMessages(route router.Route, messages []admin.Message) {
+	for i := range messages {
+		m := &messages[i]
+		if m.Position = i + 1; route.Binding == nil {
+			// The browser sets both headers itself, so they are numbers.
+			sequence, _ := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
+			storedAtMillis, _ := strconv.ParseInt(m.Headers["timestamp"], 10, 64)
+			m.ID = browse.NewMessageID(route.Channel, sequence, storedAtMillis).String()
+		}
+	}
+}
+
+// parseMessageIDs parses the field "ids" of a request, and removes repetitions. It returns nil if the field is absent.
+func parseMessageIDs(texts []string) (ids []browse.MessageID, err error) {
+	if texts != nil && len(texts) == 0 || len(texts) > admin.MaxMessageIDs {
+		return nil, invalidMoveRequest("ids must list 1 to %d messages, not %d", admin.MaxMessageIDs, len(texts))
+	}
+	for _, text := range texts {
+		id, err := browse.ParseMessageID(text)
+		if err != nil {
+			return nil, invalidMoveRequest("%.40q is not a message ID: use the id that a peek shows", text)
+		}
+		if !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+// MoveMessages implements admin.Server.
+func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRequest) (result admin.MoveResult, err error) {
+	selection := redo.Selection{Until: r.Until}
+	switch selection.IDs, err = parseMessageIDs(r.IDs); {
+	case err != nil:
+		return result, err
+	case r.To == "":
+		return result, invalidMoveRequest(`"to" must name the queue to move the messages to`)
+	case r.Limit != nil && r.IDs != nil:
+		return result, invalidMoveRequest("limit and ids cannot be combined")
+	case r.Limit != nil && *r.Limit < 1:
+		return result, invalidMoveRequest("limit must be at least 1")
+	case r.Limit != nil:
+		selection.Limit = *r.Limit
+	}
+	source, err := o.resolveQueueForMove(name)
+	if err != nil {
+		return result, err
+	}
+	target, err := o.resolveQueueForMove(r.To)
+	if err != nil {
+		return result, err
+	}
+	if source.Channel == target.Channel {
+		return result, invalidMoveRequest("cannot move messages from queue %q to itself", name)
+	}
+	moveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	moved, err := o.redoLog.Move(moveCtx, source.Channel, target, selection)
+	if errors.Is(err, redo.ErrNoSource) {
+		return result, mapQueueError(name, monitor.ErrNoQueue)
+	}
+	if moved.MovedCount > 0 || errors.Is(err, redo.ErrCommitInDoubt) {
+		o.cfg.Env.Logs.Audit.Info("messages.moved", "by", admin.CallerName(ctx), "queue", source.Channel, "to", target.Channel, "messages", moved.MovedCount)
+	}
+	return describeMove(moved, err, fmt.Sprintf("queue %q", r.To))
+}
+
+// resolveQueueForMove is like resolveManagedQueue, but also rejects a session queue.
+func (o *Operator) resolveQueueForMove(name string) (router.Route, error) {
+	route, err := o.resolveManagedQueue(name)
+	if err == nil && route.IsSessionQueue {
+		err = conflictError("cannot move messages from or to %q because it is a session queue", name)
+	}
+	return route, err
+}
+
+// describeMove returns the response to a move or a redrive. If the target has refused a message after accepting others,
+// the response reports those, and leaves the error to the next request. The caller thus gets an exact count.
+func describeMove(moved redo.MoveResult, err error, target string) (admin.MoveResult, error) {
+	result := admin.MoveResult{
+		MovedCount: moved.MovedCount, SkippedCount: moved.SkippedCount, MissingCount: moved.MissingCount,
+		HasMore: moved.HasMoreMessages || err != nil, Until: moved.Until.UTC(),
+	}
+	switch {
+	case err == nil:
+		return result, nil
+	case errors.Is(err, redo.ErrCommitInDoubt) || !slices.ContainsFunc(targetRefusals, func(refusal error) bool { return errors.Is(err, refusal) }):
+		return result, fmt.Errorf("the request failed after moving %d messages; none is lost, so repeat it later: %w", moved.MovedCount, err)
+	case moved.MovedCount > 0:
+		return result, nil
+	}
+	return result, conflictError("%s does not accept the next message: %v", target, err)
+}
+
+// Redrive implements admin.Server.
+func (o *Operator) Redrive(ctx context.Context, name string, r admin.RedriveRequest) (result admin.RedriveResult, err error) {
+	ids, err := parseMessageIDs(r.IDs)
+	if err != nil {
+		return result, err
+	}
+	route, err := o.resolveManagedQueue(name)
+	if err != nil {
+		return result, err
+	}
+	if route.IsSessionQueue {
+		return result, conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
+	}
+	redriveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	moved, err := o.redoLog.Redrive(redriveCtx, route.Channel, redo.Selection{IDs: ids, Until: r.Until})
+	if errors.Is(err, redo.ErrNoSource) {
+		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
+		// itself does not exist.
+		result.MissingCount = len(ids)
+		return result, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
+	}
+	if moved.MovedCount > 0 || errors.Is(err, redo.ErrCommitInDoubt) {
+		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", moved.MovedCount)
+	}
+	_, hasTarget := o.bridge.DeadLetterTarget(route)
+	result.IsShared = !hasTarget && !route.IsDeadLetterQueue()
+	result.MoveResult, err = describeMove(moved, err, "the original queue")
+	return result, err
+}
+
+// DeleteMessages implements admin.Server.
+func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []string) (result admin.DeleteMessagesResult, err error) {
+	if texts == nil {
+		return result, invalidMoveRequest("ids must list the messages to delete; to delete all messages, purge the queue")
+	}
+	ids, err := parseMessageIDs(texts)
+	if err != nil {
+		return result, err
+	}
+	route, err := o.resolveManagedQueue(name)
+	if err == nil && !route.IsSessionQueue {
+		err = mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
+	}
+	if err != nil {
+		return result, err
+	}
+	n, err := o.queueMonitor.DeleteMessages(ctx, route, ids)
+	if n > 0 {
+		o.cfg.Env.Logs.Audit.Info("messages.deleted", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
+	}
+	if n > 0 && !route.IsSessionQueue {
+		err = errors.Join(err, o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0))
+	}
+	if err != nil {
+		return result, fmt.Errorf("the request failed after deleting %d messages: %w", n, err)
+	}
+	return admin.DeleteMessagesResult{DeletedCount: n, MissingCount: len(ids) - n}, nil
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/clusterlock"
 	"github.com/natstomp/natstomp/bridge/dispatch"
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -107,6 +108,8 @@ type Bridge struct {
 	Streams *stream.Client
 	// Dispatch runs the dispatchers of queues that use selectors, groups or priorities.
 	Dispatch *dispatch.Node
+	// Durables lets operators manage the durable subscriptions.
+	Durables *durable.Manager
 	// Sessions serves the session queues.
 	Sessions *sessionqueue.Node
 	// RPC handles requests, replies and reply addresses.
@@ -139,7 +142,7 @@ func New(cfg Config) *Bridge {
 	b.pacer = pacer.New(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
 	b.Dispatch = b.newDispatchNode()
 	b.Streams.Dispatch, b.queues = b.Dispatch, newQueueManager(b)
-	b.Sessions = b.newSessionQueueNode()
+	b.Sessions, b.Durables = b.newSessionQueueNode(), b.newDurableManager()
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
 	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
@@ -161,6 +164,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 		return err
 	}
 	b.Streams.Start()
+	b.Durables.Start()
 	if err := b.Sessions.Start(); err != nil {
 		return err
 	}
@@ -188,6 +192,7 @@ func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
 	b.Dispatch.Stop()
 	b.Sessions.Stop(ctx)
+	b.Durables.Stop()
 	var watermarks map[string]uint64
 	if !b.cfg.Broker.IsShared() {
 		watermarks = b.collectWatermarks(ctx)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -32,22 +33,6 @@ var (
 	ErrDurableAmbiguous = errors.New("several durable subscriptions have this id")
 	// ErrDurableLimit means that creating another durable subscription would exceed StoreConfig.MaxDurables.
 	ErrDurableLimit = errors.New("too many durable subscriptions")
-)
-
-const (
-	// durableConsumerPrefix is the prefix of the consumer names of durable subscriptions.
-	durableConsumerPrefix = "d_"
-	// Consumer metadata keys for a durable subscription's owner, name, start position and filters.
-	identityMetadataKey      = share.IdentityMetadataKey
-	durableNameMetadataKey   = "natstomp_name"
-	clientIDMetadataKey      = "natstomp_client_id"
-	namingMetadataKey        = "natstomp_naming"
-	startPositionMetadataKey = "natstomp_start"
-	selectorMetadataKey      = "natstomp_selector"
-	// routingPatternMetadataKey is the consumer metadata key for the routing key pattern of a subscription to an
-	// exchange (router.Route.Filter). The key is set only if the consumer's subject filter matches more than the
-	// pattern does.
-	routingPatternMetadataKey = "natstomp_pattern"
 )
 
 // IdleDurableError wraps ErrDurableDestinationMismatch or ErrDurableSelectorMismatch if the existing subscription has
@@ -81,7 +66,13 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 		return nil, err
 	}
 	durableConsumer.IsDispatchable = id.IsVirtualTopicQueue
-	return durableConsumer.Subscribe(options, r)
+	key := durable.Key{Stream: durableConsumer.Source.Name, Consumer: durableConsumer.Name}
+	options.DurableID, options.OnStopped = key.ID(), b.Durables.Attach(key)
+	s, err := durableConsumer.Subscribe(options, r)
+	if err != nil {
+		options.OnStopped()
+	}
+	return s, err
 }
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
@@ -115,7 +106,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		return nil, err
 	}
 	cfg := c.CachedInfo().Config
-	if !slices.Equal(consumerFilters(cfg), filters) { // Updating the filters preserves the consumer's position.
+	if !slices.Equal(durable.Filters(cfg), filters) { // Updating the filters preserves the consumer's position.
 		stream.SetFilters(&cfg, filters)
 		err := b.Streams.Retry(func(ctx context.Context) error {
 			_, err := b.cfg.Broker.JS.UpdateConsumer(ctx, st.Name, cfg)
@@ -147,9 +138,9 @@ func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.Consum
 	cfg := info.Config
 	err := id.checkConsumerMatches(cfg, route, startPosition)
 	switch {
-	case err == nil && cfg.Metadata[selectorMetadataKey] != selector:
+	case err == nil && cfg.Metadata[durable.SelectorKey] != selector:
 		err = ErrDurableSelectorMismatch
-	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[namingMetadataKey] != "":
+	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[durable.NamingKey] != "":
 		return ErrDurableExpiryMismatch
 	case !errors.Is(err, ErrDurableDestinationMismatch):
 		return err
@@ -171,14 +162,6 @@ func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPositio
 	return b.streamForReplay(route)
 }
 
-// consumerFilters returns the filter subjects of a consumer.
-func consumerFilters(cfg jetstream.ConsumerConfig) []string {
-	if len(cfg.FilterSubjects) > 0 {
-		return cfg.FilterSubjects
-	}
-	return []string{cfg.FilterSubject}
-}
-
 // createDurable creates the consumer of a durable subscription. If another node created the consumer first,
 // createDurable returns that consumer.
 func (b *Bridge) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *replay.StartPosition, selector string) (jetstream.Consumer, error) {
@@ -188,11 +171,11 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 	cfg := baseConsumerConfig(id.consumerName(route))
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
 	cfg.Metadata = map[string]string{
-		identityMetadataKey: id.Identity, durableNameMetadataKey: id.Name, namingMetadataKey: cmp.Or(string(id.Naming), "name"),
-		startPositionMetadataKey: startPosition.String(),
+		share.IdentityMetadataKey: id.Identity, durable.NameKey: id.Name, durable.NamingKey: cmp.Or(string(id.Naming), "name"),
+		durable.StartPositionKey: startPosition.String(),
 	}
 	for key, value := range map[string]string{
-		clientIDMetadataKey: id.ClientID, share.OwnerMetadataKey: id.Owner, selectorMetadataKey: selector, routingPatternMetadataKey: route.Filter,
+		durable.ClientIDKey: id.ClientID, share.OwnerMetadataKey: id.Owner, durable.SelectorKey: selector, durable.RoutingPatternKey: route.Filter,
 	} {
 		if value != "" {
 			cfg.Metadata[key] = value
@@ -244,7 +227,7 @@ func (b *Bridge) checkDurableLimit(ctx context.Context, streamName string) error
 	}
 	durableCount := 0
 	for _, name := range names {
-		if strings.HasPrefix(name, durableConsumerPrefix) {
+		if strings.HasPrefix(name, durable.ConsumerPrefix) {
 			durableCount++
 		}
 	}
@@ -270,11 +253,11 @@ func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []
 // destination or start position differs.
 func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *replay.StartPosition) error {
 	switch {
-	case existingConfig.Metadata[identityMetadataKey] != id.Identity || existingConfig.Metadata[durableNameMetadataKey] != id.Name:
+	case existingConfig.Metadata[share.IdentityMetadataKey] != id.Identity || existingConfig.Metadata[durable.NameKey] != id.Name:
 		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)
 	case !hasDestination(existingConfig, route):
 		return ErrDurableDestinationMismatch
-	case startPosition != nil && existingConfig.Metadata[startPositionMetadataKey] != startPosition.String():
+	case startPosition != nil && existingConfig.Metadata[durable.StartPositionKey] != startPosition.String():
 		return ErrDurableStartMismatch
 	}
 	return nil
@@ -292,7 +275,7 @@ func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
 
 // routeOfDurable returns the destination of the durable subscription whose consumer has the configuration cfg.
 func (b *Bridge) routeOfDurable(streamName string, cfg jetstream.ConsumerConfig) (router.Route, error) {
-	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[routingPatternMetadataKey]}
+	route := router.Route{Pattern: router.Events, Subject: durable.Filters(cfg)[0], Filter: cfg.Metadata[durable.RoutingPatternKey]}
 	if streamName == storeStreamName {
 		route.Pattern = router.Store
 	}

@@ -2,8 +2,6 @@ package bridge
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -49,21 +48,16 @@ type DurableID struct {
 	Expires time.Duration
 }
 
-func shortHash(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return hex.EncodeToString(sum[:8])
-}
-
 // consumerPrefix returns the part of the consumer's name that does not depend on the route. The hashed text starts
 // differently in each case, so a client cannot choose a name that stands for another subscription.
 func (id DurableID) consumerPrefix() string {
 	switch {
 	case id.IsVirtualTopicQueue:
-		return durableConsumerPrefix + shortHash("queue:"+id.Name)
+		return durable.VirtualQueueConsumer(id.Name)
 	case id.Naming == NamedBySubscriptionName && id.ClientID == "":
-		return durableConsumerPrefix + shortHash(strconv.Itoa(len(id.Identity))+":"+id.Identity+id.Name)
+		return durable.ConsumerPrefix + durable.Hash(strconv.Itoa(len(id.Identity))+":"+id.Identity+id.Name)
 	}
-	return durableConsumerPrefix + shortHash(fmt.Sprintf("%q%q%q%q", id.Naming, id.Identity, id.ClientID, id.Name))
+	return durable.ConsumerPrefix + durable.Hash(fmt.Sprintf("%q%q%q%q", id.Naming, id.Identity, id.ClientID, id.Name))
 }
 
 // consumerName returns the name of the JetStream consumer of a subscription to route.
@@ -71,7 +65,7 @@ func (id DurableID) consumerName(route router.Route) string {
 	if id.Naming != NamedByID {
 		return id.consumerPrefix()
 	}
-	return id.consumerPrefix() + "_" + shortHash(fmt.Sprintf("%q%q%q", route.Prefix(), route.Channel, route.Filter))
+	return id.consumerPrefix() + "_" + durable.Hash(fmt.Sprintf("%q%q%q", route.Prefix(), route.Channel, route.Filter))
 }
 
 // fetchDurable returns the consumer of a durable subscription in a stream, or ErrNoDurable. The route is the zero value
@@ -94,11 +88,11 @@ func (b *Bridge) fetchDurable(ctx context.Context, streamName string, route rout
 	}
 	c, err := b.cfg.Broker.JS.Consumer(ctx, streamName, name)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) && (id.Naming == NamedByID || id.ClientID != "") {
-		// A consumer without namingMetadataKey was created when only the identity and the name identified a
+		// A consumer without durable.NamingKey was created when only the identity and the name identified a
 		// subscription. It stays in use until the client deletes it, so that its backlog is not lost.
 		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, DurableID{Identity: id.Identity, Name: id.Name}.consumerPrefix())
 		if err == nil {
-			if cfg := c.CachedInfo().Config; cfg.Metadata[namingMetadataKey] != "" || hasRoute && !hasDestination(cfg, route) {
+			if cfg := c.CachedInfo().Config; cfg.Metadata[durable.NamingKey] != "" || hasRoute && !hasDestination(cfg, route) {
 				return nil, ErrNoDurable
 			}
 		}
@@ -111,5 +105,5 @@ func (b *Bridge) fetchDurable(ctx context.Context, streamName string, route rout
 
 // hasDestination reports whether the consumer of a durable subscription was created for route.
 func hasDestination(cfg jetstream.ConsumerConfig, route router.Route) bool {
-	return consumerFilters(cfg)[0] == subjectFilter(route) && cfg.Metadata[routingPatternMetadataKey] == route.Filter
+	return durable.Filters(cfg)[0] == subjectFilter(route) && cfg.Metadata[durable.RoutingPatternKey] == route.Filter
 }

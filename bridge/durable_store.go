@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -27,7 +28,20 @@ func (b *Bridge) newBacklogTrimmer() *backlog.Trimmer {
 				return fmt.Sprintf("user %q", owner)
 			}
 			// An unverified login says nothing about who shares it, so each such subscription stands for itself.
-			return fmt.Sprintf("subscription %.200q (NATS consumer %s)", info.Config.Metadata[durableNameMetadataKey], info.Name)
+			return fmt.Sprintf("subscription %.200q (NATS consumer %s)", info.Config.Metadata[durable.NameKey], info.Name)
+		},
+	})
+}
+
+func (b *Bridge) newDurableManager() *durable.Manager {
+	return durable.New(durable.Config{
+		Broker: b.cfg.Broker, Router: b.cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Logger: b.log,
+		TopicStreams: []string{durableTopicsStreamName, topicsStreamName}, StoreStream: storeStreamName,
+		AfterDelete: func(streamName string) {
+			if streamName == durableTopicsStreamName {
+				b.storedTopics.schedulePruneSubjects()
+				b.storedTopics.trimmer.ScheduleSweep()
+			}
 		},
 	})
 }

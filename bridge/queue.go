@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queuelength"
@@ -318,7 +319,7 @@ func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int
 	if err != nil {
 		return nil, err
 	}
-	cfg.Stream, cfg.FirstSequence, cfg.Filters = consumer.Source.Name, max(firstSequence, info.AckFloor.Stream+1), consumerFilters(info.Config)
+	cfg.Stream, cfg.FirstSequence, cfg.Filters = consumer.Source.Name, max(firstSequence, info.AckFloor.Stream+1), durable.Filters(info.Config)
 	if cfg.Filters[0] == "" {
 		cfg.Filters = []string{">"}
 	}

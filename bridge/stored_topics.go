@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/native"
 	"github.com/natstomp/natstomp/bridge/replay"
@@ -251,7 +252,7 @@ func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, curre
 	listedConsumers := make(map[string]bool)
 	err := t.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
 		listedConsumers[info.Name] = true
-		filters = append(filters, consumerFilters(info.Config)...)
+		filters = append(filters, durable.Filters(info.Config)...)
 	})
 	if err != nil {
 		return nil, err

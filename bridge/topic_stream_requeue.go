@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -32,7 +33,7 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 	// jetStreamListTimeout.
 	var consumers []*jetstream.ConsumerInfo
 	err := s.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
-		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durableConsumerPrefix) {
+		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durable.ConsumerPrefix) {
 			consumers = append(consumers, info)
 		}
 	})

@@ -9,9 +9,9 @@ const (
 	virtualTopicPrefix = "VirtualTopic."
 )
 
-// isVirtualQueue reports whether the route is a consumer queue of a virtual topic. A queue that has a binding is always
+// IsVirtualQueue reports whether the route is a consumer queue of a virtual topic. A queue that has a binding is always
 // an ordinary queue.
-func (r Route) isVirtualQueue() bool { return r.virtualTopicChannel() != "" }
+func (r Route) IsVirtualQueue() bool { return r.virtualTopicChannel() != "" }
 
 // virtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
 // consumer queue of a virtual topic.

@@ -60,7 +60,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/listen": {"connector/internal/pending", "connector/stompws"},
 	"connector/internal/operator": {
-		"bridge/browse", "bridge/queueargs", "bridge/queueedit", "bridge/share", "connector/internal/clienterr",
+		"bridge/browse", "bridge/durable", "bridge/queueargs", "bridge/queueedit", "bridge/share", "connector/internal/clienterr",
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks", "bridge/cluster", "bridge/natserr",
@@ -130,7 +130,7 @@ var allowedImports = map[string][]string{
 		"bridge/dispatch", "bridge/fairqueue",
 		"bridge/queueargs", "bridge/queuelength",
 		"bridge/internal/window",
-		"bridge/backlog",
+		"bridge/backlog", "bridge/durable",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
 		"bridge/internal/msgsize", "bridge/internal/resend", "bridge/livetopic", "bridge/replay",
@@ -167,6 +167,10 @@ var allowedImports = map[string][]string{
 		"bridge/internal/msgsize", "bridge/internal/window", "bridge/warning",
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
+	"bridge/durable": {
+		"bridge/backlog", "bridge/broker", "bridge/browse", "bridge/dispatch", "bridge/message", "bridge/share", "bridge/stream",
+		"router", "router/selector",
+	},
 	"bridge/rpc":        {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
@@ -187,7 +191,7 @@ var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/window",
-		"bridge/backlog",
+		"bridge/backlog", "bridge/durable",
 		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage", "bridge/sessionqueue",
 		"bridge/storecheck", "bridge/cluster", "bridge/natserr",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
@@ -227,7 +231,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/durable", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

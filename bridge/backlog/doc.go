@@ -15,6 +15,8 @@
 //
 // If publishers are faster than these steps, the Trimmer slows down those that send the most (throttle.go).
 //
+// [Purge] uses the acks of step 4 to discard the whole backlog of one subscription for an operator (purge.go).
+//
 // Each node runs its own Trimmer without coordination. Nodes that see the same state select the same messages, and
 // dropping a message twice has no effect.
 //

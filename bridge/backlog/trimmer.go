@@ -63,6 +63,7 @@ type Trimmer struct {
 	measurements   chan measurement
 	bytesUntilPoll atomic.Int64 // bytes that this node may publish before the next poll is due
 	droppedCount   atomic.Uint64
+	isSweepDue     atomic.Bool
 	throttle       throttle
 
 	// The following fields are owned by trimLoop.
@@ -100,6 +101,13 @@ func (t *Trimmer) Wake() {
 	case t.pollRequests <- struct{}{}:
 	default:
 	}
+}
+
+// ScheduleSweep makes the Trimmer delete the messages that no subscription needs, even if the stream has room.
+// JetStream leaves them in the stream when a subscription with a long backlog is deleted. It does not block.
+func (t *Trimmer) ScheduleSweep() {
+	t.isSweepDue.Store(true)
+	t.Wake()
 }
 
 // DroppedCount returns the number of messages that this node has dropped. A message that several subscriptions lose may
@@ -196,6 +204,8 @@ func (t *Trimmer) handleMeasurement(m measurement) error {
 	case m.bytes > m.limit:
 		defer t.Wake()
 		return t.trim()
+	case t.isSweepDue.Swap(false):
+		return t.sweep()
 	case m.bytes <= m.limit/2:
 		return nil
 	case l == nil || m.lastSeq > l.updatedFor.lastSeq && (time.Since(l.updatedAt) > ledgerUpdateInterval || m.bytes > l.updatedFor.bytes+ledgerUpdateBytes):
@@ -203,6 +213,20 @@ func (t *Trimmer) handleMeasurement(m measurement) error {
 		return err
 	}
 	return nil
+}
+
+// sweep reads the whole stream, which deletes the messages that no subscription needs (see readHeaders).
+func (t *Trimmer) sweep() error {
+	s, err := t.cfg.Client.FindStream(t.cfg.Stream)
+	if err == nil && t.cfg.IsOwnStream(&s.CachedInfo().Config) {
+		state := s.CachedInfo().State
+		err = t.readHeaders(max(state.FirstSeq, 1)-1, state.LastSeq, maxReadMessages, func([]storedMessage) error { return nil })
+	}
+	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil
+	}
+	t.ScheduleSweep()
+	return err
 }
 
 // trim drops messages until the stream is back at its target size.

@@ -56,11 +56,13 @@ type Reader struct {
 	candidateBytes int
 }
 
-// Config configures a Reader. All fields are required except FirstSequence and Limit.
+// Config configures a Reader. All fields are required except Router, FirstSequence and Limit.
 type Config struct {
 	// Client and Broker provide access to NATS.
 	Client *stream.Client
 	Broker *broker.Broker
+	// Router is needed if the destination of a message is derived from its subject (see DeliveryOptions.ForRoute).
+	Router *router.Router
 	// Stream is the name of the stream, and Filters are the subjects to read from it.
 	Stream  string
 	Filters []string
@@ -254,6 +256,13 @@ func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 
 // deliverFrame encodes m and passes it to the receiver. It returns false if the receiver accepts no more messages.
 func (r *Reader) deliverFrame(m *nats.Msg, meta *message.Metadata) bool {
+	destination := r.DeliveryOptions.Destination
+	if r.Router != nil {
+		isWanted := false
+		if destination, isWanted = r.DeliveryOptions.DestinationFor(r.Router, m.Subject); !isWanted {
+			return true
+		}
+	}
 	r.numDelivered++
-	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination, m, meta))
+	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, destination, m, meta))
 }

@@ -188,6 +188,8 @@ type SubscribeOptions struct {
 	AckTimeout AckTimeoutPolicy
 	// IsDispatched makes the queue a dispatched one even if DeliveryOptions does not require that.
 	IsDispatched bool
+	// DurableID is the ID under which operators see the durable subscription. It is empty for any other consumer.
+	DurableID string
 	// OnStopped, if not nil, is called by Stop after the unacked messages have been requeued.
 	OnStopped func()
 }

@@ -18,11 +18,13 @@ func TestOpenAPIGetEndpoints(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/openapi.yaml")), &spec); err != nil || len(spec.Paths) < 20 {
 		t.Fatalf("got %d paths, %v", len(spec.Paths), err)
 	}
+	const virtualQueue = "Consumer.api.VirtualTopic.api"
+	rig.Connect(t, n.TCPAddr).Subscribe("s", "/queue/"+virtualQueue)
 	for path, methods := range spec.Paths {
 		if methods["get"] == nil {
 			continue
 		}
-		path = strings.NewReplacer("/stomp/{name}", "/stomp/app.js", "{name}", "many.1").Replace(path)
+		path = strings.NewReplacer("/stomp/{name}", "/stomp/app.js", "{name}", "many.1", "{id}", virtualQueue).Replace(path)
 		poll.True(t, path+"  responds", func() bool {
 			return n.fetchHTTPStatus(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK
 		})

@@ -66,6 +66,7 @@ type Server interface {
 
 	Publisher
 	QueueEditor
+	DurableServer
 
 	// WaitingTransactions returns the committed transactions that could not yet store all messages, oldest first.
 	WaitingTransactions() ([]WaitingTransaction, error)
@@ -151,6 +152,12 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"POST /api/v1/queues/{name}/redrive":         handleRedrive(s),
 		"POST /api/v1/queues/{name}/messages/delete": handleDeleteMessages(s),
 
+		"GET /api/v1/subscriptions":               handleDurables(s),
+		"GET /api/v1/subscriptions/{id}":          handleDurable(s.DurableSubscription),
+		"GET /api/v1/subscriptions/{id}/messages": handleDurableMessages(s),
+		"POST /api/v1/subscriptions/{id}/purge":   handleDurable(s.PurgeDurable),
+		"DELETE /api/v1/subscriptions/{id}":       handleDeleteDurable(s),
+
 		"GET /api/v1/transactions":         handleTransactions(s),
 		"DELETE /api/v1/transactions/{id}": handleDropTransaction(s),
 
@@ -200,6 +207,7 @@ const indexText = `natstomp
 /livez                   Liveness probe
 /metrics                 Prometheus metrics
 /api/v1/queues           Queues as JSON (or run "natstomp queues ls")
+/api/v1/subscriptions    Durable subscriptions as JSON (or run "natstomp subscriptions ls")
 /api/v1/connections      Connections as JSON (or run "natstomp connections ls")
 /api/v1/openapi.yaml     OpenAPI description of all endpoints
 

@@ -45,6 +45,8 @@ type Subscription struct {
 	Unacked         int    `json:"unacked"`
 	DroppedMessages uint64 `json:"dropped"` // Messages dropped because the client was too slow.
 	ConsumerOptions
+	// DurableID is the DurableSubscription.ID of the durable subscription or virtual-topic queue, or empty.
+	DurableID string `json:"durable_id"`
 	// IsSessionQueue is true if the destination is a session queue. It is not sent to other nodes.
 	IsSessionQueue bool `json:"-"`
 	// Subject is the NATS subject of the destination, and DeliveredCount is the number of MESSAGE frames so far. They
@@ -90,6 +92,8 @@ type ConnectionQuery struct {
 	Search   string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
 	Queue    string // Selects the consumers of this queue, named without its prefix.
 	Topic    string // Selects the subscribers of this topic, named without its prefix.
+	// DurableID selects the clients that are attached to this durable subscription.
+	DurableID string
 	// SortKey is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
 	// "connected_at" and in descending order for all other keys.
 	SortKey string
@@ -113,7 +117,7 @@ var connectionComparators = map[string]func(a, b *Connection) int{
 func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 	q := ConnectionQuery{
 		AllNodes: values.Get("scope") == "cluster", ID: values.Get("id"), Search: values.Get("search"), Queue: values.Get("queue"), Topic: values.Get("topic"),
-		SortKey: cmp.Or(values.Get("sort"), "connected_at"),
+		DurableID: values.Get("durable_id"), SortKey: cmp.Or(values.Get("sort"), "connected_at"),
 	}
 	if connectionComparators[q.SortKey] == nil {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be connected_at, unacked, pending_bytes, bytes_in or bytes_out", q.SortKey)}
@@ -143,7 +147,8 @@ func intParam(values url.Values, name string, defaultValue, maxValue int) (int, 
 // matches.
 func (q ConnectionQuery) PerNodeParams() url.Values {
 	return url.Values{
-		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.SortKey}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
+		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "durable_id": {q.DurableID},
+		"sort": {q.SortKey}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}
 }
 
@@ -184,6 +189,9 @@ func (q ConnectionQuery) matches(c *Connection, search string) bool {
 		return false
 	}
 	if q.Topic != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.subscribesToTopic(q.Topic) }) {
+		return false
+	}
+	if q.DurableID != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.DurableID == q.DurableID }) {
 		return false
 	}
 	for _, text := range []string{c.ID, c.ClientID, c.Username, c.RemoteAddr} {

@@ -60,6 +60,7 @@ paths:
         - {name: search, in: query, description: "Text to find in the connection ID, session header, user name, client address or subscribed destinations", schema: {type: string}}
         - {name: queue, in: query, description: "List only the consumers of this queue. Use the queue name, such as orders.eu.", schema: {type: string}}
         - {name: topic, in: query, description: "List only the subscribers of this topic. Use the topic name, such as prices.eur.", schema: {type: string}}
+        - {name: durable_id, in: query, description: List only the clients that are attached to the durable subscription with this ID, schema: {type: string}}
         - {name: id, in: query, description: List only the connection with this ID, schema: {type: string}}
         - {name: sort, in: query, description: "The sort key. connected_at sorts in ascending order, and the other keys in descending order.", schema: {type: string, enum: [connected_at, unacked, pending_bytes, bytes_in, bytes_out], default: connected_at}}
         - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
@@ -262,6 +263,82 @@ paths:
                   destination: {type: string}
                   bytes: {type: integer, description: The size of the body}
         default: {$ref: "#/components/responses/Error"}
+  /api/v1/subscriptions:
+    get:
+      summary: List the durable subscriptions and the queues of virtual topics
+      parameters:
+        - {name: search, in: query, description: "Text to find in the ID, name, owner, client ID or destination", schema: {type: string}}
+        - {name: kind, in: query, description: List only this kind, schema: {type: string, enum: [durable, virtual-topic-queue]}}
+        - {name: state, in: query, description: List only the subscriptions with or without an attached client, schema: {type: string, enum: [attached, detached]}}
+        - {name: sort, in: query, description: "The sort key. messages puts the largest backlog first, oldest and last_attached put the earliest time first, and the other keys sort in ascending order.", schema: {type: string, enum: [name, owner, destination, messages, oldest, last_attached], default: name}}
+        - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 100}}
+      responses:
+        "200":
+          description: One page of results
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  subscriptions: {type: array, items: {$ref: "#/components/schemas/DurableSubscription"}}
+                  total: {type: integer, description: The number of results on all pages}
+                  attached: {type: integer, description: How many of the results on all pages have an attached client}
+                  messages: {type: integer, description: The sum of the backlogs on all pages}
+                  offline: {type: integer, description: The number of subscriptions that are not listed because no NATS server responds for them}
+                  silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/subscriptions/{id}:
+    parameters: [{$ref: "#/components/parameters/DurableSubscription"}]
+    get:
+      summary: Get a subscription and its attached clients
+      responses:
+        "200":
+          description: The subscription
+          content:
+            application/json:
+              schema:
+                allOf: [{$ref: "#/components/schemas/DurableSubscription"}]
+                type: object
+                properties:
+                  unacked: {type: integer, description: Messages that the attached clients have not yet acknowledged}
+                  readers: {type: array, description: "The attached clients, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
+                  silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Delete a subscription and its backlog. The request fails if a client is attached or a node does not respond.
+      responses: {"200": {$ref: "#/components/responses/Removed"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/subscriptions/{id}/messages:
+    parameters: [{$ref: "#/components/parameters/DurableSubscription"}]
+    get:
+      summary: Get the oldest messages that match a subscription's selector, without consuming them
+      parameters: [{name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 1000, default: 10}}]
+      responses:
+        "200":
+          description: The messages, oldest first
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  messages: {type: array, items: {$ref: "#/components/schemas/Message"}}
+                  more: {type: boolean, description: True if the backlog has more messages}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/subscriptions/{id}/purge:
+    parameters: [{$ref: "#/components/parameters/DurableSubscription"}]
+    post:
+      summary: Discard a subscription's backlog, including unacknowledged messages. Other subscriptions keep their messages.
+      responses:
+        "200":
+          description: The number of messages discarded
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  messages: {type: integer}
+                  more: {type: boolean, description: True if the request ran out of time. Repeat the request as long as it discards messages.}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/transactions:
     get:
       summary: List the committed transactions that could not yet store all of their messages
@@ -463,6 +540,7 @@ components:
     token: {type: http, scheme: bearer}
   parameters:
     Queue: {name: name, in: path, required: true, description: "The queue name, such as orders.eu, or the queue's destination with each slash encoded as %2F", schema: {type: string}}
+    DurableSubscription: {name: id, in: path, required: true, description: "The subscription's ID. For the queue of a virtual topic, its name or destination works too.", schema: {type: string}}
   responses:
     Text: {description: A text response, content: {text/plain: {}}}
     Error:
@@ -638,6 +716,7 @@ components:
         pattern: {type: string, description: The destination type}
         channel: {type: string}
         ack: {type: string}
+        durable_id: {type: string, description: "The ID in /api/v1/subscriptions of the durable subscription or virtual-topic queue that the client is attached to, or empty"}
         browser: {type: boolean, description: True if the subscription browses a queue without consuming messages}
         unacked: {type: integer}
         dropped: {type: integer, description: Messages dropped because the client was too slow}
@@ -690,6 +769,27 @@ components:
         max_age: {type: [integer, string, "null"], description: "The TTL of new messages, as in 90s or 24h"}
         max_bytes: {type: [integer, string, "null"], description: "The size in storage at which the queue rejects messages, in bytes or as in 2GiB"}
         expires: {type: [integer, string, "null"], description: "How long the queue may have no consumer before it is deleted with its messages, as in 30m"}
+    DurableSubscription:
+      type: object
+      description: A durable subscription or the queue of a virtual topic. Clients choose name, owner, client_id, destination and selector.
+      properties:
+        id: {type: string, description: 12 lowercase letters and digits. The ID is the same on all nodes.}
+        kind: {type: string, description: durable or virtual-topic-queue}
+        name: {type: string, description: "The name that the client chose, or the name of the virtual-topic queue. Names are not unique."}
+        owner: {type: string, description: "The user who created the subscription. * stands for anonymous clients. If logins are off, it is the client-id or login that the client claimed, and may be empty."}
+        client_id: {type: string, description: "The client-id that is part of the subscription's name, or empty"}
+        destination: {type: string, description: The destination that clients subscribe to}
+        selector: {type: string, description: "The selector, or empty. After 256 bytes it is cut off and ends with three dots."}
+        stream: {type: string}
+        consumer: {type: string}
+        messages: {type: integer, description: "The backlog, including unacknowledged messages and messages that the selector will skip"}
+        oldest_at: {type: [string, "null"], format: date-time, description: When the oldest message of the backlog was stored}
+        attached: {type: boolean, description: True if a client is attached on any node}
+        nodes: {type: array, description: The nodes on which clients are attached, items: {type: string}}
+        last_attached_at: {type: string, format: date-time, description: "When a client was last attached. The current time if attached is true. After a crash of the client's node, it is up to a minute too early."}
+        created_at: {type: string, format: date-time}
+        expires_seconds: {type: number, description: How long the subscription may have no client before it is deleted. 0 means no limit.}
+        remark: {type: string, description: "'no consumers' if the subscription has a backlog and no attached client, and otherwise empty"}
     SessionQueueSummary:
       type: [object, "null"]
       description: The totals over the session queues of all nodes. Null if queues.sessions is empty, or if the stream SESSIONS is offline.

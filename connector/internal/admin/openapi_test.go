@@ -104,6 +104,23 @@ func (populatedServer) DeleteMessages(context.Context, string, []string) (admin.
 	return newPopulated[admin.DeleteMessagesResult](), nil
 }
 
+func (populatedServer) DurableSubscriptions(context.Context, admin.DurableQuery) (admin.DurablePage, error) {
+	return newPopulated[admin.DurablePage](), nil
+}
+
+func (populatedServer) DurableSubscription(context.Context, string) (admin.DurableDetail, error) {
+	return newPopulated[admin.DurableDetail](), nil
+}
+
+func (populatedServer) PeekDurable(context.Context, string, int) (admin.MessageList, error) {
+	return newPopulated[admin.MessageList](), nil
+}
+
+func (populatedServer) PurgeDurable(context.Context, string) (admin.DurablePurgeResult, error) {
+	return admin.DurablePurgeResult{}, nil
+}
+func (populatedServer) DeleteDurable(context.Context, string) (uint64, error) { return 1, nil }
+
 func (populatedServer) WaitingTransactions() ([]admin.WaitingTransaction, error) {
 	return newPopulated[[]admin.WaitingTransaction](), nil
 }
@@ -261,6 +278,8 @@ func TestParameters(t *testing.T) {
 		"/api/v1/connections?limit=10000": 200, "/api/v1/connections?limit=10001": 400, "/api/v1/connections?limit=-1": 400, "/api/v1/connections?offset=x": 400,
 		"/api/v1/connections?sort=bytes_out": 200, "/api/v1/connections?sort=id": 400,
 		"/api/v1/topics?limit=10000&sort=dropped": 200, "/api/v1/topics?limit=10001": 400, "/api/v1/topics?sort=id": 400,
+		"/api/v1/subscriptions?limit=10000&sort=oldest&kind=durable&state=detached": 200, "/api/v1/subscriptions?limit=10001": 400,
+		"/api/v1/subscriptions?sort=id": 400, "/api/v1/subscriptions?kind=queue": 400, "/api/v1/subscriptions?state=idle": 400,
 		"/api/v1/overview?since=2026-01-02T15:04:05.123Z": 200, "/api/v1/overview?since=now": 400,
 		"/api/v1/queues/a/messages?limit=1000": 200, "/api/v1/queues/a/messages?limit=1001": 400,
 	} {

@@ -33,6 +33,7 @@ import (
 const (
 	connectionsRequestName = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
 	queuesRequestName      = "queues"      // returns the result of localQueueUsage
+	durablesRequestName    = "durables"    // returns an attachedDurables
 	disconnectRequestName  = "disconnect"  // takes a kickRequest, returns whether the node had the session
 	topicsRequestName      = "topics"      // returns a list of admin.Topic
 	nodeRequestName        = "node"        // returns an admin.Node
@@ -146,6 +147,7 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 			var kickReq kickRequest
 			return encodeJSON(json.Unmarshal(request, &kickReq) == nil && o.cfg.Sessions.Kick(kickReq.ID, kickReq.Text))
 		},
+		durablesRequestName: func([]byte) []byte { return encodeJSON(o.localAttachedDurables()) },
 		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
 		nodeRequestName:     func([]byte) []byte { return encodeJSON(o.localNode()) },
 		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.List()) },

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
@@ -203,10 +204,14 @@ func (o *Operator) resolveManagedQueue(name string) (router.Route, error) {
 
 // mapQueueError converts monitor.ErrNoQueue to a 404 error and returns other errors unchanged.
 func mapQueueError(name string, err error) error {
-	if errors.Is(err, monitor.ErrNoQueue) {
-		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("queue %q not found", name)}
+	if !errors.Is(err, monitor.ErrNoQueue) {
+		return err
 	}
-	return err
+	text := fmt.Sprintf("queue %q not found", name)
+	if (router.Route{Pattern: router.Queues, Channel: strings.ReplaceAll(strings.TrimPrefix(name, "/queue/"), "/", ".")}).IsVirtualQueue() {
+		text = fmt.Sprintf("%q is the queue of a virtual topic, which natstomp manages as a subscription: run \"natstomp subscriptions show %[1]s\"", name)
+	}
+	return &admin.StatusError{Status: http.StatusNotFound, Text: text}
 }
 
 // conflictError returns an error with the HTTP status 409 and a formatted text.
@@ -366,13 +371,22 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 			return admin.MessageList{}, mapQueueError(name, err)
 		}
 	}
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
+	list, err := collectPreview(ctx, limit, func(r browse.Receiver) (*browse.Reader, error) {
+		return o.bridge.BrowseQueue(route, 0, 0, deliveryOpts, r)
+	})
+	identifyMessages(route, list.Messages)
+	return list, err
+}
+
+// collectPreview returns the first messages of the reader that startReader starts.
+func collectPreview(ctx context.Context, limit int, startReader func(browse.Receiver) (*browse.Reader, error)) (admin.MessageList, error) {
 	collector := &previewCollector{
 		maxMessages: limit,
 		done:        make(chan error, 1),
 		list:        admin.MessageList{Messages: []admin.Message{}},
 	}
-	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
-	browser, err := o.bridge.BrowseQueue(route, 0, 0, deliveryOpts, collector)
+	browser, err := startReader(collector)
 	if err != nil {
 		return admin.MessageList{}, err
 	}
@@ -385,7 +399,6 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 	if err != nil {
 		return admin.MessageList{}, err
 	}
-	identifyMessages(route, collector.list.Messages)
 	return collector.list, nil
 }
 

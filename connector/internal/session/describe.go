@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
@@ -37,6 +38,9 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 	subs := make([]admin.Subscription, len(sortedSubs))
 	for i, s := range sortedSubs {
 		subs[i] = s.describeLocked()
+		if pull, ok := s.pull.(*stream.Subscription); ok {
+			subs[i].DurableID = pull.DurableID
+		}
 		if s.selector != nil {
 			subs[i].OldestUnackedAt = s.oldestUnackedAt()
 		}

@@ -1,0 +1,116 @@
+package durable
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/hex"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/router"
+)
+
+// ConsumerPrefix starts the consumer names of durable subscriptions.
+const ConsumerPrefix = "d_"
+
+// The keys of the consumer metadata. See package share for the keys of the owner and the identity.
+const (
+	NameKey          = "natstomp_name"
+	ClientIDKey      = "natstomp_client_id"
+	NamingKey        = "natstomp_naming"
+	StartPositionKey = "natstomp_start"
+	SelectorKey      = "natstomp_selector"
+	// RoutingPatternKey holds the routing key pattern of a subscription to an exchange (router.Route.Filter). It is set
+	// only if the consumer's subject filter matches more than the pattern does.
+	RoutingPatternKey = "natstomp_pattern"
+)
+
+// idLength is the number of characters in an ID. They hold 60 bits, so a client cannot find a name that results in the
+// ID of another subscription.
+const idLength = 12
+
+// Hash returns 16 hexadecimal digits that stand for text in the name of a consumer.
+func Hash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
+}
+
+// VirtualQueueConsumer returns the consumer name of the virtual-topic queue with the given channel.
+func VirtualQueueConsumer(channel string) string { return ConsumerPrefix + Hash("queue:"+channel) }
+
+// Filters returns the filter subjects of a consumer. A consumer without a filter has one empty entry.
+func Filters(cfg jetstream.ConsumerConfig) []string {
+	if len(cfg.FilterSubjects) > 0 {
+		return cfg.FilterSubjects
+	}
+	return []string{cfg.FilterSubject}
+}
+
+// Key names the JetStream consumer of a subscription.
+type Key struct{ Stream, Consumer string }
+
+// ID returns the name by which operators refer to the subscription: 12 lowercase letters and digits. It is the same on
+// all nodes, and after the subscription has been deleted and created again.
+func (k Key) ID() string {
+	sum := sha256.Sum256([]byte(k.Stream + "." + k.Consumer))
+	return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:10])[:idLength])
+}
+
+// Subscription is the state of a durable subscription at one time.
+type Subscription struct {
+	Key
+	// Name is the name that the client chose. For a virtual-topic queue, it is the queue's channel.
+	Name           string
+	IsVirtualQueue bool
+	// Owner is the user who created the subscription. If logins are off, it is the name that the client claimed, and
+	// is empty for a virtual-topic queue.
+	Owner string
+	// ClientID is the client-id that is part of the subscription's name. It may be empty.
+	ClientID string
+	// Topic is the route of the topic. It is the zero value if no destination maps to the subscription's subject any
+	// more, because the configuration has changed.
+	Topic    router.Route
+	Selector string
+	// Expires is how long the subscription may have no subscriber before NATS deletes it. 0 means no limit.
+	Expires   time.Duration
+	CreatedAt time.Time
+	// LastAttachedAt is the latest time at which a client is known to have been attached. It is up to
+	// Config.RefreshInterval too early while a client is attached, and if that client's node has crashed.
+	LastAttachedAt time.Time
+	// Backlog counts the stored messages that the subscription has not acked. Selector and Topic.Filter are applied on
+	// delivery, so it includes the messages that they will skip.
+	Backlog uint64
+	// OldestMessageAt is when the oldest message of the backlog was stored, or zero if there is none.
+	OldestMessageAt time.Time
+
+	filters  []string
+	firstSeq uint64 // the backlog has no message before this stream sequence
+}
+
+// newSubscription returns the subscription that a consumer implements, or false for the consumer of a native client.
+func (m *Manager) newSubscription(info *jetstream.ConsumerInfo) (Subscription, bool) {
+	metadata := info.Config.Metadata
+	s := Subscription{
+		Key: Key{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[ClientIDKey],
+		Selector: metadata[SelectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastAttachedAt: info.Created,
+		Backlog: info.NumPending + uint64(info.NumAckPending), filters: Filters(info.Config), firstSeq: info.AckFloor.Stream + 1,
+	}
+	if s.Name == "" || !strings.HasPrefix(info.Name, ConsumerPrefix) {
+		return s, false
+	}
+	if info.NumAckPending == 0 {
+		s.firstSeq = info.Delivered.Stream + 1
+	}
+	s.IsVirtualQueue = info.Name == VirtualQueueConsumer(s.Name)
+	s.filters[0] = cmp.Or(s.filters[0], ">")
+	pattern := router.Events
+	if info.Stream == m.cfg.StoreStream {
+		pattern = router.Store
+	}
+	s.Topic = m.cfg.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[RoutingPatternKey])
+	return s, true
+}

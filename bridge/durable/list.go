@@ -1,0 +1,185 @@
+package durable
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+const (
+	// maxParallelReads limits the concurrent requests for oldest messages. Each response includes the message's body.
+	maxParallelReads = 4
+	// oldestMessageCacheTTL is how long List reuses the time of an oldest message while the backlog does not shrink.
+	// It limits how late List notices that the message has expired.
+	oldestMessageCacheTTL = time.Minute
+)
+
+// Listing is the result of List.
+type Listing struct {
+	// Subscriptions is in no particular order. Callers share it and must not modify it.
+	Subscriptions []Subscription
+	// OfflineCount is the number of subscriptions that are missing because no NATS server responded for them.
+	OfflineCount int
+}
+
+// lister holds the state that the calls of List share.
+type lister struct {
+	semaphore chan struct{} // capacity 1; guards the following fields
+	listing   Listing       // the result of the latest successful scan
+	startedAt time.Time     // when that scan started
+	oldest    map[backlogStart]oldestMessage
+}
+
+// backlogStart identifies the backlogs that have the same oldest message.
+type backlogStart struct {
+	stream, filters string
+	firstSeq        uint64
+}
+
+func (s *Subscription) backlogStart() backlogStart {
+	return backlogStart{s.Stream, strings.Join(s.filters, " "), s.firstSeq}
+}
+
+// oldestMessage is an entry of the cache of oldest messages.
+type oldestMessage struct {
+	storedAt, fetchedAt time.Time
+	backlog             uint64 // the size of the backlog at fetchedAt
+}
+
+// List returns all subscriptions. The result reflects all changes made before the call. The node runs one scan at a
+// time, and the calls that wait for it share the next scan.
+func (m *Manager) List(ctx context.Context) (Listing, error) {
+	l, calledAt := &m.lister, time.Now()
+	select {
+	case l.semaphore <- struct{}{}:
+		defer func() { <-l.semaphore }()
+	case <-ctx.Done():
+		return Listing{}, ctx.Err()
+	}
+	if l.startedAt.After(calledAt) {
+		return l.listing, nil
+	}
+	startedAt, listing := time.Now(), Listing{}
+	for _, name := range m.streamNames {
+		if err := m.listStream(ctx, name, &listing); err != nil {
+			return Listing{}, fmt.Errorf("listing the consumers of stream %s: %w", name, err)
+		}
+	}
+	if err := m.addTimes(ctx, listing.Subscriptions); err != nil {
+		return Listing{}, err
+	}
+	l.listing, l.startedAt = listing, startedAt
+	return listing, nil
+}
+
+// listStream adds the subscriptions of a stream to listing. Unlike the listing in nats.go, it notices offline
+// consumers.
+func (m *Manager) listStream(ctx context.Context, name string, listing *Listing) error {
+	isListed := map[string]bool{} // A consumer appears on two pages if another one is created in between.
+	for offset := 0; ; {
+		var page struct {
+			broker.APIResponse
+			Total     int                       `json:"total"`
+			Limit     int                       `json:"limit"`
+			Consumers []*jetstream.ConsumerInfo `json:"consumers"`
+			Missing   []string                  `json:"missing"`
+		}
+		err := m.cfg.Broker.CallAPI(ctx, "CONSUMER.LIST."+name, map[string]any{"offset": offset}, &page)
+		if err != nil && !isNotFound(err) {
+			return err
+		}
+		for _, consumer := range page.Missing {
+			if strings.HasPrefix(consumer, ConsumerPrefix) && !isListed[consumer] {
+				isListed[consumer] = true
+				listing.OfflineCount++
+			}
+		}
+		for _, info := range page.Consumers {
+			if s, ok := m.newSubscription(info); ok && !isListed[info.Name] {
+				isListed[info.Name] = true
+				listing.Subscriptions = append(listing.Subscriptions, s)
+			}
+		}
+		if offset += page.Limit; page.Limit == 0 || offset >= page.Total {
+			return nil
+		}
+	}
+}
+
+// addTimes sets OldestMessageAt and LastAttachedAt. The caller holds lister.semaphore.
+func (m *Manager) addTimes(ctx context.Context, subs []Subscription) error {
+	if err := m.updateOldestMessages(ctx, subs); err != nil || len(subs) == 0 {
+		return err
+	}
+	records, err := m.readRecords(ctx, allRecordsSubject)
+	for i := range subs {
+		s := &subs[i]
+		if s.applyRecord(records[s.Key]); s.Backlog > 0 {
+			s.OldestMessageAt = m.lister.oldest[s.backlogStart()].storedAt
+		}
+	}
+	return err
+}
+
+// updateOldestMessages makes lister.oldest hold an entry for each backlog in subs. If it fails, the entries that it has
+// fetched remain, so that the next call has less to do.
+func (m *Manager) updateOldestMessages(ctx context.Context, subs []Subscription) error {
+	previous, current, outdated := m.lister.oldest, map[backlogStart]oldestMessage{}, map[backlogStart]*Subscription{}
+	for i := range subs {
+		s := &subs[i]
+		switch entry := previous[s.backlogStart()]; {
+		case s.Backlog == 0:
+		case time.Since(entry.fetchedAt) < oldestMessageCacheTTL && s.Backlog >= entry.backlog:
+			current[s.backlogStart()] = entry
+		default:
+			outdated[s.backlogStart()] = s
+		}
+	}
+	type result struct {
+		start backlogStart
+		entry oldestMessage
+	}
+	results := make(chan result, len(outdated))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(maxParallelReads)
+	for _, s := range outdated {
+		reads.Go(func() error {
+			storedAt, err := m.fetchOldestMessageTime(ctx, s)
+			if err == nil {
+				results <- result{s.backlogStart(), oldestMessage{storedAt, time.Now(), s.Backlog}}
+			}
+			return err
+		})
+	}
+	err := reads.Wait()
+	close(results)
+	for r := range results {
+		current[r.start] = r.entry
+	}
+	m.lister.oldest = current
+	return err
+}
+
+// fetchOldestMessageTime returns when the oldest message of the backlog was stored, or zero if there is none.
+func (m *Manager) fetchOldestMessageTime(ctx context.Context, s *Subscription) (oldest time.Time, _ error) {
+	if s.Backlog == 0 {
+		return oldest, nil
+	}
+	for _, filter := range s.filters {
+		msg, err := m.cfg.Broker.GetFromLeader(ctx, s.Stream, map[string]any{"seq": s.firstSeq, "next_by_subj": filter})
+		switch {
+		case isNotFound(err):
+		case err != nil:
+			return time.Time{}, fmt.Errorf("reading the oldest message of consumer %s of stream %s: %w", s.Consumer, s.Stream, err)
+		case oldest.IsZero() || msg.Time.Before(oldest):
+			oldest = msg.Time
+		}
+	}
+	return oldest, nil
+}

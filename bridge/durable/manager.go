@@ -1,0 +1,190 @@
+package durable
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/dispatch"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/selector"
+)
+
+// ErrNotFound means that the subscription does not exist.
+var ErrNotFound = errors.New("subscription not found")
+
+// Config configures a Manager. All fields are required unless they name a default.
+type Config struct {
+	Broker *broker.Broker
+	Router *router.Router
+	// Streams runs the goroutines. The Manager's background work ends when Streams stops.
+	Streams  *stream.Client
+	Dispatch *dispatch.Node
+	Logger   *slog.Logger
+	// TopicStreams names the streams in which natstomp stores /topic destinations, and StoreStream the stream behind
+	// /topic-store. They need not exist. Router names the streams that topics are bound to.
+	TopicStreams []string
+	StoreStream  string
+	// AfterDelete is called with the stream from which Delete has deleted a subscription. It must not block.
+	AfterDelete func(streamName string)
+	// RefreshInterval is how often the node records that its clients are still attached. The default is 1 minute.
+	RefreshInterval time.Duration
+}
+
+// Manager provides access to the durable subscriptions of all nodes. Its methods are safe for concurrent use.
+type Manager struct {
+	cfg         Config
+	streamNames []string // all streams that can have subscriptions
+	attachments attachments
+	lister      lister
+}
+
+// New returns a Manager. It does not contact NATS.
+func New(cfg Config) *Manager {
+	cfg.RefreshInterval = cmp.Or(cfg.RefreshInterval, time.Minute)
+	names := slices.Concat(cfg.TopicStreams, []string{cfg.StoreStream}, cfg.Router.BoundTopicStreams())
+	slices.Sort(names)
+	return &Manager{
+		cfg: cfg, streamNames: slices.Compact(names),
+		attachments: attachments{counts: map[Key]int{}, unrecorded: map[Key]uint64{}, changed: make(chan struct{}, 1)},
+		lister:      lister{semaphore: make(chan struct{}, 1), oldest: map[backlogStart]oldestMessage{}},
+	}
+}
+
+// Find returns the first subscription whose key matches, or ErrNotFound.
+func (m *Manager) Find(ctx context.Context, matches func(Key) bool) (Subscription, error) {
+	for _, streamName := range m.streamNames {
+		names, err := m.consumerNames(ctx, streamName)
+		if err != nil {
+			return Subscription{}, err
+		}
+		for _, name := range names {
+			if key := (Key{streamName, name}); matches(key) {
+				return m.fetch(ctx, key)
+			}
+		}
+	}
+	return Subscription{}, ErrNotFound
+}
+
+// consumerNames returns the names of a stream's consumers. A stream that does not exist has none.
+func (m *Manager) consumerNames(ctx context.Context, streamName string) (names []string, _ error) {
+	for {
+		var page struct {
+			broker.APIResponse
+			Total int      `json:"total"`
+			Names []string `json:"consumers"`
+		}
+		err := m.cfg.Broker.CallAPI(ctx, "CONSUMER.NAMES."+streamName, map[string]any{"offset": len(names)}, &page)
+		if err != nil && !isNotFound(err) {
+			return nil, fmt.Errorf("listing the consumers of stream %s: %w", streamName, err)
+		}
+		if names = append(names, page.Names...); len(page.Names) == 0 || len(names) >= page.Total {
+			return names, nil
+		}
+	}
+}
+
+func isNotFound(err error) bool {
+	return errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrMsgNotFound)
+}
+
+// fetch returns the current state of one subscription.
+func (m *Manager) fetch(ctx context.Context, key Key) (Subscription, error) {
+	c, err := m.cfg.Broker.JS.Consumer(ctx, key.Stream, key.Consumer)
+	if err != nil {
+		return Subscription{}, consumerError("reading", key, err)
+	}
+	s, ok := m.newSubscription(c.CachedInfo())
+	if !ok {
+		return Subscription{}, ErrNotFound
+	}
+	if s.OldestMessageAt, err = m.fetchOldestMessageTime(ctx, &s); err != nil {
+		return Subscription{}, err
+	}
+	records, err := m.readRecords(ctx, key.recordSubject())
+	s.applyRecord(records[key])
+	return s, err
+}
+
+// consumerError returns ErrNotFound if err says that the consumer is gone, and otherwise adds context to err.
+func consumerError(action string, key Key, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case isNotFound(err):
+		return ErrNotFound
+	}
+	return fmt.Errorf("%s consumer %s of stream %s: %w", action, key.Consumer, key.Stream, err)
+}
+
+// Browse delivers the backlog of s to r without consuming it, and skips the messages that the subscription would skip.
+// JetStream does not tell which messages were acked out of order. Those are delivered too, as long as they are stored.
+// The caller must call Stop on the result.
+func (m *Manager) Browse(s *Subscription, opts message.DeliveryOptions, r browse.Receiver) (_ *browse.Reader, err error) {
+	if opts.Selector, err = selector.Parse(s.Selector); err != nil {
+		return nil, fmt.Errorf("parsing the selector of consumer %s: %w", s.Consumer, err)
+	}
+	if opts.UseDotSeparator = true; !s.Topic.Wildcard {
+		opts.Destination = s.Destination()
+	}
+	return browse.Start(browse.Config{
+		Client: m.cfg.Streams, Broker: m.cfg.Broker, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: s.firstSeq,
+		DeliveryOptions: opts.ForRoute(s.Topic), Receiver: r,
+	})
+}
+
+// Destination returns the destination that clients subscribe to. If there is none (see Topic), it returns the NATS
+// subject.
+func (s *Subscription) Destination() string {
+	switch {
+	case s.IsVirtualQueue:
+		return router.Route{Pattern: router.Queues, Channel: s.Name}.DottedDestination()
+	case s.Topic == router.Route{}:
+		return s.filters[0]
+	}
+	return s.Topic.DottedDestination()
+}
+
+// Purge discards the backlog of s, including the messages that clients have not acked yet. Other subscriptions keep
+// their messages. After about timeLimit, Purge stops and sets hasMore. It returns the number of discarded messages even
+// if it fails, and ErrNotFound if the subscription was deleted.
+func (m *Manager) Purge(ctx context.Context, s *Subscription, timeLimit time.Duration) (count uint64, hasMore bool, err error) {
+	// A dispatcher holds messages in memory, and would deliver them although they were acked.
+	flush := func(pause time.Duration) error {
+		if !s.IsVirtualQueue {
+			return nil
+		}
+		return m.cfg.Dispatch.Flush(context.WithoutCancel(ctx), s.Stream, s.Consumer, pause)
+	}
+	if err := flush(timeLimit); err != nil {
+		return 0, false, err
+	}
+	count, hasMore, err = backlog.Purge(m.cfg.Broker, m.cfg.Streams, s.Stream, s.Consumer, timeLimit)
+	return count, hasMore, errors.Join(consumerError("purging", s.Key, err), flush(0))
+}
+
+// Delete deletes s and its backlog, or returns ErrNotFound. Attached clients receive an ERROR.
+func (m *Manager) Delete(ctx context.Context, s *Subscription) error {
+	if s.IsVirtualQueue { // A dispatcher outlives its last consumer. Flush stops it.
+		if err := m.cfg.Dispatch.Flush(ctx, s.Stream, s.Consumer, 0); err != nil {
+			return err
+		}
+	}
+	if err := m.cfg.Broker.JS.DeleteConsumer(ctx, s.Stream, s.Consumer); err != nil {
+		return consumerError("deleting", s.Key, err)
+	}
+	m.cfg.AfterDelete(s.Stream)
+	return nil
+}

@@ -1,0 +1,204 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/resolve"
+)
+
+// durablePurgeTimeout limits how long one admin request spends purging a subscription.
+const durablePurgeTimeout = 3 * time.Second
+
+// attachedDurables lists the durable subscriptions that clients of one node are attached to.
+type attachedDurables struct {
+	Node string   `json:"node"`
+	IDs  []string `json:"ids"`
+}
+
+func (o *Operator) localAttachedDurables() attachedDurables {
+	attached := attachedDurables{Node: o.nodeGroup.Name()}
+	for _, key := range o.bridge.Durables.AttachedKeys() {
+		attached.IDs = append(attached.IDs, key.ID())
+	}
+	return attached
+}
+
+// locateDurableClients returns the sorted names of the nodes on which clients are attached, by subscription ID.
+func (o *Operator) locateDurableClients(ctx context.Context) (nodesByID map[string][]string, unresponsiveNodes []string, _ error) {
+	perNode, unresponsiveNodes, err := requestFromAllNodes[attachedDurables](ctx, o, durablesRequestName, nil)
+	nodesByID = map[string][]string{}
+	for _, attached := range perNode {
+		for _, id := range attached.IDs {
+			nodesByID[id] = append(nodesByID[id], attached.Node)
+		}
+	}
+	return nodesByID, unresponsiveNodes, err
+}
+
+// newAdminDurable returns the JSON form of s, given the result of locateDurableClients.
+func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now time.Time) admin.DurableSubscription {
+	d := admin.DurableSubscription{
+		ID: s.ID(), Kind: admin.KindDurable, Name: s.Name, Owner: s.Owner, ClientID: s.ClientID, Destination: s.Destination(),
+		Selector: admin.ShortenSelector(s.Selector), Stream: s.Stream, Consumer: s.Consumer, MessageCount: s.Backlog,
+		LastAttachedAt: s.LastAttachedAt, CreatedAt: s.CreatedAt, ExpiresSeconds: s.Expires.Seconds(),
+	}
+	d.Nodes = append([]string{}, nodesByID[d.ID]...)
+	if s.IsVirtualQueue {
+		d.Kind = admin.KindVirtualQueue
+	}
+	if !s.OldestMessageAt.IsZero() {
+		d.OldestMessageAt = &s.OldestMessageAt
+	}
+	if d.IsAttached = len(d.Nodes) > 0; d.IsAttached {
+		d.LastAttachedAt = now.UTC()
+	} else if s.Backlog > 0 {
+		d.Warning = "no consumers"
+	}
+	return d
+}
+
+// listDurables returns all subscriptions in no particular order. Only Subscriptions, OfflineCount and
+// UnresponsiveNodes are set.
+func (o *Operator) listDurables(ctx context.Context) (admin.DurablePage, error) {
+	nodesByID, unresponsiveNodes, err := o.locateDurableClients(ctx)
+	if err != nil {
+		return admin.DurablePage{}, err
+	}
+	listing, err := o.bridge.Durables.List(ctx)
+	if err != nil {
+		return admin.DurablePage{}, err
+	}
+	all, now := make([]admin.DurableSubscription, len(listing.Subscriptions)), time.Now()
+	for i := range all {
+		all[i] = newAdminDurable(&listing.Subscriptions[i], nodesByID, now)
+	}
+	return admin.DurablePage{Subscriptions: all, OfflineCount: listing.OfflineCount, UnresponsiveNodes: unresponsiveNodes}, nil
+}
+
+// DurableSubscriptions implements admin.Server.
+func (o *Operator) DurableSubscriptions(ctx context.Context, q admin.DurableQuery) (admin.DurablePage, error) {
+	all, err := o.listDurables(ctx)
+	if err != nil {
+		return admin.DurablePage{}, err
+	}
+	page := q.Page(all.Subscriptions)
+	page.OfflineCount, page.UnresponsiveNodes = all.OfflineCount, all.UnresponsiveNodes
+	return page, nil
+}
+
+// findDurable returns the subscription with the given ID, or the virtual-topic queue with that name or destination.
+func (o *Operator) findDurable(ctx context.Context, id string) (*durable.Subscription, error) {
+	if !o.cfg.Node.IsStarted() {
+		return nil, ErrNotStarted
+	}
+	matches := func(key durable.Key) bool { return strings.EqualFold(key.ID(), id) }
+	if route, err := resolve.QueueRoute(o.cfg.Env.Router, id); err == nil && route.IsVirtualQueue() {
+		consumer := durable.VirtualQueueConsumer(route.Channel)
+		matches = func(key durable.Key) bool { return key.Consumer == consumer }
+	}
+	s, err := o.bridge.Durables.Find(ctx, matches)
+	return &s, mapDurableError(id, err)
+}
+
+// mapDurableError converts durable.ErrNotFound to a 404 error and returns other errors unchanged.
+func mapDurableError(id string, err error) error {
+	if errors.Is(err, durable.ErrNotFound) {
+		return &admin.StatusError{
+			Status: http.StatusNotFound, Text: fmt.Sprintf("subscription %q not found: use an ID from \"natstomp subscriptions ls\"", id),
+		}
+	}
+	return err
+}
+
+// DurableSubscription implements admin.Server.
+func (o *Operator) DurableSubscription(ctx context.Context, id string) (admin.DurableDetail, error) {
+	const maxConnections = 1_000
+	s, err := o.findDurable(ctx, id)
+	if err != nil {
+		return admin.DurableDetail{}, err
+	}
+	nodesByID, unresponsiveNodes, err := o.locateDurableClients(ctx)
+	if err != nil {
+		return admin.DurableDetail{}, err
+	}
+	detail := admin.DurableDetail{
+		DurableSubscription: newAdminDurable(s, nodesByID, time.Now()), Subscribers: []admin.QueueSubscriber{}, UnresponsiveNodes: unresponsiveNodes,
+	}
+	if !detail.IsAttached {
+		return detail, nil
+	}
+	page, err := o.Connections(ctx, admin.ConnectionQuery{AllNodes: true, DurableID: detail.ID, SortKey: "unacked", Limit: maxConnections})
+	for i := range page.Connections {
+		detail.Subscribers = append(detail.Subscribers, page.Connections[i].DurableSubscribers(detail.ID)...)
+	}
+	slices.SortStableFunc(detail.Subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	for _, subscriber := range detail.Subscribers {
+		detail.Unacked += subscriber.Unacked
+	}
+	return detail, err
+}
+
+// PeekDurable implements admin.Server.
+func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (admin.MessageList, error) {
+	s, err := o.findDurable(ctx, id)
+	if err != nil {
+		return admin.MessageList{}, err
+	}
+	opts := message.DeliveryOptions{Version: frame.V12, ShowStorageTime: true, Defaults: o.cfg.Env.MessageDefaults}
+	return collectPreview(ctx, limit, func(r browse.Receiver) (*browse.Reader, error) { return o.bridge.Durables.Browse(s, opts, r) })
+}
+
+// PurgeDurable implements admin.Server.
+func (o *Operator) PurgeDurable(ctx context.Context, id string) (admin.DurablePurgeResult, error) {
+	s, err := o.findDurable(ctx, id)
+	if err != nil {
+		return admin.DurablePurgeResult{}, err
+	}
+	count, hasMore, err := o.bridge.Durables.Purge(ctx, s, durablePurgeTimeout)
+	if err == nil || count > 0 {
+		o.auditDurable(ctx, "subscription.purged", s, count)
+	}
+	return admin.DurablePurgeResult{RemovedCount: count, HasMore: hasMore}, mapDurableError(id, err)
+}
+
+// DeleteDurable implements admin.Server. It refuses to delete a subscription that has an attached client, because that
+// client would reconnect and create the subscription again.
+func (o *Operator) DeleteDurable(ctx context.Context, id string) (uint64, error) {
+	s, err := o.findDurable(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	nodesByID, unresponsiveNodes, err := o.locateDurableClients(ctx)
+	switch nodes := nodesByID[s.ID()]; {
+	case err != nil:
+		return 0, err
+	case len(nodes) > 0:
+		return 0, conflictError("cannot delete subscription %s because it has consumers on %s: disconnect them first, or purge the subscription instead",
+			s.ID(), strings.Join(nodes, ", "))
+	case len(unresponsiveNodes) > 0:
+		return 0, conflictError("cannot delete subscription %s because it may have consumers on nodes that did not respond: %s",
+			s.ID(), strings.Join(unresponsiveNodes, ", "))
+	}
+	if err := o.bridge.Durables.Delete(ctx, s); err != nil {
+		return 0, mapDurableError(id, err)
+	}
+	o.auditDurable(ctx, "subscription.deleted", s, s.Backlog)
+	return s.Backlog, nil
+}
+
+func (o *Operator) auditDurable(ctx context.Context, event string, s *durable.Subscription, messageCount uint64) {
+	o.cfg.Env.Logs.Audit.Info(event, "by", admin.CallerName(ctx), "subscription", s.ID(), "name", s.Name, "owner", s.Owner,
+		"destination", s.Destination(), "messages", messageCount)
+}

@@ -130,7 +130,7 @@ func (n adminNode) Describe() admin.Overview {
 	for _, l := range status.Listeners {
 		overview.Listeners = append(overview.Listeners, admin.Listener(l))
 	}
-	for _, w := range n.server.bridge.Warnings.List() {
+	for _, w := range n.server.currentWarnings().List() {
 		overview.Warnings = append(overview.Warnings, admin.Warning{Kind: string(w.Kind), Key: w.Key, Text: w.Text, Since: w.Since})
 	}
 	return overview

@@ -44,7 +44,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.Policy = metrics.Policy{AppliedCount: policyStatus.PolicyEpoch, RejectedCount: policyStatus.FailedLoadCount, RuleCount: policyStatus.RuleCount}
 	}
 	m.CompatibilityWarningsByKind = s.env.Logs.Compatibility.CountByKind()
-	m.AuthReloadFailed = s.authSettingsLoadError() != nil
+	m.AuthReloadFailed = len(s.failedReloads()) > 0 || s.missingAuthSettingsError() != nil
 	m.StoreUnavailable = s.storeError() != nil
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
@@ -58,7 +58,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		if s.bridge.Sessions.IsEnabled() {
 			m.SessionQueues = new(metrics.SessionQueues(s.bridge.Sessions.Stats()))
 		}
-		m.WarningsByKind = s.bridge.Warnings.CountByKind()
+		m.WarningsByKind = s.currentWarnings().CountByKind()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
@@ -73,21 +74,41 @@ func (s *Server) Reload() error {
 	return err
 }
 
-// authSettingsLoadError returns an error if the policy or the authentication files could not be loaded. The settings in
-// effect are then missing or out of date.
-func (s *Server) authSettingsLoadError() error {
-	if s.env.Authorizer == nil {
-		return nil
-	}
-	if status := s.env.Authorizer.Status(); status.Err != nil {
-		return fmt.Errorf("failed to load the policy, so the previous policy stays active: %w", summarizeError(status.Err))
-	} else if s.cfg.Authz.KV && status.PolicyEpoch == 0 {
-		return errors.New("waiting for a policy in the NATS bucket " + broker.PolicyBucket)
-	}
-	if err := s.env.AuthService.LoadError(); err != nil {
-		return fmt.Errorf("failed to reload an authentication file, so its previous version stays active: %w", summarizeError(err))
+// missingAuthSettingsError returns an error if the node has no policy or no keys yet, and so cannot serve any client.
+// A failed reload is not such an error, because the previous version stays active.
+func (s *Server) missingAuthSettingsError() error {
+	if s.cfg.Authz.KV {
+		switch status := s.env.Authorizer.Status(); {
+		case status.PolicyEpoch > 0:
+		case status.Err != nil:
+			return fmt.Errorf("waiting for a valid policy: %w", summarizeError(status.Err))
+		default:
+			return errors.New("waiting for a policy in the NATS bucket " + broker.PolicyBucket)
+		}
 	}
 	return s.env.AuthService.Ready()
+}
+
+// failedReloads returns the text of a warning for each failed reload whose previous version is still active. The keys
+// are those of warning.SettingsRejected.
+func (s *Server) failedReloads() map[string]string {
+	const advice = "; fix this before you restart the node"
+	textByKey := map[string]string{}
+	if s.env.Authorizer != nil {
+		if status := s.env.Authorizer.Status(); status.Err != nil && status.PolicyEpoch > 0 {
+			textByKey["policy"] = "failed to load the policy, so the previous policy stays active: " + summarizeError(status.Err).Error() + advice
+		}
+	}
+	if err := s.env.AuthService.LoadError(); err != nil && s.env.AuthService.Ready() == nil {
+		textByKey["authentication"] = "failed to reload the users or keys, so the previous ones stay active: " + summarizeError(err).Error() + advice
+	}
+	return textByKey
+}
+
+// currentWarnings returns the node's warnings, after updating those about failed reloads. NATS must have been started.
+func (s *Server) currentWarnings() *warning.Set {
+	s.bridge.Warnings.Replace(warning.SettingsRejected, s.failedReloads())
+	return s.bridge.Warnings
 }
 
 // summarizeError shortens a multi-line error to its first line and a count of the remaining lines.

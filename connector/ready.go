@@ -17,15 +17,16 @@ import (
 var errDraining = errors.New("node was drained by an operator and does not accept clients")
 
 // Ready returns nil if the Server can serve clients, and otherwise the reason why it cannot. It also returns an error
-// if the policy or an authentication file failed to load.
+// while the Server has no policy, or no keys to verify JWTs.
 //
-// The Server stays ready when messages cannot be stored, for example on a full disk, because consumers must still be
+// The Server stays ready after a failed reload, because the previous policy, users or keys stay active. It also stays
+// ready when messages cannot be stored, for example on a full disk, because consumers must still be
 // able to connect and free up space.
 func (s *Server) Ready() error {
 	if err := s.checkAcceptingClients(); err != nil {
 		return err
 	}
-	return s.authSettingsLoadError()
+	return s.missingAuthSettingsError()
 }
 
 // checkAcceptingClients returns nil if new clients are accepted, and otherwise the reason why they are not.
@@ -61,7 +62,7 @@ func (s *Server) checkCanOpenSessions() error {
 func (s *Server) readinessChecks() []admin.ReadinessCheck {
 	return []admin.ReadinessCheck{
 		{Name: "clients", Err: s.checkAcceptingClients()},
-		{Name: "settings", Err: s.authSettingsLoadError()},
+		{Name: "settings", Err: s.missingAuthSettingsError()},
 		{Name: "store", Err: s.storeError()},
 	}
 }

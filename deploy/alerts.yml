@@ -57,7 +57,7 @@ groups:
           description: "Storing messages requires a majority of the NATS servers to be running. Run 'natstomp status' to see which servers are not responding."
 
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!="native_requests"} > 0
+        expr: natstomp_warnings{kind!="native_requests", kind!="settings_rejected"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -140,7 +140,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} failed to reload a policy or authentication file"
-          description: "The node keeps using the previous policy, users or keys. The node's /readyz endpoint shows the error."
+          description: "The node keeps using the previous policy, users or keys, if it has any. Run 'natstomp status' on that node to see the error, and fix it before you restart the node."
 
       - alert: NatstompLogDropped
         expr: increase(natstomp_log_dropped_total[15m]) > 0

@@ -26,11 +26,15 @@ const (
 	// DurableStoreFull means that durable subscriptions have recently lost messages because of store.max_bytes. The key
 	// names their owner.
 	DurableStoreFull Kind = "durable_store_full"
+	// SettingsRejected means that a reload failed, so that the node still uses the previous version of its policy,
+	// users or keys. The key is "policy" or "authentication".
+	SettingsRejected Kind = "settings_rejected"
 )
 
 // kinds lists all kinds.
 var kinds = []Kind{
 	NativeRequests,
+	SettingsRejected,
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream,

@@ -149,14 +149,14 @@ func TestPolicyPush(t *testing.T) {
 				}
 				return nil
 			})
-			waitForReadiness(t, node, "failed to load the policy, so the previous policy stays active: natstomp_policy, revision ")
+			waitForPolicyWarning(t, node, "failed to load the policy, so the previous policy stays active: natstomp_policy, revision ")
 		}
 	}
 	p.checkSubscriptions(sessions)
 	if err := kv.Delete(t.Context(), "policy.csv"); err != nil {
 		t.Fatal(err)
 	}
-	waitForReadiness(t, p.nodes[1], "the policy was deleted")
+	waitForPolicyWarning(t, p.nodes[1], "the policy was deleted")
 	p.checkSubscriptions(sessions)
 
 	// Push a policy under which the connected clients may no longer read their topic. Both nodes must promptly
@@ -176,6 +176,15 @@ func TestPolicyPush(t *testing.T) {
 		waitForReadiness(t, node, "ok")
 	}
 	p.checkOutage(js)
+}
+
+// waitForPolicyWarning waits until the node has a warning that contains text, and checks that the node is still ready.
+func waitForPolicyWarning(t *testing.T, node *testserver.Server, text string) {
+	t.Helper()
+	poll.True(t, "the warning "+text, func() bool {
+		return strings.Contains(rig.HTTPGet(t, "http://"+node.AdminAddr+"/api/v1/overview"), text)
+	})
+	waitForReadiness(t, node, "ok")
 }
 
 // checkSubscriptions publishes one topic message on each node and checks that every session receives each message.
